@@ -598,6 +598,9 @@ export declare class Announcer {
      */
     stop(): Promise<void>;
 
+    /** Stops at once, without a `down`, as in a crash. Services notice that the heartbeats stop. */
+    abort(): void;
+
     /** Calls {@link stop} at the end of a block, as with `await using announcer = new Announcer(…)`. */
     [Symbol.asyncDispose](): Promise<void>;
 

@@ -1,6 +1,6 @@
 'use strict';
 
-const { freeTcpPort } = require('../demo/support/ports.js');
+const { freeTcpPort } = require('../testing/ports.js');
 
 it('should never give a port twice', async () => {
     const ports = new Set();

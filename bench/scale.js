@@ -14,8 +14,8 @@ const { setTimeout: sleep } = require('node:timers/promises');
 
 const { KubernetesApi } = require('../__test__/helpers/kubernetes-api');
 const { Sidecar } = require('../__test__/helpers/sidecar');
-const { Calculator, CalculatorClient } = require('../demo/support/calculator');
-const { freeUdpPort } = require('../demo/support/ports');
+const { Calculator, CalculatorClient } = require('../testing/workload/calculator');
+const { freeUdpPort } = require('../testing/ports');
 const { RedisServer } = require('../demo/support/redis');
 
 const [PROCESSES, CONNECTIONS] = [10_000, 1000];

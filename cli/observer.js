@@ -4,7 +4,7 @@
 const { EventEmitter } = require('node:events');
 
 const { RustUDPClusterManager } = require('../index.js');
-const { readEndpoint } = require('../lib/checks.js');
+const { readEndpoint } = require('../lib/validate.js');
 const { endpointOf } = require('../lib/server.js');
 const { clock } = require('./clock.js');
 const { Fleet } = require('./fleet.js');

@@ -4,7 +4,7 @@
 const { readFileSync } = require('node:fs');
 const { parseArgs } = require('node:util');
 
-const { didYouMean, readEndpoint, readFlag } = require('../lib/checks.js');
+const { didYouMean, readEndpoint, readFlag } = require('../lib/validate.js');
 
 /** @typedef {Record<string, string | undefined>} Variables */
 

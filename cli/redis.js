@@ -9,7 +9,7 @@ const { join } = require('node:path');
 
 const { oneLine } = require('../lib/logger.js');
 const { protect, refusal } = require('../lib/queue-connections.js');
-const { within } = require('../lib/time.js');
+const { withTimeout } = require('../lib/time.js');
 
 /** How long a broker may take to accept a connection, and to answer. */
 const LIMIT_MS = 1500;
@@ -152,7 +152,7 @@ class Connection {
     async #connect() {
         try {
             const connected = this.#client.connect().then(() => true);
-            if (!(await within(LIMIT_MS, connected))) {
+            if (!(await withTimeout(LIMIT_MS, connected))) {
                 throw new Error('timed out');
             }
         } catch (error) {

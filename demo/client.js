@@ -7,7 +7,7 @@ const { setInterval, setTimeout } = require('node:timers/promises');
 const { IMQDelay } = require('@imqueue/rpc');
 const { RustUDPClusterManager } = require('imqueue-udp-cluster');
 
-const { CalculatorClient } = require('./support/calculator');
+const { CalculatorClient } = require('../testing/workload/calculator');
 const { Ledger } = require('./support/ledger');
 const { generate } = require('./support/load');
 const { logger } = require('./support/logger');

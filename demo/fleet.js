@@ -6,7 +6,7 @@ const { tmpdir } = require('node:os');
 
 const { Lan } = require('../__test__/helpers/lan');
 const { Peer } = require('./support/peer');
-const { freeUdpPort } = require('./support/ports');
+const { freeUdpPort } = require('../testing/ports');
 const { now } = require('./support/clock');
 
 /** How long a Redis still runs after its `down`, so that services read its last messages. */

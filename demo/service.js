@@ -4,7 +4,7 @@
 
 const { RustUDPClusterManager } = require('imqueue-udp-cluster');
 
-const { Calculator } = require('./support/calculator');
+const { Calculator } = require('../testing/workload/calculator');
 const { logger } = require('./support/logger');
 const { now } = require('./support/clock');
 const { observeManager, observeQueue } = require('./support/observe');

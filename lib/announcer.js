@@ -65,6 +65,13 @@ class Announcer {
         await this.#stopped?.promise;
     }
 
+    abort() {
+        this.#wanted = false;
+        if (this.#native) {
+            this.#close();
+        }
+    }
+
     async [Symbol.asyncDispose]() {
         await this.stop();
     }
@@ -83,7 +90,7 @@ class Announcer {
 
     /** One call fetches all events, so there are never more. */
     fetchEvents() {
-        this.#native.drain((level, code, message) => {
+        this.#native?.drain((level, code, message) => {
             this.#logger.write(level, code, message);
             if (code === 'stopped') {
                 this.#close();

@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
 
-const { readEndpoint, readFlag } = require('./checks.js');
+const { readEndpoint, readFlag } = require('./validate.js');
 
 /** @typedef {Record<string, string | undefined>} Variables */
 /** @typedef {{ host: string, port: number }} Endpoint */

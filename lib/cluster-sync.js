@@ -3,7 +3,7 @@
 
 const { errorText } = require('./logger.js');
 const { Guard } = require('./older-cores/guard.js');
-const { isPromise, now, pause, within } = require('./time.js');
+const { isPromise, now, sleep, withTimeout } = require('./time.js');
 const connections = require('./queue-connections.js');
 const { endpointOf } = require('./server.js');
 
@@ -316,7 +316,7 @@ class ClusterSync {
                 }
                 broker.ignoreUpsUntil = now();
             }
-            await pause(RETURN_CHECK_MS);
+            await sleep(RETURN_CHECK_MS);
         }
         broker.ignoreUpsUntil = undefined;
     }
@@ -363,7 +363,7 @@ class ClusterSync {
     #call(method, broker, call, done) {
         const failed = error => {
             this.#failed(method, broker.endpoint, error);
-            return pause(RETRY_MS);
+            return sleep(RETRY_MS);
         };
 
         try {
@@ -371,7 +371,7 @@ class ClusterSync {
             const step = isPromise(result) ? result.then(done) : done(result);
 
             if (isPromise(step)) {
-                this.#runStep(broker, within(CALL_LIMIT_MS, step).catch(failed));
+                this.#runStep(broker, withTimeout(CALL_LIMIT_MS, step).catch(failed));
             }
         } catch (error) {
             this.#runStep(broker, failed(error));

@@ -6,7 +6,7 @@ const { EventEmitter } = require('node:events');
 // Not the global ones: fake timers in a service's tests would stop them.
 const { clearInterval, setInterval } = require('node:timers');
 
-const check = require('./checks.js');
+const validate = require('./validate.js');
 const { ClusterSync } = require('./cluster-sync.js');
 const { publishEvent } = require('./diagnostics.js');
 const { ThrottledLogger, errorText } = require('./logger.js');
@@ -58,7 +58,7 @@ class ClusterManager extends EventEmitter {
     }
 
     init(cluster) {
-        check.methods(cluster, 'cluster', ['add', 'remove']);
+        validate.methods(cluster, 'cluster', ['add', 'remove']);
         Object.assign(cluster, { id: randomUUID() });
         this.#listen();
         if (!this.#syncs.has(cluster)) {

@@ -4,9 +4,9 @@
 const { randomUUID } = require('node:crypto');
 const { isIPv6 } = require('node:net');
 
-const check = require('./checks.js');
+const validate = require('./validate.js');
 
-/** @typedef {import('./checks.js').Check} Check */
+/** @typedef {import('./validate.js').Check} Check */
 /** @typedef {import('../index.js').AnnouncerOptions} AnnouncerOptions */
 /** @typedef {import('../index.js').RustUDPClusterManagerOptions} ManagerOptions */
 
@@ -14,7 +14,7 @@ const EVERY_INTERFACE = '255.255.255.255';
 const PORT = 63000;
 
 const aliveCheckText = process.env.IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK;
-const aliveCheck = check.readFlag(aliveCheckText, true);
+const aliveCheck = validate.readFlag(aliveCheckText, true);
 
 /**
  * Documented in index.d.ts. Not frozen: each constructor reads it, as in `@imqueue/core`.
@@ -34,48 +34,48 @@ const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS = {
 };
 
 /** @type {Check} */
-const checkLogger = (value, label) => check.methods(value, label, ['info', 'warn', 'error']);
+const checkLogger = (value, label) => validate.methods(value, label, ['info', 'warn', 'error']);
 
 /** @type {Check} */
-const checkAddress = (value, label) => value && check.ipv4(value, label);
+const checkAddress = (value, label) => value && validate.ipv4(value, label);
 
-const checkName = check.text(255);
-const checkNames = check.arrayOf('a string or an array of strings', checkName);
+const checkName = validate.text(255);
+const checkNames = validate.arrayOf('a string or an array of strings', checkName);
 
-const checkPath = check.primitive('string', 'the path of a file', value => value !== '');
+const checkPath = validate.primitive('string', 'the path of a file', value => value !== '');
 
 /** @type {Check} */
-const checkSignatures = check.primitive('string', "'off', 'warn' or 'require'", value => {
+const checkSignatures = validate.primitive('string', "'off', 'warn' or 'require'", value => {
     return ['off', 'warn', 'require'].includes(value);
 });
 
 /** @type {Record<keyof ManagerOptions, Check>} */
 const MANAGER_CHECKS = {
-    port: check.integer(1, 65535),
+    port: validate.integer(1, 65535),
     address: checkAddress,
     limitedAddress: checkAddress,
-    aliveTimeoutCorrection: check.number(0, 2 ** 31, 'milliseconds'),
-    useAliveCheck: check.boolean,
-    handleSignals: check.boolean,
+    aliveTimeoutCorrection: validate.number(0, 2 ** 31, 'milliseconds'),
+    useAliveCheck: validate.boolean,
+    handleSignals: validate.boolean,
     keyFile: checkPath,
     logger: checkLogger,
-    maxServers: check.integer(1, 1_000_000),
+    maxServers: validate.integer(1, 1_000_000),
     name: (value, label) => (typeof value === 'string' ? checkName : checkNames)(value, label),
-    passive: check.boolean,
-    relay: check.boolean,
+    passive: validate.boolean,
+    relay: validate.boolean,
     signatures: checkSignatures,
 };
 
-const checkHost = check.primitive(
+const checkHost = validate.primitive(
     'string',
     'a host name (at most 253 characters) or an IP address, without port',
     value => /^[^\s\p{Cc}:[\]]{1,253}$/u.test(value) || isIPv6(value),
 );
 
-const checkDestination = check.primitive(
+const checkDestination = validate.primitive(
     'string',
     "'host[:port]', with IPv6 in brackets",
-    value => check.readEndpoint(value, PORT) !== undefined,
+    value => validate.readEndpoint(value, PORT) !== undefined,
 );
 
 /**
@@ -85,14 +85,14 @@ const checkDestination = check.primitive(
  */
 const ANNOUNCER_CHECKS = {
     host: checkHost,
-    port: check.integer(1, 65535),
+    port: validate.integer(1, 65535),
     name: checkName,
-    id: check.text(128),
-    interval: check.number(0.01, 86_400, 'seconds'),
-    transport: check.primitive('string', "'plain' or 'tls'", value => {
+    id: validate.text(128),
+    interval: validate.number(0.01, 86_400, 'seconds'),
+    transport: validate.primitive('string', "'plain' or 'tls'", value => {
         return value === 'plain' || value === 'tls';
     }),
-    destinations: check.arrayOf("an array of 'host[:port]'", checkDestination),
+    destinations: validate.arrayOf("an array of 'host[:port]'", checkDestination),
     keyFile: checkPath,
     logger: checkLogger,
 };
@@ -190,7 +190,7 @@ function readAnnouncerOptions(given) {
  */
 function readOptions(given, defaults, checks, required = []) {
     if (typeof given !== 'object' || Array.isArray(given)) {
-        throw new TypeError(check.mismatch('options', 'an object', given));
+        throw new TypeError(validate.mismatch('options', 'an object', given));
     }
     /** @type {any} */
     const options = { ...defaults };
@@ -198,7 +198,7 @@ function readOptions(given, defaults, checks, required = []) {
 
     for (const [name, value] of Object.entries(given)) {
         if (!Object.hasOwn(checks, name)) {
-            const meant = check.didYouMean(name, Object.keys(checks));
+            const meant = validate.didYouMean(name, Object.keys(checks));
             const hint = meant ? `; did you mean "${meant}"?` : '';
             warnings.push(`unknown option "${name}" is ignored${hint}`);
         } else if (value !== undefined) {
@@ -217,4 +217,5 @@ module.exports = {
     DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS,
     readAnnouncerOptions,
     readManagerOptions,
+    readOptions,
 };

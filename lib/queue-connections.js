@@ -6,7 +6,7 @@
 const { connect } = require('node:net');
 
 const { replaceMethod } = require('./replace-method.js');
-const { after, pause, within } = require('./time.js');
+const { after, sleep, withTimeout } = require('./time.js');
 
 /** How long a broker may take to answer. The same limit as in core. */
 const ANSWER_LIMIT_MS = 2000;
@@ -58,7 +58,7 @@ async function answers(queue) {
         error => error.name === 'ReplyError',
     );
 
-    return Boolean(await within(ANSWER_LIMIT_MS, isAlive));
+    return Boolean(await withTimeout(ANSWER_LIMIT_MS, isAlive));
 }
 
 /**
@@ -190,7 +190,7 @@ function refusal({ host, port }) {
         };
 
         socket.unref();
-        socket.once('connect', () => pause(REFUSAL_LIMIT_MS).then(() => finish(undefined)));
+        socket.once('connect', () => sleep(REFUSAL_LIMIT_MS).then(() => finish(undefined)));
         socket.once('data', data => finish(new Error(data.toString().replace(/^-/, '').trim())));
         socket.once('timeout', () => finish(new Error('no answer')));
         socket.once('error', finish);
@@ -220,7 +220,7 @@ function followEnding(queue, endpoint) {
                 finish = resolve;
             });
             closing.add(queue);
-            addEnding(endpoint, within(ENDING_LIMIT_MS, ended));
+            addEnding(endpoint, withTimeout(ENDING_LIMIT_MS, ended));
         }
     };
     replaceMethod(queue, 'drain', drain => (...args) => {

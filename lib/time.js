@@ -9,28 +9,41 @@ const { clearImmediate, clearTimeout, setImmediate, setTimeout } = require('node
 const now = performance.now.bind(performance);
 
 /**
- * Calls back after some time. It does not keep the process running.
+ * Calls back after some time.
  *
  * If the process was busy for longer, it first reads the data that arrived.
  *
+ * @param {number} ms
+ * @param {() => void} callback
+ * @param {{ ref?: boolean }} [options] - whether it keeps the process running; by default not
  * @returns {() => void} cancels this
  */
-function after(ms, callback) {
+function after(ms, callback, { ref = false } = {}) {
+    /** @type {NodeJS.Immediate | undefined} */
     let immediate;
     const timer = setTimeout(() => {
         immediate = setImmediate(callback);
-    }, ms).unref();
+    }, ms);
 
+    if (!ref) {
+        timer.unref();
+    }
     return () => {
         clearTimeout(timer);
         clearImmediate(immediate);
     };
 }
 
-/** Resolves after some time. */
-function pause(ms) {
+/**
+ * Resolves after some time.
+ *
+ * @param {number} ms
+ * @param {{ ref?: boolean }} [options] - as for `after`
+ * @returns {Promise<void>}
+ */
+function sleep(ms, options) {
     return new Promise(resolve => {
-        after(ms, resolve);
+        after(ms, resolve, options);
     });
 }
 
@@ -42,7 +55,7 @@ function pause(ms) {
  * @param {PromiseLike<T>} promise
  * @returns {Promise<T | undefined>} `undefined` when the time is over
  */
-function within(ms, promise) {
+function withTimeout(ms, promise) {
     return new Promise((resolve, reject) => {
         const cancel = after(ms, () => resolve(undefined));
         const settle = (/** @type {Function} */ how) => (/** @type {any} */ value) => {
@@ -53,8 +66,12 @@ function within(ms, promise) {
     });
 }
 
+/**
+ * @param {any} value
+ * @returns {value is Promise<any>}
+ */
 function isPromise(value) {
     return typeof value?.then === 'function';
 }
 
-module.exports = { after, isPromise, now, pause, within };
+module.exports = { after, isPromise, now, sleep, withTimeout };

@@ -5,7 +5,7 @@ const { mkdtempSync, rmSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freeTcpPort } = require('../../demo/support/ports.js');
+const { freeTcpPort } = require('../../testing/ports.js');
 const { createScene } = require('../helpers/broker-scene.js');
 const { monotonicNow, until } = require('../helpers/program.js');
 const { sleep } = require('../helpers/events.js');

@@ -4,7 +4,7 @@ const { spawnSync } = require('node:child_process');
 const { chromium } = require('playwright-core');
 
 const { Announcer } = require('../../index.js');
-const { freeTcpPort } = require('../../demo/support/ports.js');
+const { freeTcpPort } = require('../../testing/ports.js');
 const { Broker } = require('../helpers/broker.js');
 const { RunningCli, runCli } = require('../helpers/cli.js');
 const { createLogger } = require('../helpers/harness.js');

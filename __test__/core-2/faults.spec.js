@@ -3,7 +3,7 @@
 const { once } = require('node:events');
 const { connect, createServer } = require('node:net');
 
-const { freeTcpPort } = require('../../demo/support/ports.js');
+const { freeTcpPort } = require('../../testing/ports.js');
 const {
     Ledger,
     SERVICE,

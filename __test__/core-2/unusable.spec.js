@@ -1,6 +1,6 @@
 'use strict';
 
-const { freeTcpPort } = require('../../demo/support/ports.js');
+const { freeTcpPort } = require('../../testing/ports.js');
 const { UNREAD, createScene } = require('../helpers/core-2-scene.js');
 const { runScript } = require('../helpers/run-node.js');
 

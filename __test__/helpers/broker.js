@@ -8,7 +8,7 @@ const { join } = require('node:path');
 const { createInterface } = require('node:readline');
 const { Redis } = require('ioredis');
 
-const { freeTcpPort } = require('../../demo/support/ports.js');
+const { freeTcpPort } = require('../../testing/ports.js');
 const { monotonicNow, until } = require('./program.js');
 
 const DIST = join(__dirname, '..', '..', 'dist');

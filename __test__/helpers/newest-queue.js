@@ -5,7 +5,7 @@
 // needs core.
 
 const { ClusteredRedisQueue, RedisQueue } = require('@imqueue/core');
-const { pause, within } = require('../../lib/time.js');
+const { sleep, withTimeout } = require('../../lib/time.js');
 
 const ANSWER_LIMIT_MS = 2000;
 const MIN_ASK_PERIOD_MS = 1000;
@@ -64,7 +64,7 @@ class NewestQueue extends ClusteredRedisQueue {
 
         this.#watches.set(imq, removal);
         while (await answers(imq)) {
-            await pause(period);
+            await sleep(period);
             if (this.#watches.get(imq) !== removal) {
                 return;
             }
@@ -89,7 +89,7 @@ class NewestQueue extends ClusteredRedisQueue {
 
 async function answers(imq) {
     try {
-        return imq.available && (await within(ANSWER_LIMIT_MS, imq.writer.ping())) === 'PONG';
+        return imq.available && (await withTimeout(ANSWER_LIMIT_MS, imq.writer.ping())) === 'PONG';
     } catch {
         return false;
     }

@@ -5,7 +5,7 @@ const { get } = require('node:http');
 const { once } = require('node:events');
 const { createInterface } = require('node:readline');
 
-const { freeTcpPort } = require('../../demo/support/ports.js');
+const { freeTcpPort } = require('../../testing/ports.js');
 const { modulePath } = require('./broker.js');
 const { monotonicNow } = require('./program.js');
 

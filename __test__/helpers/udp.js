@@ -3,7 +3,7 @@
 const dgram = require('node:dgram');
 const { once } = require('node:events');
 
-const { freeUdpPort: freePort } = require('../../demo/support/ports.js');
+const { freeUdpPort: freePort } = require('../../testing/ports.js');
 
 /** Everything a test sends stays on this machine. */
 const LOOPBACK = '127.0.0.1';

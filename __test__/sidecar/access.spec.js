@@ -4,7 +4,7 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freeTcpPort } = require('../../demo/support/ports.js');
+const { freeTcpPort } = require('../../testing/ports.js');
 const { makeCertificates } = require('../helpers/kubernetes/authority.js');
 const { sleep } = require('../helpers/events.js');
 const { createScene } = require('../helpers/sidecar-scene.js');

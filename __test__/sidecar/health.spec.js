@@ -3,7 +3,7 @@
 const { once } = require('node:events');
 const { connect } = require('node:net');
 
-const { freeTcpPort } = require('../../demo/support/ports.js');
+const { freeTcpPort } = require('../../testing/ports.js');
 const { replicaOf } = require('../helpers/broker.js');
 const { HERE, createScene } = require('../helpers/sidecar-scene.js');
 const { Program, monotonicNow } = require('../helpers/program.js');

@@ -10,7 +10,7 @@ const { now } = require('../../demo/support/clock.js');
 const { generate } = require('../../demo/support/load.js');
 const { observeQueue } = require('../../demo/support/observe.js');
 const { serve, settings } = require('../../demo/support/parent.js');
-const { CalculatorClient } = require('../../demo/support/calculator.js');
+const { CalculatorClient } = require('../../testing/workload/calculator.js');
 const { follow, look } = require('./managers.js');
 
 /** A call without an answer is lost after this time. */

@@ -2,11 +2,11 @@
 'use strict';
 
 const { subscribe, unsubscribe } = require('node:diagnostics_channel');
-const { setTimeout: pause } = require('node:timers/promises');
+const { setTimeout: sleep } = require('node:timers/promises');
 
 const { RustUDPClusterManager } = require('../../index.js');
 const { endpointOf } = require('../../lib/server.js');
-const { within } = require('../../lib/time.js');
+const { withTimeout } = require('../../lib/time.js');
 const { findCore } = require('../redis.js');
 const { askBroker } = require('./ask-broker.js');
 const { addresses, socketsOn } = require('./host.js');
@@ -121,10 +121,11 @@ async function listen(/** @type {Settings} */ settings, /** @type {any} */ Redis
     manager.on('add', hear);
     manager.on('update', hear);
     try {
-        await pause(LISTEN_MS);
+        await sleep(LISTEN_MS);
         const sources = new Map(manager.servers.map(it => [endpointOf(it), it.source]));
         const brokers = [...heard.values()].map(async ({ answer, ...broker }) => {
-            const facts = answer && ((await within(ANSWER_MS, answer)) ?? { problem: 'timeout' });
+            const facts =
+                answer && ((await withTimeout(ANSWER_MS, answer)) ?? { problem: 'timeout' });
             return { ...broker, source: sources.get(broker.address) ?? 'relay', ...facts };
         });
         return {

@@ -5,7 +5,7 @@ const { mkdirSync } = require('node:fs');
 const { join } = require('node:path');
 const { promisify } = require('node:util');
 
-const { freeTcpPort } = require('./ports');
+const { freeTcpPort } = require('../../testing/ports');
 
 const READY = /Ready to accept connections/;
 const LOG_TIMEOUT_MS = 10_000;

@@ -6,7 +6,7 @@
 
 const EventEmitter = /** @type {any} */ (require('node:events'));
 
-const { after, now, pause, within } = require('../time.js');
+const { after, now, sleep, withTimeout } = require('../time.js');
 const { answers, cut, isConnected } = require('../queue-connections.js');
 const { replaceMethod } = require('../replace-method.js');
 
@@ -190,7 +190,7 @@ async function connectOne(siblings) {
         const [next] = siblings;
 
         // A queue that was never started connects with its first message.
-        await (next && !next.writer ? next.start() : pause(CONNECT_CHECK_MS));
+        await (next && !next.writer ? next.start() : sleep(CONNECT_CHECK_MS));
     }
     return connected;
 }
@@ -203,7 +203,7 @@ function goOnReading(queue) {
 
             await read();
             while (reader && queue.reader === reader && reader.status === 'ready') {
-                await pause(RETRY_MS);
+                await sleep(RETRY_MS);
                 await read();
             }
         });
@@ -265,7 +265,7 @@ function endInOrder(queue, siblings) {
         } else if (reader?.status === 'ready') {
             // The read loop ends after the read that is pending.
             queue.reader = undefined;
-            await within(LAST_READ_LIMIT_MS, endPendingRead(queue, reader)).catch(() => {});
+            await withTimeout(LAST_READ_LIMIT_MS, endPendingRead(queue, reader)).catch(() => {});
             reader.disconnect(false);
         }
         return destroy(...args);

@@ -16,7 +16,7 @@
 const { once } = require('node:events');
 
 const { errorText } = require('../logger.js');
-const { pause, within } = require('../time.js');
+const { sleep, withTimeout } = require('../time.js');
 const {
     ENDING_LIMIT_MS,
     answers,
@@ -51,7 +51,7 @@ class Guard {
     add(endpoint, add) {
         if (this.#endWatch(endpoint)) {
             // The queue of a leaving broker starts to end in the next turn. Wait for that.
-            return pause(0)
+            return sleep(0)
                 .then(() => whenEnded(endpoint))
                 .then(() => (this.#isDetached ? undefined : this.add(endpoint, add)));
         }
@@ -121,7 +121,7 @@ class Guard {
     async detach() {
         this.#isDetached = true;
         [...this.#watches.keys()].forEach(endpoint => this.#endWatch(endpoint));
-        await within(ENDING_LIMIT_MS, this.#leavingEnded);
+        await withTimeout(ENDING_LIMIT_MS, this.#leavingEnded);
     }
 
     async #askWhileSilent(queue, period, isMember, signal, remove) {
@@ -135,7 +135,7 @@ class Guard {
                 cut(queue);
                 remove();
             }
-            await pause(period);
+            await sleep(period);
         } while (!signal.aborted && isMember());
     }
 
@@ -160,7 +160,7 @@ class Guard {
             const unfollow = followConnections(queue, () => watch.abort());
 
             while (!watch.signal.aborted && (await answers(queue))) {
-                await pause(MIN_ASK_PERIOD_MS);
+                await sleep(MIN_ASK_PERIOD_MS);
             }
             unfollow();
             watch.abort();

@@ -1,3 +1,4 @@
+// @ts-check
 'use strict';
 
 const { createServer } = require('node:net');
@@ -6,7 +7,7 @@ const { createSocket } = require('node:dgram');
 const { once } = require('node:events');
 
 /** Linux uses higher ports for outgoing connections, which could take a free one. */
-const PORTS = [10_000, 32_768];
+const [MIN_PORT, MAX_PORT] = [10_000, 32_768];
 
 /** No port is given twice: the first program may use it later, or in another network namespace. */
 const given = new Set();
@@ -21,9 +22,10 @@ function freeUdpPort() {
     return freePort(port => createSocket('udp4').bind(port));
 }
 
+/** @param {(port: number) => import("node:events").EventEmitter & { close(): void }} listenAt */
 async function freePort(listenAt) {
     for (;;) {
-        const port = randomInt(...PORTS);
+        const port = randomInt(MIN_PORT, MAX_PORT);
         if (given.has(port)) {
             continue;
         }
@@ -31,7 +33,7 @@ async function freePort(listenAt) {
         const listener = listenAt(port);
         try {
             await once(listener, 'listening');
-        } catch (error) {
+        } catch (/** @type {any} */ error) {
             if (error.code === 'EADDRINUSE') {
                 continue;
             }

@@ -1,0 +1,43 @@
+// @ts-check
+'use strict';
+
+const { spawnSync } = require('node:child_process');
+const { existsSync } = require('node:fs');
+
+/** How to install Redis, by a file that shows the package manager. */
+const INSTALL_COMMANDS = {
+    '/usr/bin/apt-get': 'sudo apt-get install redis-server',
+    '/usr/bin/dnf': 'sudo dnf install valkey',
+    '/usr/bin/pacman': 'sudo pacman -S valkey',
+    '/sbin/apk': 'sudo apk add redis',
+    '/System/Library': 'brew install redis',
+};
+
+/**
+ * Finds a Redis server that runs on this machine.
+ *
+ * @param {string} [server] - a name or path. By default, `redis-server` or `valkey-server` of the PATH
+ * @returns {string} the command
+ * @throws {Error} with the code `ERR_NO_REDIS_SERVER`; the message says how to install one
+ */
+function findServer(server) {
+    const candidates = server ? [server] : ['redis-server', 'valkey-server'];
+    const found = candidates.find(
+        name => spawnSync(name, ['--version'], { env: process.env, timeout: 10_000 }).status === 0,
+    );
+
+    if (found) {
+        return found;
+    }
+    const problem = server
+        ? `Cannot run "${server}" (option "server").`
+        : 'There is no redis-server or valkey-server on the PATH.';
+    const [, install = 'conda install -c conda-forge redis-server'] =
+        Object.entries(INSTALL_COMMANDS).find(([file]) => existsSync(file)) ?? [];
+
+    throw Object.assign(new Error(`${problem} To install Redis:\n\n    ${install}\n`), {
+        code: 'ERR_NO_REDIS_SERVER',
+    });
+}
+
+exports.findServer = findServer;

@@ -1,0 +1,30 @@
+'use strict';
+
+// Loads @imqueue from the folder `IMQ_CORE_DIR`, or else from this checkout. Core 3.x is an ES
+// module, which Jest cannot `require`. So tests load this file in child processes.
+
+const { existsSync } = require('node:fs');
+const { createRequire } = require('node:module');
+const { join, resolve } = require('node:path');
+
+const directory = resolve(process.env.IMQ_CORE_DIR || join(__dirname, '..', '..'));
+
+/** Never falls back to a parent folder: a test would pass on another core than it names. */
+function load(name, file = '') {
+    if (!existsSync(join(directory, 'node_modules', name))) {
+        throw new Error(`${name} is not installed in ${directory}. Check IMQ_CORE_DIR.`);
+    }
+    return createRequire(join(directory, 'package.json'))(name + file);
+}
+
+module.exports = {
+    get core() {
+        return load('@imqueue/core');
+    },
+    get rpc() {
+        return load('@imqueue/rpc');
+    },
+    get coreVersion() {
+        return load('@imqueue/core', '/package.json').version;
+    },
+};
