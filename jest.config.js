@@ -1,9 +1,32 @@
 'use strict';
 
+/** Each folder of `__test__` with specs is a project. CONTRIBUTING.md says what they need. */
+function project(name, options) {
+    return {
+        displayName: name,
+        roots: [`<rootDir>/__test__/${name}`],
+        testMatch: ['**/*.spec.js'],
+        // Without Babel, a file is the same in Jest and in child processes. So c8 can merge them.
+        transform: {},
+        ...options,
+    };
+}
+
+const withRedis = { globalSetup: '<rootDir>/scripts/ensure-redis.js' };
+
 module.exports = {
-    // The rest of the repository is Rust, or is made by a build.
-    roots: ['<rootDir>/__test__'],
-    testMatch: ['**/*.spec.js'],
+    projects: [
+        project('unit'),
+        project('addon'),
+        project('package'),
+        project('redis', {
+            ...withRedis,
+            roots: ['<rootDir>/__test__/redis', '<rootDir>/examples'],
+        }),
+        project('broker', withRedis),
+        project('network', withRedis),
+        project('stress', withRedis),
+    ],
     // Specs wait for events, not for time, but some start processes and servers.
     testTimeout: 30_000,
     // Also with two cores, since specs wait most of the time.

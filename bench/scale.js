@@ -12,7 +12,7 @@ const { mkdtempSync, readFileSync, rmSync } = require('node:fs');
 const { connect } = require('node:net');
 const { setTimeout: sleep } = require('node:timers/promises');
 
-const { KubernetesApi } = require('../__test__/helpers/kubernetes-api');
+const { KubernetesApi } = require('../testing/workload/kubernetes/fake-api.js');
 const { Sidecar } = require('../__test__/helpers/sidecar');
 const { Calculator, CalculatorClient } = require('../testing/workload/calculator');
 const { freeUdpPort } = require('../testing/ports');

@@ -15,4 +15,4 @@ fi
 valgrind --error-exitcode=9 --smc-check=all-non-file --fair-sched=yes \
     --leak-check=full --show-leak-kinds=definite --errors-for-leak-kinds=definite \
     --suppressions=scripts/valgrind.supp \
-    "${1:-node}" --jitless __test__/life/whole-life.js
+    "${1:-node}" --jitless __test__/fixtures/valgrind-process.js

@@ -14,9 +14,9 @@ const { parseAllDocuments } = require('yaml');
 const { Fleet } = require('../../cli/fleet.js');
 const { writeMetrics } = require('../../cli/serve/metrics.js');
 const { modulePath } = require('../helpers/broker.js');
-const { createScene } = require('../helpers/hosts-scene.js');
+const { createFixture } = require('../helpers/lan-fixture.js');
 const { describeHosts } = require('../helpers/lan.js');
-const { describeModules } = require('../helpers/servers.js');
+const { describeModules } = require('./servers.js');
 
 const root = join(__dirname, '..', '..');
 
@@ -228,7 +228,7 @@ describeModules('the sidecar of the examples', () => {
 });
 
 describeHosts('the examples, when they are run', () => {
-    const scene = createScene(3);
+    const fixture = createFixture(3);
     let service;
 
     afterEach(() => service?.kill('SIGKILL'));
@@ -236,20 +236,20 @@ describeHosts('the examples, when they are run', () => {
     it.each(WORKLOADS.map(({ kind, spec }) => [kind, spec.template.spec.containers[0]]))(
         'should move the messages of a pod before it ends: %s',
         async (kind, redis) => {
-            const pod = await scene.kubernetes(3, [1, 2]);
+            const pod = await fixture.kubernetes(3, [1, 2]);
             const env = {
                 ...process.env,
                 ...Object.fromEntries(redis.env.map(({ name }) => [name, 'secret'])),
             };
             const run = (host, [file, ...args]) => {
                 const program = file.startsWith('/imqueue/') ? modulePath(basename(file)) : file;
-                const [command, ...rest] = [...scene.lan.within(host), program, ...args];
+                const [command, ...rest] = [...fixture.lan.within(host), program, ...args];
                 return execFileSync(command, rest, { encoding: 'utf8', env });
             };
             for (const host of [1, 2]) {
-                const broker = await scene.redis(host, { ...pod, ...server(redis.args) });
+                const broker = await fixture.redis(host, { ...pod, ...server(redis.args) });
                 if (kind === 'Deployment') {
-                    const sidecar = await scene.sidecar(host, [SIDECAR.args[0]], {
+                    const sidecar = await fixture.sidecar(host, [SIDECAR.args[0]], {
                         ...pod,
                         env: { ...env, ...pod.env },
                     });
@@ -270,13 +270,13 @@ describeHosts('the examples, when they are run', () => {
 
     it('should print which brokers join and leave: the service of compose', async () => {
         const { redis, service: example } = COMPOSE.services;
-        const [command, ...args] = [...scene.lan.within(1), ...example.command];
+        const [command, ...args] = [...fixture.lan.within(1), ...example.command];
         service = spawn(command, args, { cwd: root, stdio: ['ignore', 'pipe', 'inherit'] });
         const ended = once(service, 'close');
         const lines = createInterface({ input: service.stdout })[Symbol.asyncIterator]();
         await printed(lines, 'listening');
 
-        const broker = await scene.redis(2, server(redis.command));
+        const broker = await fixture.redis(2, server(redis.command));
         await printed(lines, 'joined 10.77.0.2:6379');
         broker.signal('SIGTERM');
         await printed(lines, 'left 10.77.0.2:6379');

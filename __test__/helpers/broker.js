@@ -9,7 +9,7 @@ const { createInterface } = require('node:readline');
 const { Redis } = require('ioredis');
 
 const { freeTcpPort } = require('../../testing/ports.js');
-const { monotonicNow, until } = require('./program.js');
+const { monotonicNow, waitFor } = require('../../testing/workload/wait.js');
 
 const DIST = join(__dirname, '..', '..', 'dist');
 
@@ -157,7 +157,7 @@ class Broker {
     /** Unloads a module. Resolves when its threads are gone: Linux lists them for a moment longer. */
     async unload(name) {
         await this.call('MODULE', 'UNLOAD', name);
-        await until(() => !this.threads.some(thread => thread.startsWith('imq')));
+        await waitFor(() => !this.threads.some(thread => thread.startsWith('imq')));
     }
 
     /**
@@ -180,7 +180,7 @@ class Broker {
     }
 
     /** What the process uses: threads, descriptors, and resident memory in KB. */
-    get vitals() {
+    get resourceUsage() {
         const status = readFileSync(`/proc/${this.pid}/status`, 'utf8');
         const count = name => Number(new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(status)[1]);
         return {

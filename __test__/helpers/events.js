@@ -1,5 +1,7 @@
 'use strict';
 
+const { sleep } = require('../../testing/workload/wait.js');
+
 // Reads the events that listen-process.js, announce-process.js and similar programs print.
 
 const isEvent =
@@ -25,7 +27,7 @@ async function fleetOf(program) {
 /** Resolves once a counter of a listener has reached `count`. */
 async function counterReaches(program, name, count) {
     while ((await program.ask('servers')).stats[name] < count) {
-        await new Promise(resolve => setTimeout(resolve, 20));
+        await sleep(20);
     }
 }
 
@@ -39,10 +41,6 @@ async function hearMore(programs) {
     );
 }
 
-function sleep(ms) {
-    return new Promise(resolve => setTimeout(resolve, ms));
-}
-
 module.exports = {
     counterReaches,
     fleetOf,
@@ -51,5 +49,4 @@ module.exports = {
     isAnnounced,
     isRemove,
     outcome,
-    sleep,
 };

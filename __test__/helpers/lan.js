@@ -4,7 +4,7 @@ const { execFileSync } = require('node:child_process');
 const { existsSync, readdirSync } = require('node:fs');
 
 const { Program } = require('./program.js');
-const { noNamespaces, unless } = require('./unless.js');
+const { noNamespaces, skipIf } = require('./skip-if.js');
 
 const NAMESPACES = '/run/netns';
 const NAMESPACE = /^imq-(\d+)-/;
@@ -115,7 +115,7 @@ class Lan {
     }
 
     /**
-     * Starts a script of this folder on a host.
+     * Starts a script of `fixtures/` on a host.
      *
      * @param {number} host - its number, from 1
      * @param {string} script - file name
@@ -179,7 +179,7 @@ class Lan {
 
 /** Like `describe`, for tests with a {@link Lan}. Skips them if this process cannot make one. */
 function describeHosts(title, body) {
-    unless(noNamespaces('network'), describe)(title, body);
+    skipIf(noNamespaces('network'), describe)(title, body);
 }
 
 /** Removes the namespaces of test runs that were killed. */

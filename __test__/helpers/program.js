@@ -17,7 +17,7 @@ class Program {
     #waiting = new Set();
 
     /**
-     * Starts a script of this folder.
+     * Starts a script of `fixtures/`.
      *
      * @param {string} script - file name
      * @param {object} [options] - what the script gets as its only argument
@@ -27,7 +27,12 @@ class Program {
      * @param {Record<string, string>} [how.env] - added to the environment
      */
     static start(script, options = {}, { node = process.execPath, within = [], env = {} } = {}) {
-        const line = [...within, node, join(__dirname, script), JSON.stringify(options)];
+        const line = [
+            ...within,
+            node,
+            join(__dirname, '..', 'fixtures', script),
+            JSON.stringify(options),
+        ];
         return new Program(line, { ...process.env, ...env });
     }
 
@@ -128,20 +133,4 @@ class Program {
     }
 }
 
-/** The time in ms, on the same clock as `at` in the lines of programs. */
-function monotonicNow() {
-    return Number(process.hrtime.bigint()) / 1e6;
-}
-
-/** Resolves once `condition` returns, or resolves with, something true. */
-async function until(condition, deadline = 10_000) {
-    const end = monotonicNow() + deadline;
-    while (!(await condition())) {
-        if (monotonicNow() > end) {
-            throw new Error(`not within ${deadline} ms: ${condition}`);
-        }
-        await new Promise(resolve => setTimeout(resolve, 5));
-    }
-}
-
-module.exports = { Program, monotonicNow, until };
+module.exports = { Program };

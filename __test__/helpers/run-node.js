@@ -2,6 +2,7 @@
 
 const path = require('node:path');
 const { execFile } = require('node:child_process');
+const { readdirSync } = require('node:fs');
 
 const ROOT = path.join(__dirname, '..', '..');
 
@@ -31,4 +32,12 @@ const runScript = (source, options) => runNode(['--eval', source], options);
 /** Runs source text as an ES module. */
 const runModule = (source, options) => runNode(['--input-type=module', '--eval', source], options);
 
-module.exports = { ROOT, runModule, runNode, runScript };
+/** The path of the native binding that `npm run build` has made. */
+function builtBinding() {
+    return path.join(
+        ROOT,
+        readdirSync(ROOT).find(name => name.endsWith('.node')),
+    );
+}
+
+module.exports = { ROOT, builtBinding, runModule, runNode, runScript };

@@ -1,13 +1,13 @@
 'use strict';
 
 const { spawn } = require('node:child_process');
-const { get } = require('node:http');
 const { once } = require('node:events');
+const { get } = require('node:http');
 const { createInterface } = require('node:readline');
 
 const { freeTcpPort } = require('../../testing/ports.js');
+const { monotonicNow } = require('../../testing/workload/wait.js');
 const { modulePath } = require('./broker.js');
-const { monotonicNow } = require('./program.js');
 
 /** A running `imq-announcer`, with its health port. */
 class Sidecar {

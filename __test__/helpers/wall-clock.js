@@ -17,7 +17,13 @@ class WallClock {
         const library = join(this.#directory, 'wall-clock.so');
 
         writeFileSync(this.#offset, Buffer.alloc(8));
-        execFileSync('cc', ['-shared', '-fPIC', '-o', library, join(__dirname, 'wall-clock.c')]);
+        execFileSync('cc', [
+            '-shared',
+            '-fPIC',
+            '-o',
+            library,
+            join(__dirname, '../fixtures/wall-clock.c'),
+        ]);
         this.env = { IMQ_TEST_CLOCK: this.#offset, LD_PRELOAD: library };
     }
 

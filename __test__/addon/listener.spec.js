@@ -1,0 +1,329 @@
+'use strict';
+
+const { sleep, waitForEvent } = require('../../testing/workload/wait.js');
+const { createCluster } = require('../helpers/harness.js');
+const { collect, startListener } = require('./fixture.js');
+
+const BROKER = { id: 'id-1', host: '10.0.0.1', port: 6379, interval: 1 };
+
+describe('a listening manager', () => {
+    let fleet;
+
+    afterEach(() => fleet.close());
+
+    it('should log where it listens', async () => {
+        fleet = await startListener();
+
+        expect(fleet.manager.listening).toBe(true);
+        expect(fleet.logger.info).toHaveBeenCalledWith(expect.stringContaining(`:${fleet.port}`));
+    });
+
+    it('should add a broker that joins, and remove it when it leaves', async () => {
+        fleet = await startListener();
+        const cluster = fleet.manager.init(createCluster());
+        const events = collect(fleet.manager);
+
+        await fleet.sender.up(BROKER);
+        await fleet.sender.up(BROKER);
+        await fleet.fence();
+        await fleet.sender.down(BROKER);
+        await fleet.fence();
+
+        const address = { host: '10.0.0.1', port: 6379 };
+        const server = { id: 'id-1', name: 'imq-broker', ...address, timeout: 1000 };
+        expect(events).toEqual([
+            ['add', { ...server, type: 'up' }],
+            ['remove', { ...server, type: 'down' }],
+        ]);
+        expect(cluster.add).toHaveBeenCalledWith({ ...server, type: 'up' });
+        expect(cluster.remove).toHaveBeenCalledWith(
+            { ...server, type: 'down', timeout: 0 },
+            { lapsed: false, leaving: true },
+        );
+    });
+
+    it('should keep a broker that restarts, in clusters too', async () => {
+        fleet = await startListener();
+        const cluster = fleet.manager.init(createCluster());
+        const updated = waitForEvent(fleet.manager, 'update');
+
+        await fleet.sender.up(BROKER);
+        await fleet.fence();
+        await fleet.sender.up({ ...BROKER, id: 'id-2' });
+        await fleet.sender.down(BROKER);
+
+        const [server, previousId] = await updated;
+        await fleet.fence();
+        expect([server.id, previousId]).toEqual(['id-2', 'id-1']);
+        expect(cluster.remove).not.toHaveBeenCalled();
+        expect(fleet.manager.servers).toContainEqual(expect.objectContaining({ guid: 'id-2' }));
+        expect(fleet.manager.stats().ignored.late).toBe(1);
+    });
+
+    it('should remove a silent broker between 0 and 100 ms after its deadline', async () => {
+        fleet = await startListener({ aliveTimeoutCorrection: 200 });
+        const interval = 0.1;
+        const deadline = 100 + 200 + 1;
+        const delays = [];
+
+        for (let number = 1; number <= 5; number += 1) {
+            const removed = waitForEvent(
+                fleet.manager,
+                'remove',
+                ({ id }) => id === `id-${number}`,
+            );
+            const before = performance.now();
+            await fleet.sender.up({ ...BROKER, id: `id-${number}`, interval });
+            const after = performance.now();
+            const [server] = await removed;
+
+            expect(server.type).toBe('up');
+            // Never too early, whatever the machine does.
+            expect(performance.now() - before).toBeGreaterThanOrEqual(deadline);
+            delays.push(performance.now() - after - deadline);
+        }
+        // A busy machine only delays: the quickest one is what the listener can do.
+        expect(Math.min(...delays)).toBeLessThan(100);
+    }, 20_000);
+
+    it('should keep a silent broker when the alive check is off', async () => {
+        fleet = await startListener({ aliveTimeoutCorrection: 0, useAliveCheck: false });
+        const events = collect(fleet.manager);
+
+        await fleet.sender.up({ ...BROKER, interval: 0 });
+        await fleet.fence();
+        // A sleep to prove that the broker stays. With the check, it would time out after 1 ms.
+        await sleep(100);
+
+        expect(events).toHaveLength(1);
+    });
+
+    it('should show its brokers with their last heartbeat', async () => {
+        fleet = await startListener();
+        const before = Date.now();
+        await fleet.sender.up({ ...BROKER, transport: 'tls' });
+        await fleet.fence();
+
+        const broker = fleet.manager.servers.find(({ guid }) => guid === 'id-1');
+        expect(broker).toEqual({
+            guid: 'id-1',
+            name: 'imq-broker',
+            host: '10.0.0.1',
+            port: 6379,
+            transport: 'tls',
+            lastSeen: expect.any(Number),
+            source: expect.stringMatching(/^127\.0\.0\.1:\d+$/),
+        });
+        expect(broker.lastSeen).toBeGreaterThanOrEqual(before - 1000);
+        expect(broker.lastSeen).toBeLessThanOrEqual(Date.now() + 1000);
+    });
+
+    it('should hear a broadcast', async () => {
+        fleet = await startListener();
+        const added = waitForEvent(fleet.manager, 'add');
+        await fleet.sender.send('imq-broker\tid-1\tup\t10.0.0.1:6379\t1', '127.255.255.255');
+
+        expect((await added)[0].id).toBe('id-1');
+    });
+
+    it('should track no more brokers than maxServers', async () => {
+        fleet = await startListener({ maxServers: 2 });
+        const events = collect(fleet.manager);
+
+        await fleet.sender.up(BROKER);
+        await fleet.fence();
+        await fleet.sender.up({ ...BROKER, id: 'id-2', port: 6380 });
+        await fleet.sender.down(BROKER);
+        await fleet.fence();
+
+        expect(events.map(([event, { id }]) => [event, id])).toEqual([
+            ['add', 'id-1'],
+            ['remove', 'id-1'],
+        ]);
+        expect(fleet.manager.stats().ignored.fleetFull).toBe(1);
+        expect(fleet.notices.codes('warn')).toContain('fleetFull');
+    });
+
+    it('should begin with an empty fleet after destroy and init', async () => {
+        fleet = await startListener();
+        await fleet.sender.up(BROKER);
+        await fleet.fence();
+        await fleet.manager.destroy();
+        expect(fleet.manager.servers).toEqual([]);
+
+        const listening = waitForEvent(fleet.manager, 'listening');
+        const cluster = fleet.manager.init(createCluster());
+        await listening;
+        expect(cluster.add).not.toHaveBeenCalled();
+
+        await fleet.sender.up(BROKER);
+        await fleet.fence();
+        expect(cluster.add).toHaveBeenCalledWith(expect.objectContaining({ id: 'id-1' }));
+    });
+
+    it('should share its brokers with a manager that has the same options', async () => {
+        fleet = await startListener();
+        await fleet.sender.up(BROKER);
+        await fleet.fence();
+
+        const other = await startListener({ port: fleet.port });
+        const cluster = other.manager.init(createCluster());
+        await fleet.fence();
+
+        expect(cluster.add).toHaveBeenCalledWith(expect.objectContaining({ id: 'id-1' }));
+        await other.close();
+        await fleet.fence();
+    });
+});
+
+const FAST_BROKER = { id: 'id-1', host: '10.0.0.1', port: 6379, interval: 0.1 };
+
+/** The rules of the fleet as far as they show in JavaScript, with real datagrams and real time. */
+describe('a fleet', () => {
+    let fleet;
+    let events;
+
+    beforeEach(() => start());
+
+    afterEach(() => fleet.close());
+
+    async function start(options) {
+        fleet = await startListener({ aliveTimeoutCorrection: 400, ...options });
+        events = collect(fleet.manager);
+    }
+
+    const changes = () => events.map(([event, { id, host }]) => [event, id, host].join(' '));
+    const warnings = () => fleet.notices.codes('warn');
+
+    /** Announces brokers twice in each interval. Returns a function that stops this. */
+    function keepAnnouncing(...brokers) {
+        const timer = setInterval(() => brokers.forEach(broker => fleet.sender.up(broker)), 50);
+        return () => clearInterval(timer);
+    }
+
+    it('should emit one remove and one add when a broker moves', async () => {
+        const moved = { ...FAST_BROKER, host: '10.0.0.2' };
+        const added = waitForEvent(fleet.manager, 'add', ({ host }) => host === moved.host);
+        await fleet.sender.up(FAST_BROKER);
+        const stop = keepAnnouncing(moved);
+        await added;
+        stop();
+
+        expect(changes()).toEqual([
+            'add id-1 10.0.0.1',
+            'remove id-1 10.0.0.1',
+            'add id-1 10.0.0.2',
+        ]);
+    });
+
+    it('should add a broker again after `down`, but not within a second', async () => {
+        await fleet.sender.up(FAST_BROKER);
+        await fleet.fence();
+        await fleet.sender.down(FAST_BROKER);
+        await fleet.sender.up(FAST_BROKER);
+        await fleet.fence();
+        expect(changes()).toEqual(['add id-1 10.0.0.1', 'remove id-1 10.0.0.1']);
+        expect(fleet.manager.stats().ignored.late).toBe(1);
+
+        const added = waitForEvent(fleet.manager, 'add', ({ id }) => id === FAST_BROKER.id);
+        const stop = keepAnnouncing(FAST_BROKER);
+        await added;
+        stop();
+    });
+
+    it('should lose each silent broker at its own deadline, and get all again at their next `up`', async () => {
+        const brokers = [1, 2, 3, 4, 5].map(number => ({
+            id: `id-${number}`,
+            host: `10.0.0.${number}`,
+            interval: number / 10,
+        }));
+        const announce = () => Promise.all(brokers.map(broker => fleet.sender.up(broker)));
+        const gone = waitForEvent(fleet.manager, 'remove', ({ id }) => id === 'id-5');
+        await announce();
+        await gone;
+        expect(changes().slice(5)).toEqual(
+            brokers.map(({ id, host }) => ['remove', id, host].join(' ')),
+        );
+        expect(fleet.manager.servers).toEqual([]);
+        expect(warnings()).toEqual(['fleetEmpty']);
+
+        await announce();
+        await fleet.fence();
+        expect(changes().slice(10).sort()).toEqual(changes().slice(0, 5).sort());
+    });
+
+    it('should drop a broker whose address another fleet announces', async () => {
+        await fleet.close();
+        await start({ name: ['blue', 'fence'] });
+        const cluster = fleet.manager.init(createCluster());
+        await fleet.sender.up({ ...FAST_BROKER, interval: 60, name: 'blue' });
+        await fleet.fence();
+        await fleet.sender.up({ ...FAST_BROKER, id: 'id-2', name: 'green' });
+        await fleet.fence();
+
+        expect(changes()).toEqual(['add id-1 10.0.0.1', 'remove id-1 10.0.0.1']);
+        // Without flags, so that the cluster does not keep the Redis that answers there.
+        expect(cluster.remove.mock.calls).toEqual([[expect.objectContaining({ id: 'id-1' })]]);
+    });
+
+    it('should have brokers of every name, unless the option `name` is set', async () => {
+        await fleet.sender.up({ id: 'staging', name: 'staging', host: '10.0.0.1' });
+        await fleet.sender.up({ id: 'production', name: 'production', host: '10.0.0.2' });
+        await fleet.fence();
+        expect(changes()).toEqual(['add staging 10.0.0.1', 'add production 10.0.0.2']);
+
+        await fleet.close();
+        await start({ name: ['production', 'fence'] });
+        await fleet.sender.up({ id: 'staging', name: 'staging', host: '10.0.0.1' });
+        await fleet.sender.up({ id: 'production', name: 'production', host: '10.0.0.2' });
+        await fleet.fence();
+        expect(changes()).toEqual(['add production 10.0.0.2']);
+        expect(fleet.manager.stats().ignored.name).toBe(1);
+        expect(warnings()).toEqual([]);
+    });
+});
+
+const DAY_MS = 24 * 60 * 60 * 1000;
+
+/** Some of these intervals are too long for `setTimeout`, and some are no numbers. */
+describe('an announced interval', () => {
+    let fleet;
+    let events;
+
+    beforeEach(async () => {
+        fleet = await startListener({ aliveTimeoutCorrection: 50 });
+        events = collect(fleet.manager);
+    });
+
+    afterEach(() => fleet.close());
+
+    const announce = interval => fleet.sender.up({ interval });
+
+    it.each(['86401', '3000000', '1e300', '1e308'])(
+        'should be limited to a day, with a warning: %s',
+        async interval => {
+            await announce(interval);
+            await announce(interval);
+            await fleet.fence();
+            // A sleep to prove that the broker does not time out.
+            await sleep(100);
+
+            expect(events).toEqual([['add', expect.objectContaining({ timeout: DAY_MS })]]);
+            expect(fleet.notices.codes('warn')).toEqual(['longInterval']);
+        },
+    );
+
+    it.each(['0', '-0', '0.0', '1e-300'])(
+        'should let a broker time out after the correction alone if it is zero: %s',
+        async interval => {
+            const added = new Promise(resolve => fleet.manager.once('add', resolve));
+            const removed = new Promise(resolve => fleet.manager.once('remove', resolve));
+            const started = performance.now();
+            await announce(interval);
+
+            expect((await added).timeout).toBe(0);
+            await removed;
+            expect(performance.now() - started).toBeGreaterThanOrEqual(51);
+        },
+    );
+});

@@ -1,0 +1,177 @@
+'use strict';
+
+const { sleep, waitForEvent } = require('../../testing/workload/wait.js');
+const { collect, startListener } = require('./fixture.js');
+
+const BROKERS = Array.from({ length: 500 }, (_, number) => ({
+    id: `id-${number}`,
+    host: `10.0.${number >> 8}.${number & 255}`,
+    interval: 1,
+}));
+const ROUNDS = 5;
+
+/** All brokers announce at the same moment, as they do when they were started together. */
+describe('five hundred brokers in one burst a second', () => {
+    let fleet;
+
+    afterEach(() => fleet.close());
+
+    async function hear(meanwhile) {
+        fleet = await startListener({ aliveTimeoutCorrection: 500 });
+        const events = collect(fleet.manager);
+        for (let round = 0; round < ROUNDS; round += 1) {
+            const next = sleep(1000);
+            await Promise.all(BROKERS.map(broker => fleet.sender.up(broker)));
+            meanwhile();
+            await next;
+        }
+        await fleet.fence();
+        return events;
+    }
+
+    it.each([
+        ['is idle', () => {}],
+        ['is busy most of the time', () => spin(900)],
+    ])(
+        'should all be added, and lose no datagram, while JavaScript %s',
+        async (_, work) => {
+            const events = await hear(work);
+
+            expect(events.filter(([event]) => event === 'add')).toHaveLength(BROKERS.length);
+            expect(events).toHaveLength(BROKERS.length);
+            const { kernelDrops, ups } = fleet.manager.stats();
+            expect({ kernelDrops, ups }).toEqual({
+                kernelDrops: 0,
+                // The last one is the fence.
+                ups: BROKERS.length * ROUNDS + 1,
+            });
+        },
+        20_000,
+    );
+});
+
+/** Keeps the thread busy. */
+function spin(ms) {
+    const end = performance.now() + ms;
+    while (performance.now() < end) {
+        // Only the time matters.
+    }
+}
+
+/** More than is delivered in one turn of the event loop. */
+const MANY = 700;
+
+describe('more changes than one turn of the event loop delivers', () => {
+    let fleet;
+
+    beforeEach(async () => {
+        fleet = await startListener();
+    });
+
+    afterEach(() => fleet.close());
+
+    /**
+     * Waits until everything is sent and read. There is no turn of the event loop that could
+     * deliver any of it.
+     */
+    const hasBeenRead = async () => {
+        for (let count = 0; count < 3; count += 1) {
+            await new Promise(process.nextTick);
+        }
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
+    };
+
+    it('should not hide a change that comes before the last of them is delivered', async () => {
+        const first = waitForEvent(fleet.manager, 'add');
+        const early = waitForEvent(fleet.manager, 'remove', ({ id }) => id === 'id-0');
+        const late = waitForEvent(fleet.manager, 'add', ({ id }) => id === 'late');
+
+        for (let number = 0; number < MANY; number += 1) {
+            const host = `10.0.${number >> 8}.${number & 255}`;
+            fleet.sender.up({ id: `id-${number}`, host, interval: 60 });
+        }
+        await hasBeenRead();
+        await first;
+        expect(fleet.manager.servers.length).toBeLessThan(MANY);
+        fleet.sender.up({ id: 'late', host: '10.1.0.1', interval: 60 });
+        fleet.sender.down({ id: 'id-0', host: '10.0.0.0' });
+        await hasBeenRead();
+
+        await early;
+        await late;
+        expect(fleet.manager.servers).toHaveLength(MANY);
+    });
+});
+
+describe('heartbeats of known brokers', () => {
+    let fleet;
+
+    beforeEach(async () => {
+        fleet = await startListener();
+    });
+
+    afterEach(() => fleet.close());
+
+    it('should not wake JavaScript', async () => {
+        const brokers = Array.from({ length: 10 }, (_, index) => ({
+            id: `id-${index}`,
+            host: `10.0.0.${index}`,
+            interval: 60,
+        }));
+        for (const broker of brokers) {
+            await fleet.sender.up(broker);
+        }
+        await fleet.fence();
+        const events = collect(fleet.manager);
+        const before = fleet.manager.stats();
+
+        for (let round = 0; round < 100; round += 1) {
+            await Promise.all(brokers.map(broker => fleet.sender.up(broker)));
+            await heard(before.ups + (round + 1) * brokers.length);
+        }
+
+        const after = fleet.manager.stats();
+        expect(after.ups - before.ups).toBe(1000);
+        expect(after.wakeups - before.wakeups).toBe(0);
+        expect(events).toEqual([]);
+    });
+
+    /** Polls the counters. It cannot wait for an event, since there must not be any. */
+    async function heard(ups) {
+        while (fleet.manager.stats().ups < ups) {
+            await new Promise(resolve => setImmediate(resolve));
+        }
+    }
+
+    it('should update lastSeen', async () => {
+        await fleet.sender.up();
+        await fleet.fence();
+        const [{ lastSeen }] = fleet.manager.servers;
+        // A sleep to tell two moments apart.
+        await sleep(20);
+
+        await fleet.sender.up();
+        await fleet.fence();
+
+        const broker = fleet.manager.servers.find(({ guid }) => guid === 'id-1');
+        expect(broker.lastSeen).toBeGreaterThan(lastSeen);
+    });
+});
+
+describe('lastSeen', () => {
+    it('should never be later than now', async () => {
+        const fleet = await startListener();
+        try {
+            // Reads it as soon as a broker is added. A time that is rounded up would be too late.
+            for (let port = 1; port <= 200; port += 1) {
+                const added = waitForEvent(fleet.manager, 'add', server => server.port === port);
+                await fleet.sender.up({ id: `id-${port}`, port, interval: 600 });
+                await added;
+                const { lastSeen } = fleet.manager.servers.find(server => server.port === port);
+                expect(Date.now() - lastSeen).toBeGreaterThanOrEqual(0);
+            }
+        } finally {
+            await fleet.close();
+        }
+    });
+});

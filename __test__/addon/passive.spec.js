@@ -1,0 +1,78 @@
+'use strict';
+
+const { waitFor } = require('../../testing/workload/wait.js');
+const { counterReaches } = require('../helpers/events.js');
+const { Program } = require('../helpers/program.js');
+const { onLinux } = require('../helpers/skip-if.js');
+const { LOOPBACK, LOOPBACK_BROADCAST, Sender, freePort } = require('../helpers/udp.js');
+
+/** Linux gives each unicast to one of the sockets on a port, and chooses it by the sender's port. */
+const SENDERS = 20;
+
+onLinux('elsewhere the option has no effect', describe)('a passive manager', () => {
+    let port;
+    let programs;
+    let sender;
+
+    beforeEach(async () => {
+        port = await freePort();
+        programs = [];
+        sender = new Sender(port);
+    });
+
+    afterEach(async () => {
+        sender.close();
+        await Promise.all(programs.map(program => program.kill()));
+    });
+
+    async function listen(options, script = 'listen-process.js') {
+        const program = Program.start(script, { port, ...options });
+        programs.push(program);
+        await program.line(({ event }) => event === 'listening');
+        return program;
+    }
+
+    /** Sends heartbeats of a broker until a listener has got one from `source`. */
+    async function announce(program, id, to, source = '') {
+        await waitFor(async () => {
+            await sender.send(`imq-broker\t${id}\tup\t${id}:6379\t60`, to);
+            const { servers } = await program.ask('servers');
+            return servers.some(server => server.guid === id && server.source.startsWith(source));
+        });
+    }
+
+    it('should hear broadcasts and unicasts while it is alone', async () => {
+        const passive = await listen({ passive: true });
+        await announce(passive, 'a', LOOPBACK_BROADCAST, LOOPBACK);
+        await announce(passive, 'b', LOOPBACK, LOOPBACK);
+    });
+
+    it('should hear what a service relays, and take nothing from it when stopped', async () => {
+        const service = await listen();
+        const passive = await listen({ passive: true });
+        await announce(passive, 'a', LOOPBACK, 'relay');
+        passive.signal('SIGSTOP');
+
+        const before = (await service.ask('servers')).stats;
+        const senders = Array.from({ length: SENDERS }, () => new Sender(port));
+        await Promise.all(senders.map(it => it.send('imq-broker\ta\tup\ta:6379\t60')));
+        senders.forEach(it => it.close());
+        await counterReaches(service, 'ups', before.ups + SENDERS);
+    });
+
+    it.each(['listen-process.js', 'core-listen-process.js'])(
+        'should leave unicasts to a service that starts while it is stopped: %s',
+        async script => {
+            const passive = await listen({ passive: true });
+            await announce(passive, 'a', LOOPBACK, LOOPBACK);
+            passive.signal('SIGSTOP');
+
+            const service = await listen({}, script);
+            const senders = Array.from({ length: SENDERS }, () => new Sender(port));
+            const ups = senders.map((it, id) => it.send(`imq-broker\t${id}\tup\tb${id}:6379\t60`));
+            await Promise.all(ups);
+            senders.forEach(it => it.close());
+            await service.some(SENDERS, ({ event }) => event === 'add');
+        },
+    );
+});

@@ -1,0 +1,144 @@
+'use strict';
+
+const { once } = require('node:events');
+const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+
+const { Announcer, RustUDPClusterManager } = require('../../index.js');
+const { waitFor, waitForEvent } = require('../../testing/workload/wait.js');
+const { createLogger } = require('../helpers/harness.js');
+const { sign } = require('../helpers/signature.js');
+const { Receiver, datagram } = require('../helpers/udp.js');
+const { startListener } = require('./fixture.js');
+
+const rows = require('../fixtures/signatures.json');
+
+const KEY = 'the key of these tests';
+const OTHER = 'a key that nobody knows';
+const HOUR = 3_600_000;
+
+const up = (id, more) => datagram({ id, transport: 'plain', ...more });
+
+describe('signed announcements', () => {
+    const directory = mkdtempSync(join(tmpdir(), 'imqueue-keys-'));
+    const keyFile = join(directory, 'keys');
+    let fleet;
+
+    beforeEach(() => writeFileSync(keyFile, `# our fleet\n${KEY}\n`));
+
+    afterEach(async () => {
+        await fleet?.close();
+        fleet = undefined;
+    });
+
+    afterAll(() => rmSync(directory, { recursive: true }));
+
+    /** Sends datagrams. Resolves with the reasons for which some were refused. */
+    async function distrustReasons(...contents) {
+        for (const content of contents) {
+            await fleet.sender.send(content);
+        }
+        // Announced under a port of its own.
+        const last = waitForEvent(fleet.manager, 'add', ({ id }) => id === 'last');
+        await fleet.sender.send(sign(up('last', { port: 1 }), KEY));
+        await last;
+        const { distrusted } = fleet.manager.stats();
+        return Object.keys(distrusted).filter(reason => distrusted[reason] > 0);
+    }
+
+    it('should match the examples in signatures.json', () => {
+        expect(rows).toHaveLength(6);
+        for (const { datagram: signed, key, time } of rows) {
+            const text = signed.split('\t').slice(0, 6).join('\t');
+            expect(sign(text, key, time)).toBe(signed);
+        }
+    });
+
+    it.each([
+        ['one that is not signed', () => [up('a')], 'unsigned'],
+        ['one with another key', () => [sign(up('a'), OTHER)], 'unknownKey'],
+        ['a changed address', () => [sign(up('a'), KEY).replace('10.0.0.1', '10.0.0.2')], 'forged'],
+        ['a clock that is an hour off', () => [sign(up('a'), KEY, Date.now() + HOUR)], 'clock'],
+        [
+            'a recording of an hour ago',
+            () => [sign(up('b'), KEY), sign(up('a'), KEY, Date.now() - HOUR)],
+            'recording',
+        ],
+    ])('should refuse %s', async (_, make, reason) => {
+        fleet = await startListener({ keyFile });
+        expect(await distrustReasons(...make())).toEqual([reason]);
+        expect(fleet.manager.servers.map(({ guid }) => guid)).not.toContain('a');
+        expect(fleet.notices.codes('warn')).toContain(reason);
+        expect(fleet.logger.warn.mock.calls.join()).not.toContain(KEY);
+    });
+
+    it('should not be required if `signatures` is "warn", but their lack causes a warning', async () => {
+        fleet = await startListener({ keyFile, signatures: 'warn' });
+        expect(await distrustReasons(up('a'))).toEqual(['unsigned']);
+        expect(fleet.manager.servers.map(({ guid }) => guid)).toContain('a');
+        expect(fleet.notices.codes('warn')).toContain('unsigned');
+    });
+
+    it('should be heard by a manager without a key', async () => {
+        fleet = await startListener();
+        const added = once(fleet.manager, 'add');
+        await fleet.sender.send(sign(up('a'), KEY));
+        await added;
+        const removed = once(fleet.manager, 'remove');
+        await fleet.sender.send(sign('imq-broker\ta\tdown\t10.0.0.1:6379\t0\tplain', KEY));
+        expect((await removed)[1]).toBe('leaving');
+    });
+
+    it('should be what an announcer with a key sends', async () => {
+        const receiver = await new Receiver().bind();
+        const destinations = [`127.0.0.1:${receiver.port}`];
+        const logger = createLogger();
+        const options = { host: 'redis', port: 6379, id: 'a', keyFile, destinations, logger };
+        const announcer = await new Announcer(options).start();
+        await announcer.stop();
+        const sent = await receiver.received(4);
+        receiver.close();
+
+        const texts = ['up\tredis:6379\t1\t', ...Array(3).fill('down\tredis:6379\t0\t')];
+        sent.forEach((content, place) => {
+            const time = content.split(':').at(-2);
+            expect(content).toBe(sign(`imq-broker\ta\t${texts[place]}`, KEY, time));
+        });
+        expect(new Set(sent).size).toBe(2);
+    });
+
+    it('should not keep a broker whose key is removed, even if it answers', async () => {
+        writeFileSync(keyFile, `${KEY}\n${OTHER}`);
+        fleet = await startListener({ keyFile, aliveTimeoutCorrection: 100 });
+        const removals = [];
+        let member;
+        fleet.manager.init({
+            add: server => (member = server),
+            find: () => member,
+            remove(_, removal) {
+                removals.push(removal);
+                member = removal && member;
+            },
+        });
+        await fleet.sender.send(sign(up('a', { interval: 0.2 }), OTHER));
+        await waitFor(() => removals.length === 1);
+        writeFileSync(keyFile, KEY);
+        await waitFor(() => removals.length === 2);
+        expect(removals).toEqual([{ lapsed: true, leaving: false }, undefined]);
+    });
+
+    it('should need a usable key file', () => {
+        const logger = createLogger();
+        const create = options => () => new RustUDPClusterManager({ logger, ...options });
+        const missing = join(directory, 'missing');
+        expect(create({ keyFile: missing })).toThrow(`the key file ${missing}: No such file`);
+        expect(create({ signatures: 'require' })).toThrow(/no keys: set the option "keyFile"/);
+        expect(create({ keyFile, signatures: 'maybe' })).toThrow(/'off', 'warn' or 'require'/);
+
+        writeFileSync(keyFile, 'my secret');
+        expect(create({ keyFile })).toThrow(
+            /the key in line 1 does not have 16 to 256 characters$/,
+        );
+    });
+});

@@ -1,0 +1,164 @@
+'use strict';
+
+const { execFileSync } = require('node:child_process');
+const { mkdtempSync, rmSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+
+const { freeTcpPort } = require('../../../testing/ports.js');
+const { monotonicNow, sleep, waitFor } = require('../../../testing/workload/wait.js');
+const { createFixture } = require('../fixture.js');
+const { describeModules } = require('../servers.js');
+
+describeModules('a Redis with an unusual setup', () => {
+    const fixture = createFixture();
+    let broker;
+    let directory;
+
+    beforeEach(() => {
+        directory = mkdtempSync(join(tmpdir(), 'imqueue-broker-files-'));
+    });
+
+    afterEach(() => rmSync(directory, { recursive: true }));
+
+    async function start(options) {
+        broker = await fixture.redis(options);
+    }
+
+    const plain = () => ({ address: broker.address, transport: 'plain' });
+
+    async function expectNothing() {
+        // A sleep to prove that nothing is announced.
+        await sleep(400);
+        expect(fixture.recorder.heard).toEqual([]);
+    }
+
+    it('should be announced without netlink, which the unit of Debian forbids', async () => {
+        const sandbox = join(directory, 'sandbox');
+        execFileSync('cc', ['-o', sandbox, join(__dirname, '../../fixtures/sandbox.c')]);
+        await start({ within: [sandbox] });
+        await fixture.recorder.up(plain());
+        await broker.send('SHUTDOWN', 'NOSAVE');
+        await fixture.recorder.down();
+    });
+
+    it('should not be announced if it has no command CONFIG', async () => {
+        await start({ config: ['--rename-command', 'CONFIG', ''] });
+        await broker.logged('CONFIG GET shows no port to announce');
+        await expectNothing();
+    });
+
+    it('should not be announced to other hosts if it listens on loopback only', async () => {
+        await start({ config: ['--bind', '127.0.0.1'], env: { SELECTED_INTERFACES: '' } });
+        await broker.logged('not announced: no');
+        await expectNothing();
+    });
+
+    it('should block signals in the threads of the module', async () => {
+        await start();
+        await fixture.recorder.up(plain());
+        const names = ['imq-udp', 'imq-watch'];
+        // A thread has its name once it runs.
+        await waitFor(() => names.every(name => broker.threads.includes(name)));
+        const masks = broker.signalMasks;
+        // SIGHUP, SIGINT, SIGUSR1, SIGUSR2, SIGALRM and SIGTERM.
+        const taken = [1, 2, 10, 12, 14, 15].reduce(
+            (mask, it) => mask | (1n << BigInt(it - 1)),
+            0n,
+        );
+        for (const name of names) {
+            expect(masks[name] & taken).toBe(taken);
+        }
+    });
+
+    it('should go on being announced while Redis has no descriptor left', async () => {
+        await start({ env: { REDIS_BROADCAST_INTERVAL: '0.2' } });
+        await fixture.recorder.up(plain());
+        // Opens the connection now. Later Redis could not accept it.
+        await broker.call('PING');
+        // Without descriptors, the module cannot list its addresses, which it does every 250 ms.
+        execFileSync('prlimit', ['--pid', String(broker.pid), '--nofile=3:']);
+        await sleep(800);
+        await broker.call('CONFIG', 'SET', 'timeout', '0');
+        await fixture.recorder.up(plain(), monotonicNow());
+        expect(fixture.recorder.heard.every(({ type }) => type === 'up')).toBe(true);
+    });
+
+    describe('with TLS', () => {
+        let files;
+        let tlsPort;
+
+        beforeEach(async () => {
+            tlsPort = await freeTcpPort();
+            files = ['key', 'crt'].map(name => join(directory, `redis.${name}`));
+            execFileSync(
+                'openssl',
+                [
+                    'req',
+                    '-x509',
+                    '-newkey',
+                    'ec',
+                    '-pkeyopt',
+                    'ec_paramgen_curve:prime256v1',
+                    '-nodes',
+                    '-subj',
+                    '/CN=redis',
+                    '-keyout',
+                    files[0],
+                    '-out',
+                    files[1],
+                ],
+                { stdio: 'ignore' },
+            );
+        });
+
+        const tls = () => ({ address: `127.0.0.1:${tlsPort}`, transport: 'tls' });
+
+        function startWithTls(options) {
+            return start({
+                ...options,
+                config: [
+                    '--tls-port',
+                    String(tlsPort),
+                    '--tls-auth-clients',
+                    'no',
+                    '--tls-key-file',
+                    files[0],
+                    '--tls-cert-file',
+                    files[1],
+                ],
+            });
+        }
+
+        it('should be announced with its TLS port where that is the only one', async () => {
+            await startWithTls({ port: 0 });
+            const { text } = await fixture.recorder.up(tls());
+            expect(text).toMatch(/\t1\ttls$/);
+            await broker.send('SHUTDOWN', 'NOSAVE');
+            await fixture.recorder.down({ address: tls().address });
+        });
+
+        it('should be announced with its plain port if it has both', async () => {
+            await startWithTls();
+            await fixture.recorder.up(plain());
+            expect(fixture.recorder.heard.every(({ transport }) => transport === 'plain')).toBe(
+                true,
+            );
+        });
+
+        it('should be announced with its TLS port if that is set, and not at all once that is closed', async () => {
+            await startWithTls({ env: { REDIS_BROADCAST_TLS: 'yes' } });
+            await fixture.recorder.up(tls());
+            const since = monotonicNow();
+            await broker.call('CONFIG', 'SET', 'tls-port', '0');
+            await broker.logged('CONFIG GET shows no port to announce');
+            await fixture.recorder.down({ address: tls().address }, since);
+        });
+
+        it('should not be announced with a plain port that it does not have', async () => {
+            await startWithTls({ args: ['tls', 'no'], port: 0 });
+            await broker.logged('CONFIG GET shows no port to announce');
+            await expectNothing();
+        });
+    });
+});

@@ -1,0 +1,63 @@
+'use strict';
+
+const { monotonicNow } = require('../../../testing/workload/wait.js');
+const { replicaOf } = require('../../helpers/broker.js');
+const { createFixture } = require('../fixture.js');
+const { describeModules, describeServers } = require('../servers.js');
+
+/** Each key takes a millisecond, so that loading takes longer than a second. */
+const SLOW = ['--key-load-delay', '1000'];
+
+const fixture = createFixture({
+    allowed: true,
+    env: { REDIS_BROADCAST_INTERVAL: '0.1', REDIS_BROADCAST_REPLICAS: '1' },
+});
+
+/** Starts a master with some keys. It is not announced. */
+async function startMaster(keys, options) {
+    const master = await fixture.redis({ ...options, module: null });
+    await master.call('DEBUG', 'POPULATE', String(keys));
+    return master;
+}
+
+describeServers('an announced replica that loads all data again', server => {
+    it('should be announced as `down` while it loads, and as `up` after that', async () => {
+        const master = await startMaster(1500, { server });
+        const config = [...SLOW, '--replica-lazy-flush', 'no'];
+        const replica = await fixture.redis({ config, server });
+        await replica.call('DEBUG', 'POPULATE', '500000');
+        const { id } = await fixture.recorder.up();
+        await replica.call('REPLICAOF', '127.0.0.1', String(master.port));
+
+        const { at: loaded } = await replica.logged('Finished with success');
+        const down = await fixture.recorder.down();
+        expect(loaded - down.at).toBeGreaterThan(1000);
+
+        const up = await fixture.recorder.up({}, down.at);
+        // The test may read the line of the log a little late.
+        expect(up.at - loaded).toBeGreaterThan(-20);
+        expect(up.at - loaded).toBeLessThan(1000);
+        expect(up.id).not.toBe(id);
+    });
+});
+
+describeModules('a replica that keeps its old data while it loads', () => {
+    it('should go on being announced, since it answers', async () => {
+        const master = await startMaster(1500, { config: ['--repl-backlog-size', '16384'] });
+        const replica = await fixture.redis({
+            config: [...SLOW, ...replicaOf(master), '--repl-diskless-load', 'swapdb'],
+        });
+        const { at: loaded } = await replica.logged('Finished with success');
+        const { at: known, id } = await fixture.recorder.up({}, loaded);
+        // The replica now misses more than the backlog has, so it loads all data again.
+        await master.call('MULTI');
+        await master.call('CLIENT', 'KILL', 'TYPE', 'replica');
+        await master.call('SET', 'large', 'x'.repeat(1e6));
+        await master.call('EXEC');
+
+        await replica.logged('Swapping active DB with loaded DB');
+        await fixture.recorder.up({ id }, monotonicNow());
+        const since = fixture.recorder.heard.filter(({ at }) => at > known);
+        expect(since.every(({ type }) => type === 'up')).toBe(true);
+    });
+});

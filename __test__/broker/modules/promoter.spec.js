@@ -1,0 +1,218 @@
+'use strict';
+
+const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+
+const { monotonicNow, sleep } = require('../../../testing/workload/wait.js');
+const { modulePath, replicaOf } = require('../../helpers/broker.js');
+const { sign } = require('../../helpers/signature.js');
+const { AT_ONCE_MS, createFixture } = require('../fixture.js');
+const { describeServers } = require('../servers.js');
+
+/** The module checks Redis every 200 ms, and its own addresses every 250 ms. */
+const FOLLOWED_MS = 1000;
+
+const OUR_THREADS = ['imq-udp', 'imq-watch'];
+
+describeServers('the module promoter', server => {
+    const fixture = createFixture({ server });
+
+    it('should have its name in MODULE LIST, and add no commands', async () => {
+        const broker = await fixture.redis({ allowed: true });
+        const modules = await broker.call('MODULE', 'LIST');
+        const commands = await broker.call('COMMAND', 'COUNT');
+        await broker.call('MODULE', 'UNLOAD', 'promoter');
+
+        expect(modules.map(([, name]) => name)).toContain('promoter');
+        expect(await broker.call('COMMAND', 'COUNT')).toBe(commands);
+    });
+
+    it('should announce Redis in the documented format, byte for byte', async () => {
+        const broker = await fixture.redis({ env: { REDIS_BROADCAST_INTERVAL: '0.2' } });
+        const { id, text } = await fixture.recorder.up();
+        expect(id).toMatch(/^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/);
+        expect(text).toBe(`imq-broker\t${id}\tup\t127.0.0.1:${broker.port}\t0.2\tplain`);
+
+        await broker.send('SHUTDOWN', 'NOSAVE');
+        const down = await fixture.recorder.down();
+        expect(down.text).toBe(`imq-broker\t${id}\tdown\t127.0.0.1:${broker.port}`);
+    });
+
+    it('should prefer its arguments to the environment, and log invalid settings', async () => {
+        const broker = await fixture.redis({
+            args: ['interval', '0.3', 'name', 'mine', 'colour', 'red'],
+            env: { REDIS_BROADCAST_INTERVAL: '7', REDIS_BROADCAST_TLS: 'perhaps' },
+        });
+        const up = await fixture.recorder.up({ address: broker.address });
+        expect(up).toMatchObject({ interval: '0.3', name: 'mine' });
+        await broker.logged('argument "colour" is ignored');
+        await broker.logged('REDIS_BROADCAST_TLS "perhaps": expected yes or no');
+    });
+
+    it('should sign with the key of the fleet, once there is one', async () => {
+        const directory = mkdtempSync(join(tmpdir(), 'imqueue-keys-'));
+        fixture.keep({ close: () => rmSync(directory, { recursive: true }) });
+        const keyFile = join(directory, 'keys');
+        const broker = await fixture.redis({ args: ['key-file', keyFile] });
+        await broker.logged(`not announced: the key file ${keyFile}: No such file`);
+        expect(fixture.recorder.heard).toEqual([]);
+
+        writeFileSync(keyFile, 'the key of this fleet');
+        const { text } = await fixture.recorder.up();
+        const [, six, time] = /^(.*\tplain)\t[0-9a-f]{4}:(\d+):/.exec(text);
+        expect(text).toBe(sign(six, 'the key of this fleet', time));
+    });
+
+    it('should announce once the data is loaded', async () => {
+        const first = await fixture.redis({ allowed: true, module: null });
+        await first.call('DEBUG', 'POPULATE', '200000', 'key', '100');
+        await first.call('SAVE');
+        await first.send('SHUTDOWN', 'NOSAVE');
+        await first.ended;
+        const broker = await fixture.redis({ dir: first.dir, wait: false });
+        await broker.logged('RDB memory usage');
+        // Redis accepts this while it loads, and notifies modules. Version 6.2 refuses it.
+        await broker.call('CONFIG', 'SET', 'timeout', '0').catch(() => {});
+        const { at: upAt } = await fixture.recorder.up({ address: broker.address });
+
+        const { at: ready } = await broker.logged('Ready to accept connections');
+        // The test may read the line of the log a little late.
+        expect(upAt).toBeGreaterThan(ready - 20);
+        expect(upAt).toBeLessThan(ready + FOLLOWED_MS);
+    });
+
+    it('should announce within 500 ms, even if Redis saves before it is ready', async () => {
+        // With this, Redis calls modules once a second, and also when it is ready.
+        const broker = await fixture.redis({ config: ['--appendonly', 'yes', '--hz', '1'] });
+        const { at: ready } = await broker.logged('Ready to accept connections');
+        const { at: upAt } = await fixture.recorder.up({ address: broker.address });
+        expect(upAt - ready).toBeLessThan(500);
+    });
+
+    it('should announce a changed port', async () => {
+        const broker = await fixture.redis({ env: { REDIS_BROADCAST_INTERVAL: '600' } });
+        await fixture.recorder.up({ address: broker.address });
+        const other = broker.port === 65_535 ? 65_534 : broker.port + 1;
+        const since = monotonicNow();
+        await broker.call('CONFIG', 'SET', 'port', String(other));
+
+        const down = await fixture.recorder.down({ address: broker.address });
+        const up = await fixture.recorder.up({ address: `127.0.0.1:${other}` });
+        expect(up.at - since).toBeLessThan(FOLLOWED_MS);
+        expect(down.at).toBeLessThan(up.at);
+    });
+
+    it('should start and stop announcing when `bind` changes', async () => {
+        const broker = await fixture.redis({ config: ['--bind', '::1'] });
+        await broker.logged('not announced: nothing listens at');
+        await broker.call('CONFIG', 'SET', 'bind', '127.0.0.1');
+
+        const { at: upAt } = await fixture.recorder.up({ address: broker.address });
+        await broker.call('CONFIG', 'SET', 'bind', '::1');
+        await fixture.recorder.down({ address: broker.address }, upAt);
+    });
+
+    it.each([
+        ['SHUTDOWN', broker => broker.send('SHUTDOWN', 'NOSAVE')],
+        ['SIGTERM', broker => broker.signal('SIGTERM')],
+        ['SIGINT', broker => broker.signal('SIGINT')],
+    ])('should announce `down` at once upon %s, also with a long interval', async (_, end) => {
+        const broker = await fixture.redis({ env: { REDIS_BROADCAST_INTERVAL: '600' } });
+        const { id } = await fixture.recorder.up({ address: broker.address });
+        const since = await end(broker);
+
+        const { code } = await broker.ended;
+        const down = await fixture.recorder.down({ address: broker.address, id });
+        expect(code).toBe(0);
+        expect(down.at - since).toBeLessThan(AT_ONCE_MS);
+        expect(fixture.recorder.heard.slice(1).map(({ type }) => type)).toEqual([
+            'down',
+            'down',
+            'down',
+        ]);
+    });
+
+    it('should announce `down` and end its threads when it is unloaded', async () => {
+        const broker = await fixture.redis({ allowed: true, module: null });
+        for (let times = 0; times < 2; times += 1) {
+            const since = monotonicNow();
+            await broker.call('MODULE', 'LOAD', modulePath('promoter.so'));
+            const { id } = await fixture.recorder.up({ address: broker.address }, since);
+            expect(broker.threads).toEqual(expect.arrayContaining(OUR_THREADS));
+
+            const unloaded = monotonicNow();
+            await broker.unload('promoter');
+            const down = await fixture.recorder.down({ id });
+            expect(down.at - unloaded).toBeLessThan(AT_ONCE_MS);
+        }
+        const end = fixture.recorder.heard.length;
+        // A sleep to prove that nothing is announced.
+        await sleep(300);
+        expect(fixture.recorder.heard).toHaveLength(end);
+    });
+
+    it('should not announce `down` when FLUSHALL makes Redis save', async () => {
+        const broker = await fixture.redis({
+            config: ['--save', '900', '1'],
+            env: { REDIS_BROADCAST_INTERVAL: '0.2' },
+        });
+        await fixture.recorder.up({ address: broker.address });
+        await broker.call('FLUSHALL');
+        await fixture.recorder.up({ address: broker.address }, monotonicNow() + 500);
+        expect(fixture.recorder.heard.every(({ type }) => type === 'up')).toBe(true);
+    });
+
+    it('should announce `down` before the final save, also right after FLUSHALL', async () => {
+        const broker = await fixture.redis({
+            allowed: true,
+            config: ['--save', '900', '1'],
+            env: { REDIS_BROADCAST_INTERVAL: '0.2' },
+        });
+        await fixture.recorder.up({ address: broker.address });
+        await broker.call('SELECT', '1');
+        // Redis gets no time to call modules between these commands.
+        broker.call('FLUSHALL').catch(() => {});
+        broker.call('DEBUG', 'POPULATE', '1000000').catch(() => {});
+        broker.call('SET', 'changed', '1').catch(() => {});
+        broker.call('SHUTDOWN').catch(() => {});
+
+        const down = await fixture.recorder.down({ address: broker.address });
+        expect(down.at).toBeLessThan(await broker.halfSaved());
+    });
+
+    it('should log why Redis does not start if it loads the module twice', async () => {
+        const config = ['--loadmodule', modulePath('promoter.so')];
+        const broker = await fixture.redis({ config, wait: false });
+        const { code } = await broker.ended;
+        expect(code).not.toBe(0);
+        expect(broker.log).toContain('promoter is not loaded: Redis already has a module');
+    });
+
+    it('should not announce a replica until it becomes the master', async () => {
+        const master = await fixture.redis();
+        await fixture.recorder.up({ address: master.address });
+        const replica = await fixture.redis({ config: replicaOf(master) });
+        await replica.logged('it is a replica');
+        // A sleep to prove that nothing is announced.
+        await sleep(500);
+        expect(fixture.recorder.heard.some(({ address }) => address === replica.address)).toBe(
+            false,
+        );
+
+        const since = monotonicNow();
+        await replica.call('REPLICAOF', 'NO', 'ONE');
+        const up = await fixture.recorder.up({ address: replica.address });
+        await master.call('REPLICAOF', '127.0.0.1', String(replica.port));
+        const down = await fixture.recorder.down({ address: master.address });
+        expect(Math.max(up.at, down.at) - since).toBeLessThan(FOLLOWED_MS);
+    });
+
+    it('should announce a replica if REDIS_BROADCAST_REPLICAS is set', async () => {
+        const replica = await fixture.redis({
+            config: ['--replicaof', '127.0.0.1', '1'],
+            env: { REDIS_BROADCAST_REPLICAS: '1' },
+        });
+        await fixture.recorder.up({ address: replica.address });
+    });
+});

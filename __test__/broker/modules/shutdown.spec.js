@@ -1,0 +1,166 @@
+'use strict';
+
+const { mkdirSync } = require('node:fs');
+const { join } = require('node:path');
+
+const { monotonicNow, sleep } = require('../../../testing/workload/wait.js');
+const { replicaOf } = require('../../helpers/broker.js');
+const { AT_ONCE_MS, createFixture } = require('../fixture.js');
+const { describeModules } = require('../servers.js');
+
+/** Blocks the main thread for a second, by ten sleeps. A signal ends one of them early. */
+const BUSY = [
+    ['MULTI'],
+    ['DEBUG', 'LOG', 'busy'],
+    ...Array(10).fill(['DEBUG', 'SLEEP', '0.1']),
+    ['DEBUG', 'LOG', 'idle'],
+    ['EXEC'],
+];
+
+describeModules('a Redis that takes its time to end', () => {
+    const fixture = createFixture({ allowed: true, env: { REDIS_BROADCAST_INTERVAL: '0.2' } });
+
+    /** The types of all announcements from the first `down` on. */
+    const fromFirstDown = () => {
+        const types = fixture.recorder.heard.map(({ type }) => type);
+        return types.slice(types.indexOf('down'));
+    };
+
+    it.each([
+        ['SHUTDOWN', broker => broker.send('SHUTDOWN', 'SAVE')],
+        ['SIGTERM', broker => broker.signal('SIGTERM')],
+    ])(
+        'should announce `down` before a long final save upon %s, and nothing after it',
+        async (_, end) => {
+            const broker = await fixture.redis({ config: ['--save', '900', '1'] });
+            await broker.call('DEBUG', 'POPULATE', '1000000');
+            await broker.call('SET', 'changed', '1');
+            await fixture.recorder.up({ address: broker.address });
+            const since = await end(broker);
+
+            const { code } = await broker.ended;
+            const down = await fixture.recorder.down();
+            expect(code).toBe(0);
+            expect(down.at - since).toBeLessThan(AT_ONCE_MS);
+            expect(down.at).toBeLessThan(await broker.halfSaved());
+            expect(fromFirstDown()).toEqual(['down', 'down', 'down']);
+        },
+    );
+
+    it('should announce `down` at once while its main thread is busy', async () => {
+        const broker = await fixture.redis();
+        await fixture.recorder.up({ address: broker.address });
+        BUSY.forEach(command => broker.call(...command).catch(() => {}));
+        await broker.logged('busy');
+        const since = broker.signal('SIGTERM');
+
+        const down = await fixture.recorder.down();
+        expect(down.at - since).toBeLessThan(AT_ONCE_MS);
+        const { at: idle } = await broker.logged('idle');
+        expect(down.at).toBeLessThan(idle);
+        await broker.ended;
+        expect(fromFirstDown()).toEqual(['down', 'down', 'down']);
+    });
+
+    it('should announce `up` again if it cannot end', async () => {
+        const broker = await fixture.redis({ config: ['--save', '900', '1'] });
+        const { id } = await fixture.recorder.up({ address: broker.address });
+        await broker.call('SET', 'changed', '1');
+        mkdirSync(join(broker.dir, 'dump.rdb'));
+        const since = broker.signal('SIGTERM');
+
+        await fixture.recorder.down({ id });
+        await broker.logged('Errors trying to shut down');
+        const up = await fixture.recorder.up({ address: broker.address }, since + AT_ONCE_MS);
+        expect(up.id).not.toBe(id);
+        expect(up.at - since).toBeLessThan(2000);
+    });
+
+    it('should stay announced through a short save, and not through a long one', async () => {
+        const broker = await fixture.redis();
+        await fixture.recorder.up({ address: broker.address });
+        await broker.call('SAVE');
+        await fixture.recorder.up({ address: broker.address }, monotonicNow() + 300);
+        expect(fixture.recorder.heard.every(({ type }) => type === 'up')).toBe(true);
+
+        await broker.call('DEBUG', 'POPULATE', '1000000');
+        await broker.call('SAVE');
+        const { id } = await fixture.recorder.down();
+        const up = await fixture.recorder.up({ address: broker.address }, monotonicNow());
+        // Services ignore an id that has just left.
+        expect(up.id).not.toBe(id);
+    });
+
+    it('should announce `down` while it hangs, and `up` after that', async () => {
+        const broker = await fixture.redis();
+        const { id } = await fixture.recorder.up({ address: broker.address });
+        const since = monotonicNow();
+        broker.call('DEBUG', 'SLEEP', '6.5').catch(() => {});
+        const down = await fixture.recorder.down({ id });
+        expect(down.at - since).toBeGreaterThan(4500);
+        expect(down.at - since).toBeLessThan(6500);
+        const up = await fixture.recorder.up({ address: broker.address }, down.at);
+        expect(up.id).not.toBe(id);
+    }, 20_000);
+
+    it('should announce `down` while it refuses writes', async () => {
+        const broker = await fixture.redis({ config: ['--save', '900', '1'] });
+        const { id } = await fixture.recorder.up({ address: broker.address });
+        await broker.call('SET', 'changed', '1');
+        mkdirSync(join(broker.dir, 'dump.rdb'));
+        await broker.call('BGSAVE');
+        await fixture.recorder.down({ id });
+        await broker.logged('it refuses writes');
+        await expect(broker.call('SET', 'changed', '2')).rejects.toThrow('MISCONF');
+    });
+
+    it('should announce `down` while it cannot write its append-only file', async () => {
+        // As on a full disk: no file may have over 512 KB.
+        const limit = ['sh', '-c', 'trap "" XFSZ; ulimit -f 1024; exec "$@"', 'sh'];
+        const config = ['--appendonly', 'yes'];
+        const broker = await fixture.redis({ config, within: limit });
+        const { id } = await fixture.recorder.up({ address: broker.address });
+        await broker.call('SET', 'large', 'x'.repeat(1_000_000));
+        await fixture.recorder.down({ id });
+        await broker.logged('it refuses writes');
+    });
+
+    it('should announce `down` while it waits for a replica, and `up` after SHUTDOWN ABORT', async () => {
+        const master = await fixture.redis();
+        const replica = await fixture.redis({ config: replicaOf(master) });
+        await replica.logged('Finished with success');
+        const { id } = await fixture.recorder.up({ address: master.address });
+        process.kill(replica.pid, 'SIGSTOP');
+        try {
+            await master.call('SET', 'changed', '1');
+            const since = await master.send('SHUTDOWN');
+            const down = await fixture.recorder.down({ id });
+            // The module checks Redis five times a second.
+            expect(down.at - since).toBeLessThan(500);
+            // A sleep to prove that nothing else is announced.
+            await sleep(500);
+            expect(fromFirstDown()).toEqual(['down', 'down', 'down']);
+
+            await master.call('SHUTDOWN', 'ABORT');
+            await fixture.recorder.up({ address: master.address }, monotonicNow());
+        } finally {
+            process.kill(replica.pid, 'SIGCONT');
+        }
+    });
+
+    it('should stay announced when a child process that saves is ended', async () => {
+        const broker = await fixture.redis({ config: ['--rdb-key-save-delay', '1000'] });
+        await broker.call('DEBUG', 'POPULATE', '10000');
+        await fixture.recorder.up({ address: broker.address });
+        await broker.call('BGSAVE');
+        const info = await broker.call('INFO', 'persistence');
+        expect(info).toContain('rdb_bgsave_in_progress:1');
+        const [, child] = /Background saving started by pid (\d+)/.exec(
+            (await broker.logged('Background saving started by pid')).text,
+        );
+        process.kill(Number(child), 'SIGTERM');
+
+        await fixture.recorder.up({ address: broker.address }, monotonicNow() + 400);
+        expect(fixture.recorder.heard.every(({ type }) => type === 'up')).toBe(true);
+    });
+});

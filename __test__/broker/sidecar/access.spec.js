@@ -1,0 +1,242 @@
+'use strict';
+
+const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+
+const { freeTcpPort } = require('../../../testing/ports.js');
+const { makeCertificates } = require('../../../testing/workload/kubernetes/certificates.js');
+const { sleep } = require('../../../testing/workload/wait.js');
+const { createFixture } = require('./fixture.js');
+
+describe('a sidecar that has to log in', () => {
+    const fixture = createFixture();
+    let directory;
+
+    beforeAll(() => {
+        directory = mkdtempSync(join(tmpdir(), 'imqueue-sidecar-'));
+    });
+
+    afterAll(() => rmSync(directory, { recursive: true }));
+
+    const file = (name, content) => {
+        const path = join(directory, name);
+        writeFileSync(path, content);
+        return path;
+    };
+
+    const protectedRedis = async () => {
+        const redis = await fixture.redis();
+        await redis.call('CONFIG', 'SET', 'requirepass', 'secret word');
+        return redis;
+    };
+
+    const reachUp = redis => fixture.recorder.up({ address: redis.address });
+
+    it('should use a password from the environment, or from a URL', async () => {
+        const redis = await protectedRedis();
+        const first = await fixture.sidecar(redis, [], {
+            env: { IMQ_ANNOUNCER_PASSWORD: 'secret word' },
+        });
+        const up = await reachUp(redis);
+        first.signal('SIGTERM');
+        await first.ended;
+
+        await fixture.sidecar(`redis://:secret%20word@${redis.address}`);
+        await fixture.recorder.up({ address: up.address }, up.at);
+    });
+
+    it('should read its password file again when the password changes', async () => {
+        const redis = await protectedRedis();
+        const path = file('password', 'old word\n');
+        const sidecar = await fixture.sidecar(redis, ['--password-file', path]);
+        await sidecar.logged(/error: .* not announced: it answers: WRONGPASS/);
+        expect(await sidecar.metric('announcing')).toBe(0);
+
+        file('password', 'secret word\n');
+        await reachUp(redis);
+        expect(sidecar.lines.join('\n')).not.toMatch(/(secret|old) word/);
+    });
+
+    it('should log the answer of Redis when it has no password', async () => {
+        const redis = await protectedRedis();
+        const sidecar = await fixture.sidecar(redis);
+        expect(await sidecar.logged(/not announced/)).toMatch(
+            /error: Redis at 127\.0\.0\.1:\d+: not announced: it answers: NOAUTH/,
+        );
+    });
+
+    const asUser = async (...rules) => {
+        const redis = await fixture.redis();
+        await redis.call(
+            'ACL',
+            'SETUSER',
+            'probe',
+            'on',
+            '>secret',
+            'resetkeys',
+            '-@all',
+            ...rules,
+        );
+        const args = ['--user', 'probe', '--password', 'secret', '--interval', '0.2'];
+        const sidecar = await fixture.sidecar(redis, args);
+        return { redis, sidecar };
+    };
+
+    it('should need no other commands than PING, ROLE and INFO', async () => {
+        const { redis, sidecar } = await asUser('+ping', '+role', '+info');
+        await reachUp(redis);
+        expect(sidecar.lines.filter(line => line.includes('warn'))).toEqual([]);
+    });
+
+    it('should also work without ROLE', async () => {
+        const { redis, sidecar } = await asUser('+ping', '+info');
+        const up = await reachUp(redis);
+        expect(sidecar.lines.filter(line => line.includes('warn'))).toEqual([]);
+
+        const master = await fixture.redis();
+        await redis.call('REPLICAOF', '127.0.0.1', String(master.port));
+        await fixture.recorder.down({ id: up.id });
+    });
+
+    it('should work with PING alone, and warn', async () => {
+        const { redis, sidecar } = await asUser('+ping');
+        const up = await reachUp(redis);
+        await sidecar.logged(/warn: Redis allows neither ROLE nor INFO/);
+
+        // After a crash, the Redis gets a new id.
+        redis.signal('SIGKILL');
+        await fixture.recorder.down({ id: up.id });
+        await redis.ended;
+        const again = await fixture.redis({ port: redis.port });
+        await again.call('ACL', 'SETUSER', 'probe', 'on', '>secret', '-@all', '+ping');
+        const other = await fixture.recorder.up({ address: up.address }, up.at + 400);
+        expect(other.id).not.toBe(up.id);
+    });
+
+    it('should log which permission is missing', async () => {
+        const { sidecar } = await asUser('+info');
+        await sidecar.logged(/error: .*NOPERM .*ping/);
+    });
+
+    it('should work if the commands INFO and ROLE are disabled', async () => {
+        const config = ['--rename-command', 'INFO', '', '--rename-command', 'ROLE', ''];
+        const { sidecar } = await fixture.announced([], { config });
+        await sidecar.logged(/warn: Redis allows neither ROLE nor INFO/);
+    });
+
+    it('should connect by a Unix socket', async () => {
+        const redis = await fixture.redis();
+        const socket = `unix://${join(redis.dir, 'redis.sock')}`;
+        await fixture.sidecar(socket, ['--advertise', redis.address]);
+        const up = await reachUp(redis);
+        expect(up.transport).toBe('plain');
+
+        const killed = redis.signal('SIGKILL');
+        const down = await fixture.recorder.down({ id: up.id });
+        expect(down.at - killed).toBeLessThan(250);
+    });
+
+    describe('to a Redis with TLS', () => {
+        let server;
+        let client;
+        let paths;
+        let redis;
+
+        beforeAll(() => {
+            [server, client] = [makeCertificates(['127.0.0.1']), makeCertificates(['127.0.0.1'])];
+            paths = {
+                ca: file('ca.crt', server.authority),
+                certificate: file('server.crt', server.cert),
+                key: file('server.key', server.key),
+                clientCa: file('client-ca.crt', client.authority),
+                clientCertificate: file('client.crt', client.cert),
+                clientKey: file('client.key', client.key),
+            };
+        });
+
+        const secureRedis = async () => {
+            const tlsPort = await freeTcpPort();
+            redis = await fixture.redis({
+                port: 0,
+                config: [
+                    '--tls-port',
+                    String(tlsPort),
+                    '--tls-cert-file',
+                    paths.certificate,
+                    '--tls-key-file',
+                    paths.key,
+                    '--tls-ca-cert-file',
+                    paths.clientCa,
+                ],
+            });
+            return `rediss://127.0.0.1:${tlsPort}`;
+        };
+
+        const asClient = () => [
+            '--tls-cert',
+            paths.clientCertificate,
+            '--tls-key',
+            paths.clientKey,
+        ];
+
+        it('should show its certificate, and announce the transport `tls`', async () => {
+            const url = await secureRedis();
+            const sidecar = await fixture.sidecar(url, ['--tls-ca', paths.ca, ...asClient()]);
+            const up = await fixture.recorder.up();
+            expect(up).toMatchObject({
+                address: url.replace('rediss://', ''),
+                transport: 'tls',
+            });
+            expect(await sidecar.metric('announcing')).toBe(1);
+        });
+
+        it('should not fill the log of Redis when it checks the port', async () => {
+            const url = await secureRedis();
+            await fixture.sidecar(url, ['--tls-ca', paths.ca, ...asClient()]);
+            await fixture.recorder.up();
+            const before = redis.lines.length;
+            await sleep(2000);
+            expect(redis.lines.slice(before)).toEqual([]);
+        });
+
+        it('should announce `down` at once when the Redis crashes', async () => {
+            const url = await secureRedis();
+            await fixture.sidecar(url, ['--tls-ca', paths.ca, ...asClient()]);
+            const up = await fixture.recorder.up();
+            const killed = redis.signal('SIGKILL');
+            const down = await fixture.recorder.down({ id: up.id });
+            expect(down.at - killed).toBeLessThan(250);
+        });
+
+        it('should log what is wrong without a certificate', async () => {
+            const url = await secureRedis();
+            const sidecar = await fixture.sidecar(url, ['--tls-ca', paths.ca]);
+            await sidecar.logged(/not announced: it cannot be reached: .*certificate/i);
+        });
+
+        it('should log what may be wrong if only one side uses TLS', async () => {
+            const url = await secureRedis();
+            const plain = await fixture.sidecar(url.replace('rediss', 'redis'));
+            await plain.logged(/not announced: it cannot be reached: .*rediss:\/\/ or --tls/);
+
+            const silent = await fixture.redis();
+            const secure = await fixture.sidecar(`rediss://127.0.0.1:${silent.port}`);
+            await secure.logged(/not announced: it cannot be reached: .*does this Redis use TLS/);
+        });
+
+        it('should refuse a server with a certificate of another authority', async () => {
+            const url = await secureRedis();
+            const args = ['--tls-ca', paths.clientCa, ...asClient()];
+            const sidecar = await fixture.sidecar(url, args);
+            await sidecar.logged(/not announced: it cannot be reached: invalid peer certificate/);
+        });
+
+        it('should accept the server name that --tls-name gives', async () => {
+            const url = await secureRedis();
+            const args = ['--tls-ca', paths.ca, '--tls-name', 'localhost', ...asClient()];
+            await fixture.sidecar(url, args);
+            await fixture.recorder.up();
+        });
+    });
+});

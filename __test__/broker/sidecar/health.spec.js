@@ -1,0 +1,340 @@
+'use strict';
+
+const { once } = require('node:events');
+const { connect } = require('node:net');
+
+const { freeTcpPort } = require('../../../testing/ports.js');
+const { monotonicNow, sleep } = require('../../../testing/workload/wait.js');
+const { replicaOf } = require('../../helpers/broker.js');
+const { isAdd, isRemove, outcome } = require('../../helpers/events.js');
+const { Program } = require('../../helpers/program.js');
+const { HERE, createFixture } = require('./fixture.js');
+
+/** How many crashes, and how many hangs, of a Redis are measured. */
+const CRASHES = Number(process.env.IMQ_TEST_CRASHES ?? 5);
+const HANGS = Number(process.env.IMQ_TEST_HANGS ?? 1);
+
+/** The sidecar announces `down` within 100 ms. A busy machine may need more. */
+const DOWN_MS = 100;
+const SLACK_MS = 150;
+
+/** The sidecar checks twice a second whether the Redis listens at its address. */
+const FOLLOWED_MS = 1000;
+
+const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/;
+
+describe('a Redis beside a sidecar', () => {
+    const fixture = createFixture();
+
+    it('should be announced again and again, in the same format as by the module', async () => {
+        const { redis, sidecar, up } = await fixture.announced(['--interval', '0.2']);
+
+        expect(up.text).toMatch(
+            new RegExp(`^imq-broker\t[^\t]+\tup\t127\\.0\\.0\\.1:${redis.port}\t0\\.2\tplain$`),
+        );
+        expect(up.id).toMatch(UUID);
+        const next = await fixture.recorder.up({ id: up.id }, up.at);
+        expect(next.at - up.at).toBeGreaterThan(100);
+        await sidecar.logged(new RegExp(`announced at 127\\.0\\.0\\.1:${redis.port} as ${up.id}`));
+    });
+
+    it('should be added and removed by our manager, and by that of @imqueue/core', async () => {
+        const options = { port: fixture.port };
+        const listeners = ['listen-process.js', 'core-listen-process.js'].map(script =>
+            Program.start(script, options),
+        );
+        try {
+            await Promise.all(listeners.map(it => it.line(({ event }) => event === 'listening')));
+            const { redis } = await fixture.announced();
+            await Promise.all(listeners.map(it => it.line(isAdd)));
+            const killed = redis.signal('SIGKILL');
+            const removes = await Promise.all(listeners.map(it => it.line(isRemove)));
+            removes.forEach(({ at }) => expect(at - killed).toBeLessThan(DOWN_MS + SLACK_MS));
+            expect(listeners.map(outcome)).toEqual(Array(2).fill({ adds: 1, removes: 1 }));
+        } finally {
+            await Promise.all(listeners.map(it => it.kill()));
+        }
+    });
+
+    it(
+        `should be announced as down at once when it crashes, ${CRASHES} times`,
+        async () => {
+            const delays = [];
+            let { redis, sidecar, up } = await fixture.announced(['--interval', '60']);
+            const ids = new Set();
+            for (let crash = 0; crash < CRASHES; crash += 1) {
+                ids.add(up.id);
+                const killed = redis.signal('SIGKILL');
+                const down = await fixture.recorder.down({ id: up.id }, killed);
+                delays.push(down.at - killed);
+                await redis.ended;
+                redis = await fixture.redis({ port: redis.port });
+                up = await fixture.recorder.up({ address: up.address }, down.at);
+            }
+            report('kill to down', delays);
+            expect(Math.max(...delays)).toBeLessThan(DOWN_MS + SLACK_MS);
+            // Each start of the Redis gets a new id.
+            expect(ids.size).toBe(CRASHES);
+            await sidecar.logged(/not announced: it cannot be reached: Connection re(fused|set)/);
+        },
+        10_000 + 2000 * CRASHES,
+    );
+
+    it(
+        'should be announced as down when it hangs, and as up when it answers again',
+        async () => {
+            const { redis, sidecar, up } = await fixture.announced([
+                '--interval',
+                '0.5',
+                '--redis-timeout',
+                '1',
+            ]);
+            const { address } = up;
+            const delays = [];
+            const ids = new Set([up.id]);
+            for (let hang = 0; hang < HANGS; hang += 1) {
+                const stopped = redis.signal('SIGSTOP');
+                const down = await fixture.recorder.down({ address }, stopped);
+                delays.push(down.at - stopped);
+                await sidecar.logged(/it has not answered for 1s/);
+                expect((await sidecar.ask('/readyz')).status).toBe(503);
+
+                redis.signal('SIGCONT');
+                // It has a new id, since services ignore the old one for a second.
+                ids.add((await fixture.recorder.up({ address }, down.at)).id);
+            }
+            expect(ids.size).toBe(HANGS + 1);
+            report('hang to down', delays);
+            expect(Math.min(...delays)).toBeGreaterThan(500);
+            expect(Math.max(...delays)).toBeLessThan(1500 + SLACK_MS);
+        },
+        10_000 + 4000 * HANGS,
+    );
+
+    it('should not be announced as up after a crash', async () => {
+        const { redis, up } = await fixture.announced(['--interval', '0.1']);
+        redis.signal('SIGKILL');
+        const down = await fixture.recorder.down({ id: up.id });
+        await sleep(500);
+        const later = fixture.recorder.heard.filter(
+            ({ at, type }) => at > down.at && type === 'up',
+        );
+        expect(later).toEqual([]);
+    });
+
+    it('should stay announced while a script keeps it busy for a second', async () => {
+        const { redis, up } = await fixture.announced(['--interval', '0.5'], {
+            config: ['--lua-time-limit', '100', '--busy-reply-threshold', '100'],
+        });
+        const began = await redis.send(
+            'EVAL',
+            'local t = redis.call("TIME")[1] + 1' +
+                ' while tonumber(redis.call("TIME")[1]) < t do end',
+            '0',
+        );
+        await fixture.recorder.up({ id: up.id }, began + 1200);
+        expect(fixture.recorder.heard.some(({ type }) => type === 'down')).toBe(false);
+    });
+
+    it('should stay announced when only its connection is closed', async () => {
+        const { redis, sidecar, up } = await fixture.announced(['--interval', '0.2']);
+        for (let time = 0; time < 5; time += 1) {
+            await redis.call('CLIENT', 'KILL', 'TYPE', 'normal', 'SKIPME', 'yes');
+            await sleep(60);
+        }
+        await fixture.recorder.up({ id: up.id }, monotonicNow());
+        expect(fixture.recorder.heard.some(({ type }) => type === 'down')).toBe(false);
+        expect(await sidecar.metric('redis_state{state="ready"}')).toBe(1);
+    });
+
+    it('should cause a warning when it refuses connections of services', async () => {
+        const { redis, sidecar } = await fixture.announced();
+        await redis.call('CONFIG', 'SET', 'maxclients', '1');
+        const client = connect(redis.port, '127.0.0.1').resume();
+        client.on('error', () => {});
+        await once(client, 'close');
+        await sidecar.logged(
+            /warn: Redis refuses connections of services: if it has no password.*maxclients/,
+        );
+    });
+
+    it('should be announced if it starts after the sidecar', async () => {
+        const redis = await fixture.redis();
+        redis.signal('SIGKILL');
+        await redis.ended;
+        const sidecar = await fixture.sidecar(redis);
+        await sidecar.logged(/Connection refused/);
+        const again = await fixture.redis({ port: redis.port });
+        await fixture.recorder.up({ address: again.address });
+    });
+
+    it('should not be announced while it loads', async () => {
+        const redis = await fixture.redis({ allowed: true });
+        await redis.call('DEBUG', 'POPULATE', '300', 'key', '100');
+        await redis.call('SAVE');
+        redis.signal('SIGKILL');
+        await redis.ended;
+        // Three seconds for 300 keys.
+        const slow = await fixture.redis({
+            port: redis.port,
+            config: [
+                '--dir',
+                redis.dir,
+                '--key-load-delay',
+                '10000',
+                '--loading-process-events-interval-bytes',
+                '1024',
+            ],
+            wait: false,
+        });
+        const sidecar = await fixture.sidecar(redis);
+        await sidecar.logged(/it is loading its data/);
+        expect(await sidecar.metric('redis_state{state="loading"}')).toBe(1);
+        const ready = await slow.logged('Ready to accept connections');
+        const up = await fixture.recorder.up();
+        expect(up.at).toBeGreaterThan(ready.at - 10);
+    });
+
+    it('should not be announced while it is a replica, but after a failover', async () => {
+        const { redis: master, up } = await fixture.announced(['--interval', '0.2']);
+        const replica = await fixture.redis({ config: replicaOf(master) });
+        const sidecar = await fixture.sidecar(replica, ['--interval', '0.2']);
+        await sidecar.logged(/it is a replica/);
+        expect(await sidecar.ask('/readyz')).toEqual({
+            status: 503,
+            body: expect.stringMatching(/^not announcing: it is a replica/),
+        });
+
+        await replica.call('REPLICAOF', 'NO', 'ONE');
+        const promoted = await fixture.recorder.up({ address: replica.address });
+        await master.call('REPLICAOF', '127.0.0.1', String(replica.port));
+        await fixture.recorder.down({ id: up.id });
+        const other = fixture.recorder.heard.filter(({ address }) => address === promoted.address);
+        expect(other[0].at).toBe(promoted.at);
+    });
+
+    it('should cause a line in the log for each change', async () => {
+        const { redis, sidecar, up } = await fixture.announced(['--interval', '0.2']);
+        let last = up;
+        for (let time = 0; time < 3; time += 1) {
+            await redis.call('REPLICAOF', '127.0.0.1', '1');
+            const down = await fixture.recorder.down({ id: last.id });
+            await redis.call('REPLICAOF', 'NO', 'ONE');
+            last = await fixture.recorder.up({ address: up.address }, down.at);
+            await sidecar.logged(new RegExp(`announced at .* as ${last.id}`));
+        }
+        const lines = sidecar.lines.map(line => /not announced|announced|started/.exec(line)[0]);
+        const change = ['not announced', 'announced'];
+        expect(lines).toEqual(['started', 'announced', ...change, ...change, ...change]);
+    });
+
+    it('should be announced as down while it listens on another port', async () => {
+        const { redis, sidecar, up } = await fixture.announced(['--interval', '0.5']);
+        const other = await freeTcpPort();
+        const moved = monotonicNow();
+        await redis.call('CONFIG', 'SET', 'port', String(other));
+        const down = await fixture.recorder.down({ id: up.id }, moved);
+        expect(down.at - moved).toBeLessThan(FOLLOWED_MS);
+        expect(await sidecar.logged(/nothing listens at/)).toMatch(
+            new RegExp(
+                `^imq-announcer: error: .*not announced: nothing listens at ${up.address}:` +
+                    '.*bind and port.*--advertise',
+            ),
+        );
+        expect(await sidecar.ask('/readyz')).toEqual({
+            status: 503,
+            body: expect.stringMatching(/^not announcing: nothing listens at 127\.0\.0\.1:\d+:/),
+        });
+        expect(await sidecar.metric('announcing')).toBe(0);
+
+        await redis.call('CONFIG', 'SET', 'port', String(redis.port));
+        const again = await fixture.recorder.up({ address: up.address }, down.at);
+        expect(again.id).not.toBe(up.id);
+        expect(sidecar.lines.filter(line => /nothing listens/.test(line)).length).toBe(1);
+    });
+
+    it('should not be announced at an address where nothing listens', async () => {
+        const redis = await fixture.redis();
+        const port = await freeTcpPort();
+        const sidecar = await fixture.sidecar(redis, ['--advertise', `127.0.0.1:${port}`]);
+        await sidecar.logged(/error: .*not announced: nothing listens at/);
+        await sleep(500);
+        expect(fixture.recorder.heard).toEqual([]);
+    });
+
+    it('should be announced without a check at an address of another host', async () => {
+        const redis = await fixture.redis();
+        const sidecar = await fixture.sidecar(redis, ['--advertise', '192.0.2.1:1']);
+        await fixture.recorder.up({ address: '192.0.2.1:1' });
+        expect(sidecar.lines.filter(line => /warn|error/.test(line))).toEqual([]);
+    });
+
+    it('should be announced as a replica with --replicas', async () => {
+        const master = await fixture.redis();
+        await fixture.announced(['--replicas'], { config: replicaOf(master) });
+    });
+
+    it('should be announced as down when a signal ends the sidecar', async () => {
+        for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT']) {
+            const { sidecar, up } = await fixture.announced(['--interval', '60']);
+            const asked = sidecar.signal(signal);
+            const down = await fixture.recorder.down({ id: up.id });
+            const ended = await sidecar.ended;
+            expect(ended).toMatchObject({ code: 0, signal: null });
+            expect(down.at - asked).toBeLessThan(50 + SLACK_MS);
+            expect(ended.at - asked).toBeLessThan(300 + SLACK_MS);
+            expect(sidecar.lines.at(-1)).toMatch(/ended by a signal/);
+        }
+    });
+
+    it('should stay announced when the terminal of a sidecar under nohup is closed', async () => {
+        const redis = await fixture.redis();
+        const args = ['--interval', '0.2'];
+        const sidecar = await fixture.sidecar(redis, args, { within: ['nohup'] });
+        const up = await fixture.recorder.up();
+        const asked = sidecar.signal('SIGHUP');
+        await fixture.recorder.up({ id: up.id }, asked + 500);
+    });
+
+    it('should be announced with the settings from the environment', async () => {
+        const redis = await fixture.redis();
+        await fixture.sidecar(redis, [], {
+            env: {
+                REDIS_BROADCAST_NAME: 'orders',
+                REDIS_BROADCAST_INTERVAL: '3',
+                REDIS_BROADCAST_TLS: 'yes',
+            },
+        });
+        const up = await fixture.recorder.up();
+        expect(up).toMatchObject({ name: 'orders', interval: '3', transport: 'tls' });
+    });
+
+    it('should be announced only on this host if loopback is selected', async () => {
+        const redis = await fixture.redis();
+        const env = { REDIS_BROADCAST_PORT: String(fixture.port), SELECTED_INTERFACES: '127' };
+        const sidecar = await fixture.sidecar(redis, ['--advertise', `:${redis.port}`], { env }, [
+            'broadcast',
+        ]);
+        const where = { address: redis.address, source: '127.0.0.1' };
+        const { at } = await fixture.recorder.up(where);
+        // The first one is counted before the second one is sent.
+        await fixture.recorder.up(where, at);
+        const sent = 'announcements_sent_total';
+        expect(await sidecar.metric(sent)).toBeGreaterThan(0);
+    });
+
+    it('should be announced to hosts on the port that REDIS_BROADCAST_PORT sets', async () => {
+        const redis = await fixture.redis();
+        const env = { REDIS_BROADCAST_PORT: String(fixture.port), IMQ_ANNOUNCER_TO: HERE };
+        await fixture.sidecar(redis, [], { env }, ['unicast']);
+        await fixture.recorder.up();
+    });
+});
+
+/** Prints the delays if there are many, as in a longer test by hand. */
+function report(what, delays) {
+    if (delays.length > 10) {
+        const sorted = delays.map(ms => ms.toFixed(1)).sort((a, b) => a - b);
+        process.stdout.write(`${what}, ms: ${sorted.join(' ')}\n`);
+    }
+}

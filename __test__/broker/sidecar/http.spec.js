@@ -1,0 +1,138 @@
+'use strict';
+
+const { connect } = require('node:net');
+
+const { waitFor } = require('../../../testing/workload/wait.js');
+const { Sidecar } = require('../../helpers/sidecar.js');
+const { HERE, createFixture } = require('./fixture.js');
+
+/**
+ * More than the 64 connections that the sidecar handles at a time, and fewer than the 128 that the
+ * system queues for it. The system would drop more, which then try again a second later.
+ */
+const SLOW_CLIENTS = 100;
+
+describe('what a sidecar answers', () => {
+    const fixture = createFixture();
+
+    it('should show that it runs, whether it announces, and how often', async () => {
+        const { redis, sidecar } = await fixture.announced(['--interval', '0.1']);
+
+        expect(await sidecar.ask('/healthz')).toEqual({ status: 200, body: 'alive\n' });
+        expect(await sidecar.ask('/readyz')).toEqual({
+            status: 200,
+            body: `announcing ${redis.address}\n`,
+        });
+        const sent = 'announcements_sent_total';
+        const before = await sidecar.metric(sent);
+        expect(before).toBeGreaterThan(0);
+        expect(await sidecar.metric('announcing')).toBe(1);
+        expect(await sidecar.metric('info{version="0.1.0",command="unicast"}')).toBe(1);
+
+        redis.signal('SIGKILL');
+        const down = await fixture.recorder.down();
+        expect(await sidecar.ask('/healthz')).toMatchObject({ status: 200 });
+        // The status changes after `down` is sent.
+        await waitFor(async () => (await sidecar.ask('/readyz')).status === 503);
+        await waitFor(async () => (await sidecar.metric('announcing')) === 0);
+
+        // Counters go on when the Redis starts again.
+        await redis.ended;
+        await fixture.redis({ port: redis.port });
+        await fixture.recorder.up({}, down.at);
+        await waitFor(async () => (await sidecar.metric(sent)) > before + 3);
+    });
+
+    it('should count announcements that could not be sent', async () => {
+        const redis = await fixture.redis();
+        const unknown = ['unicast', '--to', `nowhere.invalid,${HERE}:${fixture.port}`];
+        const sidecar = await fixture.sidecar(redis, ['--interval', '0.1'], {}, unknown);
+        await sidecar.logged(/warn: announcing to nowhere\.invalid:63000 failed/);
+        const failures = 'announcements_send_failures_total';
+        expect(await sidecar.metric(failures)).toBeGreaterThan(0);
+        await fixture.recorder.up();
+    });
+
+    it('should not be ready while it cannot reach any service', async () => {
+        const redis = await fixture.redis();
+        const sidecar = await fixture.sidecar(redis, ['--interval', '0.1'], {}, [
+            'unicast',
+            '--to',
+            'nowhere.invalid',
+        ]);
+        await sidecar.logged(/warn: announcing to nowhere\.invalid:63000 failed/);
+        await waitFor(async () => (await sidecar.ask('/readyz')).status === 503);
+        expect(await sidecar.ask('/readyz')).toMatchObject({
+            body: expect.stringMatching(/^not announcing: nowhere\.invalid:63000: /),
+        });
+    });
+
+    it('should refuse unknown paths, and other methods than GET', async () => {
+        const sidecar = await fixture.sidecar('127.0.0.1:1');
+        expect(await sidecar.ask('/')).toMatchObject({ status: 404 });
+        expect(await sidecar.ask('/metrics/x')).toMatchObject({ status: 404 });
+        const [answer] = await raw(
+            sidecar,
+            'POST /healthz HTTP/1.1\r\nhost: x\r\ncontent-length: 1000000\r\n\r\n',
+        );
+        expect(answer).toMatch(/^HTTP\/1\.1 405 /);
+    });
+
+    it('should refuse invalid requests, and requests that are too long', async () => {
+        const sidecar = await fixture.sidecar('127.0.0.1:1');
+        const [garbage] = await raw(sidecar, '\0\x01\x02 garbage\r\n\r\n');
+        expect(garbage).toMatch(/^(HTTP\/1\.1 400 .*|)/);
+        const [long] = await raw(sidecar, `GET /healthz HTTP/1.1\r\nx: ${'y'.repeat(100_000)}`);
+        expect(long).toMatch(/^(HTTP\/1\.1 4\d\d .*|)$/s);
+        expect(await sidecar.ask('/healthz')).toMatchObject({ status: 200 });
+    });
+
+    it('should close slow connections, and answer others meanwhile', async () => {
+        const { sidecar } = await fixture.announced(['--interval', '0.1']);
+        const slow = Array.from({ length: SLOW_CLIENTS }, () => raw(sidecar, 'GET /healthz HTT'));
+        const began = performance.now();
+        expect(await sidecar.ask('/healthz')).toMatchObject({ status: 200 });
+        expect(performance.now() - began).toBeLessThan(1000);
+        const ends = await Promise.all(slow);
+        ends.forEach(([, after]) => expect(after).toBeLessThan(7000));
+    });
+
+    it('should go on announcing while it is flooded with requests', async () => {
+        const { sidecar, up } = await fixture.announced(['--interval', '0.1']);
+        const slow = Array.from({ length: 300 }, () => raw(sidecar, 'GET /metrics HTTP/1.1\r\n'));
+        let last = up;
+        for (let round = 0; round < 10; round += 1) {
+            last = await fixture.recorder.up({ id: up.id }, last.at, 1000);
+        }
+        await sidecar.close();
+        await Promise.all(slow);
+    });
+
+    it('should end with an error if another program uses the port', async () => {
+        const first = await fixture.sidecar('127.0.0.1:1');
+        const args = ['--health-port', `127.0.0.1:${first.healthPort}`];
+        const second = new Sidecar(0, ['broadcast', ...args]);
+        expect(await second.ended).toMatchObject({ code: 2 });
+        expect(second.lines).toEqual([
+            expect.stringMatching(
+                /error: --health-port: cannot listen on 127\.0\.0\.1:\d+: Address already in use/,
+            ),
+        ]);
+    });
+});
+
+/** Sends bytes, and resolves with the answer and how long it took until the end. */
+async function raw({ healthPort }, bytes) {
+    const socket = connect(healthPort, '127.0.0.1');
+    const began = performance.now();
+    let answer = '';
+    socket.on('error', () => {});
+    socket.setEncoding('utf8').on('data', chunk => {
+        answer += chunk;
+    });
+    socket.write(bytes);
+    await new Promise(resolve => {
+        socket.once('close', resolve);
+    });
+    return [answer, performance.now() - began];
+}

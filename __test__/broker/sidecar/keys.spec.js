@@ -1,0 +1,119 @@
+'use strict';
+
+const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+
+const { monotonicNow, sleep, waitFor } = require('../../../testing/workload/wait.js');
+const { isAdd, isRemove } = require('../../helpers/events.js');
+const { Program } = require('../../helpers/program.js');
+const { createFixture } = require('./fixture.js');
+
+const OLD = 'the old key of this fleet';
+const NEW = 'the new key of this fleet';
+
+/** Key files are read every 2 s. A removed key is valid until the file was read twice. */
+const LOOKED_MS = 4500;
+/** The last delayed message arrives within 10 s. */
+const PATIENCE_MS = 20_000;
+
+/** The steps of docs/security.md, with three brokers and two services that send messages. */
+describe('a fleet that signs its announcements', () => {
+    const fixture = createFixture();
+    const directory = mkdtempSync(join(tmpdir(), 'imqueue-fleet-'));
+    const [brokerKeys, serviceKeys] = ['brokers', 'services'].map(name => join(directory, name));
+    const write = (...keys) => {
+        [brokerKeys, serviceKeys].forEach(file => writeFileSync(file, keys.join('\n')));
+    };
+    let brokers;
+    let services;
+
+    beforeEach(() => write(OLD));
+
+    afterAll(() => rmSync(directory, { recursive: true }));
+
+    const keep = program => fixture.keep({ close: () => program.kill(), program }).program;
+
+    async function start({ args = [], env = {} }) {
+        const all = ['--interval', '0.5', ...args];
+        brokers = await Promise.all(Array.from({ length: 3 }, () => fixture.announced(all)));
+        services = ['client', 'service'].map(name => {
+            const options = { core: '2', name, port: fixture.port };
+            return keep(Program.start('load-process.js', options, { env }));
+        });
+        const isConnected = ({ event }) => event === 'connected';
+        await Promise.all(services.map(service => service.some(3, isConnected)));
+        await services[0].ask('startLoad');
+    }
+
+    /** How many messages and answers were lost since the start. */
+    async function countLost() {
+        const [client] = services;
+        const { sent } = await client.ask('stopLoad');
+        const lost = async () => (await client.ask(`missing ${sent}`)).missing.length;
+
+        expect(sent).toBeGreaterThan(100);
+        await waitFor(async () => (await lost()) === 0, PATIENCE_MS).catch(() => {});
+        return lost();
+    }
+
+    const removed = () =>
+        services.flatMap(service => service.lines.filter(({ event }) => event === 'removed'));
+
+    it('should change its key without losing a broker or a message', async () => {
+        await start({
+            args: ['--key-file', brokerKeys],
+            env: { IMQ_FLEET_KEY_FILE: serviceKeys },
+        });
+        for (const keys of [[OLD, NEW], [NEW, OLD], [NEW]]) {
+            const before = monotonicNow();
+            write(...keys);
+            await sleep(LOOKED_MS);
+            const heard = await Promise.all(
+                brokers.map(({ redis }) =>
+                    fixture.recorder.up({ address: redis.address }, before + 2500),
+                ),
+            );
+            const ids = heard.map(({ text }) => text.split('\t')[6].split(':')[0]);
+            expect(new Set(ids).size).toBe(1);
+            const line = new RegExp(`signing with the key ${ids[0]}`);
+            await Promise.all(brokers.map(({ sidecar }) => sidecar.logged(line)));
+        }
+        expect(await countLost()).toBe(0);
+        expect(removed()).toEqual([]);
+    }, 60_000);
+
+    it('should be heard by services that have no key, also by those of @imqueue/core', async () => {
+        const listeners = ['listen-process.js', 'core-listen-process.js'].map(script =>
+            keep(Program.start(script, { port: fixture.port })),
+        );
+        await Promise.all(listeners.map(it => it.line(({ event }) => event === 'listening')));
+        const { sidecar } = await fixture.announced(['--key-file', brokerKeys]);
+        await Promise.all(listeners.map(it => it.line(isAdd)));
+        sidecar.signal('SIGTERM');
+        await Promise.all(listeners.map(it => it.line(isRemove)));
+    });
+
+    it('should begin to sign without losing a message', async () => {
+        await start({});
+        // Another service warns of brokers that do not sign yet, and uses them.
+        const options = { port: fixture.port, keyFile: serviceKeys };
+        const careful = { ...options, signatures: 'warn' };
+        const listener = keep(Program.start('listen-process.js', careful));
+        await listener.some(3, isAdd);
+        expect((await listener.ask('servers')).stats.distrusted.unsigned).toBeGreaterThan(0);
+
+        for (const { redis, sidecar } of brokers) {
+            sidecar.signal('SIGTERM');
+            await sidecar.ended;
+            const restarted = monotonicNow();
+            await fixture.sidecar(redis, ['--interval', '0.5', '--key-file', brokerKeys]);
+            await fixture.recorder.up({ address: redis.address }, restarted);
+        }
+        // Brokers announced `down` before their restart, so none of them timed out.
+        expect(new Set(removed().map(({ reason }) => reason))).toEqual(new Set(['leaving']));
+        const strict = keep(Program.start('listen-process.js', options));
+        await strict.some(3, isAdd);
+        expect(await countLost()).toBe(0);
+    }, 60_000);
+});

@@ -1,0 +1,58 @@
+'use strict';
+
+const { replicaOf } = require('../../helpers/broker.js');
+const { describeServers } = require('../servers.js');
+const { createFixture } = require('./fixture.js');
+
+describeServers('a sidecar', server => {
+    const fixture = createFixture();
+
+    it('should announce `up`, `down` after a crash, and `up` after the next start', async () => {
+        const { redis, sidecar, up } = await fixture.announced(['--interval', '60'], { server });
+        expect(sidecar.lines.filter(line => /warn|error/.test(line))).toEqual([]);
+
+        const killed = redis.signal('SIGKILL');
+        const down = await fixture.recorder.down({ id: up.id });
+        expect(down.at - killed).toBeLessThan(250);
+        await redis.ended;
+        await fixture.redis({ port: redis.port, server });
+        const next = await fixture.recorder.up({ address: up.address }, down.at);
+        expect(next.id).not.toBe(up.id);
+    });
+
+    it('should announce `down` when the server is shut down', async () => {
+        const { redis, up } = await fixture.announced(['--interval', '60'], { server });
+        const asked = await redis.send('SHUTDOWN', 'NOSAVE');
+        const down = await fixture.recorder.down({ id: up.id });
+        expect(down.at - asked).toBeLessThan(400);
+    });
+
+    it('should announce the new master after a failover', async () => {
+        const { redis: master, up } = await fixture.announced(['--interval', '0.2'], { server });
+        const replica = await fixture.redis({ config: replicaOf(master), server });
+        const sidecar = await fixture.sidecar(replica, ['--interval', '0.2']);
+        await sidecar.logged(/it is a replica/);
+        await replica.call('REPLICAOF', 'NO', 'ONE');
+        await fixture.recorder.up({ address: replica.address });
+        await master.call('REPLICAOF', '127.0.0.1', String(replica.port));
+        await fixture.recorder.down({ id: up.id });
+    });
+
+    it('should need no other commands than PING, ROLE and INFO', async () => {
+        const redis = await fixture.redis({ server });
+        await redis.call(
+            'ACL',
+            'SETUSER',
+            'probe',
+            'on',
+            '>secret',
+            '-@all',
+            '+ping',
+            '+role',
+            '+info',
+        );
+        const sidecar = await fixture.sidecar(redis, ['--user', 'probe', '--password', 'secret']);
+        await fixture.recorder.up({ address: redis.address });
+        expect(sidecar.lines.filter(line => /warn|error/.test(line))).toEqual([]);
+    });
+});

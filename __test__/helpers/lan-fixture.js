@@ -1,0 +1,91 @@
+'use strict';
+
+const { Broker } = require('./broker.js');
+const { UdpRecorder } = require('./udp-recorder.js');
+const { Lan } = require('./lan.js');
+const { Sidecar } = require('./sidecar.js');
+
+const PORT = 63_000;
+
+/**
+ * Makes hosts on a {@link Lan} for each test, starts programs there when the test asks for them,
+ * and ends all of them after it.
+ *
+ * @param {number} hosts - how many there are on the bridge
+ * @param {object} [usual] - options of each Redis, as `Broker.start` takes them
+ */
+function createFixture(hosts, usual) {
+    const things = [];
+    const keep = thing => {
+        things.push(thing);
+        return thing;
+    };
+
+    const fixture = {
+        /** Starts a Redis that other hosts may use. The command `within` runs it on the host. */
+        async redis(host, { config = [], within = [], ...options } = {}) {
+            return keep(
+                await Broker.start({
+                    config: ['--protected-mode', 'no', ...config],
+                    port: 6379,
+                    within: [...fixture.lan.within(host), ...within],
+                    ...usual,
+                    ...options,
+                }),
+            );
+        },
+
+        async sidecar(host, args, { env, within = [] } = {}) {
+            return keep(
+                await Sidecar.start(args, {
+                    env,
+                    within: [...fixture.lan.within(host), ...within],
+                }),
+            );
+        },
+
+        /**
+         * Starts a Kubernetes API on a host, with other hosts as its pods. Resolves with options
+         * that make a Redis or a sidecar run as in a pod, on any host.
+         */
+        async kubernetes(host, pods) {
+            const api = fixture.lan.run(host, 'kubernetes-api-process.js', {
+                host: `10.77.0.${host}`,
+            });
+            // It removes its files when it ends.
+            keep({ close: () => api.end() });
+            const { env } = await api.line(({ event }) => event === 'listening');
+            const ask = async (...question) => (await api.ask(JSON.stringify(question))).value;
+            for (const pod of pods) {
+                await ask('setPod', `pod-${pod}`, { ip: `10.77.0.${pod}` });
+            }
+            return { env, within: await ask('inPod', []) };
+        },
+
+        /** Records the announcements that a host receives. */
+        recorder: host =>
+            UdpRecorder.open(PORT, { run: (...args) => fixture.lan.run(host, ...args) }),
+
+        /** Starts our manager and that of `@imqueue/core` on every host. */
+        async listeners() {
+            const everywhere = Array.from({ length: hosts }, (_, index) => index + 1);
+            return [
+                ...(await fixture.lan.listen(everywhere)),
+                ...(await fixture.lan.listen(everywhere, {}, { script: 'core-listen-process.js' })),
+            ];
+        },
+    };
+
+    beforeEach(() => {
+        fixture.lan = new Lan(hosts);
+    });
+
+    afterEach(async () => {
+        await Promise.all(things.splice(0).map(thing => thing.close()));
+        await fixture.lan?.close();
+    });
+
+    return fixture;
+}
+
+module.exports = { createFixture };

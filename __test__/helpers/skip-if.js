@@ -1,0 +1,23 @@
+'use strict';
+
+const LINUX = process.platform === 'linux';
+
+/**
+ * Returns `declare`, which is `describe`, `it` or `test`. If there is a reason to skip, the result
+ * skips its tests, and adds the reason to the title.
+ */
+function skipIf(reason, declare) {
+    return reason ? (title, ...more) => declare.skip(`${title} (${reason})`, ...more) : declare;
+}
+
+/** The same for tests that need Linux for this reason. */
+function onLinux(reason, declare) {
+    return skipIf(!LINUX && reason, declare);
+}
+
+/** The reason why this process cannot make namespaces of a kind, or false. */
+function noNamespaces(kind) {
+    return !(LINUX && process.getuid() === 0) && `${kind} namespaces need root on Linux`;
+}
+
+module.exports = { noNamespaces, onLinux, skipIf };

@@ -1,0 +1,74 @@
+'use strict';
+
+const { Program } = require('./program.js');
+
+/** Records what is announced on a port: each datagram with its fields and its time. */
+class UdpRecorder {
+    #program;
+
+    /**
+     * Resolves once it listens.
+     *
+     * @param {number} port
+     * @param {object} [options]
+     * @param {string} [options.address] - records only what is sent to this address
+     * @param {(script: string, options: object) => Program} [options.run] - starts the script,
+     *     for example on another host
+     */
+    static async open(port, { address, run = (...args) => Program.start(...args) } = {}) {
+        const program = run('record-process.js', { address, port });
+        await program.line(({ event }) => event === 'listening');
+        return new UdpRecorder(program);
+    }
+
+    constructor(program) {
+        this.#program = program;
+    }
+
+    /** All datagrams so far. */
+    get heard() {
+        return this.#program.lines.filter(isDatagram).map(read);
+    }
+
+    /** Resolves with the first `up` after `since`, which is a time of `monotonicNow`. */
+    async up(where = {}, since = 0, deadline) {
+        return read(await this.#program.line(isWanted('up', where, since), deadline));
+    }
+
+    /** Resolves with the first `down` after `since`, without waiting for the others. */
+    async firstDown(where = {}, since = 0, deadline) {
+        return read(await this.#program.line(isWanted('down', where, since), deadline));
+    }
+
+    /** Resolves with the first `down` after `since`, once all three have come. */
+    async down(where = {}, since = 0, deadline) {
+        const [first] = await this.#program.some(3, isWanted('down', where, since), deadline);
+        return read(first);
+    }
+
+    async close() {
+        await this.#program.kill();
+    }
+}
+
+function isDatagram({ event }) {
+    return event === 'datagram';
+}
+
+function read({ at, source, text }) {
+    const [name, id, type, address, interval, transport] = text.split('\t');
+    return { address, at, id, interval, name, source, text, transport, type };
+}
+
+function isWanted(type, where, since) {
+    const wanted = Object.entries({ ...where, type });
+    return line => {
+        if (!isDatagram(line) || line.at <= since) {
+            return false;
+        }
+        const heard = read(line);
+        return wanted.every(([key, value]) => heard[key] === value);
+    };
+}
+
+module.exports = { UdpRecorder };

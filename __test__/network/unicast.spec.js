@@ -1,0 +1,109 @@
+'use strict';
+
+const { sleep } = require('../../testing/workload/wait.js');
+const { fleetOf, isAdd, isAnnounced, isRemove, outcome } = require('../helpers/events.js');
+const { Lan, describeHosts } = require('../helpers/lan.js');
+
+const POD = '10.77.0.2';
+const PROCESSES = [2, 2, 2, 2];
+
+/** For a longer test: IMQ_TEST_POD_SECONDS=60 npx jest __test__/network/unicast.spec.js */
+const SECONDS = Number(process.env.IMQ_TEST_POD_SECONDS ?? 5);
+
+const BROKERS = { brokers: 5, host: '10.77.0.1', port: 6379, interval: 0.1 };
+const OURS = { ...BROKERS, id: 'ours', destinations: [POD] };
+const ONE_PORT = { ...BROKERS, id: 'one-port', host: '10.77.0.3', destination: POD };
+
+const sum = numbers => numbers.reduce((total, number) => total + number, 0);
+
+describeHosts('four processes of a pod that brokers announce to by unicast', () => {
+    let lan;
+
+    beforeEach(() => {
+        lan = new Lan(2);
+    });
+
+    afterEach(() => lan?.close());
+
+    it(
+        `should all see the same fleet for ${SECONDS} s`,
+        async () => {
+            // The deadline is after eleven intervals: a process that hears only a part loses some.
+            const programs = await lan.listen(PROCESSES, { aliveTimeoutCorrection: 1000 });
+            const announcers = [
+                lan.run(1, 'announce-process.js', OURS),
+                lan.run(1, 'one-port-process.js', ONE_PORT),
+            ];
+            await Promise.all(announcers.map(announcer => announcer.line(isAnnounced)));
+            await Promise.all(programs.map(program => program.some(10, isAdd)));
+
+            const everybody = await fleetOf(programs[0]);
+            expect(everybody).toHaveLength(10);
+            for (let second = 0; second < SECONDS; second += 1) {
+                await sleep(1000);
+                const fleets = await Promise.all(programs.map(fleetOf));
+                expect(fleets).toEqual(Array(4).fill(everybody));
+            }
+            expect(programs.map(outcome)).toEqual(Array(4).fill({ adds: 10, removes: 0 }));
+
+            await Promise.all(announcers.map(announcer => announcer.end()));
+            await Promise.all(programs.map(program => program.some(10, isRemove)));
+        },
+        SECONDS * 1000 + 30_000,
+    );
+
+    it('should each hear only a part without the relay', async () => {
+        const programs = await lan.listen(PROCESSES, { relay: false });
+        const announcer = lan.run(1, 'announce-process.js', OURS);
+        await announcer.line(isAnnounced);
+
+        let datagrams = [0];
+        // The system gives each datagram to one of the four processes.
+        while (sum(datagrams) < 100) {
+            await sleep(100);
+            const answers = await Promise.all(programs.map(program => program.ask('servers')));
+            datagrams = answers.map(({ stats }) => stats.datagrams);
+        }
+        expect(Math.max(...datagrams)).toBeLessThan(0.6 * sum(datagrams));
+    });
+
+    it('should lose no broker while one process is stopped, and add none again that has left', async () => {
+        // Datagrams from a quarter of the source ports reach only the stopped process. A broker
+        // uses eight ports before its deadline. The probability that all of them are in this
+        // quarter is 0.25^8 = 1.5e-5.
+        const programs = await lan.listen(PROCESSES, { aliveTimeoutCorrection: 1500 });
+        const announcers = [OURS, { ...OURS, id: 'leaves', host: '10.77.0.4' }].map(options =>
+            lan.run(1, 'announce-process.js', options),
+        );
+        await Promise.all(programs.map(program => program.some(10, isAdd)));
+
+        const [stopped, ...others] = programs;
+        stopped.signal('SIGSTOP');
+        // Meanwhile the system buffers heartbeats for it that no other process hears.
+        await sleep(2000);
+        await announcers[1].end();
+        await Promise.all(others.map(program => program.some(5, isRemove)));
+        // Sleeps to prove that nothing else changes, now and after it goes on.
+        await sleep(2000);
+        stopped.signal('SIGCONT');
+        await stopped.some(5, isRemove);
+        await sleep(2000);
+        expect(programs.map(outcome)).toEqual(Array(4).fill({ adds: 10, removes: 5 }));
+
+        await announcers[0].end();
+        await Promise.all(programs.map(program => program.some(10, isRemove)));
+    });
+
+    it('should all hear a `down` that only one of them gets', async () => {
+        const programs = await lan.listen(PROCESSES);
+        const announcer = lan.run(1, 'announce-process.js', OURS);
+        await Promise.all(programs.map(program => program.some(5, isAdd)));
+
+        expect(await announcer.end()).toBe(0);
+        // The deadlines are five seconds away.
+        await Promise.all(programs.map(program => program.some(5, isRemove, 4000)));
+        for (const { lines } of programs) {
+            expect(lines.filter(isRemove).map(({ type }) => type)).toEqual(Array(5).fill('down'));
+        }
+    });
+});

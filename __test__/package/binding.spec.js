@@ -1,0 +1,211 @@
+'use strict';
+
+const { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { basename, join } = require('node:path');
+
+const { createExports } = require('../../lib/exports.js');
+const { version } = require('../../package.json');
+const { ROOT, builtBinding, runNode, runScript } = require('../helpers/run-node.js');
+const { onLinux } = require('../helpers/skip-if.js');
+
+const BUILT = builtBinding();
+const PLATFORM_PACKAGE = basename(BUILT, '.node').replace('.', '-');
+
+const cargo = readFileSync(join(ROOT, 'Cargo.toml'), 'utf8');
+const fromCargo = name => new RegExp(`^${name} = "(.*)"$`, 'm').exec(cargo)[1];
+
+describe('the native binding', () => {
+    let modules;
+
+    /** What npm would install, without a binary. */
+    beforeEach(() => {
+        modules = mkdtempSync(join(tmpdir(), 'imqueue-binding-'));
+        for (const name of ['binding.js', 'lib', 'package.json']) {
+            cpSync(join(ROOT, name), join(modules, 'imqueue-udp-cluster', name), {
+                recursive: true,
+            });
+        }
+    });
+
+    afterEach(() => rmSync(modules, { recursive: true }));
+
+    const addBinaryTo = name => cpSync(BUILT, join(modules, name, basename(BUILT)));
+
+    function setVersion(wanted) {
+        const manifest = JSON.stringify({ version: wanted });
+        writeFileSync(join(modules, 'imqueue-udp-cluster', 'package.json'), manifest);
+    }
+
+    /** Loads the binding in a process of its own; resolves with it as text, or with the error. */
+    async function load({ before = '', ...options } = {}) {
+        const file = join(modules, 'imqueue-udp-cluster', 'lib', 'native', 'load.js');
+        const { stdout, stderr } = await runScript(
+            `${before}
+            const { loadBinding } = require(${JSON.stringify(file)});
+            try {
+                console.log(JSON.stringify({ loaded: Object.keys(loadBinding()) }));
+            } catch ({ code, message }) {
+                console.log(JSON.stringify({ code, message }));
+            }`,
+            options,
+        );
+        expect(stderr).toBe('');
+        return JSON.parse(stdout);
+    }
+
+    it('should have the version of the package', () => {
+        expect(fromCargo('version')).toBe(version);
+        expect(require(BUILT).VERSION).toBe(version);
+    });
+
+    it('should not be loaded before the first manager is created', () => {
+        const loadBinding = jest.fn(() => {
+            throw new Error('no binary');
+        });
+        const { RustUDPClusterManager, clusterOptions } = createExports(loadBinding);
+
+        clusterOptions({ DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER: 'redis:6379' });
+        expect(loadBinding).not.toHaveBeenCalled();
+        expect(() => new RustUDPClusterManager()).toThrow('no binary');
+    });
+
+    const places = [
+        ['in the package', 'imqueue-udp-cluster'],
+        ['in the package for its platform', PLATFORM_PACKAGE],
+    ];
+
+    it.each(places)('should be found %s without the generated loader', async (_, place) => {
+        addBinaryTo(place);
+        rmSync(join(modules, 'imqueue-udp-cluster', 'binding.js'));
+
+        expect((await load()).loaded).toContain('Listener');
+    });
+
+    it('should be found where NAPI_RS_NATIVE_LIBRARY_PATH says', async () => {
+        const env = { NAPI_RS_NATIVE_LIBRARY_PATH: BUILT };
+
+        expect((await load({ env })).loaded).toContain('Listener');
+    });
+
+    it.each([...places, ['where NAPI_RS_NATIVE_LIBRARY_PATH says', 'elsewhere']])(
+        'should be refused if it has another version, found %s',
+        async (_, place) => {
+            addBinaryTo(place);
+            setVersion('9.8.7');
+            const file = join(modules, place, basename(BUILT));
+            const env = place === 'elsewhere' ? { NAPI_RS_NATIVE_LIBRARY_PATH: file } : {};
+            const { code, message } = await load({ env });
+
+            expect(code).toBe('ERR_NATIVE_BINDING');
+            expect(message).toContain(`version ${version}`);
+            expect(message).toContain(`${PLATFORM_PACKAGE}@9.8.7`);
+        },
+    );
+
+    it('should fail with an error that names the missing files and what to install', async () => {
+        const { code, message } = await load();
+
+        expect(code).toBe('ERR_NATIVE_BINDING');
+        expect(message).toContain(process.version);
+        expect(message).toContain(`  - Cannot find module './${basename(BUILT)}'\n`);
+        expect(message).toContain(`  - Cannot find module '${PLATFORM_PACKAGE}'\n`);
+        expect(message).toContain(`${PLATFORM_PACKAGE}, version ${version}`);
+        expect(message).not.toMatch(/wasi|Require stack|npm has a bug/);
+        expect(message).toContain(`Rust ${fromCargo('rust-version')}`);
+    });
+
+    it('should be refused if a bundler has replaced it by its path', async () => {
+        const file = join(modules, 'bundled.js');
+        writeFileSync(file, "module.exports = './addon-G5JBWJKK.node';");
+        const { message } = await load({ env: { NAPI_RS_NATIVE_LIBRARY_PATH: file } });
+
+        expect(message).toContain("'./addon-G5JBWJKK.node'");
+        expect(message).toContain('--loader:.node=copy');
+    });
+
+    it('should be found by the generated loader in a bundle that is an ES module', () => {
+        const source = readFileSync(join(ROOT, 'lib', 'native', 'load.js'), 'utf8');
+        const exported = {};
+        // Such a bundle has no `__dirname`.
+        new Function('require', 'exports', source)(
+            name => require(name.replace('../..', ROOT)),
+            exported,
+        );
+
+        expect(exported.loadBinding()).toBe(require('../../binding.js'));
+    });
+
+    it('should be looked for again after a failure', () => {
+        let loadBinding;
+        jest.isolateModules(() => {
+            ({ loadBinding } = require('../../lib/native/load.js'));
+            process.env.NAPI_RS_NATIVE_LIBRARY_PATH = join(modules, 'missing.node');
+            try {
+                expect(loadBinding).toThrow('missing.node');
+            } finally {
+                delete process.env.NAPI_RS_NATIVE_LIBRARY_PATH;
+            }
+        });
+        expect(loadBinding()).toHaveProperty('Listener');
+    });
+
+    describe('with the permission model', () => {
+        const permission = process.allowedNodeEnvironmentFlags.has('--permission')
+            ? '--permission'
+            : '--experimental-permission';
+        const source = `
+            try {
+                require('./lib/native/load.js').loadBinding();
+                console.log('loaded');
+            } catch (error) {
+                console.log(error.message);
+            }`;
+        const run = (...flags) =>
+            runNode([permission, `--allow-fs-read=${ROOT}`, ...flags, '--eval', source]);
+
+        it('should load with read access to the package and --allow-addons', async () => {
+            expect((await run('--allow-addons')).stdout).toBe('loaded\n');
+        });
+
+        it('should ask for --allow-addons', async () => {
+            expect((await run()).stdout).toContain('Add --allow-addons');
+        });
+    });
+
+    onLinux('only Linux has several C libraries', describe)('on Linux', () => {
+        it('should be the one for the C library of the process', async () => {
+            const before = whenRead('/proc/self/maps', "return '/lib/ld-musl-x86_64.so.1'");
+
+            expect((await load({ before })).message).toContain(
+                PLATFORM_PACKAGE.replace('gnu', 'musl'),
+            );
+        });
+
+        it('should be found without a full process report, which asks DNS about each connection', async () => {
+            // As in a distroless image.
+            const noLdd = whenRead('/usr/bin/ldd', "throw new Error('there is none')");
+            const { code } = await load({
+                before: `${noLdd}
+                    process.report.getReport = () => console.log('asked for a full report');
+                    process.on('exit', () => {
+                        require('node:assert').equal(process.report.excludeNetwork ?? false, false);
+                    });`,
+            });
+            expect(code).toBe('ERR_NATIVE_BINDING');
+        });
+    });
+});
+
+/** Source text that makes `readFileSync` run `action` when it reads this file. */
+function whenRead(file, action) {
+    return `
+        const fs = require('node:fs');
+        const { readFileSync } = fs;
+        fs.readFileSync = (file, ...more) => {
+            if (file === '${file}') {
+                ${action};
+            }
+            return readFileSync(file, ...more);
+        };`;
+}

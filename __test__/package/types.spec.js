@@ -1,0 +1,22 @@
+'use strict';
+
+const path = require('node:path');
+
+const { runNode } = require('../helpers/run-node.js');
+
+const TSC = require.resolve('typescript/bin/tsc');
+
+/** These projects also have wrong code, marked with @ts-expect-error. It must not compile. */
+describe('types', () => {
+    it.each(['commonjs', 'nodenext', 'core-3'])(
+        'should hold under %s',
+        async project => {
+            const config = path.join(__dirname, 'types', `tsconfig.${project}.json`);
+            const { stdout, code } = await runNode([TSC, '--project', config], { timeout: 60_000 });
+
+            expect(stdout).toBe('');
+            expect(code).toBe(0);
+        },
+        60_000,
+    );
+});

@@ -1,0 +1,230 @@
+'use strict';
+
+const { sleep } = require('../../../testing/workload/wait.js');
+const { fleetOf, isAdd, isRemove, outcome } = require('../../helpers/events.js');
+const { Sender } = require('../../helpers/udp.js');
+const { limitCpu } = require('./cpu-quota.js');
+const { lastHeard, lateness, median } = require('./deadlines.js');
+const { withProcesses } = require('./fixture.js');
+
+const BROKERS = 50;
+const STOP_MS = 8000;
+const TIMEOUT_MS = 60_000;
+
+// Deadlines are two seconds away.
+const BROKER = { brokers: BROKERS, host: '10.0.0.1', id: 'broker', port: 6379, interval: 1 };
+const LISTENER = { aliveTimeoutCorrection: 1000 };
+const PATIENCE_MS = 1000 + LISTENER.aliveTimeoutCorrection + 1;
+
+const isHealthy = ({ id }) => id.startsWith(BROKER.id);
+
+// These tests wait most of the time, so they run at the same time.
+describe('a listener that is kept from running', () => {
+    it.concurrent(
+        'should lose no broker when it is stopped for 8 s',
+        () =>
+            withProcesses(async processes => {
+                const listener = await processes.listen(LISTENER);
+                await processes.announce(BROKER);
+                const [before, meanwhile] = await Promise.all(
+                    ['before', 'meanwhile'].map((id, number) =>
+                        processes.announce({ ...BROKER, id, host: `10.0.1.${number}` }),
+                    ),
+                );
+                await listener.some(3 * BROKERS, isAdd);
+
+                await before.kill();
+                await fleetOf(listener);
+                listener.signal('SIGSTOP');
+                await sleep(STOP_MS / 2);
+                await meanwhile.kill();
+                await sleep(STOP_MS / 2);
+                listener.signal('SIGCONT');
+
+                const { at: resumed } = await listener.ask('servers');
+                const removes = await listener.some(2 * BROKERS, isRemove);
+                const after = name =>
+                    median(
+                        removes
+                            .filter(({ id }) => id.startsWith(name))
+                            .map(({ at }) => at - resumed),
+                    );
+                // Brokers that died before the stop time out one interval after it. The last
+                // heartbeats of the others were buffered, and count from now on.
+                expect(after('before')).toBeGreaterThan(900);
+                expect(after('before')).toBeLessThan(1100);
+                expect(after('meanwhile')).toBeGreaterThan(PATIENCE_MS - 100);
+                expect(after('meanwhile')).toBeLessThan(PATIENCE_MS + 100);
+
+                // A sleep to prove that the healthy brokers stay: one more deadline.
+                await sleep(PATIENCE_MS);
+                expect(outcome(listener)).toEqual({ adds: 3 * BROKERS, removes: 2 * BROKERS });
+                expect(removes.some(isHealthy)).toBe(false);
+                expect(await fleetOf(listener)).toHaveLength(BROKERS);
+                const { stats } = await listener.ask('servers');
+                expect(stats.kernelDrops).toBe(0);
+            }),
+        TIMEOUT_MS,
+    );
+
+    it.concurrent(
+        'should lose no broker when the whole host is stopped for 8 s',
+        () =>
+            withProcesses(async processes => {
+                const listener = await processes.listen(LISTENER);
+                const announcer = await processes.announce(BROKER);
+                await listener.some(BROKERS, isAdd);
+
+                const host = [listener, announcer];
+                host.forEach(program => program.signal('SIGSTOP'));
+                await sleep(STOP_MS);
+                host.forEach(program => program.signal('SIGCONT'));
+
+                // A sleep to prove that all brokers stay: two deadlines.
+                await sleep(2 * PATIENCE_MS);
+                expect(outcome(listener)).toEqual({ adds: BROKERS, removes: 0 });
+                expect(await fleetOf(listener)).toHaveLength(BROKERS);
+            }),
+        TIMEOUT_MS,
+    );
+
+    it.concurrent.each([
+        ['up', { useAliveCheck: false }, { id: 'gone', host: '10.0.0.99' }, [2, isAdd]],
+        ['down', {}, { id: 'there' }, [1, isRemove]],
+    ])(
+        'should relay no "%s" that arrived while it was stopped',
+        (kind, options, broker, expected) =>
+            withProcesses(async processes => {
+                const copies = await processes.receiveCopies();
+                const listener = await processes.listen(options);
+                const sender = new Sender(processes.port);
+                await sender.up({ id: 'there', interval: 60 });
+                await copies.received(1);
+                await listener.some(1, isAdd);
+
+                listener.signal('SIGSTOP');
+                // The signal needs some time to stop all threads.
+                await sleep(500);
+                await sender[kind]({ interval: 60, ...broker });
+                sender.close();
+                // After this time, other listeners may already have heard a later announcement.
+                await sleep(2500);
+                listener.signal('SIGCONT');
+
+                await listener.some(...expected);
+                const { stats } = await listener.ask('servers');
+                expect(stats.relayed).toBe(1);
+            }),
+        TIMEOUT_MS,
+    );
+
+    it.concurrent(
+        'should relay nothing that arrived while it was stopped for little more than 1 s',
+        () =>
+            withProcesses(async processes => {
+                const copies = await processes.receiveCopies();
+                const listener = await processes.listen();
+                const sender = new Sender(processes.port);
+                await sender.up({ id: 'there', interval: 60 });
+                await copies.received(1);
+                await listener.some(1, isAdd);
+
+                for (const port of [1, 2, 3, 4, 5, 6]) {
+                    listener.signal('SIGSTOP');
+                    // The signal needs some time to stop all threads.
+                    await sleep(500);
+                    await sender.up({ id: `gone-${port}`, port, interval: 60 });
+                    // After more than a second in all, other listeners have forgotten a `down`.
+                    await sleep(800);
+                    listener.signal('SIGCONT');
+                    await listener.some(port + 1, isAdd);
+                }
+                sender.close();
+
+                const { stats } = await listener.ask('servers');
+                expect(stats.relayed).toBe(1);
+            }),
+        TIMEOUT_MS,
+    );
+
+    it.concurrent(
+        'should emit only the final changes after its main thread was blocked for 10 s',
+        () =>
+            withProcesses(async processes => {
+                const listener = await processes.listen(LISTENER);
+                await processes.announce(BROKER);
+                const [crashes, leaves] = await Promise.all(
+                    ['crashes', 'leaves'].map((id, number) =>
+                        processes.announce({ ...BROKER, brokers: 0, id, port: 1 + number }),
+                    ),
+                );
+                await listener.some(BROKERS + 2, isAdd);
+                const before = await listener.ask('servers');
+
+                const blocked = listener.ask('block 10000', 20_000);
+                await crashes.kill();
+                await leaves.end();
+                await processes.announce({ ...BROKER, brokers: 0, id: 'comes', port: 3 });
+                const passes = await processes.announce({
+                    ...BROKER,
+                    brokers: 0,
+                    id: 'passes',
+                    port: 4,
+                });
+                await passes.end();
+                const { at, stats } = await blocked;
+
+                // The network thread has processed everything meanwhile.
+                expect(stats.ups - before.stats.ups).toBeGreaterThan(8 * BROKERS);
+                expect(stats).toMatchObject({ added: BROKERS + 4, removed: 3, evicted: 1 });
+
+                await listener.line(({ event, id }) => event === 'add' && id === 'comes');
+                // A sleep to prove that nothing else changes: one deadline.
+                await sleep(PATIENCE_MS);
+                const changes = listener.lines.filter(
+                    line => line.at > at && (isAdd(line) || isRemove(line)),
+                );
+                expect(changes.map(({ event, id }) => `${event} ${id}`).sort()).toEqual([
+                    'add comes',
+                    'remove crashes',
+                    'remove leaves',
+                ]);
+            }),
+        TIMEOUT_MS,
+    );
+
+    // Runs alone, since the other tests would take its little CPU time.
+    it(
+        'should lose no broker when it has 2 % of a CPU and is busy',
+        () =>
+            withProcesses(async processes => {
+                const listener = await processes.listen(LISTENER);
+                await processes.announce(BROKER);
+                const dead = await processes.announce({ ...BROKER, id: 'dead', host: '10.0.0.2' });
+                await listener.some(2 * BROKERS, isAdd);
+                const before = await listener.ask('servers');
+
+                await listener.ask('spin');
+                const limit = limitCpu(listener.pid, 0.02);
+                try {
+                    // A sleep to prove that all brokers stay: ten seconds.
+                    await sleep(10_000);
+                    expect(outcome(listener)).toEqual({ adds: 2 * BROKERS, removes: 0 });
+                    const after = await listener.ask('servers');
+                    expect(after.stats.ups - before.stats.ups).toBeGreaterThan(15 * BROKERS);
+
+                    await dead.kill();
+                    const heard = await lastHeard(listener);
+                    const removes = await listener.some(BROKERS, isRemove);
+                    expect(removes.some(isHealthy)).toBe(false);
+                    const late = lateness(removes, heard, PATIENCE_MS);
+                    expect(Math.min(...late)).toBeGreaterThanOrEqual(0);
+                    // It runs for only 2 ms in each 100 ms, so it reports a removal late.
+                    expect(median(late)).toBeLessThan(5000);
+                } finally {
+                    limit.release();
+                }
+            }),
+        TIMEOUT_MS,
+    );
+});

@@ -1,0 +1,304 @@
+'use strict';
+
+jest.mock('node:timers', () => require('./global-timers.js'));
+jest.mock('node:perf_hooks', () => require('./global-clock.js'));
+
+const { AsyncLocalStorage } = require('node:async_hooks');
+
+const { aRecord, aServer, createCluster, createHarness } = require('../helpers/harness.js');
+
+const LAPSED = { lapsed: true, leaving: false };
+const LEAVING = { lapsed: false, leaving: true };
+
+/** `init` also takes clusters that are not from @imqueue/core. Their methods may fail. */
+describe('a cluster', () => {
+    let cluster;
+    let harness;
+    let manager;
+
+    beforeEach(() => {
+        jest.useFakeTimers();
+        harness = createHarness();
+        manager = harness.createManager();
+        cluster = createCluster();
+    });
+
+    afterEach(async () => {
+        await manager.destroy();
+        jest.useRealTimers();
+    });
+
+    const passes = ms => jest.advanceTimersByTimeAsync(ms);
+    const logged = () => harness.logger.error.mock.calls.join('\n');
+
+    const throwing = what => () => {
+        throw what;
+    };
+
+    it('should get each broker, in a record of its own', () => {
+        const other = createCluster();
+        [cluster, other].forEach(one => manager.init(one));
+        harness.listener.adds(aServer(1, { transport: 'tls' })).wake();
+
+        const record = aRecord(1, { transport: 'tls' });
+        expect([cluster.servers, other.servers]).toEqual([[record], [record]]);
+        expect(cluster.servers[0]).not.toBe(other.servers[0]);
+    });
+
+    it('should get the known brokers once its constructor has finished', async () => {
+        harness.listener.adds(aServer(1), aServer(2)).wake();
+        manager.init(cluster);
+        expect(cluster.add).not.toHaveBeenCalled();
+
+        await passes(0);
+        expect(cluster.servers).toEqual([aRecord(1), aRecord(2)]);
+    });
+
+    it('should get nothing after it was detached', async () => {
+        harness.listener.adds(aServer(1)).wake();
+        manager.remove(manager.init(cluster), false);
+        await passes(10_000);
+
+        expect(cluster.add).not.toHaveBeenCalled();
+    });
+
+    it('should get nothing if it is detached while others get a broker', () => {
+        manager.init(createCluster({ add: () => void manager.remove(cluster) }));
+        manager.init(cluster);
+        harness.listener.adds(aServer(1)).wake();
+
+        expect(cluster.add).not.toHaveBeenCalled();
+    });
+
+    it.each([
+        ['lapsed', { type: 'up' }, LAPSED],
+        // As with core, so that a leaving broker is asked every second.
+        ['leaving', { type: 'down', timeout: 0 }, LEAVING],
+    ])('should get the reason when a broker is removed: %s', async (reason, record, removal) => {
+        manager.init(cluster);
+        harness.listener.adds(aServer(1)).hears('remove', aServer(1), reason).wake();
+        await passes(10_000);
+
+        expect(cluster.remove.mock.calls).toEqual([[aRecord(1, record), removal]]);
+    });
+
+    it('should be called as an object with methods, also without find', () => {
+        class Cluster {
+            servers = [];
+
+            add(server) {
+                this.servers.push(server);
+            }
+
+            remove() {
+                this.servers.pop();
+            }
+        }
+        const instance = manager.init(new Cluster());
+        harness.listener.adds(aServer(1), aServer(2)).hears('remove', aServer(2), 'leaving').wake();
+
+        expect(instance.servers).toEqual([aRecord(1)]);
+    });
+
+    it('should be called in the asynchronous context in which the manager was made', () => {
+        const context = new AsyncLocalStorage();
+        const contexts = [];
+        const managers = ['request 1', 'request 2'].map(name =>
+            context.run(name, () => {
+                const one = harness.createManager();
+                one.on('add', () => contexts.push([name, context.getStore()]));
+                return one;
+            }),
+        );
+        harness.binding.listeners.forEach(listener => listener.adds(aServer(1)));
+        context.run('request 3', () => harness.listener.wake());
+
+        expect(contexts).toEqual([
+            ['request 1', 'request 1'],
+            ['request 2', 'request 2'],
+        ]);
+        return Promise.all(managers.map(one => one.destroy()));
+    });
+
+    it('should not get a broker that it has already', () => {
+        cluster.servers.push(aRecord(1));
+        manager.init(cluster);
+        harness.listener.adds(aServer(1)).wake();
+
+        expect(cluster.add).not.toHaveBeenCalled();
+    });
+
+    it('should get a broker without an id if it knows another address by that id', () => {
+        manager.init(cluster);
+        harness.listener.adds(aServer(1)).hears('update', aServer(2, { host: '10.0.0.1' }), 'id-1');
+        harness.listener.adds(aServer(1, { host: '10.0.0.9' })).wake();
+
+        expect(cluster.servers.map(({ id, host }) => [id, host])).toEqual([
+            ['id-1', '10.0.0.1'],
+            [undefined, '10.0.0.9'],
+        ]);
+    });
+
+    it('should lose a restarted broker under the id that it was added with', () => {
+        manager.init(cluster);
+        const restarted = aServer(1, { id: 'id-new' });
+        harness.listener.adds(aServer(1)).hears('update', restarted, 'id-1');
+        harness.listener.hears('remove', restarted, 'leaving').wake();
+
+        expect(cluster.remove).toHaveBeenCalledWith(
+            aRecord(1, { type: 'down', timeout: 0 }),
+            LEAVING,
+        );
+        expect(cluster.servers).toEqual([]);
+    });
+
+    it('should get a broker again within 5 s if it has lost it', async () => {
+        manager.init(cluster);
+        harness.listener.adds(aServer(1)).wake();
+        cluster.servers.pop();
+        await passes(5000);
+
+        expect(cluster.servers).toEqual([aRecord(1)]);
+    });
+
+    it.each([
+        ['throws', throwing(new Error('full'))],
+        ['rejects', () => Promise.reject(new Error('full'))],
+        ['throws a value without text', throwing(Object.create(null))],
+    ])('should get a broker again within 5 s if add %s', async (_, fail) => {
+        const other = createCluster();
+        cluster.add.mockImplementationOnce(fail);
+        [cluster, other].forEach(one => manager.init(one));
+        harness.listener.adds(aServer(1)).wake();
+
+        expect(other.servers).toHaveLength(1);
+        await passes(5000);
+        expect(logged()).toMatch(
+            /add\(\) of a cluster failed for 10\.0\.0\.1:6379: .*(full|unknown error)/,
+        );
+        expect(cluster.servers).toEqual([aRecord(1)]);
+    });
+
+    it('should get a broker again after a while if add never ends', async () => {
+        cluster.add.mockImplementationOnce(() => new Promise(() => {}));
+        manager.init(cluster);
+        harness.listener.adds(aServer(1)).wake();
+        await passes(5000);
+        expect(cluster.add).toHaveBeenCalledTimes(1);
+
+        await passes(10_000);
+        expect(cluster.servers).toEqual([aRecord(1)]);
+    });
+
+    it('should lose a broker that left while `add` was running, but only after `add`', async () => {
+        const calls = [];
+        manager.init({
+            add: async ({ id }) => {
+                await new Promise(resolve => setTimeout(resolve, 1000));
+                calls.push(`added ${id}`);
+            },
+            remove: ({ id }) => calls.push(`removed ${id}`),
+        });
+        const next = aServer(2, { host: '10.0.0.1' });
+        harness.listener.adds(aServer(1)).wake();
+        harness.listener.hears('remove', aServer(1), 'leaving').wake();
+        await passes(1000);
+        harness.listener.adds(next).wake();
+        await passes(1000);
+
+        expect(calls).toEqual(['added id-1', 'removed id-1', 'added id-2']);
+    });
+
+    it.each([
+        ['throws', throwing(new Error('stuck'))],
+        ['rejects', () => Promise.reject(new Error('stuck'))],
+    ])('should not affect other clusters if remove %s', async (_, fail) => {
+        const other = createCluster();
+        cluster.remove.mockImplementation(fail);
+        [cluster, other].forEach(one => manager.init(one));
+        harness.listener.adds(aServer(1)).hears('remove', aServer(1), 'leaving').wake();
+        await passes(0);
+
+        expect(other.servers).toHaveLength(0);
+        expect(logged()).toMatch(/remove\(\) of a cluster failed for 10\.0\.0\.1:6379: .*stuck/);
+    });
+
+    it.each(['lapsed', 'leaving'])(
+        'should cause only a line in the log if remove rejects for a %s broker',
+        async reason => {
+            cluster.add.mockImplementation(server => {
+                cluster.servers.push({ ...server, imq: {} });
+                return cluster.servers.at(-1);
+            });
+            cluster.remove.mockRejectedValue(new Error('stuck'));
+            manager.init(cluster);
+            harness.listener.adds(aServer(1)).hears('remove', aServer(1), reason).wake();
+            await passes(0);
+
+            expect(logged()).toMatch(
+                /remove\(\) of a cluster failed for 10\.0\.0\.1:6379: .*stuck/,
+            );
+        },
+    );
+
+    it('should get a broker again within 5 s if its former queue does not end', async () => {
+        cluster.add.mockImplementation(server => {
+            const record = { ...server, imq: { destroy: () => new Promise(() => {}) } };
+            cluster.servers.push(record);
+            return record;
+        });
+        cluster.remove.mockImplementation(() => void cluster.servers.pop().imq.destroy());
+        manager.init(cluster);
+        harness.listener.adds(aServer(1)).hears('remove', aServer(1), 'replaced').wake();
+        harness.listener.adds(aServer(1)).wake();
+        await passes(4900);
+        expect(cluster.servers).toHaveLength(0);
+
+        await passes(200);
+        expect(cluster.servers).toHaveLength(1);
+    });
+
+    it('should get its brokers if find returns null', async () => {
+        cluster.find = () => null;
+        manager.init(cluster);
+        harness.listener.adds(aServer(1)).hears('remove', aServer(1), 'leaving').wake();
+        harness.listener.adds(aServer(2)).wake();
+        await passes(10_000);
+
+        expect(cluster.add).toHaveBeenCalledWith(aRecord(2));
+        expect(logged()).toBe('');
+    });
+
+    it.each([
+        ['throws', throwing(new Error('lost'))],
+        ['rejects', () => Promise.reject(new Error('lost'))],
+    ])('should get a broker only once if find %s', async (_, find) => {
+        cluster.find = find;
+        manager.init(cluster);
+        harness.listener.adds(aServer(1)).wake();
+        await passes(10_000);
+
+        expect(cluster.add).toHaveBeenCalledTimes(1);
+        expect(logged()).toMatch(/find\(\) of a cluster failed for 10\.0\.0\.1:6379: .*lost/);
+    });
+
+    it('should get many brokers in groups, so that other events are handled in between', async () => {
+        manager.init(cluster);
+        const storm = Array.from({ length: 600 }, (_, index) => aServer(index));
+        harness.listener.adds(...storm).wake();
+        expect(cluster.add).toHaveBeenCalledTimes(256);
+
+        await passes(3);
+        expect(cluster.add).toHaveBeenCalledTimes(600);
+    });
+
+    it('should leave no timer behind, and none that keeps the process running', async () => {
+        const timers = jest.spyOn(globalThis, 'setInterval');
+        manager.init(cluster);
+        harness.listener.adds(aServer(1)).wake();
+        expect(timers.mock.results.map(({ value }) => value.hasRef())).toEqual([false]);
+
+        await manager.remove(cluster, false);
+        expect(jest.getTimerCount()).toBe(0);
+    });
+});

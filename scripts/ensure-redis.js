@@ -1,0 +1,105 @@
+'use strict';
+
+// Gives tests, demo and benchmarks a Redis. If none is installed, it unpacks one into .cache/redis.
+// It needs no root, and does not change the system. It is also Jest's `globalSetup`.
+
+const { execFileSync } = require('node:child_process');
+const { mkdirSync, readdirSync, rmSync, writeFileSync } = require('node:fs');
+const { delimiter, join } = require('node:path');
+
+const { findServer } = require('../testing/find-server.js');
+const { CACHE, installFromConda } = require('./conda.js');
+
+const PREFIX = join(CACHE, 'redis');
+const BIN = join(PREFIX, 'bin');
+
+const SOURCES = {
+    apt: unpackFromApt,
+    'conda-forge': () => installFromConda('redis-server', PREFIX),
+};
+
+/** Puts a Redis on the PATH of this process. Throws, with the install command, if it gets none. */
+function ensureRedis() {
+    process.env.PATH += delimiter + BIN;
+    try {
+        findServer();
+    } catch (error) {
+        console.error('Redis is not installed. Unpacking one into .cache/redis of this checkout.');
+        if (!Object.keys(SOURCES).some(tryUnpack)) {
+            throw error;
+        }
+    }
+}
+
+function tryUnpack(source) {
+    try {
+        rmSync(PREFIX, { force: true, recursive: true });
+        SOURCES[source]();
+        findServer();
+        console.error(`  from ${source}: done`);
+        return true;
+    } catch (error) {
+        const [reason] = (error.stderr?.toString() || error.message).trim().split('\n');
+        console.error(`  from ${source}: failed (${reason})`);
+        return false;
+    }
+}
+
+/** Downloads with private package lists. Also unpacks the libraries that the system lacks. */
+function unpackFromApt() {
+    const cwd = join(PREFIX, 'apt');
+    const env = { ...process.env, LC_ALL: 'C' };
+    const run = (command, ...args) =>
+        execFileSync(command, args, {
+            cwd,
+            encoding: 'utf8',
+            env,
+            stdio: 'pipe',
+            timeout: 120_000,
+        });
+    const apt = (...args) => run('apt-get', '--config-file', 'apt.conf', ...args);
+    const config = [
+        `Dir::State::Lists "${cwd}/lists";`,
+        `Dir::Cache "${cwd}";`,
+        `Dir::Log "${cwd}";`,
+        // These hooks write to the system.
+        ...['Pre-Invoke', 'Post-Invoke', 'Post-Invoke-Success'].map(
+            hook => `#clear APT::Update::${hook};`,
+        ),
+    ];
+
+    mkdirSync(join(cwd, 'lists', 'partial'), { recursive: true });
+    writeFileSync(join(cwd, 'apt.conf'), `${config.join('\n')}\n`);
+    apt('update');
+    const plan = apt('install', '--simulate', '--no-install-recommends', 'redis-tools');
+    apt('download', 'redis-server', 'redis-tools', ...(plan.match(/(?<=^Inst )lib\S+/gm) ?? []));
+    for (const file of readdirSync(cwd).filter(name => name.endsWith('.deb'))) {
+        run('dpkg', '--extract', file, PREFIX);
+    }
+    rmSync(cwd, { recursive: true });
+    mkdirSync(BIN, { recursive: true });
+    ['redis-cli', 'redis-server'].forEach(writeLauncher);
+}
+
+/** A script that runs an unpacked program with the unpacked libraries. */
+function writeLauncher(name) {
+    const script = `#!/bin/sh
+root=\${0%/*}/..
+for folder in "$root"/usr/lib/*-linux-* "$root"/lib/*-linux-*; do
+    export LD_LIBRARY_PATH="$folder\${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}"
+done
+exec "$root/usr/bin/${name}" "$@"
+`;
+    writeFileSync(join(BIN, name), script, { mode: 0o755 });
+}
+
+module.exports = ensureRedis;
+
+if (require.main === module) {
+    try {
+        ensureRedis();
+    } catch (error) {
+        console.error(error.message);
+        process.exitCode = 1;
+    }
+}

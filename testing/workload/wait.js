@@ -1,0 +1,38 @@
+'use strict';
+
+const { setTimeout: sleep } = require('node:timers/promises');
+
+/** The time in ms, on the monotonic clock that all processes of a machine share. */
+function monotonicNow() {
+    return Number(process.hrtime.bigint()) / 1e6;
+}
+
+/** Polls `condition`. Resolves with its first truthy result, or rejects after `timeout` ms. */
+async function waitFor(condition, timeout = 10_000) {
+    const deadline = monotonicNow() + timeout;
+
+    for (;;) {
+        const result = await condition();
+        if (result) {
+            return result;
+        }
+        if (monotonicNow() > deadline) {
+            throw new Error(`not within ${timeout} ms: ${condition}`);
+        }
+        await sleep(5);
+    }
+}
+
+/** Resolves with the arguments of the first event that matches. */
+function waitForEvent(emitter, event, matches = () => true) {
+    return new Promise(resolve => {
+        emitter.on(event, function listener(...args) {
+            if (matches(...args)) {
+                emitter.off(event, listener);
+                resolve(args);
+            }
+        });
+    });
+}
+
+module.exports = { monotonicNow, sleep, waitFor, waitForEvent };
