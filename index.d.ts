@@ -166,6 +166,17 @@ export interface RustUDPClusterManagerOptions {
      * @defaultValue false
      */
     passive: boolean;
+
+    /**
+     * Whether to leave the inside of `@imqueue/core` alone. The manager then only calls `add`, `remove` and `find`
+     * of a cluster, as core's own manager does.
+     *
+     * @remarks
+     * This switches off all fixes in docs/compatibility.md.
+     *
+     * @defaultValue false
+     */
+    discoveryOnly: boolean;
 }
 
 /** The defaults of {@link RustUDPClusterManagerOptions}. Each constructor reads them. */

@@ -8,7 +8,8 @@ const { createRequire } = require('node:module');
 const { join } = require('node:path');
 
 const { oneLine } = require('../lib/logger.js');
-const { protect, refusal } = require('../lib/queue-connections.js');
+const { guardParser } = require('../lib/compat/connection.js');
+const { probeTcp } = require('../lib/probe-tcp.js');
 const { withTimeout } = require('../lib/time.js');
 
 /** How long a broker may take to accept a connection, and to answer. */
@@ -81,7 +82,7 @@ class Connection {
         this.#client.on('error', (/** @type {any} */ error) => {
             this.#error ??= error;
         });
-        protect(this.#client);
+        guardParser(this.#client);
     }
 
     /**
@@ -104,7 +105,7 @@ class Connection {
         } catch (/** @type {any} */ error) {
             connection.close();
             // Redis says why it refuses a connection, but the client hides this.
-            const reason = error.code === 'closed' && (await refusal(endpoint));
+            const reason = error.code === 'closed' && (await probeTcp(endpoint));
             throw reason ? new BrokerError(reason) : error;
         }
     }

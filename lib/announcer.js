@@ -8,16 +8,23 @@ const { readAnnouncerOptions } = require('./options.js');
 class Announcer {
     #bridge;
     #logger;
+    /** @type {import('../binding.js').Announcer | undefined} */
     #native;
     #referenced = true;
     #settings;
+    /** @type {ReturnType<typeof deferred> | undefined} */
     #started;
     /** True until the first announcement is sent, or fails. */
     #starting = false;
+    /** @type {ReturnType<typeof deferred> | undefined} */
     #stopped;
     /** Whether `start` was called after the last `stop`. */
     #wanted = false;
 
+    /**
+     * @param {import('./native/bridge.js').NativeBridge} bridge
+     * @param {import('../index.js').AnnouncerOptions} options
+     */
     constructor(bridge, options) {
         const { logger, settings, warnings } = readAnnouncerOptions(options);
 
@@ -97,7 +104,7 @@ class Announcer {
             } else if (code !== 'keys') {
                 // The first announcement is sent, or has failed. Both end `start`.
                 this.#starting = false;
-                this.#started.resolve();
+                this.#started?.resolve();
                 this.#updateRef();
             }
         });
@@ -118,7 +125,7 @@ class Announcer {
                     id,
                     interval * 1000,
                     transport,
-                    destinations,
+                    [...destinations],
                     keyFile,
                 ),
         );
@@ -137,11 +144,11 @@ class Announcer {
     }
 
     #close() {
-        this.#native.close();
+        this.#native?.close();
         this.#native = undefined;
         this.#bridge.remove(this);
         this.#starting = false;
-        this.#started.resolve();
+        this.#started?.resolve();
         this.#stopped?.resolve();
         this.#stopped = undefined;
     }
@@ -149,7 +156,8 @@ class Announcer {
 
 /** A promise, and the function that resolves it. */
 function deferred() {
-    let resolve;
+    let resolve = () => {};
+    /** @type {Promise<void>} */
     const promise = new Promise(settle => {
         resolve = settle;
     });

@@ -10,20 +10,22 @@ const { createClusterOptions } = require('./cluster-options.js');
 /**
  * Makes what the package exports, on top of a native binding.
  *
- * @param {() => object} loadBinding - returns the binding; called on first use, so that importing
+ * @param {() => import('./native/load.js').Binding} loadBinding - returns the binding; called on first use, so that importing
  *     the package never fails
  */
 function createExports(loadBinding) {
     const bridge = new NativeBridge(loadBinding);
 
     class RustUDPClusterManager extends clusterManager.ClusterManager {
-        constructor(options) {
+        constructor(
+            /** @type {Partial<import('../index.js').RustUDPClusterManagerOptions> | undefined} */ options,
+        ) {
             super(bridge, options);
         }
     }
 
     class Announcer extends announcer.Announcer {
-        constructor(options) {
+        constructor(/** @type {import('../index.js').AnnouncerOptions} */ options) {
             super(bridge, options);
         }
     }

@@ -40,6 +40,8 @@ class ThrottledLogger {
     #prefix;
     /** @type {Map<string, Held>} */
     #held = new Map();
+    /** The codes that `once` has written. @type {Set<string>} */
+    #written = new Set();
 
     /**
      * @param {Logger} logger
@@ -88,6 +90,14 @@ class ThrottledLogger {
         const timer = setTimeout(() => this.#endMinute(code), QUIET_MS).unref();
         this.#held.set(code, { count: 0, level, message, timer });
         this.write(level, code, message);
+    }
+
+    /** Writes a line, unless there ever was one with this code. @type {Report} */
+    once(level, code, message) {
+        if (!this.#written.has(code)) {
+            this.#written.add(code);
+            this.write(level, code, message);
+        }
     }
 
     /** Writes what is held back, and forgets every code. */

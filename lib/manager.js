@@ -12,23 +12,42 @@ const { publishEvent } = require('./diagnostics.js');
 const { ThrottledLogger, errorText } = require('./logger.js');
 const { Subscription } = require('./native/subscription.js');
 const { readManagerOptions } = require('./options.js');
+const { after } = require('./time.js');
+
+/** @typedef {import('./cluster-sync.js').Cluster} Cluster */
 
 /** How often to look whether clusters still have their brokers. */
-const REVIEW_PERIOD_MS = 4000;
+const RECONCILE_INTERVAL_MS = 4000;
+
+/** A service usually makes its queue right after the manager. */
+const UNUSED_AFTER_MS = 5000;
+const UNUSED =
+    'no queue uses this manager, so no message goes to the brokers that it finds.' +
+    ' Pass it as `clusterManagers: [manager]`. If you did, run `npm ls @imqueue/core`:' +
+    ' core 1.x ignores this option, so override it with 2.0.26 or newer.' +
+    ' @imqueue/job ignores it, too: see "No queue uses this manager" in docs/troubleshooting.md';
 
 /** The cluster manager. Its public side is documented in index.d.ts. */
 class ClusterManager extends EventEmitter {
     #closed = Promise.resolve();
     #bridge;
+    #cancelUnusedWarning = () => {};
+    /** @type {object | undefined} */
     #finalStats;
     #logger;
+    /** @type {NodeJS.Timeout | undefined} */
+    #reconcileTimer;
     #referenced = true;
-    #reviews;
     #settings;
+    /** @type {Subscription | undefined} */
     #subscription;
-    /** By the object that `init` was called with. */
+    /** @type {Map<Cluster, ClusterSync>} */
     #syncs = new Map();
 
+    /**
+     * @param {import('./native/bridge.js').NativeBridge} bridge
+     * @param {Partial<import('../index.js').RustUDPClusterManagerOptions>} [options]
+     */
     constructor(bridge, options) {
         super();
         const { logger, settings, warnings } = readManagerOptions(options);
@@ -38,6 +57,11 @@ class ClusterManager extends EventEmitter {
         this.#settings = settings;
         warnings.forEach(warning => this.#logger.write('warn', 'option', warning));
         this.#listen();
+        if (!settings.passive) {
+            this.#cancelUnusedWarning = after(UNUSED_AFTER_MS, () =>
+                this.#logger.write('warn', 'unused', UNUSED),
+            );
+        }
     }
 
     get clusters() {
@@ -57,35 +81,33 @@ class ClusterManager extends EventEmitter {
         return { ...stats, wakeups: this.#bridge.wakeups };
     }
 
-    init(cluster) {
+    init(/** @type {Cluster} */ cluster) {
         validate.methods(cluster, 'cluster', ['add', 'remove']);
         Object.assign(cluster, { id: randomUUID() });
-        this.#listen();
+        this.#cancelUnusedWarning();
         if (!this.#syncs.has(cluster)) {
-            this.#attach(cluster);
+            this.#attach(cluster, this.#subscription ?? this.#listen());
         }
         return cluster;
     }
 
-    async remove(cluster, destroy = true) {
-        const id = cluster?.id ?? cluster;
-        const attached = this.#syncs.has(cluster)
-            ? cluster
-            : this.clusters.find(one => one.id === id);
+    async remove(/** @type {Cluster | string} */ cluster, destroy = true) {
+        const id = typeof cluster === 'string' ? cluster : cluster?.id;
+        const attached = this.clusters.find(one => one === cluster || one.id === id);
 
-        const detached = this.#syncs.get(attached)?.detach();
-
-        this.#syncs.delete(attached);
+        if (attached) {
+            this.#syncs.get(attached)?.detach();
+            this.#syncs.delete(attached);
+        }
         if (this.#syncs.size === 0) {
-            clearInterval(this.#reviews);
+            clearInterval(this.#reconcileTimer);
             if (destroy) {
                 await this.destroy();
             }
         }
-        await detached;
     }
 
-    async forEachCluster(fn) {
+    async forEachCluster(/** @type {(cluster: Cluster) => unknown} */ fn) {
         const results = await Promise.allSettled(this.clusters.map(async cluster => fn(cluster)));
 
         for (const result of results) {
@@ -96,7 +118,7 @@ class ClusterManager extends EventEmitter {
         }
     }
 
-    async anyCluster(fn) {
+    async anyCluster(/** @type {(cluster: Cluster) => unknown} */ fn) {
         await Promise.all(this.clusters.map(cluster => fn(cluster)));
     }
 
@@ -107,7 +129,8 @@ class ClusterManager extends EventEmitter {
             this.#finalStats = subscription.stats();
             this.#subscription = undefined;
             subscription.close();
-            clearInterval(this.#reviews);
+            this.#cancelUnusedWarning();
+            clearInterval(this.#reconcileTimer);
             this.#forEachSync(sync => sync.detach());
             this.#syncs.clear();
             this.#logger.flush();
@@ -133,9 +156,6 @@ class ClusterManager extends EventEmitter {
     }
 
     #listen() {
-        if (this.#subscription) {
-            return;
-        }
         this.#subscription = new Subscription(this.#bridge, this.#settings, {
             joined: endpoint => this.#forEachSync(sync => sync.joined(endpoint)),
             left: (endpoint, reason) => this.#forEachSync(sync => sync.left(endpoint, reason)),
@@ -147,20 +167,23 @@ class ClusterManager extends EventEmitter {
         if (this.#referenced) {
             this.ref();
         }
+        return this.#subscription;
     }
 
-    #attach(cluster) {
-        const subscription = this.#subscription;
-        const fleet = {
-            get: endpoint => subscription.known.get(endpoint),
-            silence: server => subscription.silence(server),
-        };
-        const sync = new ClusterSync(cluster, fleet, (...line) => this.#logger.report(...line));
+    /**
+     * @param {Cluster} cluster
+     * @param {Subscription} subscription
+     */
+    #attach(cluster, subscription) {
+        const sync = new ClusterSync(cluster, subscription, {
+            ...this.#settings,
+            logger: this.#logger,
+        });
 
         if (this.#syncs.size === 0) {
-            this.#reviews = setInterval(
-                () => this.#forEachSync(one => one.review()),
-                REVIEW_PERIOD_MS,
+            this.#reconcileTimer = setInterval(
+                () => this.#forEachSync(one => one.reconcile()),
+                RECONCILE_INTERVAL_MS,
             ).unref();
         }
         this.#syncs.set(cluster, sync);
@@ -171,13 +194,16 @@ class ClusterManager extends EventEmitter {
     }
 
     /** A cluster that is detached meanwhile ignores the call. */
-    #forEachSync(call) {
+    #forEachSync(/** @type {(sync: ClusterSync) => void} */ call) {
         [...this.#syncs.values()].forEach(call);
     }
 
     /**
      * Emits an event. If a listener throws, this becomes an uncaught exception, but only after all
      * clusters are up to date.
+     *
+     * @param {string} event
+     * @param {unknown[]} args
      */
     #notify(event, ...args) {
         publishEvent(this, event, args);

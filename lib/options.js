@@ -28,6 +28,7 @@ const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS = {
     useAliveCheck: aliveCheck ?? true,
     handleSignals: true,
     logger: console,
+    discoveryOnly: false,
     maxServers: 1024,
     passive: false,
     relay: true,
@@ -57,6 +58,7 @@ const MANAGER_CHECKS = {
     aliveTimeoutCorrection: validate.number(0, 2 ** 31, 'milliseconds'),
     useAliveCheck: validate.boolean,
     handleSignals: validate.boolean,
+    discoveryOnly: validate.boolean,
     keyFile: checkPath,
     logger: checkLogger,
     maxServers: validate.integer(1, 1_000_000),
@@ -121,6 +123,7 @@ function readManagerOptions(given) {
         settings: {
             port: options.port,
             address: isEveryInterface ? EVERY_INTERFACE : address,
+            discoveryOnly: options.discoveryOnly,
             relay: options.relay,
             passive: options.passive,
             correction: options.useAliveCheck ? options.aliveTimeoutCorrection : null,

@@ -3,6 +3,14 @@
 
 /** A broker as it was when native code reported it. It never changes: a restart makes a new one. */
 class Server {
+    /**
+     * @param {string} id
+     * @param {string} name
+     * @param {string} host
+     * @param {number} port
+     * @param {number} timeout - between its heartbeats, in ms
+     * @param {import('../index.js').ClusterTransport} [transport]
+     */
     constructor(id, name, host, port, timeout, transport) {
         this.id = id;
         this.name = name;
@@ -29,7 +37,7 @@ class Server {
 }
 
 /** `host:port`, with an IPv6 address in brackets. */
-function endpointOf({ host, port }) {
+function endpointOf(/** @type {{ host: string, port: number }} */ { host, port }) {
     return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 

@@ -4,6 +4,7 @@ jest.mock('node:timers', () => require('./global-timers.js'));
 jest.mock('node:perf_hooks', () => require('./global-clock.js'));
 
 const { AsyncLocalStorage } = require('node:async_hooks');
+const fc = require('fast-check');
 
 const { aRecord, aServer, createCluster, createHarness } = require('../helpers/harness.js');
 
@@ -241,21 +242,69 @@ describe('a cluster', () => {
         },
     );
 
-    it('should get a broker again within 5 s if its former queue does not end', async () => {
-        cluster.add.mockImplementation(server => {
-            const record = { ...server, imq: { destroy: () => new Promise(() => {}) } };
-            cluster.servers.push(record);
-            return record;
+    it('should end with the announced brokers, after any changes and however slow it is', async () => {
+        const change = fc.record({
+            number: fc.integer({ min: 1, max: 3 }),
+            reason: fc.constantFrom('lapsed', 'leaving', 'replaced'),
+            thenMs: fc.constantFrom(0, 5, 1500),
         });
-        cluster.remove.mockImplementation(() => void cluster.servers.pop().imq.destroy());
-        manager.init(cluster);
-        harness.listener.adds(aServer(1)).hears('remove', aServer(1), 'replaced').wake();
-        harness.listener.adds(aServer(1)).wake();
-        await passes(4900);
-        expect(cluster.servers).toHaveLength(0);
 
-        await passes(200);
-        expect(cluster.servers).toHaveLength(1);
+        await fc.assert(
+            fc.asyncProperty(fc.array(change), fc.nat(2000), async (changes, callMs) => {
+                const { add, find, remove, servers } = createCluster();
+                const slow = call => server =>
+                    new Promise(resolve => setTimeout(() => resolve(call(server)), callMs));
+                const announced = new Set();
+
+                manager.init({
+                    add: slow(one => find(one) ?? add(one)),
+                    find,
+                    remove: slow(remove),
+                });
+                for (const { number, reason, thenMs } of changes) {
+                    const server = aServer(number);
+
+                    if (announced.delete(server.host)) {
+                        harness.listener.hears('remove', server, reason).wake();
+                    } else {
+                        announced.add(server.host);
+                        harness.listener.adds(server).wake();
+                    }
+                    await passes(thenMs);
+                }
+                await passes(10_000);
+                await manager.destroy();
+
+                expect(servers.map(({ host }) => host).sort()).toEqual([...announced].sort());
+            }),
+        );
+    });
+
+    it('should cause one warning if its queues are not where core has them', async () => {
+        manager.init({ add: () => ({ queue: { send() {} } }), remove() {} });
+        harness.listener.adds(aServer(1), aServer(2)).wake();
+        await passes(120_000);
+
+        expect(harness.logger.warn.mock.calls).toEqual([[expect.stringContaining('need: imq.')]]);
+    });
+
+    it('should be missed, with advice, by a manager that never gets one', async () => {
+        await passes(120_000);
+
+        expect(harness.logger.warn.mock.calls).toEqual([
+            [expect.stringMatching(/no queue uses this manager.*core 1\.x.*@imqueue\/job/)],
+        ]);
+    });
+
+    it('should not be missed by a manager that had one, is passive, or is destroyed', async () => {
+        const passive = harness.createManager({ passive: true });
+
+        await harness.createManager().destroy();
+        await manager.remove(manager.init(cluster), false);
+        await passes(120_000);
+        await passive.destroy();
+
+        expect(harness.logger.warn).not.toHaveBeenCalled();
     });
 
     it('should get its brokers if find returns null', async () => {

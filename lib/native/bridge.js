@@ -4,6 +4,10 @@
 // Not the global one: fake timers in tests would stop it.
 const { setImmediate } = require('node:timers');
 
+/** @typedef {import('./load.js').Binding} Binding */
+/** @typedef {import('../../binding.js').Environment} Environment */
+/** @typedef {{ fetchEvents(): boolean }} User */
+
 /**
  * Connects the native thread with the event loop of this JavaScript thread.
  *
@@ -12,14 +16,16 @@ const { setImmediate } = require('node:timers');
  */
 class NativeBridge {
     #loadBinding;
+    /** @type {Environment | undefined} */
     #native;
+    /** @type {Set<User>} */
     #users = new Set();
     /** The users that keep the process running. */
     #holders = new Set();
     #isContinuing = false;
     #wakeups = 0;
 
-    /** @param {() => object} loadBinding - returns the native binding, or throws */
+    /** @param {() => Binding} loadBinding - returns the native binding, or throws */
     constructor(loadBinding) {
         this.#loadBinding = loadBinding;
     }
@@ -33,8 +39,8 @@ class NativeBridge {
      * Starts a native object. From now on, its user fetches the events.
      *
      * @template T
-     * @param {{ fetchEvents(): boolean }} user - fetches events, and returns whether there are more
-     * @param {(binding: object, native: object) => T} start - makes the native object
+     * @param {User} user - fetches events, and returns whether there are more
+     * @param {(binding: Binding, native: Environment) => T} start - makes the native object
      * @returns {T} what `start` returned
      * @throws {RangeError} when native code refuses an argument; then nothing has changed
      * @throws {Error} when there is no binding, or the object cannot be started; likewise
@@ -55,32 +61,32 @@ class NativeBridge {
     }
 
     /** Call it when a user has closed its native object. */
-    remove(user) {
+    remove(/** @type {User} */ user) {
         this.unref(user);
         this.#users.delete(user);
         this.#closeIfUnused();
     }
 
     /** Keeps the process running for as long as this user is there. */
-    ref(user) {
-        if (this.#users.has(user) && !this.#holders.has(user)) {
+    ref(/** @type {User | undefined} */ user) {
+        if (user && this.#users.has(user) && !this.#holders.has(user)) {
             this.#holders.add(user);
             if (this.#holders.size === 1) {
-                this.#native.refer();
+                this.#native?.refer();
             }
         }
     }
 
     /** Lets the process end although this user is there. */
-    unref(user) {
+    unref(/** @type {User | undefined} */ user) {
         if (this.#holders.delete(user) && this.#holders.size === 0) {
-            this.#native.unrefer();
+            this.#native?.unrefer();
         }
     }
 
     #closeIfUnused() {
         if (this.#users.size === 0) {
-            this.#native.close();
+            this.#native?.close();
             this.#native = undefined;
         }
     }
@@ -115,7 +121,7 @@ class NativeBridge {
 }
 
 /** A native error may not be an `instanceof Error` in Jest or `vm`. So make a new one. */
-function translate(error) {
+function translate(/** @type {any} */ error) {
     const Type = error.code === 'InvalidArg' ? RangeError : Error;
     return new Type(error.message, { cause: error });
 }

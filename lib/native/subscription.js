@@ -5,6 +5,8 @@ const { AsyncResource } = require('node:async_hooks');
 
 const { Server } = require('../server.js');
 
+/** @typedef {Parameters<import('../../binding.js').Listener['drain']>} DrainArguments */
+
 /** After this number of changes, the event loop runs other code. */
 const MAX_CHANGES = 256;
 
@@ -15,9 +17,11 @@ const MAX_CHANGES = 256;
  */
 class Subscription {
     #bridge;
+    /** @type {import('../../binding.js').Listener} */
     #native;
     #settings;
     #sink;
+    /** @type {Map<string, Server>} */
     #known = new Map();
     /** Lines for the log. @type {Parameters<import('../logger.js').Report>[]} */
     #lines = [];
@@ -31,7 +35,7 @@ class Subscription {
 
     /**
      * @param {import('./bridge.js').NativeBridge} bridge
-     * @param {object} settings - checked, as `readManagerOptions` makes them
+     * @param {ReturnType<typeof import('../options.js').readManagerOptions>['settings']} settings
      * @param {object} sink - gets the events; none of its functions may throw
      * @param {(endpoint: string) => void} sink.joined - a broker announces itself
      * @param {(endpoint: string, reason: import('../../index.js').RemovalReason) => void} sink.left - a broker left the fleet
@@ -72,7 +76,7 @@ class Subscription {
     }
 
     /** How long ago a broker announced itself, in ms. */
-    silence({ host, port }) {
+    silence(/** @type {Server} */ { host, port }) {
         return this.#native.silence(host, port) ?? Infinity;
     }
 
@@ -84,6 +88,7 @@ class Subscription {
 
     /** The brokers, with the time and the sender of their last announcements. */
     servers() {
+        /** @type {object[]} */
         const servers = [];
         this.#native.servers((guid, name, host, port, transport, lastSeen, source) => {
             const identity = { guid, name, host, port, transport: transport ?? undefined };
@@ -94,6 +99,7 @@ class Subscription {
 
     /** The native counters; a name with a dot in it is a counter within a group. */
     stats() {
+        /** @type {Record<string, any>} */
         const stats = { rejectedFrom: this.#native.rejectedFrom() ?? undefined };
         this.#native.stats((name, value) => {
             const [group, counter] = name.split('.');
@@ -124,16 +130,27 @@ class Subscription {
         );
     }
 
+    /** @type {DrainArguments[1]} */
     #onChange = (kind, id, name, host, port, timeout, transport, detail) => {
         if (!this.#open) {
             return;
         }
-        const server = new Server(id, name, host, port, timeout, transport ?? undefined);
+        const server = new Server(
+            id,
+            name,
+            host,
+            port,
+            timeout,
+            /** @type {Server['transport']} */ (transport ?? undefined),
+        );
         const { endpoint } = server;
 
         if (kind === 'remove') {
             this.#known.delete(endpoint);
-            this.#sink.left(endpoint, detail);
+            this.#sink.left(
+                endpoint,
+                /** @type {import('../../index.js').RemovalReason} */ (detail),
+            );
             this.#notify('remove', server.toRecord(detail === 'leaving' ? 'down' : 'up'), detail);
             return;
         }
@@ -147,6 +164,7 @@ class Subscription {
         }
     };
 
+    /** @type {DrainArguments[2]} */
     #onNotice = (level, code, message) => {
         if (!this.#open) {
             return;
@@ -169,7 +187,7 @@ class Subscription {
     }
 
     /** A cluster's callback may have closed this subscription meanwhile. */
-    #notify(event, ...args) {
+    #notify(/** @type {string} */ event, /** @type {unknown[]} */ ...args) {
         if (this.#open) {
             this.#sink.notify(event, ...args);
         }

@@ -1,0 +1,73 @@
+'use strict';
+
+// Each scenario runs on a real core and real Redis servers: with our manager, and with core's own as
+// the control. `IMQ_CORE_DIR` selects another core.
+
+const { mkdtempSync, rmSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+
+const { coreVersion } = require('../../../testing/workload/imqueue.js');
+const { runNode } = require('../../helpers/run-node.js');
+const { SCENARIOS } = require('./scenarios/index.js');
+
+const TIMEOUT_MS = 120_000;
+
+async function run(name, kind) {
+    // Clients of rpc take their numbers from files in this directory.
+    const TMPDIR = mkdtempSync(join(tmpdir(), 'imqueue-conformance-'));
+    const options = { env: { ...SCENARIOS[name].env, TMPDIR }, timeout: TIMEOUT_MS };
+    const { code, signal, stderr, stdout } = await runNode(
+        [require.resolve('./run.js'), name, kind],
+        options,
+    );
+
+    rmSync(TMPDIR, { force: true, recursive: true });
+    if (code !== 0) {
+        throw new Error(`the run of "${kind}" ended with ${signal ?? code}:\n${stderr}`);
+    }
+    return JSON.parse(stdout.trim().split('\n').at(-1));
+}
+
+function summary({ crashes, duplicated, lost, problems, sent }) {
+    const notes = [
+        duplicated && `${duplicated} twice`,
+        crashes.length && 'crash',
+        problems.length && 'check fails',
+    ];
+
+    return [`${lost} of ${sent}`, ...notes.filter(Boolean)].join(', ');
+}
+
+describe(`on core ${coreVersion}`, () => {
+    const rows = new Map();
+
+    afterAll(() => {
+        const head = [
+            `| lost on core ${coreVersion} | ours | core's manager |`,
+            '| --- | --- | --- |',
+        ];
+
+        process.stderr.write(
+            `\n${[...head, ...Object.keys(SCENARIOS).flatMap(name => rows.get(name) ?? [])].join('\n')}\n\n`,
+        );
+    });
+
+    test.concurrent.each(Object.keys(SCENARIOS))(
+        '%s',
+        async name => {
+            const { control: hasControl = true, inFlight = 0 } = SCENARIOS[name];
+            const [ours, control] = await Promise.all([
+                run(name, 'ours'),
+                hasControl && run(name, 'core'),
+            ]);
+
+            rows.set(name, `| ${name} | ${summary(ours)} | ${control ? summary(control) : ''} |`);
+            expect(ours).toMatchObject({ crashes: [], duplicated: 0, problems: [] });
+            expect(ours.sent).toBeGreaterThan(0);
+            // This is stricter than "no more than the control".
+            expect(ours.lost).toBeLessThanOrEqual(inFlight);
+        },
+        TIMEOUT_MS + 5000,
+    );
+});

@@ -1,0 +1,39 @@
+'use strict';
+
+// Runs one scenario with one manager, and prints the result: `node run.js NAME ours|core`.
+
+const { startFleet } = require('../../../testing/index.js');
+const { SCENARIOS } = require('./scenarios/index.js');
+const { World } = require('./world.js');
+
+async function main(name, kind) {
+    const { args, brokers = 2, manager, patience = 3000, run } = SCENARIOS[name];
+    const fleet = await startFleet({ args, brokers });
+    const world = new World(fleet, kind, manager);
+    /** Errors that would have ended the process. It goes on, so that we can count its messages. */
+    const crashes = [];
+
+    process.on('uncaughtException', error => crashes.push(error.stack));
+    process.on('exit', () => {
+        const { duplicated, lost, problems, sent } = world;
+
+        console.log(
+            JSON.stringify({
+                crashes: crashes.slice(0, 3),
+                duplicated,
+                lost,
+                problems: [...new Set(problems)],
+                sent,
+            }),
+        );
+    });
+    await run(world, ...fleet.brokers).catch(error => world.problems.push(error.stack));
+    await world.settle(patience);
+    if (world.isControl) {
+        process.exit();
+    }
+    // With our manager, the process has to end by itself.
+    await world.close();
+}
+
+main(...process.argv.slice(2));

@@ -1,0 +1,22 @@
+'use strict';
+
+/**
+ * @typedef {object} Scenario
+ * @property {(world: import('../world.js').World, ...brokers: object[]) => Promise<void>} run
+ * @property {number} [brokers] - how many the fleet starts with; 2 by default
+ * @property {string[]} [args] - of each Redis
+ * @property {object} [manager] - options of the manager
+ * @property {Record<string, string>} [env] - environment variables
+ * @property {number} [inFlight] - how many messages may be lost with a connection; none by default
+ * @property {number} [patience] - how many ms to wait for the last message
+ * @property {boolean} [control] - false if core's manager has nothing to compare
+ */
+
+/** By name. @type {Record<string, Scenario>} */
+exports.SCENARIOS = {
+    ...require('./services.js'),
+    ...require('./connections.js'),
+    ...require('./membership.js'),
+    ...require('./unusable.js'),
+    ...require('./other-cores.js'),
+};

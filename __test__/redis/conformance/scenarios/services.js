@@ -1,0 +1,245 @@
+'use strict';
+
+// Services and clients start and stop. The brokers are healthy.
+
+const { setTimeout: sleep } = require('node:timers/promises');
+
+const imqueue = require('../../../../testing/workload/imqueue.js');
+const { SILENT } = require('../world.js');
+
+const times = (count, action) => Promise.all(Array.from({ length: count }, action));
+
+exports['300 short-lived clients'] = {
+    brokers: 1,
+    async run(world) {
+        const { proxy } = await world.remoteBroker();
+
+        // A client can then end before it is connected to all brokers.
+        proxy.latency = 1;
+        await world.service();
+        const steady = await world.client();
+
+        world.traffic(() => world.call(steady));
+        // After its first timeouts, the control would take minutes.
+        for (let round = 0; round < 100 && world.problems.length < 6; round += 1) {
+            await times(3, async () => {
+                const client = await world.client();
+
+                await world.resolves('a call', world.call(client));
+                await world.destroy(client);
+            });
+        }
+        await world.flow();
+    },
+};
+
+for (const [how, end] of Object.entries({
+    'is rolled out': 'destroy',
+    'crashes beside another': 'kill',
+})) {
+    exports[`a service with delayed calls ${how}`] = {
+        patience: 0,
+        async run(world, ...brokers) {
+            const old = await world.serviceProcess();
+
+            await world.connected(brokers, 'watcher');
+            await world.serviceProcess();
+            const client = await world.client();
+
+            await world.resolves('a call', client.double(0));
+            times(100, () => world.call(client, 3000));
+            await world.resolves('a call', client.double(0));
+            old[end]();
+            await world.expect(
+                'a new watcher',
+                async () => {
+                    await sleep(100);
+                    return (
+                        world.lost === 0 &&
+                        (await world.connections(brokers[0], 'watcher')).length > 0
+                    );
+                },
+                13_000,
+            );
+        },
+    };
+}
+
+exports['calls are made before there is a broker'] = {
+    brokers: 0,
+    async run(world) {
+        await world.service();
+        const client = await world.client();
+
+        times(10, (_, index) => world.call(client, index * 10));
+        await world.fleet.add();
+    },
+    patience: 10_000,
+};
+
+exports['a producer sends without start()'] = {
+    async run(world, ...brokers) {
+        const producer = world.createQueue('Producer');
+
+        world.traffic(() => world.send(producer));
+        await Promise.all(brokers.map(broker => world.used(broker)));
+        await world.queue();
+    },
+};
+
+exports['clients are destroyed while they start'] = {
+    async run(world, broker) {
+        await world.service();
+        const steady = await world.client();
+
+        world.traffic(() => world.call(steady));
+        for (let round = 0; round < 20; round += 1) {
+            const client = await world.client({ singleQueue: round % 2 === 0 });
+
+            await (round > 3 && sleep(round % 5));
+            await world.destroy(client);
+        }
+        await world.flow();
+        await world.expect(
+            'two readers',
+            async () => (await world.connections(broker, 'reader')).length === 2,
+        );
+    },
+};
+
+for (const safeDelivery of [false, true]) {
+    exports[`workers are replaced under load, safeDelivery ${safeDelivery}`] = {
+        async run(world, broker) {
+            const producer = await world.queue({ name: 'Producer' });
+
+            world.traffic(() => times(5, () => world.send(producer)));
+            for (let round = 0; round < 6; round += 1) {
+                await world.push(broker, 300);
+                const worker = await world.queue({ safeDelivery });
+
+                await (round % 2 === 0 && worker.stop());
+                await world.destroy(worker);
+            }
+            await world.queue({ safeDelivery });
+        },
+    };
+}
+
+exports['a handler replies after destroy()'] = {
+    async run(world, broker) {
+        const queue = await world.queue();
+
+        await world.destroy(queue);
+        await times(4, () => world.send(queue));
+        await world.push(broker, 10);
+        await world.expect(
+            'no connection',
+            async () => (await world.connections(broker)).length === 0,
+        );
+        await world.queue({ clusterManagers: [world.createManager()] });
+    },
+};
+
+exports['the manager is destroyed before its queue'] = {
+    async run(world, broker) {
+        const queue = await world.queue();
+
+        await world.manager.destroy();
+        await broker.kill();
+        await broker.start();
+        await world.connected([broker], 'Work:reader');
+        await queue.stop();
+        await times(10, () => world.send(queue));
+        await world.destroy(queue);
+        await world.queue({ clusterManagers: [world.createManager()] });
+    },
+};
+
+exports['clear() and the end of a client delete their queues'] = {
+    brokers: 1,
+    async run(world, broker) {
+        const names = ['Other', 'CalculatorClient-host-0:client'];
+        const [other, replies] = await Promise.all(names.map(name => world.queue({ name })));
+        const exists = name => broker.call('EXISTS', `imq:${name}:delayed`);
+
+        await Promise.all(names.map(name => other.send(name, {}, 60_000)));
+        await other.clear();
+        await world.destroy(replies);
+        world.check('clear() deletes', !(await exists(names[0])));
+        // Core 3.x leaves that to its `cleanup`.
+        world.check(
+            'a client deletes',
+            !imqueue.coreVersion.startsWith('2.') || !(await exists(names[1])),
+        );
+        await world.send(await world.queue());
+    },
+};
+
+for (const isFirst of [false, true]) {
+    exports[`a plain queue on the same Redis ends, which started ${isFirst ? 'first' : 'last'}`] = {
+        brokers: 1,
+        patience: 7000,
+        async run(world, { host, port }) {
+            const plain = new imqueue.core.RedisQueue('Plain', { host, logger: SILENT, port });
+
+            await (isFirst && plain.start());
+            const queue = await world.queue({ safeDelivery: true, safeDeliveryTtl: 60_000 });
+
+            world.traffic(() => world.send(queue, world.sent % 2));
+            await plain.start();
+            await plain.destroy();
+            await world.flow();
+            // Core 2.x leaves its reader waiting for one more message.
+            await queue.send('Plain', {});
+        },
+    };
+}
+
+exports['a queue with another manager ends'] = {
+    patience: 7000,
+    async run(world) {
+        const first = await world.queue({
+            clusterManagers: [world.createManager()],
+            name: 'First',
+        });
+        const queue = await world.queue();
+
+        world.traffic(() => world.send(queue, world.sent % 2));
+        await world.destroy(first);
+        await world.flow();
+    },
+};
+
+exports['a new queue subscribes right after its start'] = {
+    brokers: 1,
+    async run(world, broker) {
+        const publisher = await world.queue();
+        const subscriber = world.createQueue('Subscriber');
+
+        await subscriber.start();
+        await subscriber.subscribe('News', world.receive);
+        await world.expect('a subscription', () => world.count(broker, 'subscribe'));
+        world.traffic(() => world.publish(publisher));
+        await world.flow();
+        const error = await subscriber.subscribe('Other', () => {}).catch(reason => reason);
+
+        world.check('a second channel is refused', error instanceof TypeError);
+    },
+};
+
+exports['a subscriber with two handlers gets a new broker'] = {
+    brokers: 1,
+    async run(world, broker) {
+        const queue = await world.queue();
+
+        await queue.subscribe('News', () => world.check('no event after unsubscribe()', false));
+        await queue.unsubscribe();
+        await queue.subscribe('News', world.receive);
+        await queue.subscribe('News', () => {});
+        await broker.kill();
+        await broker.start();
+        await world.expect('a subscription', () => world.count(broker, 'subscribe'));
+        world.traffic(() => world.publish(queue));
+        await world.flow();
+    },
+};

@@ -1,0 +1,12 @@
+'use strict';
+
+// An rpc service in a process of its own. It handles SIGTERM as rpc does.
+
+const { Calculator } = require('../../../testing/workload/calculator.js');
+const { SILENT, createManager } = require('./world.js');
+
+const [kind, port] = process.argv.slice(2);
+const clusterManagers = [createManager(kind, { port: Number(port) })];
+
+new Calculator({ clusterManagers, logger: SILENT }).start().then(() => process.send('started'));
+process.on('disconnect', () => process.exit());

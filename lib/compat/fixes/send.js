@@ -1,0 +1,197 @@
+// @ts-check
+'use strict';
+
+// Fault:    core sends to brokers that it is not connected to, and these messages are lost. After
+//           `destroy()`, the reply of a running handler starts the queue again, which then takes
+//           messages and drops them.
+// Versions: 2.x always; 3.x if no broker is connected.
+// Fix:      a message goes to a connected broker, or waits for one. A late reply opens only a writer.
+
+const { randomUUID } = require('node:crypto');
+
+const { after, now, sleep } = require('../../time.js');
+const { isReplyQueue } = require('../adapter.js');
+const { wrap } = require('../wrap.js');
+
+/** @typedef {import('../adapter.js').QueueAdapter} QueueAdapter */
+/** @typedef {[to: string, message: unknown, delay?: number, onError?: (error: Error) => void]} Arguments */
+
+/** How long a message waits for a broker. Core 3.x has the same variable and default. */
+const SEND_TIMEOUT_MS = Number(process.env.IMQ_SEND_INIT_TIMEOUT) || 30_000;
+const POLL_MS = 5;
+/** How long the first call of a new client waits until it reads all brokers. */
+const CLIENT_CONNECT_MS = 250;
+/** Redis usually exits right after its `down`. If it still runs after this time, it is better than no broker. */
+const LEAVING_GRACE_MS = 3000;
+/** How long the writer of a late reply stays open. */
+const LINGER_MS = 1000;
+
+/** @type {WeakMap<object, Sender>} */
+const senders = new WeakMap();
+/** Core's own `send` of each queue. @type {WeakMap<QueueAdapter, (...args: Arguments) => Promise<string>>} */
+const coreSends = new WeakMap();
+
+function apply(/** @type {QueueAdapter} */ adapter) {
+    const { cluster, queue } = adapter;
+    const sender = senders.get(cluster) ?? new Sender(cluster);
+
+    senders.set(cluster, sender);
+    wrap(queue, 'send', send => {
+        coreSends.set(adapter, send);
+        return (...args) => sender.send(adapter, /** @type {Arguments} */ (args));
+    });
+    if ('available' in queue) {
+        Object.defineProperty(queue, 'available', {
+            configurable: true,
+            // As in core, a queue without a writer connects with its first message.
+            get: () => (queue.writer ? adapter.isAvailable : adapter.leavingSince === undefined),
+        });
+    }
+}
+
+/** Sends the messages of one cluster. */
+class Sender {
+    #cluster;
+    #createdAt = now();
+    #turn = 0;
+    /** Oldest first. @type {Set<{ adapter: QueueAdapter, args: Arguments, deadline: number, resolve(id: unknown): void }>} */
+    #waiting = new Set();
+
+    constructor(/** @type {import('../adapter.js').Cluster} */ cluster) {
+        this.#cluster = cluster;
+    }
+
+    /**
+     * @param {QueueAdapter} adapter - the choice of core
+     * @param {Arguments} args
+     */
+    send(adapter, args) {
+        const target = this.#waiting.size === 0 && this.#pick(adapter);
+
+        if (target) {
+            return write(target, args);
+        }
+        return new Promise(resolve => {
+            this.#waiting.add({ adapter, args, deadline: now() + SEND_TIMEOUT_MS, resolve });
+            if (this.#waiting.size === 1) {
+                this.#flush();
+            }
+        });
+    }
+
+    async #flush() {
+        for (const message of this.#waiting) {
+            const { adapter, args, deadline, resolve } = message;
+            let target;
+
+            while (
+                !(target = this.#pick(adapter)) &&
+                now() < deadline &&
+                !this.#cluster.isDetached
+            ) {
+                await sleep(POLL_MS, { ref: true });
+            }
+            this.#waiting.delete(message);
+            if (target) {
+                resolve(write(target, args));
+            } else {
+                this.#fail(adapter, args, resolve);
+            }
+        }
+    }
+
+    /** Core's `cleanup` would delete a reply that reaches a broker before the reader of its client. */
+    #isClientConnecting(/** @type {QueueAdapter} */ { queue }) {
+        return (
+            !this.#cluster.isDetached &&
+            now() - this.#createdAt < CLIENT_CONNECT_MS &&
+            isReplyQueue(queue.name) &&
+            [...this.#cluster.adapters].some(one => one.queue.reader?.status.startsWith('connect'))
+        );
+    }
+
+    #pick(/** @type {QueueAdapter} */ preferred) {
+        if (this.#isClientConnecting(preferred)) {
+            return undefined;
+        }
+        if (preferred.isAvailable) {
+            return preferred;
+        }
+        const all = [...this.#cluster.adapters];
+        const available = all.filter(one => one.isAvailable);
+
+        all.forEach(connect);
+        return (
+            available[this.#turn++ % available.length] ??
+            all.find(
+                one => one.isConnected && now() - (one.leavingSince ?? 0) > LEAVING_GRACE_MS,
+            ) ??
+            (this.#cluster.isDetached && !preferred.isRemoved ? preferred : undefined)
+        );
+    }
+
+    /**
+     * @param {QueueAdapter} adapter
+     * @param {Arguments} args
+     * @param {(id: unknown) => void} resolve
+     */
+    #fail(adapter, [to, , , onError], resolve) {
+        const { lastFailure = 'no broker is connected', logger } = this.#cluster;
+        const message = `no broker took a message for ${to}: ${lastFailure}`;
+        const error = Object.assign(new Error(message), { code: 'ERR_NO_BROKER' });
+
+        logger.report('error', 'sendFailed', message);
+        if (onError || isReplyQueue(to)) {
+            // A service of rpc 1.x would crash if the `send()` of its reply rejected.
+            resolve(randomUUID());
+            process.nextTick(() => onError?.(error));
+        } else if ('available' in adapter.queue) {
+            resolve(Promise.reject(error));
+        } else {
+            rejectThroughCore(resolve, error);
+        }
+    }
+}
+
+/** A queue that was never started does that with its first message, as in core. */
+function connect(/** @type {QueueAdapter} */ adapter) {
+    const { cluster, queue } = adapter;
+
+    if (adapter.isClosing) {
+        return;
+    }
+    if (!queue.writer && !adapter.needsWriter && !cluster.isStopped) {
+        queue.start().catch((/** @type {unknown} */ error) => adapter.report(error));
+    }
+    adapter.openWriter();
+}
+
+/**
+ * @param {QueueAdapter} adapter
+ * @param {Arguments} args
+ */
+function write(adapter, args) {
+    adapter.openWriter();
+    if (adapter.isClosing) {
+        after(LINGER_MS, () => adapter.isClosing && adapter.queue.destroyWriter());
+    }
+    return coreSends.get(adapter)?.(...args);
+}
+
+/**
+ * Core 2.x passes on only the *value* of a send that has waited for its first broker. A rejection
+ * would be unhandled, and the caller would wait for ever. So the value itself becomes a thenable
+ * that rejects, once our promise is fulfilled with it.
+ *
+ * @param {(value: unknown) => void} resolve
+ * @param {Error} error
+ */
+function rejectThroughCore(resolve, error) {
+    const value = {};
+
+    resolve(value);
+    // oxlint-disable-next-line unicorn/no-thenable -- see above
+    value.then = (/** @type {unknown} */ _, /** @type {Function} */ reject) => reject(error);
+}
+
+module.exports = { apply, needs: ['destroyWriter', 'send', 'start'] };

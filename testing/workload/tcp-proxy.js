@@ -1,0 +1,71 @@
+'use strict';
+
+const { once } = require('node:events');
+const { connect, createServer } = require('node:net');
+
+/** The network between services and a broker, with the faults that loopback does not have. */
+class TcpProxy {
+    #links = new Set();
+    #server = createServer({ noDelay: true }, client => this.#accept(client));
+    #target;
+    /** Added to each reply, in ms. */
+    latency = 0;
+    isPartitioned = false;
+
+    /** @param {{ host: string, port: number }} target */
+    static async start({ host, port }) {
+        const proxy = new TcpProxy();
+
+        proxy.#target = { host, noDelay: true, port };
+        await once(proxy.#server.listen(0, '127.0.0.1'), 'listening');
+        proxy.port = proxy.#server.address().port;
+        return proxy;
+    }
+
+    /** Nothing gets through, and nothing is closed. */
+    partition() {
+        this.isPartitioned = true;
+    }
+
+    /** Ends a partition. As with TCP, what was sent meanwhile arrives now. */
+    heal() {
+        this.isPartitioned = false;
+        this.#links.forEach(link => link.held.splice(0).forEach(deliver => deliver()));
+    }
+
+    /** The host has rebooted. Old connections are half-open: they are reset when they are used. */
+    reboot() {
+        this.isPartitioned = false;
+        for (const link of this.#links) {
+            link.isHalfOpen = true;
+            link.server.destroy();
+        }
+    }
+
+    close() {
+        this.#server.close();
+        this.#links.forEach(({ client, server }) => [client, server].map(one => one.destroy()));
+    }
+
+    #accept(client) {
+        const server = connect(this.#target);
+        const link = { client, held: [], isHalfOpen: false, server };
+        const pass = deliver => (this.isPartitioned ? link.held.push(deliver) : deliver());
+        const reply = deliver => {
+            if (!link.isHalfOpen) {
+                pass(() => (this.latency > 0 ? setTimeout(deliver, this.latency) : deliver()));
+            }
+        };
+
+        this.#links.add(link);
+        client.on('data', data =>
+            pass(() => (link.isHalfOpen ? client.resetAndDestroy() : server.write(data))),
+        );
+        client.on('close', () => pass(() => this.#links.delete(link) && server.end()));
+        server.on('data', data => reply(() => client.write(data)));
+        server.on('close', () => reply(() => client.end()));
+        [client, server].forEach(socket => socket.on('error', () => {}));
+    }
+}
+
+exports.TcpProxy = TcpProxy;
