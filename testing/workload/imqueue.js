@@ -10,21 +10,24 @@ const { join, resolve } = require('node:path');
 const directory = resolve(process.env.IMQ_CORE_DIR || join(__dirname, '..', '..'));
 
 /** Never falls back to a parent folder: a test would pass on another core than it names. */
-function load(name, file = '') {
+function locate(name, file = '') {
     if (!existsSync(join(directory, 'node_modules', name))) {
         throw new Error(`${name} is not installed in ${directory}. Check IMQ_CORE_DIR.`);
     }
-    return createRequire(join(directory, 'package.json'))(name + file);
+    return createRequire(join(directory, 'package.json')).resolve(name + file);
 }
 
 module.exports = {
     get core() {
-        return load('@imqueue/core');
+        return require(locate('@imqueue/core'));
     },
     get rpc() {
-        return load('@imqueue/rpc');
+        return require(locate('@imqueue/rpc'));
+    },
+    get corePath() {
+        return locate('@imqueue/core');
     },
     get coreVersion() {
-        return load('@imqueue/core', '/package.json').version;
+        return require(locate('@imqueue/core', '/package.json')).version;
     },
 };

@@ -28,10 +28,6 @@ const NONSENSE = {
 /**
  * A fake Kubernetes API server for pods. Tests can make it fail in all the ways in which a real one
  * fails. It listens on 127.0.0.1, and writes the files of a service account, as a pod has them.
- *
- * This file can also run as a program, with the options as its only argument. It prints `listening`
- * with `url`, `files` and `env` as a JSON line, and takes lines like
- * `["setPod", "web-1", { "ip": "10.1.2.3" }]`.
  */
 class KubernetesApi {
     #account;

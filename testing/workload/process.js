@@ -1,0 +1,118 @@
+'use strict';
+
+// The service or the client of a workload. index.js starts it, and documents its commands.
+
+const { randomInt } = require('node:crypto');
+const { setImmediate } = require('node:timers/promises');
+
+const { UDPClusterManager } = require('../../index.js');
+const { Calculator, CalculatorClient } = require('./calculator.js');
+const { core, rpc } = require('./imqueue.js');
+const { monotonicNow, sleep, waitFor } = require('./wait.js');
+
+const [role, json] = process.argv.slice(2);
+const { name = 'Calculator', slowMs = 100, ...settings } = JSON.parse(json);
+const logger = { log() {}, info() {}, warn() {}, error() {} };
+const options = { ...settings.queue, clusterManagers: [createManager()], logger };
+const commands = role === 'service' ? createService() : createClient();
+
+process.on('disconnect', () => process.exit());
+process.on('message', async ({ argument, command, id }) => {
+    try {
+        process.send({ id, result: await commands[command](argument) });
+    } catch (error) {
+        console.error(error);
+        process.exit(1);
+    }
+});
+
+function createManager() {
+    if (settings.useCoreManager) {
+        // Core 2.x does not handle the errors of a broker that ends. They would end the process.
+        process.on('uncaughtException', () => {});
+        return new core.UDPClusterManager(settings.manager);
+    }
+    const manager = new UDPClusterManager({ ...settings.manager, logger });
+
+    for (const event of ['add', 'remove']) {
+        manager.on(event, ({ host, port }, reason) => {
+            process.send({
+                event: { address: `${host}:${port}`, at: monotonicNow(), event, reason },
+            });
+        });
+    }
+    return manager;
+}
+
+function createService() {
+    const handled = new Set();
+    let calls = 0;
+    const beforeCall = async ({ args: [number] }) => {
+        calls += 1;
+        handled.add(number);
+    };
+
+    return {
+        async start() {
+            await new Calculator({ ...options, beforeCall }, name).start();
+        },
+        stats: () => ({ duplicates: calls - handled.size }),
+    };
+}
+
+function createClient() {
+    const client = new CalculatorClient(options, name, `${name}Client`);
+    const counts = { answered: 0, delayed: 0, failed: 0, sent: 0, slow: 0 };
+    const load = { maxDelay: 0, rate: 0 };
+    const unanswered = new Set();
+
+    async function call() {
+        const number = ++counts.sent;
+        const delay = load.maxDelay > 0 && number % 10 === 0 ? 1 + randomInt(load.maxDelay) : 0;
+        const record = { sentAt: monotonicNow() };
+
+        counts.delayed += Number(delay > 0);
+        unanswered.add(record);
+        try {
+            const answer = await client.double(number, ...(delay ? [new rpc.IMQDelay(delay)] : []));
+            if (answer !== 2 * number) {
+                throw new Error(`wrong answer: ${answer}`);
+            }
+            unanswered.delete(record);
+            counts.answered += 1;
+            counts.slow += Number(delay === 0 && monotonicNow() - record.sentAt > slowMs);
+        } catch (error) {
+            record.error = error.message;
+            counts.failed += 1;
+        }
+    }
+
+    return {
+        async start() {
+            await client.start();
+            generateLoad(load, call);
+        },
+        setRate: change => Object.assign(load, change),
+        stats: () => ({ ...counts, unanswered: [...unanswered] }),
+        async finish(timeout) {
+            load.rate = 0;
+            await waitFor(() => unanswered.size === counts.failed, timeout).catch(() => {});
+        },
+    };
+}
+
+/** An open loop: it makes calls at even intervals, and does not wait for answers. */
+async function generateLoad(load, call) {
+    let due = 0;
+
+    for (let last = monotonicNow(); ; await sleep(1)) {
+        const elapsed = monotonicNow() - last;
+
+        last += elapsed;
+        for (due += (elapsed * load.rate) / 1000; due >= 1 && load.rate > 0; due -= 1) {
+            call();
+            // Core 2.x takes the next broker only when the last message was sent.
+            await setImmediate();
+        }
+    }
+}
