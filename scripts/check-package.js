@@ -9,6 +9,8 @@ const fs = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
+const ensureRedis = require('./ensure-redis.js');
+
 /** A build on Debian 12 needs this version. For releases, see build-release.js. */
 const NEWEST_GLIBC = [2, 34];
 
@@ -62,7 +64,7 @@ function tarballsWorkInAnEmptyProject() {
     const project = join(scratch, 'project');
     fs.mkdirSync(project);
     fs.writeFileSync(join(project, 'package.json'), '{ "private": true }\n');
-    run('npm', ['install', '--offline', '--no-audit', '--no-fund', ...tarballs], project);
+    run('npm', ['install', '--prefer-offline', '--no-audit', '--no-fund', ...tarballs], project);
 
     const use =
         'const manager = new RustUDPClusterManager({ port: 63999 });' +
@@ -72,6 +74,15 @@ function tarballsWorkInAnEmptyProject() {
     assert.equal(run('node', ['-e', required], project), 'works\n');
     assert.equal(run('node', ['--input-type=module', '-e', imported], project), 'works\n');
     assert.match(run('npx', ['--offline', manifest.name, '--help'], project), /^Usage: npx/);
+
+    const testing = `
+        import { startFleet } from '${manifest.name}/testing';
+        const fleet = await startFleet();
+        console.log(await fleet.brokers[1].call('PING'));
+        await fleet.stop();
+    `;
+    ensureRedis();
+    assert.equal(run('node', ['--input-type=module', '-e', testing], project), 'PONG\n');
 }
 
 /** Packs the main package, which has no binary. */
@@ -91,7 +102,9 @@ function packRootWithoutBinary() {
         'index.js',
         'lib',
         'package.json',
+        'testing',
     ]);
+    assert.ok(!fs.existsSync(join(directory, 'testing', 'workload')), 'the workload is packed');
     const tarball = pack(directory);
     run('npx', ['attw', '--no-definitely-typed', tarball]);
     assert.ok(fs.statSync(tarball).size < MAX_SIZE, `${tarball} is larger than ${MAX_SIZE} bytes`);

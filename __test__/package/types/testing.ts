@@ -1,0 +1,16 @@
+// Compiled, never run.
+import type { IMQOptions } from '@imqueue/core';
+import { type Broker, startFleet } from 'imqueue-udp-cluster/testing';
+
+export async function use(): Promise<Partial<IMQOptions>> {
+    await using fleet = await startFleet({ args: ['--maxmemory', '10mb'], brokers: 2 });
+    const broker: Broker = await fleet.add({ announce: false });
+
+    broker.freeze();
+    await broker.kill();
+    // @ts-expect-error: the count is a number
+    await startFleet({ brokers: '2' });
+    // @ts-expect-error: only `add` adds a broker
+    fleet.brokers.push(broker);
+    return fleet.options;
+}

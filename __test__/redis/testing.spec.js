@@ -1,0 +1,109 @@
+'use strict';
+
+const { existsSync } = require('node:fs');
+const { startFleet } = require('imqueue-udp-cluster/testing');
+
+const { withTimeout } = require('../../lib/time.js');
+const { waitFor, waitForEvent } = require('../../testing/workload/wait.js');
+const { runScript } = require('../helpers/run-node.js');
+
+describe('startFleet', () => {
+    const fleets = [];
+
+    afterEach(() => Promise.all(fleets.splice(0).map(fleet => fleet.stop())));
+
+    async function start(options) {
+        const fleet = await startFleet({ brokers: 1, ...options });
+        fleets.push(fleet);
+        return { broker: fleet.brokers[0], fleet, manager: fleet.options.clusterManagers[0] };
+    }
+
+    it('should give each fleet only its own brokers', async () => {
+        const both = [await start({ brokers: 2 }), await start({ brokers: 0 })];
+        const ports = list => list.map(({ port }) => port).sort();
+
+        await both[1].fleet.add();
+        await both[1].fleet.add();
+        for (const { fleet, manager } of both) {
+            expect(fleet.brokers).toHaveLength(2);
+            expect(ports(manager.servers)).toEqual(ports(fleet.brokers));
+        }
+    });
+
+    it.each([
+        ['stop', 'leaving'],
+        ['kill', 'lapsed'],
+    ])('should %s a broker, and restart it empty', async (method, reason) => {
+        const { broker, manager } = await start();
+        const removed = waitForEvent(manager, 'remove');
+
+        await broker.call('SET', 'key', 1);
+        await broker[method]();
+        expect(broker.pid).toBeUndefined();
+        await expect(broker.call('PING')).rejects.toThrow('closed');
+        expect(await removed).toEqual([expect.objectContaining({ port: broker.port }), reason]);
+
+        await broker.start();
+        expect(manager.servers).toMatchObject([{ port: broker.port }]);
+        expect(await broker.call('DBSIZE')).toBe(0);
+    });
+
+    it('should freeze a broker, and resume it', async () => {
+        const { broker } = await start({ args: ['--requirepass', 'secret'] });
+
+        broker.freeze();
+        const reply = broker.call('PING');
+        expect(await withTimeout(300, reply)).toBeUndefined();
+        broker.resume();
+        expect(await reply).toBe('PONG');
+    });
+
+    it('should add no broker after stop', async () => {
+        const { fleet } = await start();
+
+        await fleet.stop();
+        await expect(fleet.add()).rejects.toThrow('the fleet is stopped');
+    });
+
+    it.each([
+        ['stops the fleet', 'await fleet.stop()', { code: 0 }],
+        ['is killed', "process.kill(process.pid, 'SIGKILL')", { signal: 'SIGKILL' }],
+    ])('should leave no process and no file when its owner %s', async (_, end, status) => {
+        const result = await runScript(`
+            require('./testing').startFleet().then(async fleet => {
+                const [, directory] = await fleet.brokers[0].call('CONFIG', 'GET', 'dir');
+                fleet.brokers[0].freeze();
+                console.log(JSON.stringify([directory, ...fleet.brokers.map(({ pid }) => pid)]));
+                ${end};
+            });
+        `);
+        const [directory, ...pids] = JSON.parse(result.stdout);
+
+        expect(result).toMatchObject(status);
+        expect(pids).toEqual([expect.any(Number), expect.any(Number)]);
+        // A zombie process has no `exe`.
+        await waitFor(() => ![directory, ...pids.map(pid => `/proc/${pid}/exe`)].some(existsSync));
+    });
+
+    it('should say how to install Redis if there is none', async () => {
+        const { stderr } = await runScript("require('./testing').startFleet()", {
+            env: { PATH: '/no/such/folder' },
+        });
+
+        expect(stderr).toMatch(/on the PATH\. To install Redis:\s+\w+ .*(redis|valkey)/);
+        expect(stderr).toContain("code: 'ERR_NO_REDIS_SERVER'");
+    });
+
+    it.each([
+        [{ brokers: -1 }, 'RangeError', '"brokers"'],
+        [{ broker: 1 }, 'TypeError', '"broker"'],
+        [{ args: '--port 1' }, 'TypeError', 'an array of strings'],
+        [{ server: '/no/such/file' }, 'Error', 'Cannot run "/no/such/file"'],
+        [{ args: ['--no-such-setting', '1'] }, 'Error', 'no-such-setting'],
+    ])('should reject %j', async (options, name, text) => {
+        await expect(start(options)).rejects.toMatchObject({
+            message: expect.stringContaining(text),
+            name,
+        });
+    });
+});
