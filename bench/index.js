@@ -5,15 +5,14 @@
 //
 //   --quick        fewer and shorter trials, which do not check targets that need long ones
 //   --only NAME    one metric, by the name of its file in metrics/; can be given several times
-//   --peer PATH    another build of @imqueue/core
 //   --trials N     trials of each metric, 5 by default. Very short metrics have three times as many
 //
+// IMQ_CORE_DIR names a folder in which another @imqueue/core is installed.
 // Ends with 0 if all targets hold, 1 if one is missed, and 2 if it could not measure.
 
-const { existsSync } = require('node:fs');
-const { join, resolve } = require('node:path');
 const { parseArgs } = require('node:util');
 
+const imqueue = require('../testing/workload/imqueue.js');
 const metrics = require('./metrics');
 const { Progress } = require('./progress');
 const { formatTable } = require('./table');
@@ -21,9 +20,6 @@ const { judge } = require('./verdict');
 const { buildSender } = require('./native');
 const { runTrials } = require('./runner');
 const { Subject } = require('./subject');
-
-const ROOT = join(__dirname, '..');
-const PEER = '@imqueue/core';
 
 main().catch(error => {
     console.error(`bench: ${error.message}`);
@@ -59,12 +55,11 @@ function readOptions() {
     const { values } = parseArgs({
         options: {
             only: { type: 'string', multiple: true },
-            peer: { type: 'string', default: PEER },
             quick: { type: 'boolean', default: false },
             trials: { type: 'string' },
         },
     });
-    const { only, peer, quick } = values;
+    const { only, quick } = values;
     const unknown = only?.filter(name => !metrics.some(metric => metric.name === name)) ?? [];
     const trials = Number(values.trials ?? (quick ? 2 : 5));
 
@@ -78,20 +73,10 @@ function readOptions() {
 
     return {
         metrics: metrics.filter(metric => !only || only.includes(metric.name)),
-        peer: resolvePeer(peer),
+        peer: imqueue.corePath,
         quick,
         trials,
     };
-}
-
-/** The main file of a package, by its name or its path. */
-function resolvePeer(peer) {
-    const path = resolve(peer);
-    try {
-        return require.resolve(existsSync(path) ? path : peer, { paths: [ROOT] });
-    } catch {
-        throw new Error(`--peer must be a build of ${PEER}, got ${peer}`);
-    }
 }
 
 function conclude(rows) {

@@ -2,21 +2,23 @@
 
 // `node bench/scale.js`: measures one broker, one Redis and one service process of a fleet that has
 // 1,000 brokers and 10,000 service processes. docs/scale.md calculates the rest from this. It takes
-// a minute, needs Linux, redis-server and dist/, and sends nothing to other hosts.
+// a minute, needs Linux and dist/, and sends nothing to other hosts.
 
 const assert = require('node:assert');
 const { fork } = require('node:child_process');
 const { subscribe } = require('node:diagnostics_channel');
 const { once } = require('node:events');
-const { mkdtempSync, readFileSync, rmSync } = require('node:fs');
+const { readFileSync, rmSync } = require('node:fs');
 const { connect } = require('node:net');
+const { join } = require('node:path');
 const { setTimeout: sleep } = require('node:timers/promises');
 
+const ensureRedis = require('../scripts/ensure-redis.js');
+const { startFleet } = require('../testing/index.js');
+const { freeTcpPort, freeUdpPort } = require('../testing/ports.js');
+const { ServerProcess } = require('../testing/server-process.js');
+const { Calculator, CalculatorClient } = require('../testing/workload/calculator.js');
 const { KubernetesApi } = require('../testing/workload/kubernetes/fake-api.js');
-const { Sidecar } = require('../__test__/helpers/sidecar');
-const { Calculator, CalculatorClient } = require('../testing/workload/calculator');
-const { freeUdpPort } = require('../testing/ports');
-const { RedisServer } = require('../demo/support/redis');
 
 const [PROCESSES, CONNECTIONS] = [10_000, 1000];
 
@@ -28,11 +30,9 @@ const show = (what, value) => console.log(what.padEnd(56), value);
 const atExit = end => process.once('exit', end);
 
 async function main() {
-    const dir = mkdtempSync('/tmp/imqueue-scale-');
-    atExit(() => rmSync(dir, { recursive: true }));
-    const redis = new RedisServer({ dir, args: ['--bind', ...addresses(16)] });
-    atExit(() => redis.kill());
-    await redis.start();
+    ensureRedis();
+    const fleet = await startFleet({ args: ['--bind', '127.0.0.1', ...addresses(16)], brokers: 1 });
+    const [redis] = fleet.brokers;
     const common = ['--redis', `127.1.0.1:${redis.port}`, '--port', String(await freeUdpPort())];
     const to = addresses(PROCESSES).join();
     const unicast = await startSidecar(['unicast', ...common], { IMQ_ANNOUNCER_TO: to });
@@ -55,7 +55,7 @@ async function runService(redis, count) {
     const child = fork(__filename, [redis.port, count], { execArgv: ['--expose-gc'] });
     atExit(() => child.kill('SIGKILL'));
     const [heap] = await once(child, 'message');
-    const clients = await redis.command('CLIENT', 'LIST');
+    const clients = await redis.call('CLIENT', 'LIST');
     child.kill('SIGKILL');
     return { clients, heap };
 }
@@ -63,7 +63,7 @@ async function runService(redis, count) {
 /** Measures the cost of idle connections, and of CLIENT LIST, which @imqueue/core uses. */
 async function measureRedis(redis) {
     const info = async pattern => {
-        const found = [...(await redis.command('INFO')).matchAll(pattern)];
+        const found = [...(await redis.call('INFO')).matchAll(pattern)];
         return found.reduce((sum, [, number]) => sum + Number(number), 0);
     };
     const memory = () => info(/used_memory:(\d+)/g);
@@ -78,7 +78,7 @@ async function measureRedis(redis) {
     show('memory of a Redis for each idle connection, kB', each.toFixed(1));
     const cpuBefore = await cpu();
     for (let count = 0; count < 100; count += 1) {
-        await redis.command('CLIENT', 'LIST');
+        await redis.call('CLIENT', 'LIST');
     }
     const ms = (((await cpu()) - cpuBefore) * 10).toFixed(1);
     show(`CPU time of a Redis to list ${CONNECTIONS} connections, ms`, ms);
@@ -109,9 +109,15 @@ async function measureKubernetes(common) {
 }
 
 async function startSidecar(args, env) {
-    const sidecar = await Sidecar.start([...args, '--advertise', '127.1.0.1'], { env });
-    atExit(() => sidecar.close());
-    return sidecar;
+    const health = `127.0.0.1:${await freeTcpPort()}`;
+    const all = [...args, '--advertise', '127.1.0.1', '--health-port', health];
+    const sidecar = new ServerProcess(join(__dirname, '..', 'dist', 'imq-announcer'), all, env);
+    const metric = async name => {
+        const text = await (await fetch(`http://${health}/metrics`)).text();
+        return Number(new RegExp(`^imq_announcer_${name} (.*)`, 'm').exec(text)?.[1]);
+    };
+    await sidecar.waitForLog('started');
+    return { metric, pid: sidecar.pid };
 }
 
 async function measureAnnouncer(sidecar, recipe) {

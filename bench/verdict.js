@@ -1,5 +1,7 @@
 'use strict';
 
+const { median } = require('../testing/workload/median.js');
+
 /**
  * Compares the results of a metric with its targets. A row of a metric has:
  *
@@ -40,13 +42,6 @@ function holds({ ratio: limit, most }, ours, ratio) {
         (most === undefined || ours <= most) &&
         (limit === undefined || (ratio !== undefined && ratio <= limit))
     );
-}
-
-function median(values) {
-    const sorted = [...values].sort((a, b) => a - b);
-    const middle = sorted.length >> 1;
-
-    return sorted.length % 2 === 1 ? sorted[middle] : (sorted[middle - 1] + sorted[middle]) / 2;
 }
 
 exports.judge = judge;
