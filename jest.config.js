@@ -31,4 +31,6 @@ module.exports = {
     testTimeout: 30_000,
     // Also with two cores, since specs wait most of the time.
     maxWorkers: 3,
+    // A worker writes its coverage when it exits.
+    workerGracefulExitTimeout: 10_000,
 };

@@ -1,64 +1,57 @@
 'use strict';
 
-const { now } = require('./support/clock');
+const { countMessages } = require('../testing/workload/index.js');
+const { monotonicNow, sleep } = require('../testing/workload/wait.js');
 
 /** Prints what happens, with the time of each line. */
 class Timeline {
-    #start = now();
+    #fleet;
+    #start = monotonicNow();
+    #workload;
 
-    /** Sets the clock to zero. */
-    begin() {
-        this.#start = now();
+    constructor(fleet, workload) {
+        this.#fleet = fleet;
+        this.#workload = workload;
     }
 
-    /** Prints a line without a time. */
-    note(text) {
-        console.log(text);
+    /** A, B, C... */
+    name(broker) {
+        return String.fromCharCode(65 + this.#fleet.brokers.indexOf(broker));
     }
 
-    /** Prints a change of the fleet. */
-    cause(text, at = now()) {
-        this.#line(at, text);
+    print(text) {
+        const seconds = (monotonicNow() - this.#start) / 1000;
+        console.log(`${seconds.toFixed(1).padStart(5)} s  ${text}`);
     }
 
-    /** Prints when the client and the service noticed a change. */
-    effect(text, [client, service], since, what) {
-        const delays = [client.at, service.at].map(at => milliseconds(at - since));
-
-        this.#line(
-            Math.max(client.at, service.at),
-            `  ${text.padEnd(12)}  client ${delays[0]}, service ${delays[1]} after ${what}`,
+    /** Measures the traffic for some seconds, and prints it. Returns the messages/s by broker. */
+    async watch(seconds) {
+        const before = await this.#sample();
+        await sleep(seconds * 1000);
+        const after = await this.#sample();
+        const rate = (from, to) => Math.round((1000 * (to - from)) / (after.at - before.at));
+        const calls = String(rate(before.answered, after.answered)).padStart(5);
+        const rates = new Map(
+            this.#fleet.brokers.map((broker, index) => [
+                broker,
+                rate(before.messages[index], after.messages[index]) || 0,
+            ]),
         );
-    }
-
-    /** Prints the results of the last second. */
-    second({ shares, slowest, refused, overdue }) {
-        const total = shares.reduce((sum, [, count = 0]) => sum + count, 0);
-        const columns = shares.map(([name, count = '-']) => `${name} ${count}`.padEnd(6));
-        const trouble = [
-            refused > 0 && `, ${refused} refused`,
-            overdue > 0 && `, ${overdue} without answer`,
-        ];
-
-        this.#line(
-            now(),
-            [
-                `  ${String(total).padStart(4)} calls/s`,
-                columns.join(' ').padEnd(34),
-                ['slowest ', milliseconds(slowest), ...trouble.filter(Boolean)].join(''),
-            ].join('   '),
+        const columns = [...rates].map(([broker, count]) =>
+            `${this.name(broker)} ${count || '-'}`.padEnd(7),
         );
+
+        this.print(`${calls} calls/s answered    messages/s: ${columns.join('').trimEnd()}`);
+        return rates;
     }
 
-    #line(at, text) {
-        const seconds = ((at - this.#start) / 1000).toFixed(2);
+    async #sample() {
+        const { answered } = await this.#workload.stats();
+        // A stopped broker has no count.
+        const counts = this.#fleet.brokers.map(broker => countMessages(broker).catch(() => NaN));
 
-        console.log(`${seconds.padStart(6)} s  ${text}`);
+        return { answered, at: monotonicNow(), messages: await Promise.all(counts) };
     }
-}
-
-function milliseconds(duration) {
-    return `${duration < 100 ? duration.toFixed(1) : Math.round(duration)} ms`;
 }
 
 exports.Timeline = Timeline;

@@ -45,7 +45,9 @@ describe('ten thousand managers, one after the other', () => {
             })();
         `;
             const { stdout, code } = await runNode(['--expose-gc', '--eval', source], {
-                timeout: 50_000,
+                // Coverage takes memory itself.
+                env: { NODE_V8_COVERAGE: '' },
+                timeout: 110_000,
             });
 
             expect(code).toBe(0);
@@ -54,6 +56,6 @@ describe('ten thousand managers, one after the other', () => {
             expect(after.threads).toBe(before.threads);
             expect(after.rss - before.rss).toBeLessThan(8 * MEGABYTE);
         },
-        60_000,
+        120_000,
     );
 });

@@ -1,7 +1,10 @@
 'use strict';
 
-const { runScript } = require('../helpers/run-node.js');
+const fc = require('fast-check');
+
+const { runNode, runScript } = require('../helpers/run-node.js');
 const { freePort } = require('../helpers/udp.js');
+const { flood } = require('./flood.js');
 
 /** Runs a program that has a manager and a flood of announcements to it. */
 async function runFlooded(source, options) {
@@ -103,28 +106,56 @@ describe('the end of a process', () => {
 });
 
 describe('the end of a process under a flood of announcements', () => {
-    const rounds = [1, 2, 3];
-    const EXIT_AFTER = 'let adds = 0; manager.on("add", () => { adds += 1; if (adds === 300)';
-
-    it.each(rounds)('should have the code of process.exit (%i)', async () => {
-        const { code, signal } = await runFlooded(`${EXIT_AFTER} process.exit(7); });`);
-        expect([code, signal]).toEqual([7, null]);
+    // Each run ends at another moment. For rare faults: EXIT_RUNS=300 npx jest addon/lifecycle
+    const numRuns = Number(process.env.EXIT_RUNS ?? 4);
+    const endings = fc.record({
+        moment: fc.record({
+            count: fc.integer({ min: 1, max: 150 }),
+            unit: fc.constantFrom('adds', 'turns', 'ms'),
+        }),
+        variant: fc.nat(1),
     });
 
-    it.each(rounds)('should have the code of an uncaught exception (%i)', async () => {
-        const { code, signal, stderr } = await runFlooded(
-            `${EXIT_AFTER} throw new Error("mine"); });`,
-        );
-        expect([code, signal]).toEqual([1, null]);
-        expect(stderr).toMatch(/Error: mine\n\s+at RustUDPClusterManager/);
-    });
+    // If only a worker ends, the main thread goes on, and exits with 4.
+    it.each([
+        ['process.exit', { code: 7 }],
+        ['process.exit beside workers', { code: 7 }],
+        [
+            'uncaught exception',
+            { code: 1, stderr: expect.stringMatching(/^Error: on purpose\n +at /m) },
+        ],
+        ['SIGTERM', { signal: 'SIGTERM' }],
+        ['SIGTERM with a handler', { code: 3 }],
+        ['worker.terminate()', { code: 4 }],
+        ['process.exit of a worker', { code: 4 }],
+        ['natural end of a worker', { code: 4 }],
+        ['exception of a worker', { code: 4 }],
+    ])(
+        'should have the right status after %s',
+        async (scenario, status) => {
+            const program = require.resolve('../fixtures/exit-process.js');
+            // With this, glibc overwrites freed memory. So a use after free causes a fault.
+            const env = { MALLOC_PERTURB_: '90' };
 
-    it.each(rounds)('should be caused by SIGTERM (%i)', async () => {
-        const { signal } = await runFlooded(
-            `${EXIT_AFTER} process.kill(process.pid, 'SIGTERM'); });`,
-        );
-        expect(signal).toBe('SIGTERM');
-    });
+            for (const ending of fc.sample(endings, { numRuns, seed: 2026, unbiased: true })) {
+                const port = await freePort();
+                const stopFlood = flood(port);
+                const result = await runNode(
+                    [program, JSON.stringify({ ...ending, port, scenario })],
+                    { env },
+                );
+
+                stopFlood();
+                expect({ ending, ...result }).toMatchObject({
+                    ending,
+                    signal: null,
+                    stderr: '',
+                    ...status,
+                });
+            }
+        },
+        numRuns * 20_000,
+    );
 
     it('should leave a signal to the handler of the application, once', async () => {
         const { code, stdout } = await runFlooded(`
@@ -239,12 +270,12 @@ describe('worker threads', () => {
                 const { parentPort } = require('node:worker_threads');
                 manager.once('add', () => parentPort.postMessage('add'));
             \`;
-            const pause = ms => new Promise(resolve => setTimeout(resolve, ms));
+            const { setTimeout: sleep } = require('node:timers/promises');
 
             async function work(number) {
                 const worker = new Worker(source, { eval: true });
                 // Some are ended while they start, some under load.
-                await (number % 2 === 0 ? once(worker, 'message') : pause(number * 3));
+                await (number % 2 === 0 ? once(worker, 'message') : sleep(number * 3));
                 await worker.terminate();
             }
             (async () => {
@@ -262,25 +293,4 @@ describe('worker threads', () => {
         expect(stderr).toBe('');
         expect([code, signal, stdout]).toEqual([0, null, 'ok\n']);
     }, 60_000);
-
-    it('should end by themselves after destroy, and through process.exit', async () => {
-        const { code, stdout } = await runFlooded(`
-            const { Worker } = require('node:worker_threads');
-            const { once } = require('node:events');
-            const start = end => new Worker(\`
-                const { RustUDPClusterManager } = require('./index.js');
-                const logger = { log() {}, info() {}, warn() {}, error() {} };
-                const manager = new RustUDPClusterManager({ port: \${port}, logger });
-                manager.once('add', async () => { \${end} });
-            \`, { eval: true });
-            Promise.all([
-                once(start('await manager.destroy();'), 'exit'),
-                once(start('process.exit(5);'), 'exit'),
-            ]).then(codes => {
-                console.log(codes.join());
-                return manager.destroy();
-            });
-        `);
-        expect([code, stdout]).toEqual([0, '0,5\n']);
-    });
 });

@@ -10,6 +10,7 @@ describe('the log', () => {
 
     beforeEach(async () => {
         fleet = await startListener({ aliveTimeoutCorrection: 200 });
+        fleet.manager.init({ add() {}, remove() {} });
     });
 
     afterEach(() => fleet.close());

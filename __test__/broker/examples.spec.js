@@ -3,12 +3,10 @@
 // There is no Docker and no Kubernetes here. So these tests check that the examples fit together,
 // and run their commands on hosts of a `Lan`.
 
-const { execFileSync, spawn } = require('node:child_process');
-const { once } = require('node:events');
+const { execFileSync } = require('node:child_process');
 const { cpSync, existsSync, mkdtempSync, readFileSync, rmSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { basename, join } = require('node:path');
-const { createInterface } = require('node:readline');
 const { parseAllDocuments } = require('yaml');
 
 const { Fleet } = require('../../cli/fleet.js');
@@ -16,6 +14,7 @@ const { writeMetrics } = require('../../cli/serve/metrics.js');
 const { modulePath } = require('../helpers/broker.js');
 const { createFixture } = require('../helpers/lan-fixture.js');
 const { describeHosts } = require('../helpers/lan.js');
+const { LoggedProcess } = require('../helpers/logged-process.js');
 const { describeModules } = require('./servers.js');
 
 const root = join(__dirname, '..', '..');
@@ -231,7 +230,7 @@ describeHosts('the examples, when they are run', () => {
     const fixture = createFixture(3);
     let service;
 
-    afterEach(() => service?.kill('SIGKILL'));
+    afterEach(() => service?.kill());
 
     it.each(WORKLOADS.map(({ kind, spec }) => [kind, spec.template.spec.containers[0]]))(
         'should move the messages of a pod before it ends: %s',
@@ -270,18 +269,17 @@ describeHosts('the examples, when they are run', () => {
 
     it('should print which brokers join and leave: the service of compose', async () => {
         const { redis, service: example } = COMPOSE.services;
-        const [command, ...args] = [...fixture.lan.within(1), ...example.command];
-        service = spawn(command, args, { cwd: root, stdio: ['ignore', 'pipe', 'inherit'] });
-        const ended = once(service, 'close');
-        const lines = createInterface({ input: service.stdout })[Symbol.asyncIterator]();
-        await printed(lines, 'listening');
+        service = new LoggedProcess(example.command, {
+            within: [...fixture.lan.within(1), 'env', '-C', root],
+        });
+        await service.logged(/^listening$/);
 
         const broker = await fixture.redis(2, server(redis.command));
-        await printed(lines, 'joined 10.77.0.2:6379');
+        await service.logged(/^joined 10\.77\.0\.2:6379$/);
         broker.signal('SIGTERM');
-        await printed(lines, 'left 10.77.0.2:6379');
-        service.kill('SIGTERM');
-        expect(await ended).toEqual([0, null]);
+        await service.logged(/^left 10\.77\.0\.2:6379$/);
+        service.signal('SIGTERM');
+        expect(await service.exited).toEqual({ code: 0, signal: null });
     });
 });
 
@@ -293,19 +291,6 @@ function server([program, ...args]) {
         return place < 0 ? null : config.splice(place, 2)[1];
     });
     return { config, module: module && basename(module), server: program };
-}
-
-/** Resolves once this line is printed. */
-async function printed(lines, text) {
-    for (;;) {
-        const { done, value } = await lines.next();
-        if (done) {
-            throw new Error(`it has ended without a line "${text}"`);
-        }
-        if (value === text) {
-            return;
-        }
-    }
 }
 
 function container(wanted) {

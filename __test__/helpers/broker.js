@@ -1,21 +1,22 @@
 'use strict';
 
-const { execFileSync, spawn } = require('node:child_process');
-const { once } = require('node:events');
+const { execFileSync } = require('node:child_process');
 const { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
-const { createInterface } = require('node:readline');
 const { Redis } = require('ioredis');
 
+const { findServer } = require('../../testing/find-server.js');
 const { freeTcpPort } = require('../../testing/ports.js');
 const { monotonicNow, waitFor } = require('../../testing/workload/wait.js');
+const { LoggedProcess } = require('./logged-process.js');
 
 const DIST = join(__dirname, '..', '..', 'dist');
 
 /** In memory, if possible: Redis hangs while it saves to a slow disk, and then `down` is announced. */
 const DIRECTORY = existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
 
+const SOCKET = 'redis.sock';
 const READY = 'Ready to accept connections';
 
 /** Since version 7, both are forbidden by default. */
@@ -25,13 +26,8 @@ const ALLOWED = ['--enable-debug-command', 'yes', '--enable-module-command', 'ye
 const SYNC_AT_ONCE = ['--repl-diskless-sync-delay', '0'];
 
 /** A redis-server with a module, in its own directory. */
-class Broker {
-    #child;
+class Broker extends LoggedProcess {
     #clients = [];
-    #ended;
-    #waiting = new Set();
-    /** Lines of its log, with the time. */
-    lines = [];
 
     /**
      * Resolves once Redis is ready, or at once if `wait` is false.
@@ -51,7 +47,7 @@ class Broker {
     static async start({ wait = true, ...options } = {}) {
         const broker = new Broker({ ...options, port: options.port ?? (await freeTcpPort()) });
         if (wait) {
-            await broker.logged(READY);
+            await broker.waitForLog(READY);
         }
         return broker;
     }
@@ -64,46 +60,20 @@ class Broker {
         env = {},
         module = 'promoter.so',
         port,
-        server = 'redis-server',
+        server = findServer(),
         within = [],
     }) {
-        this.dir = dir;
-        this.port = port;
         const line = [
-            ...within,
-            server,
-            '--port',
-            String(port),
-            '--dir',
-            dir,
-            '--unixsocket',
-            this.#socket,
-            '--save',
-            '',
+            ...[server, '--port', String(port), '--save', ''],
+            ...['--dir', dir, '--unixsocket', join(dir, SOCKET)],
             ...SYNC_AT_ONCE,
             ...(allowed && majorVersion(server) >= 7 ? ALLOWED : []),
             ...config,
             ...(module ? ['--loadmodule', modulePath(module), ...args] : []),
         ];
-        this.#child = spawn(line[0], line.slice(1), {
-            env: { ...process.env, ...env },
-            stdio: ['ignore', 'pipe', 'pipe'],
-        });
-        this.#ended = once(this.#child, 'close').then(([code, signal]) => ({
-            at: monotonicNow(),
-            code,
-            signal,
-        }));
-        for (const output of [this.#child.stdout, this.#child.stderr]) {
-            createInterface({ input: output }).on('line', text => {
-                this.lines.push({ at: monotonicNow(), text });
-                this.#waiting.forEach(check => check());
-            });
-        }
-    }
-
-    get pid() {
-        return this.#child.pid;
+        super(line, { env, within });
+        this.dir = dir;
+        this.port = port;
     }
 
     /** Its address for programs on the same host, unless it has no plain port. */
@@ -111,42 +81,14 @@ class Broker {
         return `127.0.0.1:${this.port}`;
     }
 
-    /** Resolves when it ends, with `code`, `signal`, and the time `at`. */
-    get ended() {
-        return this.#ended;
-    }
-
-    /** Resolves with the first line of its log that has this text in it. */
-    logged(text, deadline = 20_000) {
-        return new Promise((resolve, reject) => {
-            const check = () => {
-                const line = this.lines.find(it => it.text.includes(text));
-                if (line) {
-                    clearTimeout(timer);
-                    this.#waiting.delete(check);
-                    resolve(line);
-                }
-            };
-            const timer = setTimeout(() => {
-                this.#waiting.delete(check);
-                reject(new Error(`not logged within ${deadline} ms: ${text}\n${this.log}`));
-            }, deadline);
-            this.#waiting.add(check);
-            check();
-        });
-    }
-
     /** Waits until Redis has ended. Resolves with the time in the middle of its final save. */
     async halfSaved() {
         const { at: begun } = await this.logged('Saving the final RDB snapshot');
         await this.ended;
         // It may have saved earlier too, so this takes the last line.
-        const { at: done } = this.lines.findLast(({ text }) => text.includes('DB saved on disk'));
+        const last = this.lines.findLast(line => line.includes('DB saved on disk'));
+        const { at: done } = await this.logged(last);
         return (begun + done) / 2;
-    }
-
-    get log() {
-        return this.lines.map(({ text }) => text).join('\n');
     }
 
     /** Sends a command. Resolves with the answer. */
@@ -170,24 +112,6 @@ class Broker {
         const at = monotonicNow();
         client.call(...command).catch(() => {});
         return at;
-    }
-
-    /** Sends a signal. Returns the time. */
-    signal(name) {
-        const at = monotonicNow();
-        process.kill(this.pid, name);
-        return at;
-    }
-
-    /** What the process uses: threads, descriptors, and resident memory in KB. */
-    get resourceUsage() {
-        const status = readFileSync(`/proc/${this.pid}/status`, 'utf8');
-        const count = name => Number(new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(status)[1]);
-        return {
-            descriptors: readdirSync(`/proc/${this.pid}/fd`).length,
-            memory: count('VmRSS'),
-            threads: count('Threads'),
-        };
     }
 
     /** The names of its threads. */
@@ -216,10 +140,7 @@ class Broker {
     /** Kills it if it still runs. */
     async close() {
         this.#clients.forEach(client => client.disconnect());
-        if (this.#child.exitCode === null && this.#child.signalCode === null) {
-            this.#child.kill('SIGKILL');
-        }
-        await this.#ended;
+        await this.kill();
         rmSync(this.dir, { recursive: true, force: true });
     }
 
@@ -227,16 +148,13 @@ class Broker {
         // Commands must work while Redis loads, too. None must be sent again to the next server.
         const client = new Redis({
             autoResendUnfulfilledCommands: false,
+            disconnectTimeout: 0,
             enableReadyCheck: false,
             maxRetriesPerRequest: null,
-            path: this.#socket,
+            path: join(this.dir, SOCKET),
         });
         this.#clients.push(client.on('error', () => {}));
         return client;
-    }
-
-    get #socket() {
-        return join(this.dir, 'redis.sock');
     }
 }
 

@@ -1,9 +1,10 @@
 'use strict';
 
+const { startWorkload } = require('../../testing/workload/index.js');
 const { Broker } = require('./broker.js');
-const { UdpRecorder } = require('./udp-recorder.js');
 const { Lan } = require('./lan.js');
 const { Sidecar } = require('./sidecar.js');
+const { UdpRecorder } = require('./udp-recorder.js');
 
 const PORT = 63_000;
 
@@ -60,6 +61,12 @@ function createFixture(hosts, usual) {
                 await ask('setPod', `pod-${pod}`, { ip: `10.77.0.${pod}` });
             }
             return { env, within: await ask('inPod', []) };
+        },
+
+        /** Starts a service on the first host, and its client on the second. */
+        async workload(pair, settings) {
+            const [service, client] = pair.map(host => fixture.lan.within(host));
+            return keep(await startWorkload({ ...settings, within: { client, service } }));
         },
 
         /** Records the announcements that a host receives. */

@@ -22,14 +22,13 @@ class Program {
      * @param {string} script - file name
      * @param {object} [options] - what the script gets as its only argument
      * @param {object} [how]
-     * @param {string} [how.node] - the Node.js to run it with
      * @param {string[]} [how.within] - the command that runs it, with its arguments
      * @param {Record<string, string>} [how.env] - added to the environment
      */
-    static start(script, options = {}, { node = process.execPath, within = [], env = {} } = {}) {
+    static start(script, options = {}, { within = [], env = {} } = {}) {
         const line = [
             ...within,
-            node,
+            process.execPath,
             join(__dirname, '..', 'fixtures', script),
             JSON.stringify(options),
         ];

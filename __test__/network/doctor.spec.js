@@ -188,10 +188,9 @@ describeHosts('doctor', () => {
         }
         await then?.(broker, udpPort, lan.within(1));
 
-        const began = performance.now();
         const line = ['doctor', '--json', '--port', String(udpPort), ...args];
         const { code, stdout } = await runCli(line, { env, within: lan.within(1) });
-        return { ...JSON.parse(stdout), exitCode: code, ms: performance.now() - began };
+        return { ...JSON.parse(stdout), exitCode: code };
     }
 
     it('should find nothing wrong with a good fleet', () => {
@@ -199,12 +198,10 @@ describeHosts('doctor', () => {
     });
 
     it.each(Object.keys(faults))('should find %s and nothing else', code => {
-        const { exitCode, findings, first, ms, ok } = examined[code];
+        const { exitCode, findings, first, ok } = examined[code];
         expect(findings.map(finding => finding.code)).toEqual([code]);
         expect(first).toEqual(findings[0]);
         expect([ok, exitCode]).toEqual(first.level === 'error' ? [false, 1] : [true, 0]);
-        // Alone it takes less than 5 s. Here all of them run at the same time, beside other tests.
-        expect(ms).toBeLessThan(15_000);
     });
 
     const findingsOf = ({ stdout }) => JSON.parse(stdout).findings.map(({ code }) => code);

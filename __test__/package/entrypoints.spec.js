@@ -16,11 +16,11 @@ const NAMES = [
 
 describe('entry points', () => {
     it('should export exactly what is documented', () => {
-        expect(Object.keys(require('..')).sort()).toEqual(NAMES);
+        expect(Object.keys(require('../../index.js')).sort()).toEqual(NAMES);
     });
 
     it('should export the manager under the name of the original, too', () => {
-        const { RustUDPClusterManager, UDPClusterManager } = require('..');
+        const { RustUDPClusterManager, UDPClusterManager } = require('../../index.js');
         expect(UDPClusterManager).toBe(RustUDPClusterManager);
         expect(RustUDPClusterManager.name).toBe('RustUDPClusterManager');
     });

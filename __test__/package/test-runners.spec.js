@@ -70,13 +70,7 @@ describe('the tests of a service', () => {
 
     it('should leave no handle open under Jest', async () => {
         write('service.spec.js', '');
-        const { code, signal, stderr } = await runNode([
-            path.join(ROOT, 'node_modules', 'jest', 'bin', 'jest.js'),
-            '--config={}',
-            '--rootDir',
-            directory,
-            '--detectOpenHandles',
-        ]);
+        const { code, signal, stderr } = await runJest(directory, '--detectOpenHandles');
 
         expect([code, signal]).toEqual([0, null]);
         expect(stderr).toMatch(/^Tests:\s+3 passed, 3 total$/m);
@@ -129,14 +123,17 @@ describe('the tests of a service', () => {
             }, 25_000);
         `,
         );
-        const { code, signal, stderr } = await runNode([
-            path.join(ROOT, 'node_modules', 'jest', 'bin', 'jest.js'),
-            '--config={}',
-            '--rootDir',
-            directory,
-        ]);
+        const { code, signal, stderr } = await runJest(directory);
 
         expect(stderr).toMatch(/^Tests:\s+1 passed, 1 total$/m);
         expect([code, signal]).toEqual([0, null]);
     });
 });
+
+/** Runs Jest with its defaults. Without coverage: Babel moves the lines, which would spoil ours. */
+function runJest(directory, ...args) {
+    const bin = path.join(ROOT, 'node_modules', 'jest', 'bin', 'jest.js');
+    return runNode([bin, '--config={}', '--rootDir', directory, ...args], {
+        env: { NODE_V8_COVERAGE: '' },
+    });
+}

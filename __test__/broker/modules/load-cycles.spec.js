@@ -2,6 +2,7 @@
 
 const { waitFor } = require('../../../testing/workload/wait.js');
 const { modulePath } = require('../../helpers/broker.js');
+const { resourceUsage } = require('../../helpers/resource-usage.js');
 const { createFixture } = require('../fixture.js');
 const { describeModules } = require('../servers.js');
 
@@ -36,9 +37,9 @@ describeModules('a module that is loaded and unloaded again and again', () => {
                 }
             };
             await cycles(WARM_UP);
-            const before = broker.resourceUsage;
+            const before = resourceUsage(broker.pid);
             await cycles(LOADS);
-            const after = broker.resourceUsage;
+            const after = resourceUsage(broker.pid);
 
             expect(after.threads).toBe(before.threads);
             expect(after.descriptors).toBe(before.descriptors);

@@ -61,7 +61,7 @@ describe('a sidecar that has to log in', () => {
     it('should log the answer of Redis when it has no password', async () => {
         const redis = await protectedRedis();
         const sidecar = await fixture.sidecar(redis);
-        expect(await sidecar.logged(/not announced/)).toMatch(
+        expect((await sidecar.logged(/not announced/)).text).toMatch(
             /error: Redis at 127\.0\.0\.1:\d+: not announced: it answers: NOAUTH/,
         );
     });

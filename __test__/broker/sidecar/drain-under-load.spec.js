@@ -1,108 +1,66 @@
 'use strict';
 
-const { spawn } = require('node:child_process');
-const { once } = require('node:events');
+const { execFile } = require('node:child_process');
+const { promisify } = require('node:util');
 
-const { waitFor } = require('../../../testing/workload/wait.js');
+const { startFleet } = require('../../../testing/index.js');
+const { startWorkload, waitForReaders } = require('../../../testing/workload/index.js');
 const { modulePath } = require('../../helpers/broker.js');
-const { Program } = require('../../helpers/program.js');
-const { createFixture } = require('./fixture.js');
+const { runNode } = require('../../helpers/run-node.js');
 
-/** How often the fleet grows from one broker to five, and shrinks to one. */
-const ROUNDS = Number(process.env.ROUNDS ?? 1);
-const ROUND_MS = 40_000;
-/** In each round. */
 const DRAINS = 4;
-/** The last delayed message arrives within 10 s. */
-const PATIENCE_MS = 20_000;
+const MAX_DELAY_MS = 10_000;
+const TIMEOUT_MS = 120_000;
 
-/** All messages and answers are numbered, so that lost ones are noticed. */
-describe('a service and its client, while their brokers are drained', () => {
-    const fixture = createFixture();
-    let brokers;
-    let client;
-    let service;
+jest.setTimeout(TIMEOUT_MS);
 
-    /** Starts both, and a first broker. */
-    async function start(core) {
-        brokers = [];
-        [client, service] = ['client', 'service'].map(name => {
-            const program = Program.start('load-process.js', { core, name, port: fixture.port });
-            return fixture.keep({ close: () => program.kill(), program }).program;
+describe('a fleet that grows to five brokers, and is drained to one', () => {
+    let fleet;
+    let workload;
+
+    afterEach(async () => {
+        await workload?.close();
+        await fleet?.stop();
+    });
+
+    async function drain(broker) {
+        const args = ['drain', '--redis', broker.address, '--port', String(fleet.port)];
+        await promisify(execFile)(modulePath('imq-announcer'), args);
+        await broker.kill();
+    }
+
+    it('should lose nothing in `npm run demo -- --scale`', async () => {
+        const { code, stderr, stdout } = await runNode(['demo', '--scale'], {
+            timeout: TIMEOUT_MS,
         });
-        await addBroker();
-    }
 
-    async function addBroker() {
-        const broker = await fixture.announced(['--interval', '0.5']);
-        const isConnected = ({ event, port }) =>
-            event === 'connected' && port === broker.redis.port;
+        expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
+        expect(stdout.match(/has stopped/g).length).toBeGreaterThanOrEqual(DRAINS);
+        expect(stdout).toMatch(/^[1-9]\d* calls, [1-9]\d* of them delayed, 0 lost$/m);
+    });
 
-        brokers.push(broker);
-        await Promise.all([client, service].map(program => program.line(isConnected)));
-    }
+    it.each([
+        ['nothing with our manager', false, 0],
+        // Core loses a message that is on its way to a queue when it destroys that queue.
+        ["at most one call per drain with core's manager", true, DRAINS],
+    ])('should lose %s, two drains at a time', async (_, useCoreManager, maxLost) => {
+        fleet = await startFleet({
+            brokers: 1,
+            interval: 0.5,
+            sidecar: modulePath('imq-announcer'),
+        });
+        workload = await startWorkload({ manager: { port: fleet.port }, useCoreManager });
+        await waitForReaders(fleet.brokers[0]);
+        await workload.setRate(200, { maxDelay: MAX_DELAY_MS });
 
-    async function drainBroker() {
-        const { redis, sidecar } = brokers.shift();
-        const args = ['drain', '--redis', redis.address, '--port', String(fixture.port)];
-        const child = spawn(modulePath('imq-announcer'), args, { stdio: 'ignore' });
-        const [code] = await once(child, 'close');
-
-        expect(code).toBe(0);
-        await redis.close();
-        await sidecar.close();
-    }
-
-    async function growAndShrink() {
-        await Promise.all(Array.from({ length: DRAINS }, addBroker));
-        await Promise.all([drainBroker(), drainBroker()]);
-        await Promise.all([drainBroker(), drainBroker()]);
-    }
-
-    /** Sends messages during an action. Resolves with the lost messages and the lost answers. */
-    async function countLostDuring(action) {
-        await client.ask('startLoad');
-        await action();
-        const { sent } = await client.ask('stopLoad');
-        const missing = async program => (await program.ask(`missing ${sent}`)).missing;
-
-        await waitFor(async () => (await missing(client)).length === 0, PATIENCE_MS).catch(
-            () => {},
+        await Promise.all(
+            Array.from({ length: DRAINS }, async () => waitForReaders(await fleet.add())),
         );
-        const messages = await missing(service);
-        const answers = (await missing(client)).filter(number => !messages.includes(number));
-        return { sent, messages, answers };
-    }
+        await Promise.all(fleet.brokers.slice(0, 2).map(drain));
+        await Promise.all(fleet.brokers.slice(2, 4).map(drain));
 
-    async function repeat() {
-        for (let round = 0; round < ROUNDS; round += 1) {
-            await growAndShrink();
-        }
-    }
-
-    // `npm run demo -- --scale` tests the same with core 2.x.
-    it(
-        'should lose nothing with the newest @imqueue/core',
-        async () => {
-            await start('newest');
-            const lost = await countLostDuring(repeat);
-
-            expect(lost).toEqual({ sent: expect.any(Number), messages: [], answers: [] });
-        },
-        ROUNDS * ROUND_MS + PATIENCE_MS,
-    );
-
-    it(
-        'should lose at most one message per drain with @imqueue/core 2.x and its own manager',
-        async () => {
-            await start('with its own manager');
-            const { sent, messages, answers } = await countLostDuring(repeat);
-
-            console.log(`lost: ${messages.length} messages of ${sent}, ${answers.length} answers`);
-            // A message is lost if it is on its way to a service at the moment when that ends its
-            // queue. All other messages arrive, also some hundred delayed ones.
-            expect(messages.length + answers.length).toBeLessThanOrEqual(DRAINS * ROUNDS);
-        },
-        ROUNDS * ROUND_MS + PATIENCE_MS,
-    );
+        const { delayed, unanswered } = await workload.finish(2 * MAX_DELAY_MS);
+        expect(delayed).toBeGreaterThan(100);
+        expect(unanswered.length).toBeLessThanOrEqual(maxLost);
+    });
 });

@@ -235,7 +235,7 @@ describe('a Redis beside a sidecar', () => {
         await redis.call('CONFIG', 'SET', 'port', String(other));
         const down = await fixture.recorder.down({ id: up.id }, moved);
         expect(down.at - moved).toBeLessThan(FOLLOWED_MS);
-        expect(await sidecar.logged(/nothing listens at/)).toMatch(
+        expect((await sidecar.logged(/nothing listens at/)).text).toMatch(
             new RegExp(
                 `^imq-announcer: error: .*not announced: nothing listens at ${up.address}:` +
                     '.*bind and port.*--advertise',

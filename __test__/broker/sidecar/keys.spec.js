@@ -4,6 +4,7 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
+const { startWorkload, waitForReaders } = require('../../../testing/workload/index.js');
 const { monotonicNow, sleep, waitFor } = require('../../../testing/workload/wait.js');
 const { isAdd, isRemove } = require('../../helpers/events.js');
 const { Program } = require('../../helpers/program.js');
@@ -26,7 +27,7 @@ describe('a fleet that signs its announcements', () => {
         [brokerKeys, serviceKeys].forEach(file => writeFileSync(file, keys.join('\n')));
     };
     let brokers;
-    let services;
+    let workload;
 
     beforeEach(() => write(OLD));
 
@@ -34,36 +35,26 @@ describe('a fleet that signs its announcements', () => {
 
     const keep = program => fixture.keep({ close: () => program.kill(), program }).program;
 
-    async function start({ args = [], env = {} }) {
+    async function start({ args = [], keyFile }) {
         const all = ['--interval', '0.5', ...args];
         brokers = await Promise.all(Array.from({ length: 3 }, () => fixture.announced(all)));
-        services = ['client', 'service'].map(name => {
-            const options = { core: '2', name, port: fixture.port };
-            return keep(Program.start('load-process.js', options, { env }));
-        });
-        const isConnected = ({ event }) => event === 'connected';
-        await Promise.all(services.map(service => service.some(3, isConnected)));
-        await services[0].ask('startLoad');
+        workload = fixture.keep(await startWorkload({ manager: { keyFile, port: fixture.port } }));
+        await Promise.all(brokers.map(({ redis }) => waitForReaders(redis)));
+        await workload.setRate(200, { maxDelay: 10_000 });
     }
 
-    /** How many messages and answers were lost since the start. */
+    /** How many calls were lost since the start. */
     async function countLost() {
-        const [client] = services;
-        const { sent } = await client.ask('stopLoad');
-        const lost = async () => (await client.ask(`missing ${sent}`)).missing.length;
-
-        expect(sent).toBeGreaterThan(100);
-        await waitFor(async () => (await lost()) === 0, PATIENCE_MS).catch(() => {});
-        return lost();
+        await waitFor(async () => (await workload.stats()).sent > 100);
+        return (await workload.finish(PATIENCE_MS)).unanswered.length;
     }
 
-    const removed = () =>
-        services.flatMap(service => service.lines.filter(({ event }) => event === 'removed'));
+    const removed = () => workload.processes.flatMap(({ events }) => events.filter(isRemove));
 
     it('should change its key without losing a broker or a message', async () => {
         await start({
             args: ['--key-file', brokerKeys],
-            env: { IMQ_FLEET_KEY_FILE: serviceKeys },
+            keyFile: serviceKeys,
         });
         for (const keys of [[OLD, NEW], [NEW, OLD], [NEW]]) {
             const before = monotonicNow();

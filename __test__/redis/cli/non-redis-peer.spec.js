@@ -43,7 +43,7 @@ describe('a broker that answers nonsense', () => {
             const broker = { host: '127.0.0.1', interval: 60, port: server.port };
             const timer = setInterval(() => sender.up(broker), 100);
             try {
-                await command.line(shown);
+                await command.logged(shown);
             } finally {
                 clearInterval(timer);
             }

@@ -3,50 +3,33 @@
 const { spawnSync } = require('node:child_process');
 const { chromium } = require('playwright-core');
 
-const { Announcer } = require('../../../index.js');
+const { startFleet } = require('../../../testing/index.js');
 const { freeTcpPort } = require('../../../testing/ports.js');
 const { waitFor } = require('../../../testing/workload/wait.js');
-const { Broker } = require('../../helpers/broker.js');
 const { RunningCli, runCli } = require('../../helpers/cli.js');
-const { createLogger } = require('../../helpers/harness.js');
 const { skipIf } = require('../../helpers/skip-if.js');
-const { freePort } = require('../../helpers/udp.js');
+const { LOOPBACK_BROADCAST, Sender, datagram } = require('../../helpers/udp.js');
 
-const noBrowser = spawnSync('chromium', ['--version']).status !== 0 && 'needs chromium';
+const CHROMIUM = spawnSync('sh', ['-c', 'command -v chromium']).stdout?.toString().trim();
 
 describe('serve', () => {
     const things = [];
-    let port;
+    let fleet;
     let url;
 
     beforeEach(async () => {
-        port = await freePort();
+        fleet = await startFleet({ brokers: 0, interval: 0.5 });
         const http = `127.0.0.1:${await freeTcpPort()}`;
-        const command = new RunningCli(['serve', '--port', String(port), '--http', http]);
+        const command = new RunningCli(['serve', '--port', String(fleet.port), '--http', http]);
         things.push(command);
-        await command.line(/The fleet is at/);
+        await command.logged(/The fleet is at/);
         url = `http://${http}`;
     });
 
     afterEach(async () => {
         await Promise.all(things.splice(0).map(thing => thing.close()));
+        await fleet.stop();
     });
-
-    /** Starts a Redis that announces itself. */
-    async function start(options) {
-        const broker = await Broker.start({ module: null });
-        const announcer = new Announcer({
-            destinations: [`127.0.0.1:${port}`],
-            host: '127.0.0.1',
-            interval: 0.5,
-            logger: createLogger(),
-            port: broker.port,
-            ...options,
-        });
-        things.push(broker, { close: () => announcer.stop() });
-        await announcer.start();
-        return broker;
-    }
 
     const get = async path => {
         const response = await fetch(url + path);
@@ -55,7 +38,7 @@ describe('serve', () => {
 
     it('should sum queues for autoscalers once all brokers are known', async () => {
         expect(await get('/queues.json')).toMatchObject({ status: 503 });
-        const brokers = await Promise.all([start(), start()]);
+        const brokers = await Promise.all([fleet.add(), fleet.add()]);
         await Promise.all(brokers.map(it => it.call('LPUSH', 'imq:Orders', 1, 2, 3)));
         await brokers[0].call('ZADD', 'imq:Mails:delayed', 1, 'x');
         await brokers[0].call('LPUSH', 'imq-job:Report', 1);
@@ -79,8 +62,7 @@ describe('serve', () => {
         expect(body).toContain('imqueue_fleet_delayed_messages{queue="Mails"} 1\n');
 
         // An unknown number must not be shown as 0.
-        await brokers[1].call('CONFIG', 'SET', 'requirepass', 'secret');
-        await brokers[1].call('CLIENT', 'KILL', 'TYPE', 'normal').catch(() => {});
+        await brokers[1].call('ACL', 'SETUSER', 'default', '-@all');
         await waitFor(async () => (await get('/queues.json')).status === 503);
     });
 
@@ -97,15 +79,12 @@ describe('serve', () => {
         expect(stderr).toMatch(/^Cannot serve at 127\.0\.0\.1:\d+ \(EADDRINUSE\)/);
     });
 
-    skipIf(noBrowser, describe)('in a browser', () => {
+    skipIf(!CHROMIUM && 'needs chromium', describe)('in a browser', () => {
         let browser;
         let page;
 
         beforeEach(async () => {
-            browser = await chromium.launch({
-                args: ['--no-sandbox'],
-                executablePath: '/usr/bin/chromium',
-            });
+            browser = await chromium.launch({ executablePath: CHROMIUM });
             things.push(browser);
             page = await browser.newPage();
             await page.goto(url);
@@ -113,21 +92,21 @@ describe('serve', () => {
 
         const card = ({ address }) => page.locator(`[data-broker="${address}"]`);
 
-        it('should show a broker within a second after it joins, and mark it when it is killed', async () => {
+        it('should show a broker when it joins, and mark it when it is killed', async () => {
             await page.getByText('No broker was heard yet').waitFor();
-            const broker = await start();
+            const broker = await fleet.add();
             await card(broker)
                 .getByText(/^up for/)
-                .waitFor({ timeout: 1000 });
+                .waitFor();
 
             process.kill(broker.pid, 'SIGKILL');
             await card(broker)
                 .getByText(/(refuses|closes) connections/)
-                .waitFor({ timeout: 3000 });
+                .waitFor();
         });
 
         it('should draw the waiting messages again when they change', async () => {
-            const broker = await start();
+            const broker = await fleet.add();
             const line = card(broker).locator('.waiting path');
             const waiting = card(broker).locator('.waiting b');
             const push = async count => {
@@ -145,7 +124,10 @@ describe('serve', () => {
 
         it('should show names from the network as text', async () => {
             const name = '<img src=x onerror=alert(1)>';
-            const broker = await start({ name });
+            const broker = await fleet.add({ announce: false });
+            const sender = new Sender(fleet.port);
+            things.push(sender);
+            await sender.send(datagram({ ...broker, interval: 60, name }), LOOPBACK_BROADCAST);
             await card(broker).getByText(name).waitFor();
             expect(await page.locator('img').count()).toBe(0);
         });

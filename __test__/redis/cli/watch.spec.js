@@ -1,24 +1,26 @@
 'use strict';
 
 const { Announcer } = require('../../../index.js');
-const { Broker } = require('../../helpers/broker.js');
+const { startFleet } = require('../../../testing/index.js');
 const { RunningCli, runCli } = require('../../helpers/cli.js');
+const { counterReaches } = require('../../helpers/events.js');
 const { createLogger } = require('../../helpers/harness.js');
 const { Program } = require('../../helpers/program.js');
-const { counterReaches } = require('../../helpers/events.js');
-const { freePort } = require('../../helpers/udp.js');
 const { onLinux } = require('../../helpers/skip-if.js');
+const { freePort } = require('../../helpers/udp.js');
 
 describe('watch', () => {
     const things = [];
     let announcer;
     let broker;
+    let fleet;
     let port;
 
     beforeEach(async () => {
+        fleet = await startFleet({ brokers: 0 });
+        broker = await fleet.add({ announce: false });
+        // Unicast to a port of its own, where the fleet's manager takes no datagram.
         port = await freePort();
-        broker = await Broker.start({ module: null });
-        things.push(broker);
         announcer = new Announcer({
             destinations: [`127.0.0.1:${port}`],
             host: '127.0.0.1',
@@ -31,6 +33,7 @@ describe('watch', () => {
     afterEach(async () => {
         await announcer.stop();
         await Promise.all(things.splice(0).map(thing => thing.close()));
+        await fleet.stop();
     });
 
     function watch(...args) {
@@ -43,11 +46,13 @@ describe('watch', () => {
         const command = watch('--events');
         await announcer.start();
         const { address } = broker;
-        await command.line(new RegExp(` \\+ ${address} \\(imq-broker\\) up$`));
-        await broker.close();
-        await command.line(new RegExp(` ~ ${address} \\(imq-broker\\) up: (refuses|closes) conn`));
+        await command.logged(new RegExp(` \\+ ${address} \\(imq-broker\\) up$`));
+        await broker.kill();
+        await command.logged(
+            new RegExp(` ~ ${address} \\(imq-broker\\) up: (refuses|closes) conn`),
+        );
         await announcer.stop();
-        await command.line(new RegExp(` - ${address} \\(imq-broker\\) lost`));
+        await command.logged(new RegExp(` - ${address} \\(imq-broker\\) lost`));
         expect(await command.end()).toBe(0);
     });
 
@@ -55,15 +60,15 @@ describe('watch', () => {
         const command = watch('--events');
         const announce = new RunningCli(['announce', broker.address, '--port', String(port)]);
         things.push(announce);
-        await command.line(/ \+ .* up$/);
+        await command.logged(/ \+ .* up$/);
         expect(await announce.end()).toBe(0);
-        await command.line(/ leaving$/);
+        await command.logged(/ leaving$/);
     });
 
     it('should write the same as JSON', async () => {
         const command = watch('--json');
         await announcer.start();
-        expect(JSON.parse(await command.line(/up/))).toEqual({
+        expect(JSON.parse((await command.logged(/up/)).text)).toEqual({
             address: broker.address,
             at: expect.stringMatching(/^\d{4}-.*Z$/),
             isRestart: false,
@@ -78,7 +83,7 @@ describe('watch', () => {
         const env = { REDIS_PASSWORD: 'secret' };
         const command = new RunningCli(['watch', '--events', '--port', String(port)], { env });
         things.push(command);
-        await command.line(/wrong password/);
+        await command.logged(/wrong password/);
         expect(command.lines.join('\n')).not.toContain('secret');
     });
 
@@ -97,7 +102,7 @@ describe('watch', () => {
         await announcer.start();
         await service.line(({ event }) => event === 'add');
         const command = watch('--events');
-        await command.line(/ \+ /);
+        await command.logged(/ \+ /);
 
         // As by Ctrl+Z.
         command.signal('SIGTSTP');

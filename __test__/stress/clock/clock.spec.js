@@ -1,10 +1,11 @@
 'use strict';
 
+const { median } = require('../../../testing/workload/median.js');
 const { sleep } = require('../../../testing/workload/wait.js');
 const { isAdd, isRemove, outcome } = require('../../helpers/events.js');
 const { onLinux } = require('../../helpers/skip-if.js');
 const { WallClock } = require('../../helpers/wall-clock.js');
-const { lastHeard, lateness, median } = require('./deadlines.js');
+const { lastHeard, lateness } = require('./deadlines.js');
 const { withProcesses } = require('./fixture.js');
 
 const HOUR_S = 3600;

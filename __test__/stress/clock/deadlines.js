@@ -24,9 +24,4 @@ function lateness(removes, heard, patience) {
         .map(late => (Math.abs(late) <= roundingMs ? 0 : late));
 }
 
-/** The median. A few delays of a busy machine do not change it. */
-function median(numbers) {
-    return [...numbers].sort((a, b) => a - b)[numbers.length >> 1];
-}
-
-module.exports = { lastHeard, lateness, median };
+module.exports = { lastHeard, lateness };

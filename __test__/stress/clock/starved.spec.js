@@ -1,10 +1,11 @@
 'use strict';
 
+const { median } = require('../../../testing/workload/median.js');
 const { sleep } = require('../../../testing/workload/wait.js');
 const { fleetOf, isAdd, isRemove, outcome } = require('../../helpers/events.js');
 const { Sender } = require('../../helpers/udp.js');
 const { limitCpu } = require('./cpu-quota.js');
-const { lastHeard, lateness, median } = require('./deadlines.js');
+const { lastHeard, lateness } = require('./deadlines.js');
 const { withProcesses } = require('./fixture.js');
 
 const BROKERS = 50;

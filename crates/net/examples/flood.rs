@@ -1,4 +1,4 @@
-//! Sends RATE hostile datagrams a second to a port of this machine, for the tests in `__test__/hostile/`.
+//! Sends RATE hostile datagrams a second to a port of this machine, for `__test__/stress/flood.spec.js`.
 //!
 //! `flood KIND ADDRESS:PORT RATE SECONDS [GUID@HOST:PORT]...`: the last arguments are the brokers that it
 //! attacks. It sends to loopback addresses only, and prints how many datagrams it has sent as a line of JSON.
