@@ -1,0 +1,31 @@
+# Runs the tests with real Redis on the newest @imqueue/core and @imqueue/rpc. Also weekly, since a
+# release of these can break this package without any change here.
+name: Newest core
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: '47 3 * * 1'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  redis:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    env:
+      IMQ_CORE_DIR: /tmp/newest-core
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - run: npm ci
+      - run: npm run build
+      - run: npm install --prefix "$IMQ_CORE_DIR" @imqueue/core@latest @imqueue/rpc@latest
+      - run: npm ls --prefix "$IMQ_CORE_DIR" @imqueue/core @imqueue/rpc
+      - run: npx jest --selectProjects redis
