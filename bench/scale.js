@@ -22,18 +22,18 @@ const { KubernetesApi } = require('../testing/workload/kubernetes/fake-api.js');
 
 const [PROCESSES, CONNECTIONS] = [10_000, 1000];
 
-/** Addresses of this host: 127.1.0.1, 127.1.0.2, ... */
+/** Addresses of this host: 127.0.0.1, 127.0.0.2, ... */
 const addresses = count =>
-    Array.from({ length: count }, (_, at) => `127.1.${(at + 1) >> 8}.${(at + 1) & 255}`);
+    Array.from({ length: count }, (_, at) => `127.0.${(at + 1) >> 8}.${(at + 1) & 255}`);
 
 const show = (what, value) => console.log(what.padEnd(56), value);
 const atExit = end => process.once('exit', end);
 
 async function main() {
     ensureRedis();
-    const fleet = await startFleet({ args: ['--bind', '127.0.0.1', ...addresses(16)], brokers: 1 });
+    const fleet = await startFleet({ args: ['--bind', ...addresses(16)], brokers: 1 });
     const [redis] = fleet.brokers;
-    const common = ['--redis', `127.1.0.1:${redis.port}`, '--port', String(await freeUdpPort())];
+    const common = ['--redis', `127.0.0.1:${redis.port}`, '--port', String(await freeUdpPort())];
     const to = addresses(PROCESSES).join();
     const unicast = await startSidecar(['unicast', ...common], { IMQ_ANNOUNCER_TO: to });
     await Promise.all([
@@ -70,7 +70,7 @@ async function measureRedis(redis) {
     const cpu = () => info(/used_cpu_\w+_main_thread:([\d.]+)/g);
     const memoryBefore = await memory();
     for (let count = 0; count < CONNECTIONS; count += 1) {
-        const socket = connect(redis.port, '127.1.0.1').resume();
+        const socket = connect(redis.port, '127.0.0.1').resume();
         socket.write('CLIENT SETNAME as-long-as-the-names-that-core-gives\r\nBRPOP none 0\r\n');
     }
     await sleep(10_000);
@@ -110,7 +110,7 @@ async function measureKubernetes(common) {
 
 async function startSidecar(args, env) {
     const health = `127.0.0.1:${await freeTcpPort()}`;
-    const all = [...args, '--advertise', '127.1.0.1', '--health-port', health];
+    const all = [...args, '--advertise', '127.0.0.1', '--health-port', health];
     const sidecar = new ServerProcess(join(__dirname, '..', 'dist', 'imq-announcer'), all, env);
     const metric = async name => {
         const text = await (await fetch(`http://${health}/metrics`)).text();
