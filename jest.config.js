@@ -1,5 +1,13 @@
 'use strict';
 
+const { mkdirSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+
+// @imqueue/rpc writes to one folder in TMPDIR. After a run as root, no other user could.
+process.env.TMPDIR = join(tmpdir(), `imqueue-test-${process.getuid?.() ?? 'user'}`);
+mkdirSync(process.env.TMPDIR, { recursive: true });
+
 /** Each folder of `__test__` with specs is a project. CONTRIBUTING.md says what they need. */
 function project(name, options) {
     return {

@@ -28,4 +28,4 @@ jobs:
       - run: npm run build
       - run: npm install --prefix "$IMQ_CORE_DIR" @imqueue/core@latest @imqueue/rpc@latest
       - run: npm ls --prefix "$IMQ_CORE_DIR" @imqueue/core @imqueue/rpc
-      - run: npx jest --selectProjects redis
+      - run: npx jest --runInBand --selectProjects redis

@@ -12,7 +12,12 @@ describe('types', () => {
         'should hold under %s',
         async project => {
             const config = path.join(__dirname, 'types', `tsconfig.${project}.json`);
-            const { stdout, code } = await runNode([TSC, '--project', config], { timeout: 60_000 });
+            // Coverage would only slow the compiler down.
+            const env = { NODE_V8_COVERAGE: '' };
+            const { stdout, code } = await runNode([TSC, '--project', config], {
+                env,
+                timeout: 60_000,
+            });
 
             expect(stdout).toBe('');
             expect(code).toBe(0);

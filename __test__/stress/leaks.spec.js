@@ -44,9 +44,9 @@ describe('ten thousand managers, one after the other', () => {
                 console.log(JSON.stringify([before, measure()]));
             })();
         `;
-            const { stdout, code } = await runNode(['--expose-gc', '--eval', source], {
-                // Coverage takes memory itself.
-                env: { NODE_V8_COVERAGE: '' },
+            // V8 would grow its young generation, which is no leak.
+            const flags = ['--expose-gc', '--max-semi-space-size=1'];
+            const { stdout, code } = await runNode([...flags, '--eval', source], {
                 timeout: 110_000,
             });
 
