@@ -30,6 +30,8 @@ class Broker {
     #announcer;
     /** @type {ServerProcess | undefined} */
     #redis;
+    /** Resolves after the latest `stop` or `kill`. @type {Promise<unknown> | undefined} */
+    #ended;
     #settings;
     /** @type {ServerProcess | undefined} */
     #sidecar;
@@ -52,6 +54,7 @@ class Broker {
     async start({ announce = true } = {}) {
         const { args, directory, server, signal } = this.#settings;
 
+        await this.#ended;
         signal.throwIfAborted();
         if (!this.#redis?.isRunning) {
             const dir = join(directory, String(this.port));
@@ -65,6 +68,8 @@ class Broker {
                 '--save',
                 '',
                 ...args,
+                // We wait for a line of its log.
+                ...['--logfile', '', '--loglevel', 'notice'],
             ]);
         }
         await this.#redis.waitForLog('Ready to accept connections');
@@ -74,12 +79,11 @@ class Broker {
     }
 
     async stop() {
-        await this.leave();
-        await this.#redis?.stop();
+        await (this.#ended = this.leave().then(() => this.#redis?.stop()));
     }
 
     async kill() {
-        await Promise.all([this.silence(), this.#redis?.kill()]);
+        await (this.#ended = Promise.all([this.silence(), this.#redis?.kill()]));
     }
 
     freeze() {

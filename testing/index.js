@@ -60,6 +60,8 @@ async function startFleet(/** @type {import('./types.js').FleetOptions} */ optio
 /** Its public side is documented in types.d.ts. */
 class Fleet {
     #cancelReaping;
+    /** A manager stops with its last cluster. This one keeps it listening between tests. @type {any} */
+    #idleCluster = { add() {}, remove() {} };
     #manager;
     #settings;
     #stopping = new AbortController();
@@ -71,8 +73,7 @@ class Fleet {
         const { logger, udpPort: port } = settings;
 
         this.#manager = new RustUDPClusterManager({ logger, port });
-        // A manager stops with its last cluster. This one keeps it listening between tests.
-        this.#manager.init(/** @type {any} */ ({ add() {}, remove() {} }));
+        this.#manager.init(this.#idleCluster);
         this.#settings = {
             ...settings,
             directory: mkdtempSync(join(tmpdir(), 'imqueue-fleet-')),
@@ -122,6 +123,8 @@ class Fleet {
 
         while (!this.#manager.servers.some(one => (id ? one.guid === id : one.port === port))) {
             this.#stopping.signal.throwIfAborted();
+            // A test may have destroyed it.
+            this.#manager.init(this.#idleCluster);
             if (now() > deadline) {
                 throw new Error(`no heartbeat of ${address} arrived on UDP port ${this.port}`);
             }

@@ -48,6 +48,14 @@ describe('startFleet', () => {
         expect(await broker.call('DBSIZE')).toBe(0);
     });
 
+    it('should restart a quiet Redis that is still dying, after its manager was destroyed', async () => {
+        const { broker, manager } = await start({ args: ['--loglevel', 'warning'] });
+
+        await manager.destroy();
+        await Promise.all([broker.kill(), broker.start()]);
+        expect(await broker.call('PING')).toBe('PONG');
+    });
+
     it('should freeze a broker, and resume it', async () => {
         const { broker } = await start({ args: ['--requirepass', 'secret'] });
 
