@@ -172,11 +172,31 @@ export interface RustUDPClusterManagerOptions {
      * of a cluster, as core's own manager does.
      *
      * @remarks
-     * This switches off all fixes in docs/compatibility.md.
+     * This switches off routing, and all fixes in docs/compatibility.md.
      *
      * @defaultValue false
      */
     discoveryOnly: boolean;
+
+    /**
+     * At-least-once delivery while the sender lives. It keeps each message in an outbox until a consumer has taken
+     * it, and writes it to another broker if its broker crashes, or does not reply for 1 s.
+     *
+     * @remarks
+     * A handler can then run twice, so it must be idempotent. Set this in clients and services: a reply is a message,
+     * too. Together with {@link discoveryOnly}, it throws a `RangeError`. See docs/guarantees.md.
+     *
+     * @defaultValue false
+     */
+    redeliver: boolean;
+
+    /**
+     * The limit of the outbox, for all queues of this manager: an integer from 1024 to 2^32. A message counts with its
+     * packet and 800 bytes. Above the limit, the oldest are forgotten: they stay on their broker, without a backup.
+     *
+     * @defaultValue 64,000,000
+     */
+    maxOutboxBytes: number;
 }
 
 /** The defaults of {@link RustUDPClusterManagerOptions}. Each constructor reads them. */
@@ -234,7 +254,7 @@ export interface ClusterServerInfo {
 }
 
 /**
- * Counters of a manager. While it listens, they never go down.
+ * Counters of a manager. While it listens, they never go down, except in `brokers` and `outbox`.
  *
  * @remarks
  * Managers on the same port share counters, so a new manager may start with numbers above 0.
@@ -331,6 +351,51 @@ export interface ClusterStats {
      * process. Announcements of known brokers do not count: they never reach JavaScript.
      */
     wakeups: number;
+
+    /** Routing, by `host:port`, for the brokers that its queues have now. Empty with `discoveryOnly`. */
+    brokers: Record<string, BrokerStats>;
+
+    /** With `redeliver`: what is kept now, and how many messages were ever forgotten for `maxOutboxBytes`. */
+    outbox: { messages: number; bytes: number; forgotten: number };
+}
+
+/** What this process has sent to one broker. The counters start at 0 again if no queue uses it for a while. */
+export interface BrokerStats {
+    /** `closed`: it gets its share. `open`: only if all others are worse. `half-open`: the next write decides. */
+    circuit: 'closed' | 'open' | 'half-open';
+    /** How often its circuit opened. */
+    circuitOpens: number;
+    /** Commands that wait for its reply now. */
+    pending: number;
+    /** Messages that it confirmed. */
+    written: number;
+    /** Messages that got an error reply, and were offered to another broker. */
+    refused: number;
+    /** Messages without a reply. Their senders got `ERR_OUTCOME_UNKNOWN`. */
+    unknown: number;
+    /** Messages that it may have lost, and that `redeliver` writes again. */
+    redelivered: number;
+}
+
+/** Where a broker listens. */
+export type BrokerAddress = Pick<ClusterServer, 'host' | 'port'>;
+
+/** Why the circuit of a broker opened. */
+export interface CircuitCause {
+    /** `refused`: an error reply to a write. `slow`: no reply in 300 ms, while another broker was fast. */
+    reason: 'refused' | 'slow';
+    /** For people, such as the error reply of Redis. */
+    message: string;
+}
+
+/** What the error handler of `send()` gets, and what an rpc call rejects with. */
+export interface SendError extends Error {
+    /**
+     * `ERR_NO_BROKER`: the message was not written, so it is safe to send it again.
+     * `ERR_OUTCOME_UNKNOWN`: its broker did not reply in 5 s, or the connection closed. It may still arrive.
+     */
+    code: 'ERR_NO_BROKER' | 'ERR_OUTCOME_UNKNOWN';
+    cause: Error;
 }
 
 /**
@@ -353,6 +418,12 @@ export interface RustUDPClusterManagerEvents {
 
     /** A broker restarted at its address, and has a new id. */
     update: [server: ClusterServer, previousId: string];
+
+    /** A broker refuses writes, or is slow. Others get its messages. It is still read. */
+    circuitOpen: [server: BrokerAddress, cause: CircuitCause];
+
+    /** That broker has recovered from this cause. */
+    circuitClose: [server: BrokerAddress, cause: CircuitCause];
 
     /** The port was opened: for the first time, or again after a failure. */
     listening: [address: { address: string; port: number }];
@@ -387,6 +458,12 @@ export interface DiagnosticsMessages {
         server: ClusterServer;
         previousId: string;
     };
+    'imqueue-udp-cluster:circuitOpen': {
+        manager: RustUDPClusterManager;
+        server: BrokerAddress;
+        cause: CircuitCause;
+    };
+    'imqueue-udp-cluster:circuitClose': DiagnosticsMessages['imqueue-udp-cluster:circuitOpen'];
 
     /** A line of the log. The `code` stays the same when the text changes. */
     'imqueue-udp-cluster:notice': {

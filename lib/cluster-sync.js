@@ -23,7 +23,7 @@ const { isPromise, now, sleep, withTimeout } = require('./time.js');
  * @property {string} endpoint
  * @property {number} steps - how many steps are running
  * @property {ServerRecord} [record] - what the cluster got, while it has the broker
- * @property {ReturnType<CoreCompat['adopt']>} [adapter] - of its queue
+ * @property {import('./compat/adapter.js').QueueAdapter} [adapter] - of its queue
  * @property {RemovalReason} [leftBecause] - why it left the fleet, until it is back
  * @property {RemovalReason} [removedBecause] - the last such reason that we have acted on
  */
@@ -61,15 +61,20 @@ class ClusterSync {
     /**
      * @param {Cluster} cluster - what `init` was called with
      * @param {import('./native/subscription.js').Subscription} fleet - the brokers that announce themselves
-     * @param {{ discoveryOnly: boolean, logger: import('./logger.js').ThrottledLogger }} options
+     * @param {import('./compat/index.js').CompatOptions & { discoveryOnly: boolean }} options
      */
-    constructor(cluster, fleet, { discoveryOnly, logger }) {
+    constructor(cluster, fleet, options) {
         this.#cluster = cluster;
-        this.#compat = discoveryOnly
+        this.#compat = options.discoveryOnly
             ? undefined
-            : new CoreCompat(logger, endpoint => this.#lost(endpoint));
+            : new CoreCompat(options, endpoint => this.#lost(endpoint));
         this.#fleet = fleet;
-        this.#logger = logger;
+        this.#logger = options.logger;
+    }
+
+    /** The brokers that the cluster has, or should have. */
+    get endpoints() {
+        return [...this.#members.keys()];
     }
 
     /** A broker announces itself, for the first time or again. */
@@ -118,10 +123,10 @@ class ClusterSync {
     }
 
     /** Stops updating the cluster, which keeps its brokers. */
-    detach() {
+    detach({ isDestroyed = false } = {}) {
         this.#attached = false;
         this.#members.clear();
-        this.#compat?.detach();
+        this.#compat?.detach(isDestroyed);
     }
 
     #sync(/** @type {Member} */ member) {

@@ -6,6 +6,8 @@ const { channel } = require('node:diagnostics_channel');
 /** Documented in index.d.ts. */
 const CHANNELS = {
     add: channel('imqueue-udp-cluster:add'),
+    circuitClose: channel('imqueue-udp-cluster:circuitClose'),
+    circuitOpen: channel('imqueue-udp-cluster:circuitOpen'),
     notice: channel('imqueue-udp-cluster:notice'),
     remove: channel('imqueue-udp-cluster:remove'),
     update: channel('imqueue-udp-cluster:update'),
@@ -24,7 +26,13 @@ function publish(name, makeMessage) {
 }
 
 /** The name that the second argument of an event has in the message. */
-const DETAILS = { add: undefined, remove: 'reason', update: 'previousId' };
+const DETAILS = {
+    add: undefined,
+    circuitClose: 'cause',
+    circuitOpen: 'cause',
+    remove: 'reason',
+    update: 'previousId',
+};
 
 /**
  * Publishes an event of a manager, if it is about a broker.

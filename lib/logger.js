@@ -28,6 +28,7 @@ const recentLines = new WeakMap();
 
 /**
  * @typedef {object} Held - what was held back since the last line with a code
+ * @property {string} code
  * @property {number} count
  * @property {Level} level - of the newest one
  * @property {string} message - of the newest one
@@ -79,16 +80,18 @@ class ThrottledLogger {
      * @param {Level} level
      * @param {string} code - from a fixed set, since each one is remembered
      * @param {string} message
+     * @param {string} [subject] - lines about different subjects do not hold each other back
      */
-    report(level, code, message) {
-        const held = this.#held.get(code);
+    report(level, code, message, subject = '') {
+        const key = `${code} ${subject}`;
+        const held = this.#held.get(key);
 
         if (held) {
             Object.assign(held, { count: held.count + 1, level, message });
             return;
         }
-        const timer = setTimeout(() => this.#endMinute(code), QUIET_MS).unref();
-        this.#held.set(code, { count: 0, level, message, timer });
+        const timer = setTimeout(() => this.#endMinute(key, subject), QUIET_MS).unref();
+        this.#held.set(key, { code, count: 0, level, message, timer });
         this.write(level, code, message);
     }
 
@@ -102,10 +105,10 @@ class ThrottledLogger {
 
     /** Writes what is held back, and forgets every code. */
     flush() {
-        for (const [code, held] of this.#held) {
+        for (const held of this.#held.values()) {
             clearTimeout(held.timer);
             if (held.count > 0) {
-                this.write(held.level, code, summary(held));
+                this.write(held.level, held.code, summary(held));
             }
         }
         this.#held.clear();
@@ -127,12 +130,12 @@ class ThrottledLogger {
         return writer !== undefined && writer !== this;
     }
 
-    #endMinute(/** @type {string} */ code) {
-        const held = this.#held.get(code);
+    #endMinute(/** @type {string} */ key, /** @type {string} */ subject) {
+        const held = this.#held.get(key);
 
-        this.#held.delete(code);
+        this.#held.delete(key);
         if (held && held.count > 0) {
-            this.report(held.level, code, summary(held));
+            this.report(held.level, held.code, summary(held), subject);
         }
     }
 }

@@ -8,10 +8,12 @@ const { clearInterval, setInterval } = require('node:timers');
 
 const validate = require('./validate.js');
 const { ClusterSync } = require('./cluster-sync.js');
+const { brokerStats } = require('./compat/index.js');
 const { publishEvent } = require('./diagnostics.js');
 const { ThrottledLogger, errorText } = require('./logger.js');
 const { Subscription } = require('./native/subscription.js');
 const { readManagerOptions } = require('./options.js');
+const { Outbox } = require('./routing/outbox.js');
 const { after } = require('./time.js');
 
 /** @typedef {import('./cluster-sync.js').Cluster} Cluster */
@@ -35,6 +37,7 @@ class ClusterManager extends EventEmitter {
     /** @type {object | undefined} */
     #finalStats;
     #logger;
+    #outbox;
     /** @type {NodeJS.Timeout | undefined} */
     #reconcileTimer;
     #referenced = true;
@@ -54,6 +57,10 @@ class ClusterManager extends EventEmitter {
 
         this.#bridge = bridge;
         this.#logger = new ThrottledLogger(logger, 'RustUDPClusterManager');
+        this.#outbox = new Outbox(settings.maxOutboxBytes, count => {
+            const message = `the outbox is full (option "maxOutboxBytes"): ${count} messages are not redelivered if their broker crashes`;
+            this.#logger.report('warn', 'outboxFull', message);
+        });
         this.#settings = settings;
         warnings.forEach(warning => this.#logger.write('warn', 'option', warning));
         this.#listen();
@@ -77,7 +84,7 @@ class ClusterManager extends EventEmitter {
     }
 
     stats() {
-        const stats = this.#subscription?.stats() ?? structuredClone(this.#finalStats);
+        const stats = this.#subscription ? this.#currentStats() : structuredClone(this.#finalStats);
         return { ...stats, wakeups: this.#bridge.wakeups };
     }
 
@@ -96,7 +103,7 @@ class ClusterManager extends EventEmitter {
         const attached = this.clusters.find(one => one === cluster || one.id === id);
 
         if (attached) {
-            this.#syncs.get(attached)?.detach();
+            this.#syncs.get(attached)?.detach({ isDestroyed: true });
             this.#syncs.delete(attached);
         }
         if (this.#syncs.size === 0) {
@@ -126,7 +133,7 @@ class ClusterManager extends EventEmitter {
         const subscription = this.#subscription;
 
         if (subscription) {
-            this.#finalStats = subscription.stats();
+            this.#finalStats = this.#currentStats();
             this.#subscription = undefined;
             subscription.close();
             this.#cancelUnusedWarning();
@@ -155,6 +162,36 @@ class ClusterManager extends EventEmitter {
         await this.destroy();
     }
 
+    #currentStats() {
+        const endpoints = [...this.#syncs.values()].flatMap(sync => sync.endpoints);
+        const brokers = [...new Set(endpoints)].map(endpoint => [endpoint, brokerStats(endpoint)]);
+        const { bytes, forgotten, size: messages } = this.#outbox;
+
+        return {
+            ...this.#subscription?.stats(),
+            brokers: Object.fromEntries(brokers.filter(([, stats]) => stats)),
+            outbox: { bytes, forgotten, messages },
+        };
+    }
+
+    /** @type {import('./compat/broker.js').CircuitListener} */
+    #onCircuitChange = (endpoint, isOpen, cause) => {
+        const event = isOpen ? 'circuitOpen' : 'circuitClose';
+        const change = isOpen
+            ? 'circuit opened, other brokers are preferred'
+            : 'circuit closed, it has recovered';
+
+        if (this.#subscription) {
+            this.#logger.report(
+                isOpen ? 'warn' : 'info',
+                event,
+                `${endpoint}: ${change} (${errorText(cause.message)})`,
+                endpoint,
+            );
+            this.#notify(event, validate.readEndpoint(endpoint), { ...cause });
+        }
+    };
+
     #listen() {
         this.#subscription = new Subscription(this.#bridge, this.#settings, {
             joined: endpoint => this.#forEachSync(sync => sync.joined(endpoint)),
@@ -176,8 +213,10 @@ class ClusterManager extends EventEmitter {
      */
     #attach(cluster, subscription) {
         const sync = new ClusterSync(cluster, subscription, {
-            ...this.#settings,
+            discoveryOnly: this.#settings.discoveryOnly,
             logger: this.#logger,
+            onCircuitChange: this.#onCircuitChange,
+            outbox: this.#settings.redeliver ? this.#outbox : undefined,
         });
 
         if (this.#syncs.size === 0) {

@@ -30,7 +30,9 @@ const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS = {
     logger: console,
     discoveryOnly: false,
     maxServers: 1024,
+    maxOutboxBytes: 64_000_000,
     passive: false,
+    redeliver: false,
     relay: true,
 };
 
@@ -63,7 +65,9 @@ const MANAGER_CHECKS = {
     logger: checkLogger,
     maxServers: validate.integer(1, 1_000_000),
     name: (value, label) => (typeof value === 'string' ? checkName : checkNames)(value, label),
+    maxOutboxBytes: validate.integer(1024, 2 ** 32),
     passive: validate.boolean,
+    redeliver: validate.boolean,
     relay: validate.boolean,
     signatures: checkSignatures,
 };
@@ -112,6 +116,11 @@ function readManagerOptions(given) {
     const { address, limitedAddress } = options;
     const isEveryInterface = !address || address === '0.0.0.0' || address === limitedAddress;
 
+    if (options.redeliver && options.discoveryOnly) {
+        throw new RangeError(
+            'option "redeliver" needs routing, which "discoveryOnly" switches off',
+        );
+    }
     if (aliveCheck === undefined && given?.useAliveCheck === undefined) {
         warnings.push(
             `IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK=${JSON.stringify(aliveCheckText)} is neither` +
@@ -124,6 +133,8 @@ function readManagerOptions(given) {
             port: options.port,
             address: isEveryInterface ? EVERY_INTERFACE : address,
             discoveryOnly: options.discoveryOnly,
+            maxOutboxBytes: options.maxOutboxBytes,
+            redeliver: options.redeliver,
             relay: options.relay,
             passive: options.passive,
             correction: options.useAliveCheck ? options.aliveTimeoutCorrection : null,

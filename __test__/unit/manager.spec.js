@@ -347,6 +347,8 @@ describe('RustUDPClusterManager', () => {
             harness.listener.wake();
 
             expect(manager.stats()).toEqual({
+                brokers: {},
+                outbox: { bytes: 0, forgotten: 0, messages: 0 },
                 ups: 2,
                 rejected: { interval: 1, name: 0 },
                 rejectedFrom: '10.0.0.9:5000',

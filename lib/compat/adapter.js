@@ -3,7 +3,7 @@
 
 const { now } = require('../time.js');
 const { Broker } = require('./broker.js');
-const { isClient, isOpen, ping } = require('./connection.js');
+const { destroyConnection, isClient, isOpen, ping } = require('./connection.js');
 
 /** @typedef {any} Queue - a `RedisQueue` of core, with its private members */
 /** @typedef {import('./connection.js').Client} Client */
@@ -11,14 +11,18 @@ const { isClient, isOpen, ping } = require('./connection.js');
 
 /**
  * @typedef {object} Cluster - what the queues of one clustered queue share: see index.js
- * @property {Set<QueueAdapter>} adapters - one for each of its brokers
+ * @property {QueueAdapter[]} adapters - one for each of its brokers
  * @property {boolean} isDetached - the manager no longer updates it
- * @property {boolean} isStopped - the application has called `stop()`
+ * @property {boolean | undefined} startsItself - by a `send()`; false if the application starts or stops it
  * @property {string | undefined} lastFailure - why it lost a broker
  * @property {(adapter: QueueAdapter, disconnect: Disconnect) => void} onLost
  * @property {(adapter: QueueAdapter, error: unknown) => void} onError
  * @property {(missing: string[]) => void} onUnknownCore
  * @property {import('../logger.js').ThrottledLogger} logger
+ * @property {import('./broker.js').CircuitListener} onCircuitChange - the same for all clusters of a manager
+ * @property {boolean} redelivers
+ * @property {import('./transport.js').RedisTransport} transport
+ * @property {Set<Client>} lastReaders - see `keepLastRead`
  */
 
 const CHANNELS = ['reader', 'subscription', 'watcher', 'writer'];
@@ -27,6 +31,8 @@ const SHARED_CHANNELS = ['watcher', 'writer'];
 
 /** @type {WeakMap<Queue, QueueAdapter>} */
 const adapters = new WeakMap();
+/** The started queues without an adapter. Core 3.x has a better list. @type {Set<Queue>} */
+const plainQueues = new Set();
 
 /** One queue of core on one broker: its connections, and the state that the fixes share. */
 class QueueAdapter {
@@ -61,11 +67,16 @@ class QueueAdapter {
     constructor(queue, endpoint, cluster) {
         this.broker = Broker.at(endpoint);
         this.cluster = cluster;
+        this.endpoint = endpoint;
+        this.health = this.broker.health;
         /** Whether it was started, or has sent something. */
         this.needsWriter = Boolean(queue.reader);
         this.queue = queue;
         adapters.set(queue, this);
-        cluster.adapters.add(this);
+        this.joinCluster();
+        if (queue.reader) {
+            cluster.startsItself ??= false;
+        }
         this.broker.users.add(this);
     }
 
@@ -86,18 +97,36 @@ class QueueAdapter {
         return !this.isRemoved && isOpen(this.queue.writer);
     }
 
-    /** Whether new messages should go to this broker. */
-    get isAvailable() {
-        return this.leavingSince === undefined && this.isConnected;
+    get isLeaving() {
+        return this.leavingSince !== undefined;
     }
 
-    /** Whether a queue without a manager uses the same writer. Only core 3.x has a list of its queues. */
-    get hasPlainNeighbour() {
+    get runId() {
+        return this.broker.runId;
+    }
+
+    /** Whether new messages should go to this broker. */
+    get isAvailable() {
+        return !this.isLeaving && this.isConnected;
+    }
+
+    /** A queue without a manager that uses the same writer. */
+    get plainNeighbour() {
         const { constructor, writer } = this.queue;
 
-        return [...(constructor.instances ?? [])].some(
-            one => one.writer === writer && !adapters.has(one),
+        return [...(constructor.instances ?? plainQueues)].find(
+            one => writer && one.writer === writer && !adapters.has(one),
         );
+    }
+
+    /** Its credentials, if the broker accepts them. */
+    get login() {
+        const {
+            options: { password, username },
+            reader,
+        } = this.queue;
+
+        return isOpen(reader) ? { password, username } : undefined;
     }
 
     /** The heartbeats have stopped. The cluster keeps the broker while it replies to PING. */
@@ -114,7 +143,7 @@ class QueueAdapter {
         this.broker.checkHealth();
     }
 
-    /** Opens the writer, unless there is one. */
+    /** Returns the writer. Opens one if there is none. */
     openWriter() {
         const { queue } = this;
 
@@ -125,6 +154,7 @@ class QueueAdapter {
                 .connect('writer', queue.options)
                 .catch((/** @type {unknown} */ error) => this.report(error));
         }
+        return queue.writer;
     }
 
     /** Takes over the connections that other queues have opened, and replaces a missing writer. */
@@ -153,16 +183,39 @@ class QueueAdapter {
     /** Call it before the `remove` of the cluster. */
     beforeRemove() {
         this.isRemoved = true;
-        this.cluster.adapters.delete(this);
+        this.#leaveCluster();
     }
 
     /** The queue has ended, or will never be used. */
     release() {
         this.broker.release(this);
-        this.cluster.adapters.delete(this);
+        this.#leaveCluster();
+    }
+
+    /**
+     * Behind a partition, Redis does not see us close a reader, and hands it the next message. So
+     * the reader of a lost broker stays until its pending read has ended.
+     */
+    keepLastRead() {
+        const { cluster, queue } = this;
+
+        if (isOpen(queue.reader) && !cluster.isDetached) {
+            const reader = this.takeConnection('reader');
+
+            reader.stream.unref();
+            cluster.lastReaders.add(reader);
+            // `destroy()` would remove the handlers of that message.
+            queue.removeAllListeners = () => queue;
+            ping(reader).then(() => {
+                cluster.lastReaders.delete(reader);
+                destroyConnection(reader);
+            });
+        }
     }
 
     onLost(/** @type {Disconnect} */ disconnect) {
+        // Its own reconnect would miss a writer that one of our queues has opened.
+        this.plainNeighbour?.scheduleReconnect('writer');
         // The next queue on this broker would inherit them.
         SHARED_CHANNELS.forEach(channel => (this.queue[channel] = undefined));
         this.cluster.onLost(this, disconnect);
@@ -174,6 +227,21 @@ class QueueAdapter {
             this.cluster.onError(this, error);
         }
     }
+
+    /** Makes it a target of routing. */
+    joinCluster() {
+        if (!this.cluster.adapters.includes(this)) {
+            this.cluster.adapters.push(this);
+        }
+    }
+
+    #leaveCluster() {
+        const index = this.cluster.adapters.indexOf(this);
+
+        if (index >= 0) {
+            this.cluster.adapters.splice(index, 1);
+        }
+    }
 }
 
 /** Whether this is the name of the queue in which an rpc client gets its replies. */
@@ -181,4 +249,4 @@ function isReplyQueue(/** @type {string} */ name) {
     return /-\d+:client$/.test(name);
 }
 
-module.exports = { QueueAdapter, isReplyQueue };
+module.exports = { QueueAdapter, isReplyQueue, plainQueues };

@@ -2,16 +2,21 @@
 'use strict';
 
 const { probeTcp } = require('../probe-tcp.js');
+const { Health } = require('../routing/health.js');
 const { after, now, sleep, withTimeout } = require('../time.js');
 const { destroyConnection, isOpen, keepOpen, ping } = require('./connection.js');
 
 /** @typedef {import('./connection.js').Client} Client */
 /** @typedef {import('./connection.js').Disconnect} Disconnect */
+/** @typedef {(endpoint: string, isOpen: boolean, cause: import('../../index.js').CircuitCause) => void} CircuitListener */
 
 /**
  * @typedef {object} User - a queue on a broker: see adapter.js
  * @property {Partial<Record<string, Client>>} connections - by channel
+ * @property {{ onCircuitChange: CircuitListener }} cluster
  * @property {boolean} isAnnounced
+ * @property {object | undefined} login
+ * @property {() => void} keepLastRead
  * @property {(disconnect: Disconnect) => void} onLost
  * @property {(error: unknown) => void} report
  */
@@ -43,12 +48,16 @@ const pingedReaders = new WeakSet();
 class Broker {
     /** How often in a row we could not connect. */
     #failures;
+    #isChecking = false;
+    #isIdentified = false;
     #isMonitored = false;
     /** Earlier heartbeats do not show that it is back. */
     #retryAt = 0;
     hasReturned = false;
     /** Why it is lost. @type {Disconnect | undefined} */
     loss;
+    /** Identifies the Redis process, after `identify`. @type {unknown} */
+    runId;
     /** @type {Set<User>} */
     users = new Set();
 
@@ -68,6 +77,19 @@ class Broker {
         return broker?.loss && !broker.hasReturned ? broker : undefined;
     }
 
+    /** What routing has counted for an endpoint, if a queue uses it or has just lost it. */
+    static statsAt(/** @type {string} */ endpoint) {
+        const health = brokers.get(endpoint)?.health;
+
+        return (
+            health && {
+                ...health.counters,
+                circuit: health.circuit.state(now()),
+                pending: health.pending,
+            }
+        );
+    }
+
     /** The broker that keeps this connection open. */
     static of(/** @type {Client} */ client) {
         const broker = watched.get(client);
@@ -82,6 +104,18 @@ class Broker {
     constructor(endpoint, previous) {
         this.endpoint = endpoint;
         this.#failures = /** @type {number} */ (previous ? previous.#failures : 0);
+        /** @type {Health} */
+        this.health = previous?.health ?? new Health(notifyCircuitChange.bind(undefined, endpoint));
+    }
+
+    /** Asks for `runId`, once. If Redis does not tell, each return counts as a restart. */
+    identify(/** @type {Client} */ writer) {
+        if (!this.#isIdentified) {
+            this.#isIdentified = true;
+            writer.info('server', (/** @type {unknown} */ _, info = '') => {
+                this.runId = /run_id:(\w+)/.exec(info)?.[1] ?? Symbol('unknown');
+            });
+        }
     }
 
     /** Reopens the connections of a queue from now on. */
@@ -112,9 +146,11 @@ class Broker {
      * @returns {boolean} whether to reopen it
      */
     onClose(client, disconnect) {
-        const user = [...this.users].find(one => Object.values(one.connections).includes(client));
+        const users = [...this.users].filter(one =>
+            Object.values(one.connections).includes(client),
+        );
 
-        if (!user) {
+        if (users.length === 0) {
             return false;
         }
         if (!this.#clients().some(isOpen)) {
@@ -127,15 +163,19 @@ class Broker {
         } else if (disconnect.error?.code === 'ECONNREFUSED') {
             this.checkHealth();
         } else {
-            user.report(disconnect.error ?? new Error('a new connection was closed at once'));
+            // The queue that opened a shared connection may have ended, and its ACL user with it.
+            Object.assign(client.options, users.findLast(user => user.login)?.login);
+            users[0].report(disconnect.error ?? new Error('a new connection was closed at once'));
         }
         return true;
     }
 
     /** Finds out whether its open connections are dead. */
     async checkHealth() {
-        if (this.#clients().some(isOpen)) {
+        if (!this.#isChecking && this.#clients().some(isOpen)) {
+            this.#isChecking = true;
             await this.#requirePong();
+            this.#isChecking = false;
         }
     }
 
@@ -200,6 +240,7 @@ class Broker {
         this.loss = loss;
         this.#failures = loss.wasReady ? 0 : this.#failures + 1;
         this.#retryAt = now() + BACKOFF_MS[Math.min(this.#failures, BACKOFF_MS.length - 1)];
+        this.users.forEach(user => user.keepLastRead());
         this.#clients().forEach(destroyConnection);
         [...this.users].forEach(user => user.onLost(loss));
         after(LOSS_MEMORY_MS, () => this.#forget());
@@ -213,6 +254,16 @@ class Broker {
         if (brokers.get(this.endpoint) === this) {
             brokers.delete(this.endpoint);
         }
+    }
+}
+
+/** Tells each manager once. @type {CircuitListener} */
+function notifyCircuitChange(endpoint, ...change) {
+    const users = [...(brokers.get(endpoint)?.users ?? [])];
+
+    for (const listener of new Set(users.map(user => user.cluster.onCircuitChange))) {
+        // Not from inside the router: a listener may send a message.
+        process.nextTick(listener, endpoint, ...change);
     }
 }
 

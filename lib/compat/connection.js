@@ -172,4 +172,4 @@ function isThrownByClient(/** @type {any} */ error) {
     return /[\\/](ioredis|redis-parser)[\\/]/.test(place);
 }
 
-module.exports = { destroyConnection, guardParser, isClient, isOpen, keepOpen, ping };
+module.exports = { destroyConnection, guardParser, isClient, isErrorReply, isOpen, keepOpen, ping };

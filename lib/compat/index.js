@@ -6,16 +6,25 @@
 
 const { errorText } = require('../logger.js');
 const { probeTcp } = require('../probe-tcp.js');
-const { QueueAdapter } = require('./adapter.js');
+const { QueueAdapter, plainQueues } = require('./adapter.js');
 const { Broker } = require('./broker.js');
+const { destroyConnection } = require('./connection.js');
+const { RedisTransport } = require('./transport.js');
 const { wrapClass } = require('./wrap.js');
 
 /** @typedef {import('./adapter.js').Queue} Queue */
 
 /**
+ * @typedef {object} CompatOptions - what the clusters of a manager share
+ * @property {import('../logger.js').ThrottledLogger} logger
+ * @property {import('./broker.js').CircuitListener} onCircuitChange
+ * @property {import('../routing/outbox.js').Outbox} [outbox] - with the option `redeliver`
+ */
+
+/**
  * A later fix wraps the methods of an earlier one.
  *
- * @type {{ apply(adapter: QueueAdapter): void, needs: string[], onlyCore2?: boolean }[]}
+ * @type {{ apply(adapter: QueueAdapter): void, needs: string[], onlyCore2?: boolean, unsupported?(queue: Queue): string[] }[]}
  */
 const FIXES = [
     require('./fixes/unhandled-errors.js'),
@@ -29,6 +38,8 @@ const FIXES = [
     require('./fixes/deleted-messages.js'),
     require('./fixes/failed-start.js'),
     require('./fixes/subscriptions.js'),
+    require('./fixes/duplicates.js'),
+    require('./fixes/routing.js'),
     require('./fixes/send.js'),
     require('./fixes/publish.js'),
 ];
@@ -39,20 +50,26 @@ let adoptNewQueue;
 /** Applies our fixes to the queues of one cluster. */
 class CoreCompat {
     #listener;
-    /** @type {Set<QueueAdapter>} */
-    adapters = new Set();
+    /** @type {QueueAdapter[]} */
+    adapters = [];
     isDetached = false;
-    isStopped = false;
+    /** @type {boolean | undefined} */
+    startsItself;
     /** @type {string | undefined} */
     lastFailure;
+    lastReaders = new Set();
 
     /**
-     * @param {import('../logger.js').ThrottledLogger} logger
+     * @param {CompatOptions} options
      * @param {(endpoint: string) => void} onLost - the cluster should remove this broker
      */
-    constructor(logger, onLost) {
+    constructor({ logger, onCircuitChange, outbox }, onLost) {
         this.#listener = onLost;
         this.logger = logger;
+        this.onCircuitChange = onCircuitChange;
+        this.redelivers = outbox !== undefined;
+        /** @type {RedisTransport} */
+        this.transport = new RedisTransport(this, outbox);
     }
 
     /**
@@ -100,11 +117,18 @@ class CoreCompat {
         return Broker.lostAt(endpoint)?.waitForReturn(heartbeat);
     }
 
-    /** The manager no longer updates the cluster. Its queues keep their fixes. */
-    detach() {
+    /**
+     * The manager no longer updates the cluster. Its queues keep their fixes.
+     *
+     * @param {boolean} isDestroyed - core has destroyed it, but not the brokers that joined meanwhile
+     */
+    detach(isDestroyed) {
         this.isDetached = true;
-        for (const adapter of this.adapters) {
-            if (!adapter.needsWriter && !adapter.connections.subscription) {
+        this.lastReaders.forEach(destroyConnection);
+        for (const adapter of [...this.adapters]) {
+            if (isDestroyed && !adapter.isClosing && (!adapter.queue.reader || this.startsItself)) {
+                adapter.queue.destroy().catch(() => {});
+            } else if (!adapter.needsWriter && !adapter.connections.subscription) {
                 adapter.release();
             }
         }
@@ -114,14 +138,14 @@ class CoreCompat {
      * @param {QueueAdapter} adapter
      * @param {import('./connection.js').Disconnect} disconnect
      */
-    async onLost(
-        { broker: { endpoint }, isAnnounced, isClosing, isRemoved, queue },
-        { error, wasReady },
-    ) {
+    async onLost(adapter, { error, wasReady }) {
+        const { endpoint, isAnnounced, isClosing, isRemoved, queue } = adapter;
+
         if (isClosing || isRemoved || this.isDetached) {
             return;
         }
         this.#listener(endpoint);
+        this.transport.onLost(adapter);
         // ioredis hides what Redis says before the first command.
         const cause = wasReady ? error : ((await probeTcp(queue.options)) ?? error);
         const what = wasReady ? 'connection closed' : 'cannot connect';
@@ -159,11 +183,14 @@ class CoreCompat {
 
         if (known) {
             // Another manager of the same cluster may have been first.
-            return this.adapters.has(known) ? known : undefined;
+            return this.adapters.includes(known) ? known : undefined;
         }
         // Only queues of core 3.x have `available`.
         const fixes = FIXES.filter(fix => !(fix.onlyCore2 && 'available' in queue));
-        const missing = new Set(fixes.flatMap(fix => fix.needs).filter(name => !(name in queue)));
+        const missing = new Set([
+            ...fixes.flatMap(fix => fix.needs).filter(name => !(name in queue)),
+            ...fixes.flatMap(fix => fix.unsupported?.(queue) ?? []),
+        ]);
 
         if (missing.size > 0) {
             this.onUnknownCore([...missing]);
@@ -181,12 +208,16 @@ class CoreCompat {
 /** Lets the class of this queue call `adoptNewQueue` before it connects. */
 function adoptAtStart(/** @type {Queue} */ example) {
     for (const method of ['start', 'subscribe']) {
-        wrapClass(example, method, (queue, original, args) =>
-            !QueueAdapter.of(queue) && adoptNewQueue?.(queue)
-                ? queue[method](...args)
-                : original(...args),
-        );
+        wrapClass(example, method, (queue, original, args) => {
+            if (!QueueAdapter.of(queue)) {
+                if (adoptNewQueue?.(queue)) {
+                    return queue[method](...args);
+                }
+                plainQueues.add(queue);
+            }
+            return original(...args);
+        });
     }
 }
 
-exports.CoreCompat = CoreCompat;
+module.exports = { CoreCompat, brokerStats: Broker.statsAt };

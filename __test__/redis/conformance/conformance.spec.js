@@ -63,7 +63,8 @@ describe(`on core ${coreVersion}`, () => {
             ]);
 
             rows.set(name, `| ${name} | ${summary(ours)} | ${control ? summary(control) : ''} |`);
-            expect(ours).toMatchObject({ crashes: [], duplicated: 0, problems: [] });
+            expect(ours).toMatchObject({ crashes: [], problems: [] });
+            expect(ours.duplicated).toBeLessThanOrEqual(ours.allowedDuplicates);
             expect(ours.sent).toBeGreaterThan(0);
             // This is stricter than "no more than the control".
             expect(ours.lost).toBeLessThanOrEqual(inFlight);

@@ -15,10 +15,11 @@ async function main(name, kind) {
 
     process.on('uncaughtException', error => crashes.push(error.stack));
     process.on('exit', () => {
-        const { duplicated, lost, problems, sent } = world;
+        const { allowedDuplicates, duplicated, lost, problems, sent } = world;
 
         console.log(
             JSON.stringify({
+                allowedDuplicates,
                 crashes: crashes.slice(0, 3),
                 duplicated,
                 lost,

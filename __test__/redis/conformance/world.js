@@ -29,6 +29,7 @@ class World {
     #missing = new Set();
     #owned = new Set();
     #sources = [];
+    allowedDuplicates = 0;
     duplicated = 0;
     /** What the scenario expected, and did not get. */
     problems = [];
@@ -42,11 +43,12 @@ class World {
         this.#kind = kind;
         this.fleet = fleet;
         this.isControl = kind !== 'ours';
-        this.createManager = () =>
+        this.createManager = options =>
             createManager(kind, {
                 logger: { ...SILENT, error: warn, warn },
                 port: fleet.port,
                 ...managerOptions,
+                ...options,
             });
         this.manager = this.createManager();
         this.options = { clusterManagers: [this.manager], logger: SILENT };

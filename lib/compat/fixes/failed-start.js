@@ -27,7 +27,7 @@ function apply(/** @type {import('../adapter.js').QueueAdapter} */ adapter) {
 
             waiting.add(giveUp);
             try {
-                await withTimeout(adapter.isClosing ? 0 : START_TIMEOUT_MS, called);
+                await withTimeout(adapter.isRemoved ? 0 : START_TIMEOUT_MS, called);
             } catch (error) {
                 // A wrong argument of the application.
                 if (/** @type {Error} */ (error).name === 'TypeError') {

@@ -31,7 +31,9 @@ function apply(/** @type {QueueAdapter} */ adapter) {
             adapter.openWriter();
         }
         // At once, since the caller may change `data`. A leaving broker is only the fallback.
-        const written = adapter.leavingSince === undefined ? publish(data, ...args) : undefined;
+        const written = adapter.isLeaving
+            ? undefined
+            : cluster.transport.track(adapter, publish(data, ...args));
 
         current.writes.set(adapter, () => written ?? publish(data, ...args));
         return current.result;
@@ -43,7 +45,7 @@ async function firstSuccess(/** @type {Writes} */ writes) {
     await Promise.resolve();
     current = undefined;
     const all = [...writes];
-    const staying = all.filter(([adapter]) => adapter.leavingSince === undefined);
+    const staying = all.filter(([adapter]) => !adapter.isLeaving);
 
     try {
         await Promise.any((staying.length > 0 ? staying : all).map(([, write]) => write()));

@@ -28,24 +28,29 @@ const LINGER_MS = 1000;
 
 /** @type {WeakMap<object, Sender>} */
 const senders = new WeakMap();
-/** Core's own `send` of each queue. @type {WeakMap<QueueAdapter, (...args: Arguments) => Promise<string>>} */
-const coreSends = new WeakMap();
+/** The `send` that we wrap, of each queue. @type {WeakMap<QueueAdapter, (...args: Arguments) => Promise<string>>} */
+const routedSends = new WeakMap();
 
 function apply(/** @type {QueueAdapter} */ adapter) {
     const { cluster, queue } = adapter;
     const sender = senders.get(cluster) ?? new Sender(cluster);
+    let cancelLinger = () => {};
 
     senders.set(cluster, sender);
     wrap(queue, 'send', send => {
-        coreSends.set(adapter, send);
+        routedSends.set(adapter, (...args) => {
+            if (adapter.isClosing) {
+                adapter.joinCluster();
+                cancelLinger();
+                cancelLinger = after(LINGER_MS, () => adapter.isClosing && queue.destroyWriter());
+            }
+            return send(...args);
+        });
         return (...args) => sender.send(adapter, /** @type {Arguments} */ (args));
     });
-    if ('available' in queue) {
-        Object.defineProperty(queue, 'available', {
-            configurable: true,
-            // As in core, a queue without a writer connects with its first message.
-            get: () => (queue.writer ? adapter.isAvailable : adapter.leavingSince === undefined),
-        });
+    if (cluster.startsItself) {
+        // Core does not know of that start. The queue gets its listeners first.
+        Promise.resolve().then(() => adapter.isClosing || adapter.needsWriter || start(adapter));
     }
 }
 
@@ -53,7 +58,6 @@ function apply(/** @type {QueueAdapter} */ adapter) {
 class Sender {
     #cluster;
     #createdAt = now();
-    #turn = 0;
     /** Oldest first. @type {Set<{ adapter: QueueAdapter, args: Arguments, deadline: number, resolve(id: unknown): void }>} */
     #waiting = new Set();
 
@@ -69,9 +73,11 @@ class Sender {
         const target = this.#waiting.size === 0 && this.#pick(adapter);
 
         if (target) {
-            return write(target, args);
+            return routedSends.get(target)?.(...args);
         }
         return new Promise(resolve => {
+            // The caller may change its object while we wait.
+            args[1] = JSON.parse(JSON.stringify(args[1]) ?? 'null');
             this.#waiting.add({ adapter, args, deadline: now() + SEND_TIMEOUT_MS, resolve });
             if (this.#waiting.size === 1) {
                 this.#flush();
@@ -93,7 +99,7 @@ class Sender {
             }
             this.#waiting.delete(message);
             if (target) {
-                resolve(write(target, args));
+                resolve(routedSends.get(target)?.(...args));
             } else {
                 this.#fail(adapter, args, resolve);
             }
@@ -106,7 +112,7 @@ class Sender {
             !this.#cluster.isDetached &&
             now() - this.#createdAt < CLIENT_CONNECT_MS &&
             isReplyQueue(queue.name) &&
-            [...this.#cluster.adapters].some(one => one.queue.reader?.status.startsWith('connect'))
+            this.#cluster.adapters.some(one => one.queue.reader?.status.startsWith('connect'))
         );
     }
 
@@ -114,15 +120,14 @@ class Sender {
         if (this.#isClientConnecting(preferred)) {
             return undefined;
         }
-        if (preferred.isAvailable) {
+        if (preferred.isAvailable && !preferred.isClosing) {
             return preferred;
         }
-        const all = [...this.#cluster.adapters];
-        const available = all.filter(one => one.isAvailable);
+        const all = this.#cluster.adapters;
 
         all.forEach(connect);
         return (
-            available[this.#turn++ % available.length] ??
+            all.find(one => one.isAvailable) ??
             all.find(
                 one => one.isConnected && now() - (one.leavingSince ?? 0) > LEAVING_GRACE_MS,
             ) ??
@@ -136,11 +141,9 @@ class Sender {
      * @param {(id: unknown) => void} resolve
      */
     #fail(adapter, [to, , , onError], resolve) {
-        const { lastFailure = 'no broker is connected', logger } = this.#cluster;
-        const message = `no broker took a message for ${to}: ${lastFailure}`;
-        const error = Object.assign(new Error(message), { code: 'ERR_NO_BROKER' });
+        const { lastFailure = 'no broker is connected', transport } = this.#cluster;
+        const error = transport.sendError(to, 'ERR_NO_BROKER', new Error(lastFailure));
 
-        logger.report('error', 'sendFailed', message);
         if (onError || isReplyQueue(to)) {
             // A service of rpc 1.x would crash if the `send()` of its reply rejected.
             resolve(randomUUID());
@@ -160,22 +163,14 @@ function connect(/** @type {QueueAdapter} */ adapter) {
     if (adapter.isClosing) {
         return;
     }
-    if (!queue.writer && !adapter.needsWriter && !cluster.isStopped) {
-        queue.start().catch((/** @type {unknown} */ error) => adapter.report(error));
+    if (!queue.writer && !adapter.needsWriter && (cluster.startsItself ??= true)) {
+        start(adapter);
     }
     adapter.openWriter();
 }
 
-/**
- * @param {QueueAdapter} adapter
- * @param {Arguments} args
- */
-function write(adapter, args) {
-    adapter.openWriter();
-    if (adapter.isClosing) {
-        after(LINGER_MS, () => adapter.isClosing && adapter.queue.destroyWriter());
-    }
-    return coreSends.get(adapter)?.(...args);
+function start(/** @type {QueueAdapter} */ adapter) {
+    adapter.queue.start().catch((/** @type {unknown} */ error) => adapter.report(error));
 }
 
 /**

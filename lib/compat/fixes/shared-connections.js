@@ -8,7 +8,7 @@
 //           over. Queues without a manager share these connections, too, so this wraps the class.
 
 const { after } = require('../../time.js');
-const { QueueAdapter } = require('../adapter.js');
+const { QueueAdapter, plainQueues } = require('../adapter.js');
 const { wrapClass } = require('../wrap.js');
 
 /** @typedef {import('../adapter.js').Queue} Queue */
@@ -26,10 +26,13 @@ function destroyWriter(queue, original, args) {
     const { writer } = queue;
     const adapter = QueueAdapter.of(queue);
 
+    if (queue.destroyed) {
+        plainQueues.delete(queue);
+    }
     if (adapter?.isClosing) {
         adapter.release();
     }
-    const isInUse = otherUsers(queue, writer).length > 0 || adapter?.hasPlainNeighbour;
+    const isInUse = otherUsers(queue, writer).length > 0 || adapter?.plainNeighbour;
 
     if (!isInUse || writer?.status === 'end') {
         original(...args);

@@ -7,7 +7,7 @@
 // Versions: all.
 // Fix:      the pending read is ended first. Each step has a timeout, after which sockets are destroyed.
 
-const { after, sleep, withTimeout } = require('../../time.js');
+const { after, now, sleep, withTimeout } = require('../../time.js');
 const { QueueAdapter, isReplyQueue } = require('../adapter.js');
 const { destroyConnection, isOpen, ping } = require('../connection.js');
 const { wrap } = require('../wrap.js');
@@ -27,7 +27,7 @@ function apply(/** @type {QueueAdapter} */ adapter) {
         // Core lets the application start a queue again that it has destroyed.
         adapter.isClosing = false;
         adapter.needsWriter = true;
-        cluster.isStopped = false;
+        cluster.startsItself ??= false;
         // A start that `stop()` has overtaken leaves this set.
         queue.initialized &&= Boolean(queue.reader);
         return start();
@@ -37,7 +37,10 @@ function apply(/** @type {QueueAdapter} */ adapter) {
         // rpc has already released the name of this client: the next reply is for another one.
         const isUrgent = adapter.isClosing && !adapter.isRemoved && isReplyQueue(queue.name);
 
-        cluster.isStopped ||= !adapter.isClosing;
+        if (!adapter.isRemoved) {
+            cluster.lastReaders.forEach(destroyConnection);
+            cluster.startsItself = false;
+        }
         await Promise.all([
             stop(),
             close(reader, async () => isUrgent || endPendingRead(queue, reader)),
@@ -51,7 +54,7 @@ function apply(/** @type {QueueAdapter} */ adapter) {
     });
     wrap(queue, 'destroy', destroy => async (...args) => {
         adapter.isClosing = true;
-        await Promise.all([queue.stop(), queue.unsubscribe(), sleep(0, { ref: true })]);
+        await Promise.all([queue.stop(), queue.unsubscribe(), flushRouter(adapter)]);
         await flushWriter(adapter);
         await withTimeout(STEP_TIMEOUT_MS, destroy(...args));
     });
@@ -63,6 +66,7 @@ function apply(/** @type {QueueAdapter} */ adapter) {
         after(STEP_TIMEOUT_MS, () => client && destroyConnection(client));
     });
     abandonStart(adapter);
+    startAfterShutdown(adapter);
 }
 
 /**
@@ -78,6 +82,16 @@ async function close(client, receiveRest) {
     }
 }
 
+/** A message that another broker refuses may still need this one. */
+async function flushRouter(/** @type {QueueAdapter} */ { cluster, isRemoved }) {
+    const deadline = now() + STEP_TIMEOUT_MS;
+
+    // At least one turn, so that a start which has just failed ends first.
+    do {
+        await sleep(1, { ref: true });
+    } while (!isRemoved && cluster.transport.router.pending > 0 && now() < deadline);
+}
+
 /** Waits for the pending writes. If the broker hangs, the last queue destroys the shared sockets. */
 async function flushWriter(/** @type {QueueAdapter} */ adapter) {
     const { watcher, writer } = adapter.queue;
@@ -86,10 +100,34 @@ async function flushWriter(/** @type {QueueAdapter} */ adapter) {
         writer &&
         !(await withTimeout(STEP_TIMEOUT_MS, ping(writer))) &&
         QueueAdapter.usersOf(writer).every(user => user.isClosing) &&
-        !adapter.hasPlainNeighbour
+        !adapter.plainNeighbour
     ) {
         [watcher, writer].filter(Boolean).forEach(destroyConnection);
     }
+}
+
+/** A `start()` waits for a running `stop()` or `destroy()`. If another one follows, that one wins. */
+function startAfterShutdown(/** @type {QueueAdapter} */ adapter) {
+    const running = new Set();
+    let isWanted = false;
+
+    for (const method of ['stop', 'destroy']) {
+        wrap(adapter.queue, method, end => (...args) => {
+            // `destroy()` itself calls `stop()`.
+            isWanted &&= method === 'stop' && adapter.isClosing;
+            const ended = end(...args).finally(() => running.delete(ended));
+
+            running.add(ended);
+            return ended;
+        });
+    }
+    wrap(adapter.queue, 'start', start => async () => {
+        isWanted = true;
+        if (running.size > 0) {
+            await Promise.allSettled(running);
+        }
+        return isWanted ? start() : adapter.queue;
+    });
 }
 
 /** Core cannot cancel a start. So after `destroy()`, the step that it waits for never ends. */

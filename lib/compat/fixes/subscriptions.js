@@ -24,12 +24,25 @@ function apply(/** @type {import('../adapter.js').QueueAdapter} */ adapter) {
             await subscribe(channel, handler);
             return;
         }
-        if (!handlers.has(handler) && ![...cluster.adapters].some(one => one.queue.subscription)) {
-            // While the cluster had no broker, we may have missed an `unsubscribe()`.
+        if (
+            handler !== [...handlers].at(-1) &&
+            !cluster.adapters.some(one => one.queue.subscription)
+        ) {
+            // Core repeats the last handler. So we missed a call while the cluster had no broker.
             handlers.clear();
         }
         for (const one of handlers.add(handler)) {
-            subscribed.set(one, subscribed.get(one) ?? subscribe(channel, one));
+            if (!subscribed.has(one)) {
+                // Core 3.x doubles a handler that comes while the first one is connecting.
+                const [first] = subscribed.values();
+                const isCurrent = () => subscribed.values().next().value === first;
+
+                subscribed.set(
+                    one,
+                    first?.then(() => isCurrent() && subscribe(channel, one)) ??
+                        subscribe(channel, one),
+                );
+            }
         }
         await Promise.all(subscribed.values());
     });

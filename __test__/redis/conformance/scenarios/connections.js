@@ -143,3 +143,22 @@ exports['channels are forbidden for a while'] = {
         await world.publish(queue);
     },
 };
+
+exports['the ACL user that opened the shared writer is deleted'] = {
+    args: ['--user', 'old', 'on', '>secret', '~*', '&*', '+@all'],
+    brokers: 1,
+    async run(world, broker) {
+        const old = await world.queue({ name: 'Old', password: 'secret', username: 'old' });
+        const queue = await world.queue();
+
+        await world.destroy(old);
+        await broker.call('ACL', 'DELUSER', 'old');
+        await world.expect('a writer', () =>
+            queue.queueLength().then(
+                () => true,
+                () => false,
+            ),
+        );
+        await world.send(queue);
+    },
+};

@@ -18,5 +18,7 @@ exports.SCENARIOS = {
     ...require('./connections.js'),
     ...require('./membership.js'),
     ...require('./unusable.js'),
+    ...require('./routing.js'),
+    ...require('./redelivery.js'),
     ...require('./other-cores.js'),
 };

@@ -2,6 +2,7 @@
 
 // Brokers join, leave, crash and restart.
 
+const imqueue = require('../../../../testing/workload/imqueue.js');
 const { LAPSE_MS } = require('../world.js');
 
 /** So many messages take longer than a lapse. */
@@ -217,5 +218,54 @@ exports['queues end while a broker hangs'] = {
         broker.freeze();
         await world.resolves('unsubscribe()', queue.unsubscribe());
         await world.destroy(queue);
+    },
+};
+
+exports['a broker restarts under a queue that only its send() has started'] = {
+    brokers: 1,
+    async run(world, broker) {
+        await world.send(world.createQueue());
+        await world.expect('it reads', () => world.lost === 0);
+        await broker.kill();
+        await broker.start();
+        await world.push(broker, 10);
+    },
+};
+
+exports['a queue is stopped while it has no broker'] = {
+    brokers: 1,
+    async run(world, broker) {
+        const queue = await world.queue();
+
+        await broker.stop();
+        await world.expect('it is dropped', () => queue.imqs.length === 0);
+        await queue.stop();
+        await broker.start();
+        await world.send(queue);
+        await world.expect('it does not read', () => broker.call('LLEN', 'imq:Work'));
+        await queue.start();
+    },
+};
+
+exports['a Redis that a plain queue shares restarts without its announcer'] = {
+    brokers: 1,
+    async run(world, broker) {
+        const { host, port } = broker;
+
+        await world.queue({ name: 'Managed' });
+        const plain = await world.queue({
+            host,
+            port,
+            Queue: imqueue.core.RedisQueue,
+            safeDelivery: true,
+        });
+
+        plain.on('error', () => {});
+        await broker.kill();
+        await broker.start({ announce: false });
+        await world.push(broker, 10);
+        await world.connected([broker], 'writer');
+        // Core 2.x leaves its reader open.
+        world.defer(() => broker.kill());
     },
 };

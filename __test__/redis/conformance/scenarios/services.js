@@ -243,3 +243,39 @@ exports['a subscriber with two handlers gets a new broker'] = {
         await world.flow();
     },
 };
+
+exports['handlers reply for 2 s after destroy()'] = {
+    patience: 7000,
+    async run(world) {
+        const queue = await world.queue();
+
+        await world.destroy(queue);
+        world.traffic(() => world.send(queue, world.sent % 2));
+        await world.flow(200);
+        await world.queue({ clusterManagers: [world.createManager()] });
+    },
+};
+
+exports['calls of a queue overlap'] = {
+    brokers: 1,
+    async run(world, broker) {
+        const queue = await world.queue();
+        const brief = world.createQueue('Brief');
+
+        brief.subscribe('News', world.receive);
+        await world.destroy(brief);
+        await Promise.all([
+            queue.subscribe('News', () => {}),
+            queue.subscribe('News', world.receive),
+        ]);
+        await world.publish(queue);
+        await Promise.all([queue.stop(), queue.start(), queue.stop()]);
+        await world.expect(
+            'no reader',
+            async () => (await world.connections(broker, 'reader')).length === 0,
+        );
+        await queue.start();
+        await Promise.all([queue.stop(), queue.start()]);
+        await world.send(queue);
+    },
+};

@@ -1,0 +1,179 @@
+'use strict';
+
+// A broker is announced and connected, but bad.
+
+const { subscribe } = require('node:diagnostics_channel');
+
+const statsOf = (world, { address }) => world.manager.stats?.().brokers[address] ?? {};
+const fill = broker => broker.call('CONFIG', 'SET', 'maxmemory', 1);
+
+/** The commands that begin and end a fault, and its error reply. */
+const REFUSALS = {
+    'are full': ['CONFIG SET maxmemory 1', 'CONFIG SET maxmemory 0', /OOM/],
+    'lack replicas': [
+        'CONFIG SET min-replicas-to-write 1',
+        'CONFIG SET min-replicas-to-write 0',
+        /NOREPLICAS/,
+    ],
+    'forbid writes': ['ACL SETUSER default -lpush -zadd', 'ACL SETUSER default +@all', /NOPERM/],
+};
+
+for (const [fault, [begin, end, cause]] of Object.entries(REFUSALS)) {
+    exports[`two brokers of three ${fault}`] = {
+        brokers: 3,
+        async run(world, _, ...bad) {
+            const [opened, closed] = [[], []];
+            const run = command =>
+                Promise.all(bad.map(broker => broker.call(...command.split(' '))));
+
+            await world.service();
+            const client = await world.client();
+
+            world.manager.on?.(
+                'circuitOpen',
+                (server, { message }) => cause.test(message) && opened.push(server.port),
+            );
+            subscribe('imqueue-udp-cluster:circuitClose', ({ server }) => closed.push(server.port));
+            await run(begin);
+            world.traffic(() => world.call(client, world.sent % 2));
+            await world.flow(100);
+            await run(end);
+            if (!world.isControl) {
+                await world.expect('the circuits close', () =>
+                    bad.every(({ port }) => closed.includes(port)),
+                );
+                world.check('one event each', opened.length === 2);
+                world.check(
+                    'one line each',
+                    world.warnings.filter(line => /circuit/.test(line) && cause.test(line))
+                        .length === 2,
+                );
+                world.check('a counter', statsOf(world, bad[0]).refused > 0);
+            }
+        },
+    };
+}
+
+exports['all brokers are full'] = {
+    async run(world, ...brokers) {
+        const queue = await world.queue();
+        const errors = [];
+
+        await Promise.all(brokers.map(fill));
+        await queue.send('CalculatorClient-host-0:client', {});
+        await world.expect('a lost reply is logged', () => /:client: OOM/.test(world.warnings));
+        await Promise.all(
+            [0, 100].map(delay => queue.send('Work', {}, delay, error => errors.push(error))),
+        );
+        await world.expect('errors', () => errors.length >= 2);
+        await brokers[1].call('CONFIG', 'SET', 'maxmemory', 0);
+        world.traffic(() => world.send(queue));
+        await world.flow();
+        world.check(
+            'one each, with the cause',
+            errors.length === 2 &&
+                errors.every(({ cause, code }) => code === 'ERR_NO_BROKER' && /OOM/.test(cause)),
+        );
+    },
+};
+
+exports['a sender ends before a full broker has refused its messages'] = {
+    brokers: 1,
+    async run(world) {
+        const { broker, proxy } = await world.remoteBroker();
+        const sender = await world.queue({ name: 'Sender' });
+
+        await fill(broker);
+        proxy.latency = 100;
+        await world.send(sender);
+        await world.send(sender);
+        await world.destroy(sender);
+        await world.queue({ clusterManagers: [world.createManager()] });
+    },
+};
+
+exports['two clusters of a process share a full broker'] = {
+    brokers: 0,
+    control: false,
+    async run(world) {
+        const brokers = {};
+
+        for (const name of ['shared', 'own', 'foreign']) {
+            brokers[name] = await world.fleet.add({ announce: false });
+            await world.announce(brokers[name].port, { name });
+        }
+        const queueOn = name =>
+            world.queue({
+                brokers: [brokers.shared, brokers[name]],
+                clusterManagers: [world.createManager({ name: ['shared', name] })],
+            });
+
+        await queueOn('foreign');
+        const queue = await queueOn('own');
+
+        await fill(brokers.shared);
+        world.traffic(() => world.send(queue));
+        await world.flow();
+        world.check('it stays in its cluster', (await world.count(brokers.foreign)) === 0);
+    },
+};
+
+exports['a broker is frozen for good'] = {
+    inFlight: 10,
+    patience: 500,
+    async run(world, broker) {
+        const queue = await world.queue();
+        const codes = [];
+
+        broker.freeze();
+        world.traffic(() => queue.send('Work', world.message(), 0, ({ code }) => codes.push(code)));
+        await world.resolves('publish()', queue.publish({}, 'News'));
+        await world.expect(
+            'an error for each lost message',
+            () => codes.length > 0 && codes.length === world.lost,
+        );
+        world.check(
+            'its code',
+            codes.every(code => code === 'ERR_OUTCOME_UNKNOWN'),
+        );
+    },
+};
+
+exports['a partition ends before the broker has seen us leave'] = {
+    brokers: 1,
+    async run(world) {
+        const { announcer, broker, proxy } = await world.remoteBroker();
+        const queue = await world.queue();
+
+        proxy.partition();
+        announcer.abort();
+        await world.expect('it is dropped', () => queue.imqs.length === 1);
+        await world.push(broker, 5);
+        proxy.heal();
+        await announcer.start();
+    },
+};
+
+exports['the event loop blocks for 2 s, with 50 ms to all brokers'] = {
+    brokers: 0,
+    manager: { aliveTimeoutCorrection: 5000, redeliver: true },
+    control: false,
+    async run(world) {
+        const remotes = await Promise.all([1, 2, 3].map(() => world.remoteBroker()));
+        const queue = await world.queue();
+
+        remotes.forEach(({ proxy }) => (proxy.latency = 50));
+        world.traffic(() => world.send(queue));
+        await world.flow();
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000);
+        await world.flow(90);
+        for (const { circuitOpens, redelivered, written } of Object.values(
+            world.manager.stats().brokers,
+        )) {
+            world.check(
+                'it is healthy, and has its share',
+                circuitOpens + redelivered === 0 && written > 20,
+            );
+        }
+    },
+};

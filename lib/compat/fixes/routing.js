@@ -1,0 +1,76 @@
+// @ts-check
+'use strict';
+
+// Fault:    core picks brokers in turn, also those that are full, slow or hung. A message that a
+//           broker refuses is dropped.
+// Versions: all.
+// Fix:      core makes the packet, and `lib/routing/` decides where it goes.
+
+const { now } = require('../../time.js');
+
+/** @import { Message } from '../../routing/types.js' */
+/** @import { QueueAdapter } from '../adapter.js' */
+
+function apply(/** @type {QueueAdapter} */ adapter) {
+    const { cluster, queue } = adapter;
+    const { router } = cluster.transport;
+    const { send } = queue;
+    // Only this call of `send` sees our writer. The real one is shared with other clusters.
+    const view = Object.create(queue, { writer: { value: new RoutingWriter(router) } });
+
+    Object.defineProperty(queue, 'send', {
+        configurable: true,
+        value: send.bind(view),
+        writable: true,
+    });
+    if ('available' in queue) {
+        // From core 3.9, this decides which broker gets an event.
+        Object.defineProperty(queue, 'available', {
+            configurable: true,
+            // As in core, a queue without a writer connects with its first message.
+            get: () => router.isHealthy(adapter, now()) || (!queue.writer && !adapter.isLeaving),
+        });
+    }
+}
+
+/** The three commands of core's `send`. */
+class RoutingWriter {
+    #router;
+    /** A delayed message between its ZADD and its SET. */
+    #scheduled = { score: 0, key: '', packet: '' };
+
+    constructor(/** @type {import('../../routing/router.js').Router} */ router) {
+        this.#router = router;
+    }
+
+    /** @type {(key: string, packet: string, callback: Message['callback']) => void} */
+    lpush(key, packet, callback) {
+        this.#router.send({ callback, key, packet }, now());
+    }
+
+    /** @type {(key: string, score: number, packet: string, callback: Message['callback']) => void} */
+    zadd(key, score, packet, callback) {
+        this.#scheduled = { score, key: key.replace(/:delayed$/, ''), packet };
+        // Core calls `set` from here. Both go to the same broker.
+        callback(null);
+    }
+
+    /** @type {(timerKey: string, ...rest: any[]) => Promise<void>} */
+    async set(timerKey, ...rest) {
+        const { score, key, packet } = this.#scheduled;
+        const delay = { dueAt: now() + score - Date.now(), score, timerKey };
+
+        this.#router.send({ callback: rest.at(-1), delay, key, packet }, now());
+    }
+}
+
+/** What core's `send` needs of a writer, and ours does not have. */
+function unsupported(/** @type {import('../adapter.js').Queue} */ { send }) {
+    const names = [...String(send).matchAll(/\bwriter\s*\??\.(\w+)/g)].map(([, name]) => name);
+
+    return names
+        .filter(name => !(name in RoutingWriter.prototype))
+        .map(name => `send() without writer.${name}`);
+}
+
+module.exports = { apply, needs: ['send', 'writer'], unsupported };

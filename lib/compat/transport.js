@@ -1,0 +1,201 @@
+// @ts-check
+'use strict';
+
+const { errorText } = require('../logger.js');
+const { probeTcp } = require('../probe-tcp.js');
+const { CONFIG } = require('../routing/config.js');
+const { RedeliveringRouter } = require('../routing/redelivering-router.js');
+const { Router } = require('../routing/router.js');
+const { after, now } = require('../time.js');
+const { isErrorReply } = require('./connection.js');
+
+/** @import { Request, Transport } from '../routing/types.js' */
+/** @import { Cluster, QueueAdapter } from './adapter.js' */
+
+const PROBLEMS = {
+    ERR_NO_BROKER: 'no broker took a message for',
+    ERR_OUTCOME_UNKNOWN: 'a broker did not confirm a message for',
+};
+
+/**
+ * Runs the router of one cluster: with the clock, and on the writers of core.
+ *
+ * @implements {Transport}
+ */
+class RedisTransport {
+    #cluster;
+    #isTicking = false;
+    /** The router, if the option `redeliver` is on. */
+    #redelivery;
+
+    /**
+     * @param {Cluster} cluster
+     * @param {import('../routing/outbox.js').Outbox} [outbox]
+     */
+    constructor(cluster, outbox) {
+        this.#cluster = cluster;
+        this.#redelivery = outbox && new RedeliveringRouter(cluster.adapters, this, outbox);
+        /** @type {Router} */
+        this.router = this.#redelivery ?? new Router(cluster.adapters, this);
+    }
+
+    /** @type {Transport['write']} */
+    write(request, { callback, delay, key, packet }) {
+        const writer = this.#writerFor(request);
+        const onReply = (/** @type {Error | null} */ error, /** @type {number} */ length) => {
+            this.#settle(request, error, delay ? undefined : length);
+            if (!error) {
+                callback(null);
+            }
+        };
+
+        if (delay) {
+            const ms = Math.max(1, Math.ceil(delay.score - Date.now()));
+
+            writer.zadd(`${key}:delayed`, delay.score, packet, onReply);
+            // If only this one fails, the periodic check of the consumer delivers the message.
+            writer.set(delay.timerKey, '', 'PX', ms, 'NX', () => {});
+        } else {
+            writer.lpush(key, packet, onReply);
+        }
+    }
+
+    /** @type {Transport['poll']} */
+    poll(request, { asksNextDue, key, packets }, onResult) {
+        const writer = this.#writerFor(request);
+        /** @type {import('../routing/types.js').PollResult} */
+        const result = { indexes: [] };
+
+        // Callbacks keep the order of the replies. `Promise.all` would let later writes overtake.
+        if (asksNextDue) {
+            writer.zrange(
+                `${key}:delayed`,
+                0,
+                0,
+                'WITHSCORES',
+                onSuccess(([, score = Infinity]) => (result.nextDue = Number(score))),
+            );
+        }
+        packets.forEach(packet =>
+            writer.lpos(
+                key,
+                packet,
+                onSuccess(index => result.indexes.push(index)),
+            ),
+        );
+        writer.llen(key, (/** @type {Error | null} */ error, /** @type {number} */ length) => {
+            this.#settle(request, error);
+            onResult({ ...result, length }, now());
+        });
+    }
+
+    /** @type {Transport['fail']} */
+    fail({ callback, key }, code, cause) {
+        // The handler of the application may throw, or send again.
+        process.nextTick(callback, this.sendError(key, code, cause));
+    }
+
+    /** After a partition, TCP can take minutes to try again. New connections are faster. */
+    onHung(/** @type {QueueAdapter} */ { broker }) {
+        broker.checkHealth();
+    }
+
+    /** A closed port shows a crash. If it is open, the same Redis may still have our messages. */
+    async onLost(/** @type {QueueAdapter} */ { endpoint, queue }) {
+        if (this.#redelivery?.isIdle === false) {
+            /** @type {NodeJS.ErrnoException | undefined} */
+            const error = await probeTcp(queue.options, 0);
+
+            if (error?.code === 'ECONNREFUSED') {
+                this.#redelivery.onCrashed(endpoint);
+            }
+        }
+    }
+
+    /**
+     * Lets a command of core count for the health of its broker.
+     *
+     * @param {QueueAdapter} adapter
+     * @param {Promise<void>} reply
+     */
+    track(adapter, reply) {
+        const request = this.router.begin(adapter, now());
+
+        this.#keepTicking();
+        reply.then(
+            () => this.#settle(request, null),
+            error => this.#settle(request, error),
+        );
+        return reply;
+    }
+
+    /**
+     * Makes the error for a sender, and logs it: rpc sends its replies without an error handler.
+     *
+     * @param {string} queueName
+     * @param {keyof typeof PROBLEMS} code
+     * @param {Error} cause
+     */
+    sendError(queueName, code, cause) {
+        const message = `${PROBLEMS[code]} ${queueName}: ${errorText(cause.message)}`;
+
+        this.#cluster.logger.report('error', 'sendFailed', message, code);
+        return Object.assign(new Error(message, { cause }), { code });
+    }
+
+    #writerFor(/** @type {Request} */ request) {
+        const adapter = /** @type {QueueAdapter} */ (request.target);
+        const writer = adapter.openWriter();
+
+        if (this.#redelivery) {
+            adapter.broker.identify(writer);
+        }
+        this.#keepTicking();
+        return writer;
+    }
+
+    /**
+     * @param {Request} request
+     * @param {Error | null} error
+     * @param {number} [length]
+     */
+    #settle(request, error, length) {
+        if (!error) {
+            this.router.onReply(request, now(), length);
+        } else if (isErrorReply(error)) {
+            this.router.onRefused(request, now(), error);
+        } else {
+            this.router.onClosed(request, error);
+        }
+    }
+
+    #keepTicking() {
+        if (!this.#isTicking) {
+            this.#isTicking = true;
+            after(CONFIG.tickInterval, () => this.#tick());
+        }
+    }
+
+    #tick() {
+        const { adapters, isDetached } = this.#cluster;
+
+        if (isDetached && adapters.length === 0) {
+            this.#redelivery?.close();
+        } else if (this.#redelivery && !isDetached) {
+            // A queue that is not started has no connection to a new broker.
+            adapters.forEach(adapter => adapter.isClosing || adapter.openWriter());
+        }
+        this.router.tick(now());
+        this.#isTicking = false;
+        if (!this.router.isIdle) {
+            this.#keepTicking();
+        }
+    }
+}
+
+/** A callback for ioredis that ignores errors. */
+function onSuccess(/** @type {(reply: any) => unknown} */ use) {
+    return (/** @type {Error | null} */ error, /** @type {unknown} */ reply) => error ?? use(reply);
+}
+
+exports.RedisTransport = RedisTransport;

@@ -1,0 +1,193 @@
+// @ts-check
+'use strict';
+
+const { CONFIG } = require('./config.js');
+
+/** @import { Message, Poll, PollResult } from './types.js' */
+/** @typedef {{ message: Message, position: number }} Entry - it is taken after `position` more pops, at the latest */
+
+/**
+ * The messages of one sender that may still be in one list of one broker.
+ *
+ * A list is FIFO. So if it has the length L, only our last L messages can be in it. That says
+ * little if others share a long list. Then each poll locates our newest message, the marker. How
+ * far it has moved by the next poll is how far all older ones have moved.
+ *
+ * Delayed messages wait in a sorted set, and enter the list in their own order. So they need a
+ * backlog of their own.
+ */
+class Backlog {
+    /** In the order of the sorted set. @type {Message[]} */
+    #delayed = [];
+    /** Oldest first. @type {Entry[]} */
+    #entries = [];
+    #key;
+    /** @type {Entry | undefined} */
+    #marker;
+    #onTaken;
+    #polledLength = 0;
+    /** So many entries had left the list at this time. */
+    #popped = { at: -Infinity, count: 0 };
+
+    /**
+     * @param {string} key
+     * @param {number} now
+     * @param {(message: Message) => void} onTaken
+     */
+    constructor(key, now, onTaken) {
+        this.#key = key;
+        this.#onTaken = onTaken;
+        this.pollAt = now + CONFIG.pollInterval;
+    }
+
+    get isEmpty() {
+        return this.#entries.length + this.#delayed.length === 0;
+    }
+
+    get messages() {
+        return [...this.#entries.map(entry => entry.message), ...this.#delayed];
+    }
+
+    /**
+     * Whether we would know the order of the list. Not if a delayed message sorts before one that
+     * is due already: that one may have left the sorted set first.
+     *
+     * @param {Message} message
+     * @param {number} now
+     */
+    canOrder(message, now) {
+        return (this.#delayed[this.#rankOf(message)]?.delay?.dueAt ?? Infinity) > now;
+    }
+
+    /**
+     * The broker has confirmed a write.
+     *
+     * @param {Message} message
+     * @param {{ length?: number, now: number, sentAt: number }} reply - without a length if it is delayed
+     */
+    add(message, { length, now, sentAt }) {
+        if (length === undefined) {
+            this.#delayed.splice(this.#rankOf(message), 0, message);
+        } else {
+            this.#entries.push({ message, position: length });
+            this.#release(length, sentAt, now);
+        }
+    }
+
+    keepOnly(/** @type {(message: Message) => boolean} */ isKept) {
+        this.#delayed = this.#delayed.filter(isKept);
+        this.#entries = this.#entries.filter(entry => isKept(entry.message));
+        this.#popped.count = 0;
+    }
+
+    /**
+     * @param {number} sentAt
+     * @returns {[Poll, (result: PollResult, now: number) => void]} the question, and what takes its answer
+     */
+    poll(sentAt) {
+        const newest = this.#polledLength > 0 ? this.#entries.at(-1) : undefined;
+        const asked = newest ? [...new Set([this.#marker ?? newest, newest])] : [];
+        const packets = asked.map(entry => entry.message.packet);
+
+        this.pollAt = Infinity;
+        return [
+            { asksNextDue: this.#delayed.length > 0, key: this.#key, packets },
+            ({ indexes, length, nextDue = -Infinity }, now) => {
+                this.pollAt =
+                    now + Math.max(CONFIG.pollInterval, (indexes[0] ?? 0) / CONFIG.pollScanRate);
+                if (length === undefined) {
+                    return;
+                }
+                if (newest && indexes.length === asked.length) {
+                    this.#advance(
+                        newest,
+                        indexes.map(index => length - (index ?? length)),
+                    );
+                }
+                // These have left the sorted set, so they are in the list, or were.
+                for (const message of this.#delayed.splice(
+                    0,
+                    countWhile(this.#delayed, one => score(one) < nextDue),
+                )) {
+                    this.#entries.push({ message, position: length });
+                }
+                this.#polledLength = length;
+                this.#release(length, sentAt, now);
+            },
+        ];
+    }
+
+    #rankOf(/** @type {Message} */ message) {
+        return countWhile(this.#delayed, one => isBefore(one, message));
+    }
+
+    /**
+     * @param {Entry} newest
+     * @param {number[]} positions - of the marker and of `newest`; one number if they are the same
+     */
+    #advance(newest, [markerPosition, newestPosition = markerPosition]) {
+        const entries = this.#entries;
+        const lastMoved = this.#marker ? entries.lastIndexOf(this.#marker) : -1;
+        const pops = this.#marker ? this.#marker.position - markerPosition : 0;
+
+        newest.position = newestPosition;
+        for (let index = entries.lastIndexOf(newest) - 1; index >= 0; index -= 1) {
+            // `pops` is negative if a drain has put messages in front of ours.
+            const moved = entries[index].position - (index <= lastMoved ? pops : Math.min(pops, 0));
+
+            entries[index].position = Math.min(moved, entries[index + 1].position - 1);
+        }
+        this.#marker = newestPosition > 0 ? newest : undefined;
+    }
+
+    /**
+     * Redis may die after a pop, and before it sends the message to the consumer. So a message
+     * counts as taken only after one more round trip.
+     *
+     * @param {number} length
+     * @param {number} sentAt - of the request that returned it
+     * @param {number} now
+     */
+    #release(length, sentAt, now) {
+        const entries = this.#entries;
+
+        if (sentAt > this.#popped.at) {
+            entries.splice(0, this.#popped.count).forEach(entry => this.#onTaken(entry.message));
+            const count = Math.max(
+                entries.length - length,
+                countWhile(entries, one => one.position <= 0),
+            );
+
+            this.#popped = { at: now, count };
+        }
+    }
+}
+
+function score(/** @type {Message} */ message) {
+    return message.delay?.score ?? 0;
+}
+
+/** The order of a sorted set in Redis. */
+function isBefore(/** @type {Message} */ a, /** @type {Message} */ b) {
+    return score(a) === score(b) ? a.packet < b.packet : score(a) < score(b);
+}
+
+/**
+ * A binary search: all items that match come first.
+ *
+ * @template T
+ * @param {T[]} items
+ * @param {(item: T) => boolean} matches
+ */
+function countWhile(items, matches) {
+    let [low, high] = [0, items.length];
+
+    while (low < high) {
+        const middle = (low + high) >> 1;
+
+        [low, high] = matches(items[middle]) ? [middle + 1, high] : [low, middle];
+    }
+    return low;
+}
+
+exports.Backlog = Backlog;

@@ -1,0 +1,96 @@
+// @ts-check
+'use strict';
+
+const { CircuitBreaker } = require('./circuit-breaker.js');
+const { CONFIG } = require('./config.js');
+
+/** @typedef {import('./types.js').Request} Request */
+
+/** What the replies of one broker say about it. All clusters of a process share this. */
+class Health {
+    /** Only the long queues, by key. @type {Map<string, { at: number, length: number }>} */
+    #lengths = new Map();
+    /** The pending requests are a linked list. @type {Request | undefined} */
+    #newest;
+    /** @type {Request | undefined} */
+    #oldest;
+    counters = { circuitOpens: 0, redelivered: 0, refused: 0, unknown: 0, written: 0 };
+    lastReplyAt = -Infinity;
+    lastWriteAt = -Infinity;
+    /** How many requests wait for a reply. */
+    pending = 0;
+
+    /** @param {ConstructorParameters<typeof CircuitBreaker>[0]} onCircuitChange */
+    constructor(onCircuitChange) {
+        this.circuit = new CircuitBreaker((isOpen, cause) => {
+            this.counters.circuitOpens += Number(isOpen);
+            onCircuitChange(isOpen, cause);
+        });
+    }
+
+    /** When the oldest pending request was sent. `Infinity` if there is none. */
+    get waitingSince() {
+        return this.#oldest?.sentAt ?? Infinity;
+    }
+
+    begin(/** @type {Request} */ request) {
+        if (this.#newest) {
+            this.#newest.next = request;
+        }
+        this.#newest = request;
+        this.#oldest ??= request;
+        this.pending += 1;
+        this.lastWriteAt = request.message ? request.sentAt : this.lastWriteAt;
+    }
+
+    end(/** @type {Request} */ request) {
+        request.isPending = false;
+        this.pending -= 1;
+        while (this.#oldest && !this.#oldest.isPending) {
+            const ended = this.#oldest;
+
+            this.#oldest = ended.next;
+            ended.next = undefined;
+        }
+        this.#newest = this.#oldest && this.#newest;
+    }
+
+    /** The pending requests that were sent before this time, oldest first. */
+    *sentBefore(/** @type {number} */ time) {
+        for (let one = this.#oldest; one && one.sentAt < time; one = one.next) {
+            if (one.isPending) {
+                yield one;
+            }
+        }
+    }
+
+    /**
+     * @param {string} key
+     * @param {number} length - the reply to LPUSH
+     * @param {number} now
+     */
+    setLength(key, length, now) {
+        if (length > CONFIG.longQueue) {
+            this.#lengths.set(key, { at: now, length });
+        } else if (this.#lengths.size > 0) {
+            this.#lengths.delete(key);
+        }
+    }
+
+    /**
+     * @param {string} key
+     * @param {number} now
+     * @returns {number} 0 unless the queue was long a moment ago
+     */
+    lengthOf(key, now) {
+        const known = this.#lengths.size > 0 && this.#lengths.get(key);
+
+        return known && now - known.at <= CONFIG.lengthTtl ? known.length : 0;
+    }
+
+    forgetOldLengths(/** @type {number} */ now) {
+        this.#lengths.forEach((_, key) => this.lengthOf(key, now) || this.#lengths.delete(key));
+    }
+}
+
+exports.Health = Health;

@@ -1,0 +1,344 @@
+// @ts-check
+'use strict';
+
+const { CONFIG } = require('./config.js');
+
+/** @import { Message, Request, Target, Transport } from './types.js' */
+
+/** How good a broker is for the next message, best first. */
+const RANK = { healthy: 0, lagging: 1, circuitOpen: 2, leaving: 3, hung: 4, disconnected: 5 };
+
+/**
+ * Decides which broker of a cluster gets a message. It is written once, or its sender gets one error.
+ *
+ * The order is round-robin, without the brokers that lag or refuse writes, as in Kafka's adaptive
+ * partitioner (KIP-794). Brokers are compared with each other, so a slow network or a blocked event
+ * loop counts against none of them.
+ */
+class Router {
+    /** When the newest request with a fast reply was sent. */
+    #fastSentAt = -Infinity;
+    /** A healthy broker has replied to all requests from before this time. */
+    #horizon = -Infinity;
+    /** Of the newest request that has a reply. */
+    #latest = { latency: 0, sentAt: -Infinity };
+    #turn = 0;
+    /** The time of the previous tick. All replies that had arrived by then were read since. */
+    readUntil = -Infinity;
+    /** How many of its requests wait for a reply. */
+    pending = 0;
+
+    /**
+     * @param {readonly Target[]} targets - the owner keeps this array up to date
+     * @param {Transport} transport
+     */
+    constructor(targets, transport) {
+        this.targets = targets;
+        this.transport = transport;
+    }
+
+    /** Whether `tick` has nothing to do. */
+    get isIdle() {
+        return this.pending === 0;
+    }
+
+    /**
+     * @param {Message} message
+     * @param {number} now
+     */
+    send(message, now) {
+        this.#write(message, now);
+    }
+
+    /**
+     * Starts a request. Without a message, its reply only shows the health of the broker.
+     *
+     * @param {Target} target
+     * @param {number} now
+     * @param {Message} [message]
+     * @returns {Request}
+     */
+    begin(target, now, message) {
+        const request = {
+            isPending: true,
+            message,
+            next: undefined,
+            router: this,
+            sentAt: now,
+            target,
+        };
+
+        target.health.begin(request);
+        this.pending += 1;
+        return request;
+    }
+
+    /**
+     * @param {Request} request
+     * @param {number} now
+     * @param {number} [length] - of the list after an LPUSH
+     */
+    onReply(request, now, length) {
+        const {
+            message,
+            sentAt,
+            target: { health },
+        } = request;
+
+        this.#replied(request, now);
+        // A full broker still replies to other commands.
+        if (message || health.circuit.cause?.reason !== 'refused') {
+            health.circuit.onSuccess(sentAt, now);
+        }
+        if (message) {
+            health.counters.written += 1;
+            if (length !== undefined) {
+                health.setLength(message.key, length, now);
+            }
+        }
+    }
+
+    /**
+     * An error reply: the write surely did not happen, so another broker gets it.
+     *
+     * @param {Request} request
+     * @param {number} now
+     * @param {Error} error
+     */
+    onRefused(request, now, error) {
+        const { message, target } = request;
+
+        this.#replied(request, now);
+        if (message) {
+            target.health.counters.refused += 1;
+            target.health.circuit.onFailure({ message: error.message, reason: 'refused' }, now);
+            (message.refusedBy ??= []).push(target);
+            this.#write(message, now, error);
+        }
+    }
+
+    /**
+     * The connection closed before the reply.
+     *
+     * @param {Request} request
+     * @param {Error} error
+     */
+    onClosed(request, error) {
+        this.#end(request);
+        this.onUnknownOutcome(request, error);
+    }
+
+    /** Applies the timeouts. The event loop has to read its sockets between two calls. */
+    tick(/** @type {number} */ now) {
+        this.#horizon = Math.max(this.#horizon, now - this.#latest.latency);
+        for (const target of this.targets) {
+            const { health } = target;
+            const waited = this.readUntil - health.waitingSince;
+
+            if (waited > CONFIG.slowAfter && this.#fastSentAt > health.waitingSince) {
+                health.circuit.onFailure(
+                    { message: `no reply in ${CONFIG.slowAfter} ms`, reason: 'slow' },
+                    now,
+                );
+            }
+            if (waited > CONFIG.writeTimeout) {
+                this.pendingWrites(target, this.readUntil - CONFIG.writeTimeout).forEach(one =>
+                    this.onTimeout(one),
+                );
+                if (this.hasAlternative(target, now)) {
+                    this.transport.onHung(target);
+                }
+            }
+            health.forgetOldLengths(now);
+        }
+        this.readUntil = now;
+    }
+
+    /**
+     * @param {Target} target
+     * @param {number} now
+     */
+    isHealthy(target, now) {
+        return this.#rank(target, now) === RANK.healthy;
+    }
+
+    /**
+     * Whether another broker works, as far as we know.
+     *
+     * @protected
+     * @param {Target} target
+     * @param {number} now
+     */
+    hasAlternative(target, now) {
+        return this.targets.some(
+            one => one !== target && !one.health.circuit.cause && this.isHealthy(one, now),
+        );
+    }
+
+    /**
+     * @protected
+     * @param {Target} target
+     * @param {number} sentBefore
+     */
+    pendingWrites({ health }, sentBefore) {
+        return [...health.sentBefore(sentBefore)].filter(one => one.router === this && one.message);
+    }
+
+    /** @protected */
+    onTimeout(/** @type {Request} */ request) {
+        this.onUnknownOutcome(request, new Error(`no reply in ${CONFIG.writeTimeout} ms`));
+    }
+
+    /**
+     * Most such messages did arrive, so a second write would be a duplicate.
+     *
+     * @protected
+     * @param {Request} request
+     * @param {Error} cause
+     */
+    onUnknownOutcome(request, cause) {
+        const { message, target } = request;
+
+        if (message) {
+            request.message = undefined;
+            target.health.counters.unknown += 1;
+            this.transport.fail(message, 'ERR_OUTCOME_UNKNOWN', cause);
+        }
+    }
+
+    /**
+     * @protected
+     * @param {Message} message
+     * @param {Error} cause
+     */
+    onNoBroker(message, cause) {
+        this.transport.fail(message, 'ERR_NO_BROKER', cause);
+    }
+
+    /**
+     * @param {Message} message
+     * @param {number} now
+     * @param {Error} [refusal] - of the previous broker
+     */
+    #write(message, now, refusal) {
+        const target = this.#nextHealthy(message, now) ?? this.#leastBad(message, now);
+
+        if (target) {
+            this.transport.write(this.begin(target, now, message), message);
+        } else {
+            this.onNoBroker(message, refusal ?? new Error('there is no broker'));
+        }
+    }
+
+    /**
+     * The next one in turn. If the queue is long there, the shortest of a few.
+     *
+     * @param {Message} message
+     * @param {number} now
+     */
+    #nextHealthy({ key, refusedBy }, now) {
+        const { targets } = this;
+        const start = this.#turn;
+        let best;
+        let bestDepth = Infinity;
+
+        for (let step = 0, seen = 0; step < targets.length && seen < CONFIG.choices; step += 1) {
+            const index = (start + step) % targets.length;
+            const target = targets[index];
+
+            if (!this.isHealthy(target, now) || refusedBy?.includes(target)) {
+                continue;
+            }
+            const length = target.health.lengthOf(key, now);
+            const depth = length + target.health.pending;
+
+            if (++seen === 1) {
+                this.#turn = index + 1;
+                if (length === 0) {
+                    return target;
+                }
+            }
+            if (depth < bestDepth) {
+                best = target;
+                bestDepth = depth;
+            }
+        }
+        return best;
+    }
+
+    /**
+     * Of those with the best rank, the one that has kept us waiting for the shortest time.
+     *
+     * @param {Message} message
+     * @param {number} now
+     */
+    #leastBad({ refusedBy }, now) {
+        let best;
+        let bestRank = Infinity;
+
+        for (const target of this.targets) {
+            const rank = this.#rank(target, now);
+            const isBetter =
+                best && rank === bestRank
+                    ? target.health.waitingSince > best.health.waitingSince
+                    : rank < bestRank;
+
+            if (isBetter && !refusedBy?.includes(target)) {
+                best = target;
+                bestRank = rank;
+            }
+        }
+        return best;
+    }
+
+    /**
+     * @param {Target} target
+     * @param {number} now
+     */
+    #rank({ health, isConnected, isLeaving }, now) {
+        const lag = this.#horizon - health.waitingSince;
+        const circuit = health.circuit.state(now);
+
+        if (!isConnected) {
+            return RANK.disconnected;
+        }
+        if (lag > CONFIG.slowAfter) {
+            return RANK.hung;
+        }
+        if (isLeaving) {
+            return RANK.leaving;
+        }
+        // A half-open circuit allows one write at a time.
+        if (
+            circuit === 'open' ||
+            (circuit === 'half-open' && health.waitingSince <= health.lastWriteAt)
+        ) {
+            return RANK.circuitOpen;
+        }
+        return lag > CONFIG.skipAfter ? RANK.lagging : RANK.healthy;
+    }
+
+    /**
+     * @param {Request} request
+     * @param {number} now
+     */
+    #replied(request, now) {
+        const { sentAt, target } = request;
+
+        this.#end(request);
+        target.health.lastReplyAt = now;
+        if (sentAt > this.#latest.sentAt) {
+            this.#latest.latency = now - sentAt;
+            this.#latest.sentAt = sentAt;
+            this.#horizon = Math.max(this.#horizon, sentAt);
+            this.#fastSentAt = now - sentAt <= CONFIG.fastWithin ? sentAt : this.#fastSentAt;
+        }
+    }
+
+    #end(/** @type {Request} */ request) {
+        request.target.health.end(request);
+        this.pending -= 1;
+    }
+}
+
+exports.Router = Router;
