@@ -1,18 +1,20 @@
 'use strict';
 
-// One broker joins, one leaves, one is killed and restarts. Only the crash may lose calls.
+// Brokers join, leave, crash, restart, fill up and freeze. Only the crash may lose calls.
 
 const { waitForReaders, wasInFlight } = require('../testing/workload/index.js');
-const { monotonicNow } = require('../testing/workload/wait.js');
+const { monotonicNow, sleep } = require('../testing/workload/wait.js');
 
 const RATE = 500;
 const STEP_SECONDS = 2;
+/** The second time, a circuit stays open for 4 s. */
+const CIRCUITS_CLOSE_MS = 4500;
 
 exports.fleetOptions = () => ({ brokers: 3, interval: 1 });
 
 /** Resolves with the calls that failed. */
 exports.run = async (fleet, workload, timeline) => {
-    const [, leaving, crashing] = fleet.brokers;
+    const [freezing, leaving, crashing] = fleet.brokers;
     const step = async (text, action) => {
         timeline.print(text);
         await action();
@@ -28,6 +30,16 @@ exports.run = async (fleet, workload, timeline) => {
     await step('C restarts on the same port', async () => {
         await crashing.start();
         await waitForReaders(crashing);
+    });
+    const filling = fleet.brokers.at(-1);
+    await step('D is full: it refuses writes, and others take them', () =>
+        filling.call('CONFIG', 'SET', 'maxmemory', 1),
+    );
+    await step('A freezes too, while its heartbeats go on', () => freezing.freeze());
+    await step('A and D recover, and their circuits close', async () => {
+        freezing.resume();
+        await filling.call('CONFIG', 'SET', 'maxmemory', 0);
+        await sleep(CIRCUITS_CLOSE_MS);
     });
 
     const { answered, sent, unanswered } = await workload.finish();

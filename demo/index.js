@@ -1,6 +1,6 @@
 'use strict';
 
-// `npm run demo`: a client calls a service while real brokers join, leave, crash and restart.
+// `npm run demo`: a client calls a service while real brokers join, leave, crash, fill up and freeze.
 // `npm run demo -- --scale`: the fleet follows the load. Both exit with 1 if a call has failed.
 
 const { parseArgs } = require('node:util');

@@ -47,8 +47,10 @@ class Timeline {
 
     async #sample() {
         const { answered } = await this.#workload.stats();
-        // A stopped broker has no count.
-        const counts = this.#fleet.brokers.map(broker => countMessages(broker).catch(() => NaN));
+        // A stopped or frozen broker has no count.
+        const counts = this.#fleet.brokers.map(broker =>
+            Promise.race([countMessages(broker).catch(() => NaN), sleep(250, NaN)]),
+        );
 
         return { answered, at: monotonicNow(), messages: await Promise.all(counts) };
     }
