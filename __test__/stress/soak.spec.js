@@ -62,7 +62,7 @@ onLinux('it reads /proc', describe)(`a fleet that changes all the time (seed ${S
         const end = monotonicNow() + SECONDS * 1000;
         // The first broker always stays.
         const [stable, ...changing] = [...fleet.brokers, ...fakes];
-        const pids = [process.pid, workload.service.pid, workload.client.pid];
+        const pids = [process.pid, ...workload.processes.map(child => child.pid)];
         const samples = [];
 
         await waitForReaders(stable);

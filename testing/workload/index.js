@@ -22,6 +22,7 @@ const IN_FLIGHT_MS = 500;
  * @param {boolean} [settings.useCoreManager] - uses the manager of @imqueue/core, as a control
  * @param {object} [settings.queue] - more options of the service and the client
  * @param {string} [settings.name] - of the service
+ * @param {number} [settings.services] - how many processes the service has. Default: 1
  * @param {number} [settings.slowMs] - a later answer counts as slow. Default: 100
  * @param {{ service?: string[], client?: string[] }} [settings.within] - the command that runs
  *     each process, such as `ip netns exec NAME`
@@ -44,9 +45,12 @@ class Workload {
     #cancelReaping = reapOnExit({ directory: this.#directory });
 
     constructor(settings) {
-        this.service = new WorkloadProcess('service', settings, this.#directory);
+        this.services = Array.from(
+            { length: settings.services ?? 1 },
+            () => new WorkloadProcess('service', settings, this.#directory),
+        );
         this.client = new WorkloadProcess('client', settings, this.#directory);
-        this.processes = [this.service, this.client];
+        this.processes = [...this.services, this.client];
     }
 
     /** Sets the calls a second. With `maxDelay`, every tenth is delayed by up to so many ms. */
@@ -60,7 +64,10 @@ class Workload {
      * as `{ sentAt, error }`. `sentAt` is a time of `monotonicNow`.
      */
     async stats() {
-        return { ...(await this.client.call('stats')), ...(await this.service.call('stats')) };
+        const stats = await this.client.call('stats');
+        const handled = (await Promise.all(this.services.map(one => one.call('handled')))).flat();
+
+        return { ...stats, duplicates: handled.length - new Set(handled).size };
     }
 
     /** Stops the calls, and waits up to `timeout` ms for pending ones. Resolves with `stats()`. */

@@ -45,18 +45,16 @@ function createManager() {
 }
 
 function createService() {
-    const handled = new Set();
-    let calls = 0;
-    const beforeCall = async ({ args: [number] }) => {
-        calls += 1;
-        handled.add(number);
-    };
+    const handled = [];
+    const beforeCall = async ({ args: [number] }) => handled.push(number);
+    const service = new Calculator({ ...options, beforeCall }, name);
 
     return {
+        handled: () => handled,
         async start() {
-            await new Calculator({ ...options, beforeCall }, name).start();
+            await service.start();
         },
-        stats: () => ({ duplicates: calls - handled.size }),
+        stop: () => service.stop(),
     };
 }
 

@@ -40,17 +40,22 @@ describe('a fleet that grows to five brokers, and is drained to one', () => {
     });
 
     it.each([
-        ['nothing with our manager', false, 0],
+        ['nothing with our manager', false, {}, 0],
+        ['nothing with redeliver', false, { redeliver: true }, 0],
         // Core loses a message that is on its way to a queue when it destroys that queue.
-        ["at most one call per drain with core's manager", true, DRAINS],
-    ])('should lose %s, two drains at a time', async (_, useCoreManager, maxLost) => {
+        ["at most one call per drain with core's manager", true, {}, DRAINS],
+    ])('should lose %s, two drains at a time', async (_, useCoreManager, options, maxLost) => {
         fleet = await startFleet({
             brokers: 1,
             interval: 0.5,
             sidecar: modulePath('imq-announcer'),
         });
-        workload = await startWorkload({ manager: { port: fleet.port }, useCoreManager });
-        await waitForReaders(fleet.brokers[0]);
+        workload = await startWorkload({
+            manager: { ...options, port: fleet.port },
+            services: options.redeliver ? 2 : 1,
+            useCoreManager,
+        });
+        await waitForReaders(fleet.brokers[0], workload.processes.length);
         await workload.setRate(200, { maxDelay: MAX_DELAY_MS });
 
         await Promise.all(
@@ -59,7 +64,8 @@ describe('a fleet that grows to five brokers, and is drained to one', () => {
         await Promise.all(fleet.brokers.slice(0, 2).map(drain));
         await Promise.all(fleet.brokers.slice(2, 4).map(drain));
 
-        const { delayed, unanswered } = await workload.finish(2 * MAX_DELAY_MS);
+        const { delayed, duplicates, unanswered } = await workload.finish(2 * MAX_DELAY_MS);
+        expect(duplicates).toBe(0);
         expect(delayed).toBeGreaterThan(100);
         expect(unanswered.length).toBeLessThanOrEqual(maxLost);
     });

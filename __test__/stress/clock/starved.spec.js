@@ -4,7 +4,7 @@ const { median } = require('../../../testing/workload/median.js');
 const { sleep } = require('../../../testing/workload/wait.js');
 const { fleetOf, isAdd, isRemove, outcome } = require('../../helpers/events.js');
 const { Sender } = require('../../helpers/udp.js');
-const { limitCpu } = require('./cpu-quota.js');
+const { limitCpu } = require('../../../testing/workload/cpu-quota.js');
 const { lastHeard, lateness } = require('./deadlines.js');
 const { withProcesses } = require('./fixture.js');
 

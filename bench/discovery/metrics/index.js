@@ -1,17 +1,7 @@
 'use strict';
 
 // In the order of the table.
-const NAMES = [
-    'first-add',
-    'memory',
-    'latency',
-    'heartbeats',
-    'storm',
-    'forged',
-    'idle',
-    'destroy',
-    'size',
-];
+const NAMES = ['first-add', 'memory', 'latency', 'heartbeats', 'storm', 'forged'];
 
 /**
  * Each metric has a `name`, the `subjects` that are measured, `rows` of the table (see

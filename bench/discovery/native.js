@@ -3,7 +3,7 @@
 const { execFileSync } = require('node:child_process');
 const { join, resolve } = require('node:path');
 
-const ROOT = join(__dirname, '..');
+const ROOT = join(__dirname, '..', '..');
 const TARGET = resolve(ROOT, process.env.CARGO_TARGET_DIR ?? 'target');
 
 /** Builds the program that announces many brokers. */

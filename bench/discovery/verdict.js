@@ -1,12 +1,11 @@
 'use strict';
 
-const { median } = require('../testing/workload/median.js');
+const { median } = require('../../testing/workload/median.js');
 
 /**
  * Compares the results of a metric with its targets. A row of a metric has:
  *
  * - `key`: which number of the results it shows
- * - `above`: a subject whose number is subtracted, since every process needs that much
  * - `target`: the number may be at most `most`, and at most `ratio` times that of the peer. With
  *   `loses`, the target is not checked if both numbers are 0
  * - `noisy`: short trials cannot check the target
@@ -16,11 +15,10 @@ const { median } = require('../testing/workload/median.js');
  * @param {boolean} quick - whether the trials were short
  */
 function judge(metric, samples, quick) {
-    return metric.rows.map(({ title, unit, key, above, target, noisy }) => {
+    return metric.rows.map(({ title, unit, key, target, noisy }) => {
         const medianOf = subject => median(samples[subject].map(sample => sample[key]));
-        const floor = above ? medianOf(above) : 0;
-        const ours = medianOf('ours') - floor;
-        const peer = samples.peer && medianOf('peer') - floor;
+        const ours = medianOf('ours');
+        const peer = samples.peer && medianOf('peer');
         const ratio = peer > 0 ? ours / peer : undefined;
         const isChecked =
             target && !(quick && noisy) && !(target.loses && ours === 0 && peer === 0);

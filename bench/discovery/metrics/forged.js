@@ -5,7 +5,7 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { Announcer } = require('../..');
+const { Announcer } = require('../../..');
 const { Cluster, SILENT } = require('../subject');
 const { cpuMs } = require('../proc');
 

@@ -3,7 +3,7 @@
 const { fork } = require('node:child_process');
 const { join } = require('node:path');
 
-const { freeUdpPort } = require('../testing/ports');
+const { freeUdpPort } = require('../../testing/ports');
 const { Sender } = require('./sender');
 
 const TRIAL = join(__dirname, 'trial.js');

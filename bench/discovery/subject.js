@@ -5,23 +5,19 @@ const { pathToFileURL } = require('node:url');
 
 const SILENT = { log() {}, info() {}, warn() {}, error() {} };
 
-/** What is measured: this package, the peer, or Node.js without a manager. */
+/** What is measured: this package, or the peer. */
 class Subject {
     #Manager;
     #settings;
 
     /**
      * @param {object} settings
-     * @param {'ours' | 'peer' | 'bare'} settings.subject
+     * @param {'ours' | 'peer'} settings.subject
      * @param {string} settings.peer - where the peer is
      * @param {number} settings.port - where managers listen
      */
     constructor(settings) {
         this.#settings = settings;
-    }
-
-    get isBare() {
-        return this.#settings.subject === 'bare';
     }
 
     get port() {
@@ -30,14 +26,11 @@ class Subject {
 
     async load() {
         const { subject, peer } = this.#settings;
-        const file = subject === 'ours' ? join(__dirname, '..', 'index.js') : peer;
-
-        if (!this.isBare) {
-            const loaded = await import(pathToFileURL(file));
-            this.#Manager = loaded.UDPClusterManager ?? loaded.default?.UDPClusterManager;
-            if (!this.#Manager) {
-                throw new Error(`${file} has no UDPClusterManager`);
-            }
+        const file = subject === 'ours' ? join(__dirname, '..', '..', 'index.js') : peer;
+        const loaded = await import(pathToFileURL(file));
+        this.#Manager = loaded.UDPClusterManager ?? loaded.default?.UDPClusterManager;
+        if (!this.#Manager) {
+            throw new Error(`${file} has no UDPClusterManager`);
         }
     }
 

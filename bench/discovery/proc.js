@@ -31,14 +31,6 @@ function threads() {
     return readdirSync('/proc/self/task').length;
 }
 
-/** How often any thread of the process has gone to sleep. */
-function voluntarySwitches() {
-    return readdirSync('/proc/self/task')
-        .map(task => readFileSync(`/proc/self/task/${task}/status`, 'utf8'))
-        .map(status => Number(/^voluntary_ctxt_switches:\s+(\d+)/m.exec(status)[1]))
-        .reduce((sum, switches) => sum + switches, 0);
-}
-
 /** How many UDP sockets the process has. */
 function udpSockets() {
     const inodes = new Set(udpTable().map(({ inode }) => `socket:[${inode}]`));
@@ -81,5 +73,4 @@ module.exports = {
     rssKb,
     threads,
     udpSockets,
-    voluntarySwitches,
 };

@@ -1,0 +1,250 @@
+'use strict';
+
+// Three brokers with sidecars, two processes of an rpc service, and a client with 200 calls a second.
+// One broker is bad for 12 s. Exits with 1 if our manager misses a target.
+//
+//   --bad 2       two brokers are bad
+//   --only TEXT   only the faults whose names have this text
+//
+// Without options, it draws docs/failover.svg. It drops packets with `nft`, inside a network
+// namespace of its own, for which it needs `unshare` and `ip`.
+
+const { execFileSync, spawnSync } = require('node:child_process');
+const { join } = require('node:path');
+const { parseArgs } = require('node:util');
+
+const ensureRedis = require('../scripts/ensure-redis.js');
+const { startFleet } = require('../testing/index.js');
+const { coreVersion } = require('../testing/workload/imqueue.js');
+const { countMessages, startWorkload, waitForReaders } = require('../testing/workload/index.js');
+const { monotonicNow, sleep, waitFor } = require('../testing/workload/wait.js');
+const { printHeader, printRow, writeChart } = require('./report.js');
+
+const ROOT = join(__dirname, '..');
+const RATE = 200;
+const FAULT_MS = 12_000;
+const LATE_MS = 500;
+const RECOVERY_MS = 10_000;
+
+const SUBJECTS = {
+    "core's manager": { useCoreManager: true },
+    ours: {},
+    'ours with redeliver': { redeliver: true },
+};
+
+/** `run` ends when the broker is well again. `lost` is our target without `redeliver`. */
+const FAULTS = {
+    'is killed': {
+        async run(broker) {
+            await broker.kill();
+            await sleep(FAULT_MS);
+            await broker.start();
+        },
+    },
+    'loses power': {
+        async run(broker) {
+            const restore = await dropTcp(broker);
+
+            await broker.kill();
+            await sleep(FAULT_MS);
+            restore();
+            await broker.start();
+        },
+    },
+    'is announced, but TCP is dropped': {
+        async run(broker) {
+            const restore = await dropTcp(broker);
+
+            await sleep(FAULT_MS);
+            restore();
+        },
+    },
+    'is full': {
+        lost: 0,
+        async run(broker) {
+            await broker.call('CONFIG', 'SET', 'maxmemory', 1);
+            await sleep(FAULT_MS);
+            await broker.call('CONFIG', 'SET', 'maxmemory', 0);
+        },
+    },
+    'is frozen': { run: broker => freeze(broker, FAULT_MS) },
+    'stalls for 0.7 s, again and again': {
+        async run(broker) {
+            for (let elapsed = 0; elapsed < FAULT_MS; elapsed += 750) {
+                await freeze(broker, 700);
+                await sleep(50);
+            }
+        },
+    },
+    'is killed while 200 calls wait on it': {
+        // The calls wait on purpose, so none counts as late.
+        hasBacklog: true,
+        lost: Infinity,
+        async run(broker, { services }) {
+            await Promise.all(services.map(service => service.call('stop')));
+            await waitFor(async () => (await broker.call('LLEN', 'imq:Calculator')) >= 200);
+            await broker.kill();
+            await broker.start();
+            // With core's manager, `start()` fails until core has reconnected.
+            await sleep(3500);
+            await Promise.all(services.map(service => service.call('start')));
+        },
+    },
+};
+
+async function freeze(broker, ms) {
+    broker.freeze();
+    await sleep(ms);
+    broker.resume();
+}
+
+/** Spares the sidecar, which is on the host of Redis. Resolves with a function that ends it. */
+async function dropTcp(broker) {
+    const { port } = broker;
+    const local = [
+        ...(await broker.call('CLIENT', 'LIST')).matchAll(/ addr=\S+:(\d+) .* name=(?!imq:)/g),
+    ];
+    const spared = `{ ${local.map(([, from]) => from)} }`;
+    const rules = `tcp dport ${port} tcp sport != ${spared} drop; tcp sport ${port} tcp dport != ${spared} drop;`;
+
+    execFileSync('nft', [
+        `table inet t${port} { chain input { type filter hook input priority 0; ${rules} }; }`,
+    ]);
+    return () => execFileSync('nft', [`delete table inet t${port}`]);
+}
+
+/** The ms until a broker gets most of its share again. */
+async function recoveryTime(broker) {
+    const start = monotonicNow();
+    const hasShare = async () => {
+        const before = await countMessages(broker);
+
+        await sleep(250);
+        // Two messages for each call, on three brokers.
+        return (await countMessages(broker)) - before > 0.85 * 0.25 * ((2 * RATE) / 3);
+    };
+
+    return waitFor(hasShare, RECOVERY_MS).then(
+        () => monotonicNow() - start,
+        () => Infinity,
+    );
+}
+
+async function setUp({ useCoreManager, ...manager }) {
+    const fleet = await startFleet({
+        brokers: 3,
+        interval: 1,
+        sidecar: join(ROOT, 'dist', 'imq-announcer'),
+    });
+    const workload = await startWorkload({
+        manager: { ...manager, port: fleet.port },
+        services: 2,
+        slowMs: LATE_MS,
+        useCoreManager,
+    });
+
+    await Promise.all(fleet.brokers.map(broker => waitForReaders(broker, 3)));
+    return { fleet, workload };
+}
+
+async function measure(fault, badCount, { fleet, workload }) {
+    const bad = fleet.brokers.slice(0, badCount);
+
+    await workload.setRate(RATE);
+    await sleep(2000);
+    await Promise.all(bad.map(broker => fault.run(broker, workload)));
+    const recovery = Math.max(...(await Promise.all(bad.map(recoveryTime))));
+    const { duplicates, slow, unanswered } = await workload.finish();
+
+    await workload.close();
+    await fleet.stop();
+    return {
+        late: fault.hasBacklog ? 0 : slow,
+        lost: unanswered.length,
+        recovery,
+        twice: duplicates,
+    };
+}
+
+function holds({ lost = 10 }, [, plain, redelivered]) {
+    return (
+        plain.lost <= lost &&
+        plain.late <= 30 &&
+        plain.twice === 0 &&
+        redelivered.lost === 0 &&
+        redelivered.twice <= 10 &&
+        Math.max(plain.recovery, redelivered.recovery) <= RECOVERY_MS
+    );
+}
+
+async function compare({ bad = '1', only = '' }) {
+    const faults = Object.entries(FAULTS).filter(([name]) => name.includes(only));
+    const rows = [];
+
+    if (faults.length === 0 || !['1', '2'].includes(bad)) {
+        throw new Error(
+            `--bad must be 1 or 2, and --only a part of: ${Object.keys(FAULTS).join('; ')}`,
+        );
+    }
+    console.log(`Core ${coreVersion}. Calls: lost / later than ${LATE_MS} ms / handled twice\n`);
+    printHeader([
+        `${bad} of 3 brokers`,
+        ...Object.keys(SUBJECTS),
+        'ours uses it again after',
+        'targets',
+    ]);
+    for (const [name, fault] of faults) {
+        const setUps = await Promise.all(Object.values(SUBJECTS).map(setUp));
+        const results = await Promise.all(setUps.map(one => measure(fault, Number(bad), one)));
+        const cells = results.map(
+            ({ late, lost, twice }) => `${lost} / ${fault.hasBacklog ? '-' : late} / ${twice}`,
+        );
+        const isGood = holds(fault, results);
+
+        printRow([
+            name,
+            ...cells,
+            `${(results[1].recovery / 1000).toFixed(1)} s`,
+            isGood ? 'hold' : 'MISSED',
+        ]);
+        rows.push([name, results.map(({ late, lost }) => lost + late)]);
+        process.exitCode ||= Number(!isGood);
+    }
+    if (bad === '1' && !only) {
+        const title = `Calls lost or late if one broker of three ... (200 calls/s for 12 s, core ${coreVersion})`;
+
+        writeChart(join(ROOT, 'docs', 'failover.svg'), {
+            rows,
+            series: Object.keys(SUBJECTS),
+            title,
+        });
+    }
+}
+
+async function main() {
+    const { values } = parseArgs({
+        options: { bad: { type: 'string' }, only: { type: 'string' } },
+    });
+
+    if (process.env.IMQ_BENCH_NAMESPACE) {
+        execFileSync('ip', ['link', 'set', 'lo', 'up']);
+        await compare(values);
+        return;
+    }
+    // Debian has `nft` there, which is not on the PATH of a user.
+    process.env.PATH += ':/usr/sbin';
+    if (['unshare', 'ip', 'nft'].some(program => spawnSync(program, ['-V']).error)) {
+        throw new Error('it needs unshare, ip and nft: sudo apt-get install iproute2 nftables');
+    }
+    ensureRedis();
+    execFileSync(process.execPath, [join(ROOT, 'scripts', 'build-broker.js'), 'announcer']);
+    const options = { env: { ...process.env, IMQ_BENCH_NAMESPACE: '1' }, stdio: 'inherit' };
+
+    process.exitCode =
+        spawnSync('unshare', ['--map-root-user', '--net', ...process.argv], options).status ?? 1;
+}
+
+main().catch(error => {
+    console.error(`bench: ${error.message}`);
+    process.exit(2);
+});
