@@ -110,22 +110,24 @@ async function cpuPerMessage(brokers) {
     for (const broker of fleet.brokers) {
         await waitForReaders(broker, children.length);
     }
-    while (rounds.length < 45) {
+    while (rounds.length < 230) {
         rounds.push([]);
         for (const child of children) {
-            rounds.at(-1).push(await child.run('cpuPerMessage', 5000));
+            rounds.at(-1).push(await child.run('cpuPerMessage', 1000));
         }
     }
     await Promise.all(children.map(child => child.kill()));
     await fleet.stop();
     // The first ones warm up the JIT.
-    return rounds.slice(5);
+    return rounds.slice(30);
 }
 
 async function cpu() {
     const ratios = new Map();
 
-    console.log('\nCPU time of Node.js to send and receive a message, in µs. Median of 40\n');
+    console.log(
+        '\nCPU time of Node.js to send and receive a message, in µs. Median of 200 rounds\n',
+    );
     printHeader(['brokers', ...Object.keys(SUBJECTS)]);
     for (const brokers of [3, 100]) {
         const rounds = await cpuPerMessage(brokers);

@@ -3,6 +3,7 @@
 
 // What we do to the connections of core, which are clients of ioredis 5.
 
+const { Socket } = require('node:net');
 const { clearTimeout, setImmediate } = require('node:timers');
 
 const { after, now, sleep } = require('../time.js');
@@ -145,25 +146,27 @@ function destroyConnection(/** @type {Client} */ client) {
  * end the process. This closes the connection instead.
  */
 function guardParser(/** @type {Client} */ client) {
+    const guard = () => client.stream && (client.stream.emit = guardedEmit);
+
     // Each connection has a new socket.
-    client.on('connect', () => guardSocket(client.stream));
-    if (client.stream) {
-        guardSocket(client.stream);
-    }
+    client.on('connect', guard);
+    guard();
 }
 
-function guardSocket(/** @type {import('node:net').Socket} */ socket) {
-    wrap(socket, 'emit', emit => (event, ...args) => {
-        try {
-            return emit(event, ...args);
-        } catch (/** @type {any} */ error) {
-            if (event !== 'data' || !isThrownByClient(error)) {
-                throw error;
-            }
-            socket.destroy(new Error(`this is no Redis: ${error.message}`));
-            return true;
+/**
+ * @this {Socket}
+ * @param {unknown[]} args
+ */
+function guardedEmit(...args) {
+    try {
+        return Reflect.apply(Socket.prototype.emit, this, args);
+    } catch (/** @type {any} */ error) {
+        if (args[0] !== 'data' || !isThrownByClient(error)) {
+            throw error;
         }
-    });
+        this.destroy(new Error(`this is no Redis: ${error.message}`));
+        return true;
+    }
 }
 
 /** Whether the Redis client threw an error, and not a listener of the user. */

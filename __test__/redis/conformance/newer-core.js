@@ -5,7 +5,13 @@
 
 const { setTimeout: sleep } = require('node:timers/promises');
 
-const { ClusteredRedisQueue } = require('../../../testing/workload/imqueue.js').core;
+const { ClusteredRedisQueue, RedisQueue } = require('../../../testing/workload/imqueue.js').core;
+
+/** 3.7: it takes up to a second to stop reading. */
+RedisQueue.prototype.drain ??= async function drain() {
+    this.draining = true;
+    await sleep(1000);
+};
 
 class NewerQueue extends ClusteredRedisQueue {
     /** The `removal` of each queue that is kept while it replies. */
@@ -34,8 +40,7 @@ class NewerQueue extends ClusteredRedisQueue {
         this.servers = this.servers.filter(one => one.imq !== imq);
         this.imqs = this.servers.map(one => one.imq);
         this.imqLength = this.imqs.length;
-        imq.draining = true;
-        await sleep(1000);
+        await imq.drain();
         await imq.destroy();
     }
 
@@ -45,7 +50,7 @@ class NewerQueue extends ClusteredRedisQueue {
 
     /** 3.9: an event goes to one broker. */
     async publish(...args) {
-        await this.#next().publish(...args);
+        await (this.#next() ?? this.imqs[0]).publish(...args);
     }
 
     #next() {

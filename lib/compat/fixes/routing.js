@@ -7,30 +7,44 @@
 // Fix:      core makes the packet, and `lib/routing/` decides where it goes.
 
 const { now } = require('../../time.js');
+const { QueueAdapter } = require('../adapter.js');
 
 /** @import { Message } from '../../routing/types.js' */
-/** @import { QueueAdapter } from '../adapter.js' */
 
-function apply(/** @type {QueueAdapter} */ adapter) {
-    const { cluster, queue } = adapter;
-    const { router } = cluster.transport;
-    const { send } = queue;
-    // Only this call of `send` sees our writer. The real one is shared with other clusters.
-    const view = Object.create(queue, { writer: { value: new RoutingWriter(router) } });
+/** One `send` for each cluster: all its queues make the same packets. @type {WeakMap<object, Function>} */
+const sends = new WeakMap();
 
+function apply(/** @type {QueueAdapter} */ { cluster, queue }) {
+    if (!sends.has(cluster)) {
+        // Only `send` sees our writer. The real one is shared with other clusters.
+        const writer = new RoutingWriter(cluster.transport.router);
+
+        sends.set(cluster, queue.send.bind(Object.create(queue, { writer: { value: writer } })));
+    }
     Object.defineProperty(queue, 'send', {
         configurable: true,
-        value: send.bind(view),
+        value: sends.get(cluster),
         writable: true,
     });
-    if ('available' in queue) {
-        // From core 3.9, this decides which broker gets an event.
-        Object.defineProperty(queue, 'available', {
-            configurable: true,
-            // As in core, a queue without a writer connects with its first message.
-            get: () => router.isHealthy(adapter, now()) || (!queue.writer && !adapter.isLeaving),
-        });
+    // Queues have `drain` from core 3.7. Before that, `available` matters only to `send`.
+    if ('drain' in queue) {
+        Object.defineProperty(queue, 'available', { configurable: true, get: isAvailable });
     }
+}
+
+/**
+ * From core 3.9, this decides which broker gets an event.
+ *
+ * @this {import('../adapter.js').Queue}
+ */
+function isAvailable() {
+    const adapter = QueueAdapter.of(this);
+
+    // As in core, a queue without a writer connects with its first message.
+    return (
+        adapter?.cluster.transport.router.isHealthy(adapter, now()) ||
+        (!this.writer && !adapter?.isLeaving)
+    );
 }
 
 /** The three commands of core's `send`. */

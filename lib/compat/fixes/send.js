@@ -120,11 +120,12 @@ class Sender {
         if (this.#isClientConnecting(preferred)) {
             return undefined;
         }
-        if (preferred.isAvailable && !preferred.isClosing) {
-            return preferred;
-        }
         const all = this.#cluster.adapters;
 
+        // Any broker will do: the router makes the real choice.
+        if (preferred.needsWriter && all[0]?.isAvailable) {
+            return all[0];
+        }
         all.forEach(connect);
         return (
             all.find(one => one.isAvailable) ??

@@ -5,22 +5,17 @@
 // Versions: 2.x, which we recognise by the missing `available`.
 // Fix:      the error is logged.
 
-const { errorMonitor } = require('node:events');
-
 const { wrap } = require('../wrap.js');
 
-function apply(/** @type {import('../adapter.js').QueueAdapter} */ adapter) {
-    const { queue } = adapter;
-
-    // A listener would not do: `destroy()` removes all of them first.
-    wrap(queue, 'emit', emit => (event, ...args) => {
-        if (event !== 'error' || queue.listenerCount('error') > 0) {
-            return emit(event, ...args);
+function apply(/** @type {import('../adapter.js').QueueAdapter} */ { queue }) {
+    // A permanent listener would not do: `destroy()` removes all of them first.
+    wrap(queue, 'emitError', emitError => (...args) => {
+        if (queue.listenerCount('error') === 0) {
+            // Core logs the error after it has emitted it.
+            queue.once('error', () => {});
         }
-        emit(errorMonitor, ...args);
-        adapter.report(args[0]);
-        return false;
+        emitError(...args);
     });
 }
 
-module.exports = { apply, needs: ['emit', 'listenerCount'], onlyCore2: true };
+module.exports = { apply, needs: ['emitError'], onlyCore2: true };

@@ -80,3 +80,17 @@ for (const discoveryOnly of [false, true]) {
         },
     };
 }
+
+exports['contract of 3.7+: events avoid a frozen broker'] = {
+    control: false,
+    inFlight: 10,
+    patience: 500,
+    async run(world, broker) {
+        const queue = await world.queue({ Queue: require('../newer-core.js').NewerQueue });
+
+        await queue.subscribe('News', world.receive);
+        broker.freeze();
+        world.traffic(() => world.publish(queue));
+        await world.flow(200);
+    },
+};
