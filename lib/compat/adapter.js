@@ -146,14 +146,16 @@ class QueueAdapter {
     /** Returns the writer. Opens one if there is none. */
     openWriter() {
         const { queue } = this;
+        const { writer } = queue;
 
         this.needsWriter = true;
-        if (!queue.writer || queue.writer.status === 'end') {
-            queue.writer = undefined;
-            queue
-                .connect('writer', queue.options)
-                .catch((/** @type {unknown} */ error) => this.report(error));
+        if (writer && writer.status !== 'end') {
+            return writer;
         }
+        queue.writer = undefined;
+        queue
+            .connect('writer', queue.options)
+            .catch((/** @type {unknown} */ error) => this.report(error));
         return queue.writer;
     }
 

@@ -14,7 +14,7 @@ exports.CONFIG = Object.freeze({
     tickInterval: 50,
 
     /** A broker that lags so far behind the others is skipped until it replies. */
-    skipAfter: 20,
+    skipAfter: 10,
     /** A request that waits so long opens the circuit, if another broker was fast meanwhile. */
     slowAfter: 300,
     /** A reply within this time is fast. Well below `slowAfter`, so that equal brokers never differ by that. */

@@ -63,17 +63,17 @@ describe('a router', () => {
         ]);
     });
 
-    it('should skip a frozen broker after 20 ms, and report its messages after 5 s', () => {
+    it('should skip a frozen broker after 10 ms, and report its messages after 5 s', () => {
         broker.isFrozen = true;
         world.load(4900);
         const stuck = world.messages.filter(one => one.written === 0);
 
-        expect(stuck.map(one => one.errors)).toEqual([[], []]);
+        expect(stuck.map(one => one.errors)).toEqual([[]]);
         expect(world.circuitChanges).toEqual([[0, true, 'slow']]);
         world.load(300);
-        expect(stuck.flatMap(one => one.errors)).toEqual(
-            Array(2).fill('ERR_OUTCOME_UNKNOWN: no reply in 5000 ms'),
-        );
+        expect(stuck.flatMap(one => one.errors)).toEqual([
+            'ERR_OUTCOME_UNKNOWN: no reply in 5000 ms',
+        ]);
         expect(broker.wasHung).toBe(true);
     });
 

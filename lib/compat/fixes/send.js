@@ -57,12 +57,13 @@ function apply(/** @type {QueueAdapter} */ adapter) {
 /** Sends the messages of one cluster. */
 class Sender {
     #cluster;
-    #createdAt = now();
+    #isNew = true;
     /** Oldest first. @type {Set<{ adapter: QueueAdapter, args: Arguments, deadline: number, resolve(id: unknown): void }>} */
     #waiting = new Set();
 
     constructor(/** @type {import('../adapter.js').Cluster} */ cluster) {
         this.#cluster = cluster;
+        after(CLIENT_CONNECT_MS, () => (this.#isNew = false));
     }
 
     /**
@@ -109,8 +110,8 @@ class Sender {
     /** Core's `cleanup` would delete a reply that reaches a broker before the reader of its client. */
     #isClientConnecting(/** @type {QueueAdapter} */ { queue }) {
         return (
+            this.#isNew &&
             !this.#cluster.isDetached &&
-            now() - this.#createdAt < CLIENT_CONNECT_MS &&
             isReplyQueue(queue.name) &&
             this.#cluster.adapters.some(one => one.queue.reader?.status.startsWith('connect'))
         );
