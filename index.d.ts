@@ -355,8 +355,8 @@ export interface ClusterStats {
     /** Routing, by `host:port`, for the brokers that its queues have now. Empty with `discoveryOnly`. */
     brokers: Record<string, BrokerStats>;
 
-    /** With `redeliver`: what is kept now, and how many messages were ever forgotten for `maxOutboxBytes`. */
-    outbox: { messages: number; bytes: number; forgotten: number };
+    /** With `redeliver`: what is kept now, and how many messages were ever forgotten (`maxOutboxBytes`) or redelivered. */
+    outbox: { messages: number; bytes: number; forgotten: number; redelivered: number };
 }
 
 /** What this process has sent to one broker. The counters start at 0 again if no queue uses it for a while. */

@@ -9,6 +9,7 @@ const { clearInterval, setInterval } = require('node:timers');
 const validate = require('./validate.js');
 const { ClusterSync } = require('./cluster-sync.js');
 const { brokerStats } = require('./compat/index.js');
+const { oldCoreAdvice } = require('./compat/old-core.js');
 const { publishEvent } = require('./diagnostics.js');
 const { ThrottledLogger, errorText } = require('./logger.js');
 const { Subscription } = require('./native/subscription.js');
@@ -24,10 +25,9 @@ const RECONCILE_INTERVAL_MS = 4000;
 /** A service usually makes its queue right after the manager. */
 const UNUSED_AFTER_MS = 5000;
 const UNUSED =
-    'no queue uses this manager, so no message goes to the brokers that it finds.' +
-    ' Pass it as `clusterManagers: [manager]`. If you did, run `npm ls @imqueue/core`:' +
+    'Pass it as `clusterManagers: [manager]`. If you did, run `npm ls @imqueue/core`:' +
     ' core 1.x ignores this option, so override it with 2.0.26 or newer.' +
-    ' @imqueue/job ignores it, too: see "No queue uses this manager" in docs/troubleshooting.md';
+    ' @imqueue/job ignores it, too: give it a fixed `cluster`, or see docs/troubleshooting.md';
 
 /** The cluster manager. Its public side is documented in index.d.ts. */
 class ClusterManager extends EventEmitter {
@@ -65,9 +65,7 @@ class ClusterManager extends EventEmitter {
         warnings.forEach(warning => this.#logger.write('warn', 'option', warning));
         this.#listen();
         if (!settings.passive) {
-            this.#cancelUnusedWarning = after(UNUSED_AFTER_MS, () =>
-                this.#logger.write('warn', 'unused', UNUSED),
-            );
+            this.#warnIfUnused();
         }
     }
 
@@ -162,15 +160,29 @@ class ClusterManager extends EventEmitter {
         await this.destroy();
     }
 
+    async #warnIfUnused() {
+        const warn = (/** @type {string} */ advice) =>
+            this.#logger.once('warn', 'unused', `no queue uses this manager. ${advice}`);
+
+        this.#cancelUnusedWarning = after(UNUSED_AFTER_MS, () => warn(UNUSED));
+        // With core 1.x, a service may crash before that time.
+        await Promise.resolve();
+        const advice = this.#subscription && this.#syncs.size === 0 && oldCoreAdvice();
+
+        if (advice) {
+            warn(advice);
+        }
+    }
+
     #currentStats() {
         const endpoints = [...this.#syncs.values()].flatMap(sync => sync.endpoints);
         const brokers = [...new Set(endpoints)].map(endpoint => [endpoint, brokerStats(endpoint)]);
-        const { bytes, forgotten, size: messages } = this.#outbox;
+        const { bytes, forgotten, redelivered, size: messages } = this.#outbox;
 
         return {
             ...this.#subscription?.stats(),
             brokers: Object.fromEntries(brokers.filter(([, stats]) => stats)),
-            outbox: { bytes, forgotten, messages },
+            outbox: { bytes, forgotten, messages, redelivered },
         };
     }
 

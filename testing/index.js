@@ -6,6 +6,7 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { RustUDPClusterManager } = require('../index.js');
+const { oldCoreAdvice } = require('../lib/compat/old-core.js');
 const { readOptions } = require('../lib/options.js');
 const { now, sleep } = require('../lib/time.js');
 const validate = require('../lib/validate.js');
@@ -42,6 +43,12 @@ const CHECKS = {
 /** Documented in types.d.ts. */
 async function startFleet(/** @type {import('./types.js').FleetOptions} */ options = {}) {
     const { brokers, server, ...settings } = readStrictly(options, DEFAULTS, CHECKS);
+    const advice = oldCoreAdvice();
+
+    if (advice) {
+        // Not to the logger, which is silent by default.
+        console.warn(`startFleet: ${advice}`);
+    }
     const fleet = new Fleet({
         ...settings,
         server: findServer(server),

@@ -280,6 +280,12 @@ describe('a cluster', () => {
         );
     });
 
+    it('should not be promised redelivery without routing', () => {
+        expect(() => harness.createManager({ discoveryOnly: true, redeliver: true })).toThrow(
+            /"redeliver".*"discoveryOnly"/,
+        );
+    });
+
     it('should cause one warning if its queues are not where core has them', async () => {
         manager.init({ add: () => ({ queue: { send() {} } }), remove() {} });
         harness.listener.adds(aServer(1), aServer(2)).wake();

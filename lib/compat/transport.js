@@ -90,14 +90,29 @@ class RedisTransport {
     }
 
     /** @type {Transport['fail']} */
-    fail({ callback, key }, code, cause) {
+    fail({ callback, key }, code, cause, target) {
         // The handler of the application may throw, or send again.
-        process.nextTick(callback, this.sendError(key, code, cause));
+        process.nextTick(
+            callback,
+            this.sendError(target ? `${key} at ${target.endpoint}` : key, code, cause),
+        );
     }
 
-    /** After a partition, TCP can take minutes to try again. New connections are faster. */
-    onHung(/** @type {QueueAdapter} */ { broker }) {
-        broker.checkHealth();
+    /**
+     * @param {QueueAdapter} adapter
+     * @param {boolean} hasAlternative
+     */
+    onHung({ broker, endpoint }, hasAlternative) {
+        if (hasAlternative) {
+            // After a partition, TCP can take minutes to try again. New connections are faster.
+            broker.checkHealth();
+        } else {
+            this.#cluster.logger.report(
+                'warn',
+                'allHung',
+                `${endpoint} does not reply, and no other broker works`,
+            );
+        }
     }
 
     /** A closed port shows a crash. If it is open, the same Redis may still have our messages. */
@@ -107,7 +122,7 @@ class RedisTransport {
             const error = await probeTcp(queue.options, 0);
 
             if (error?.code === 'ECONNREFUSED') {
-                this.#redelivery.onCrashed(endpoint);
+                this.#redelivery.evacuate(endpoint);
             }
         }
     }

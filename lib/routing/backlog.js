@@ -13,6 +13,9 @@ const { CONFIG } = require('./config.js');
  * little if others share a long list. Then each poll locates our newest message, the marker. How
  * far it has moved by the next poll is how far all older ones have moved.
  *
+ *     poll 1:  head [ . B . . A . ] tail    A has position 2. B, the marker, has 5
+ *     poll 2:  head [ C . . B . ] tail      B has 2, so 3 were popped, and A is gone. C is the marker
+ *
  * Delayed messages wait in a sorted set, and enter the list in their own order. So they need a
  * backlog of their own.
  */

@@ -16,7 +16,7 @@ class Health {
     #oldest;
     counters = { circuitOpens: 0, redelivered: 0, refused: 0, unknown: 0, written: 0 };
     lastReplyAt = -Infinity;
-    lastWriteAt = -Infinity;
+    #lastWriteAt = -Infinity;
     /** How many requests wait for a reply. */
     pending = 0;
 
@@ -33,6 +33,10 @@ class Health {
         return this.#oldest?.sentAt ?? Infinity;
     }
 
+    get hasPendingWrite() {
+        return this.waitingSince <= this.#lastWriteAt;
+    }
+
     begin(/** @type {Request} */ request) {
         if (this.#newest) {
             this.#newest.next = request;
@@ -40,7 +44,7 @@ class Health {
         this.#newest = request;
         this.#oldest ??= request;
         this.pending += 1;
-        this.lastWriteAt = request.message ? request.sentAt : this.lastWriteAt;
+        this.#lastWriteAt = request.message ? request.sentAt : this.#lastWriteAt;
     }
 
     end(/** @type {Request} */ request) {

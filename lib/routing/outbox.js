@@ -17,6 +17,7 @@ class Outbox {
     #onOverflow;
     bytes = 0;
     forgotten = 0;
+    redelivered = 0;
 
     /**
      * @param {number} limit - in bytes

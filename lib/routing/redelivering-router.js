@@ -54,16 +54,17 @@ class RedeliveringRouter extends Router {
         const { message, sentAt, target } = request;
 
         super.onReply(request, now, length);
+        // Another id means that Redis has restarted.
         if (target.runId && this.#stores.get(target.endpoint)?.runId !== target.runId) {
-            this.onCrashed(target.endpoint);
+            this.evacuate(target.endpoint);
         }
         if (message && this.#outbox.has(message)) {
             this.#backlogOf(target, message, now).add(message, { length, now, sentAt });
         }
     }
 
-    /** The messages on this broker are lost. */
-    onCrashed(/** @type {string} */ endpoint) {
+    /** Our messages on this broker, if there are any, count as lost. */
+    evacuate(/** @type {string} */ endpoint) {
         const store = this.#stores.get(endpoint);
 
         this.#stores.delete(endpoint);
@@ -82,7 +83,7 @@ class RedeliveringRouter extends Router {
         if (connected.length > 0) {
             for (const [endpoint, { connectedAt }] of this.#stores) {
                 if (this.readUntil - connectedAt > CONFIG.reconnectWithin) {
-                    this.onCrashed(endpoint);
+                    this.evacuate(endpoint);
                 }
             }
             this.#redeliver(now);
@@ -171,7 +172,7 @@ class RedeliveringRouter extends Router {
         if (silence > CONFIG.redeliverAfter && this.hasAlternative(target, now)) {
             const cause = new Error(`no reply in ${CONFIG.redeliverAfter} ms`);
 
-            this.onCrashed(endpoint);
+            this.evacuate(endpoint);
             this.pendingWrites(target, Infinity).forEach(one => this.onUnknownOutcome(one, cause));
         } else if (store) {
             store.connectedAt = now;
@@ -204,6 +205,7 @@ class RedeliveringRouter extends Router {
      */
     #orphan(message, { health }) {
         health.counters.redelivered += 1;
+        this.#outbox.redelivered += 1;
         message.isRedelivery = true;
         this.#orphans.add(message);
     }
@@ -237,6 +239,7 @@ class RedeliveringRouter extends Router {
         };
         let name = delay ? `${key}:delayed` : key;
 
+        // Rarely, a delayed message needs a further backlog.
         while (store.backlogs.get(name)?.canOrder(message, now) === false) {
             name += ':next';
         }

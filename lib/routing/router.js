@@ -18,7 +18,7 @@ const RANK = { healthy: 0, lagging: 1, circuitOpen: 2, leaving: 3, hung: 4, disc
 class Router {
     /** When the newest request with a fast reply was sent. */
     #fastSentAt = -Infinity;
-    /** A healthy broker has replied to all requests from before this time. */
+    /** Requests from before this time are overdue: it is now, minus the latest round trip. */
     #horizon = -Infinity;
     /** Of the newest request that has a reply. */
     #latest = { latency: 0, sentAt: -Infinity };
@@ -145,9 +145,7 @@ class Router {
                 this.pendingWrites(target, this.readUntil - CONFIG.writeTimeout).forEach(one =>
                     this.onTimeout(one),
                 );
-                if (this.hasAlternative(target, now)) {
-                    this.transport.onHung(target);
-                }
+                this.transport.onHung(target, this.hasAlternative(target, now));
             }
             health.forgetOldLengths(now);
         }
@@ -202,7 +200,7 @@ class Router {
         if (message) {
             request.message = undefined;
             target.health.counters.unknown += 1;
-            this.transport.fail(message, 'ERR_OUTCOME_UNKNOWN', cause);
+            this.transport.fail(message, 'ERR_OUTCOME_UNKNOWN', cause, target);
         }
     }
 
@@ -254,7 +252,7 @@ class Router {
 
             if (++seen === 1) {
                 this.#turn = index + 1;
-                if (length === 0) {
+                if (length <= CONFIG.longQueue) {
                     return target;
                 }
             }
@@ -309,10 +307,7 @@ class Router {
             return RANK.leaving;
         }
         // A half-open circuit allows one write at a time.
-        if (
-            circuit === 'open' ||
-            (circuit === 'half-open' && health.waitingSince <= health.lastWriteAt)
-        ) {
+        if (circuit === 'open' || (circuit === 'half-open' && health.hasPendingWrite)) {
             return RANK.circuitOpen;
         }
         return lag > CONFIG.skipAfter ? RANK.lagging : RANK.healthy;

@@ -69,7 +69,12 @@ export interface Transport {
     write(request: Request, message: Message): void;
     /** `onResult` runs in the order of the broker's replies. */
     poll(request: Request, poll: Poll, onResult: (result: PollResult, now: number) => void): void;
-    fail(message: Message, code: 'ERR_NO_BROKER' | 'ERR_OUTCOME_UNKNOWN', cause: Error): void;
-    /** A broker is past its timeout, and others work. Its connections may be dead. */
-    onHung(target: Target): void;
+    fail(
+        message: Message,
+        code: 'ERR_NO_BROKER' | 'ERR_OUTCOME_UNKNOWN',
+        cause: Error,
+        target?: Target,
+    ): void;
+    /** A broker is past its timeout. Its connections may be dead. */
+    onHung(target: Target, hasAlternative: boolean): void;
 }

@@ -68,10 +68,11 @@ describe('a router', () => {
         world.load(4900);
         const stuck = world.messages.filter(one => one.written === 0);
 
-        expect(stuck.map(one => one.errors)).toEqual([[]]);
+        expect(stuck.map(one => one.errors)).toEqual([[], []]);
         expect(world.circuitChanges).toEqual([[0, true, 'slow']]);
         world.load(300);
         expect(stuck.flatMap(one => one.errors)).toEqual([
+            'ERR_OUTCOME_UNKNOWN: no reply in 5000 ms',
             'ERR_OUTCOME_UNKNOWN: no reply in 5000 ms',
         ]);
         expect(broker.wasHung).toBe(true);

@@ -1,0 +1,28 @@
+'use strict';
+
+const { mkdirSync, mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+
+const { runScript } = require('../helpers/run-node.js');
+
+test('a fleet and a manager name core 1.x at once, before the service can crash', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'imqueue-old-core-'));
+    const core = join(directory, '@imqueue', 'core');
+
+    mkdirSync(core, { recursive: true });
+    writeFileSync(join(core, 'index.js'), '');
+    writeFileSync(join(core, 'package.json'), '{ "version": "1.15.0" }');
+    const { stderr } = await runScript(`
+        require(${JSON.stringify(core)});
+        require('./testing').startFleet({ brokers: 0 }).then(({ port }) => {
+            new (require('.').UDPClusterManager)({ port });
+            setImmediate(process.exit);
+        });
+    `);
+    rmSync(directory, { recursive: true });
+
+    expect(stderr).toMatch(
+        /^startFleet: .*1\.15\.0.*overrides.*\n.*no queue uses.*1\.15\.0.*overrides/,
+    );
+});
