@@ -242,6 +242,7 @@ class QueueAdapter {
 
         if (index >= 0) {
             this.cluster.adapters.splice(index, 1);
+            this.cluster.transport.onLeft(this);
         }
     }
 }

@@ -12,6 +12,9 @@ const { isErrorReply } = require('./connection.js');
 /** @import { Request, Transport } from '../routing/types.js' */
 /** @import { Cluster, QueueAdapter } from './adapter.js' */
 
+/** Each cluster starts with another broker, also in different processes. */
+let firstTurn = Math.floor(Math.random() * 1000);
+
 const PROBLEMS = {
     ERR_NO_BROKER: 'no broker took a message for',
     ERR_OUTCOME_UNKNOWN: 'a broker did not confirm a message for',
@@ -34,9 +37,10 @@ class RedisTransport {
      */
     constructor(cluster, outbox) {
         this.#cluster = cluster;
-        this.#redelivery = outbox && new RedeliveringRouter(cluster.adapters, this, outbox);
+        this.#redelivery =
+            outbox && new RedeliveringRouter(cluster.adapters, this, outbox, firstTurn++);
         /** @type {Router} */
-        this.router = this.#redelivery ?? new Router(cluster.adapters, this);
+        this.router = this.#redelivery ?? new Router(cluster.adapters, this, firstTurn++);
     }
 
     /** @type {Transport['write']} */
@@ -115,6 +119,15 @@ class RedisTransport {
         }
     }
 
+    /** The ticks no longer see this broker. Another cluster may keep its writer open for ever. */
+    onLeft(/** @type {QueueAdapter} */ adapter) {
+        const leftAt = now();
+
+        if (this.router.pending > 0) {
+            after(CONFIG.writeTimeout, () => this.router.abandon(adapter, leftAt));
+        }
+    }
+
     /** A closed port shows a crash. If it is open, the same Redis may still have our messages. */
     async onLost(/** @type {QueueAdapter} */ { endpoint, queue }) {
         if (this.#redelivery?.isIdle === false) {
@@ -179,6 +192,10 @@ class RedisTransport {
             this.router.onReply(request, now(), length);
         } else if (isErrorReply(error)) {
             this.router.onRefused(request, now(), error);
+            if (error.message.startsWith('READONLY')) {
+                // Nobody can read from a replica, and its first sync deletes all that it has.
+                this.#redelivery?.evacuate(request.target.endpoint);
+            }
         } else {
             this.router.onClosed(request, error);
         }

@@ -97,7 +97,12 @@ class Backlog {
             { asksNextDue: this.#delayed.length > 0, key: this.#key, packets },
             ({ indexes, length, nextDue = -Infinity }, now) => {
                 this.pollAt =
-                    now + Math.max(CONFIG.pollInterval, (indexes[0] ?? 0) / CONFIG.pollScanRate);
+                    now +
+                    Math.max(
+                        CONFIG.pollInterval,
+                        (indexes[0] ?? 0) / CONFIG.pollScanRate,
+                        (packets[0]?.length ?? 0) / CONFIG.pollByteRate,
+                    );
                 if (length === undefined) {
                     return;
                 }

@@ -38,6 +38,10 @@ exports.CONFIG = Object.freeze({
 
     /** With `redeliver`: between two polls of a queue. Duplicates after a crash grow with it. */
     pollInterval: 200,
+    /** How many queues of a broker are polled in one tick. */
+    pollBatch: 25,
+    /** LPOS sends a whole packet. Polls slow down to stay below so many bytes for each ms. */
+    pollByteRate: 2000,
     /** LPOS walks the list. Polls slow down to stay below so many elements for each ms. */
     pollScanRate: 50,
     /** A broker that replies to nothing for so long has lost its messages. Also the pause if all refuse them. */

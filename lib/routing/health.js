@@ -15,6 +15,8 @@ class Health {
     /** @type {Request | undefined} */
     #oldest;
     counters = { circuitOpens: 0, redelivered: 0, refused: 0, unknown: 0, written: 0 };
+    /** When the newest request with a fast reply was sent. */
+    fastSentAt = -Infinity;
     lastReplyAt = -Infinity;
     #lastWriteAt = -Infinity;
     /** How many requests wait for a reply. */

@@ -41,7 +41,10 @@ class Outbox {
      * @param {Owner} owner - is called after some of its messages were forgotten
      */
     add(message, owner) {
-        const bytes = Buffer.byteLength(message.packet) + OVERHEAD_BYTES;
+        const { packet } = message;
+        // Outside ASCII, V8 may need two bytes for each character.
+        const bytes =
+            packet.length * (Buffer.byteLength(packet) > packet.length ? 2 : 1) + OVERHEAD_BYTES;
 
         if (bytes > this.#limit) {
             this.#count(1);

@@ -33,9 +33,10 @@ class RedeliveringRouter extends Router {
      * @param {readonly Target[]} targets
      * @param {Transport} transport
      * @param {import('./outbox.js').Outbox} outbox
+     * @param {number} [firstTurn]
      */
-    constructor(targets, transport, outbox) {
-        super(targets, transport);
+    constructor(targets, transport, outbox, firstTurn) {
+        super(targets, transport, firstTurn);
         this.#outbox = outbox;
     }
 
@@ -170,16 +171,19 @@ class RedeliveringRouter extends Router {
         const store = this.#stores.get(endpoint);
 
         if (silence > CONFIG.redeliverAfter && this.hasAlternative(target, now)) {
-            const cause = new Error(`no reply in ${CONFIG.redeliverAfter} ms`);
-
             this.evacuate(endpoint);
-            this.pendingWrites(target, Infinity).forEach(one => this.onUnknownOutcome(one, cause));
+            this.abandon(target, Infinity);
         } else if (store) {
+            let polls = 0;
+
             store.connectedAt = now;
             for (const [name, backlog] of store.backlogs) {
                 if (backlog.isEmpty) {
                     store.backlogs.delete(name);
-                } else if (now >= backlog.pollAt) {
+                } else if (now >= backlog.pollAt && polls++ < CONFIG.pollBatch) {
+                    // To the end of the line.
+                    store.backlogs.delete(name);
+                    store.backlogs.set(name, backlog);
                     this.transport.poll(this.begin(target, now), ...backlog.poll(now));
                 }
             }

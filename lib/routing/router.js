@@ -16,13 +16,11 @@ const RANK = { healthy: 0, lagging: 1, circuitOpen: 2, leaving: 3, hung: 4, disc
  * loop counts against none of them.
  */
 class Router {
-    /** When the newest request with a fast reply was sent. */
-    #fastSentAt = -Infinity;
     /** Requests from before this time are overdue: it is now, minus the latest round trip. */
     #horizon = -Infinity;
     /** Of the newest request that has a reply. */
     #latest = { latency: 0, sentAt: -Infinity };
-    #turn = 0;
+    #turn;
     /** The time of the previous tick. All replies that had arrived by then were read since. */
     readUntil = -Infinity;
     /** How many of its requests wait for a reply. */
@@ -31,8 +29,10 @@ class Router {
     /**
      * @param {readonly Target[]} targets - the owner keeps this array up to date
      * @param {Transport} transport
+     * @param {number} [firstTurn] - so that short-lived senders do not all start with the same broker
      */
-    constructor(targets, transport) {
+    constructor(targets, transport, firstTurn = 0) {
+        this.#turn = firstTurn;
         this.targets = targets;
         this.transport = transport;
     }
@@ -47,6 +47,10 @@ class Router {
      * @param {number} now
      */
     send(message, now) {
+        if (this.pending === 0) {
+            // There was no tick, but other clusters may wait for a broker.
+            this.#advanceHorizon(now);
+        }
         this.#write(message, now);
     }
 
@@ -128,21 +132,36 @@ class Router {
         this.onUnknownOutcome(request, error);
     }
 
+    /**
+     * Gives up on the pending writes to a broker.
+     *
+     * @param {Target} target
+     * @param {number} sentBefore
+     */
+    abandon(target, sentBefore) {
+        this.#pendingWrites(target, sentBefore).forEach(one =>
+            this.onUnknownOutcome(one, new Error('no reply')),
+        );
+    }
+
     /** Applies the timeouts. The event loop has to read its sockets between two calls. */
     tick(/** @type {number} */ now) {
-        this.#horizon = Math.max(this.#horizon, now - this.#latest.latency);
+        this.#advanceHorizon(now);
         for (const target of this.targets) {
             const { health } = target;
             const waited = this.readUntil - health.waitingSince;
 
-            if (waited > CONFIG.slowAfter && this.#fastSentAt > health.waitingSince) {
+            if (
+                waited > CONFIG.slowAfter &&
+                this.targets.some(one => one.health.fastSentAt > health.waitingSince)
+            ) {
                 health.circuit.onFailure(
                     { message: `no reply in ${CONFIG.slowAfter} ms`, reason: 'slow' },
                     now,
                 );
             }
             if (waited > CONFIG.writeTimeout) {
-                this.pendingWrites(target, this.readUntil - CONFIG.writeTimeout).forEach(one =>
+                this.#pendingWrites(target, this.readUntil - CONFIG.writeTimeout).forEach(one =>
                     this.onTimeout(one),
                 );
                 this.transport.onHung(target, this.hasAlternative(target, now));
@@ -168,17 +187,14 @@ class Router {
      * @param {number} now
      */
     hasAlternative(target, now) {
-        return this.targets.some(
-            one => one !== target && !one.health.circuit.cause && this.isHealthy(one, now),
-        );
+        return this.targets.some(one => one !== target && this.isHealthy(one, now));
     }
 
     /**
-     * @protected
      * @param {Target} target
      * @param {number} sentBefore
      */
-    pendingWrites({ health }, sentBefore) {
+    #pendingWrites({ health }, sentBefore) {
         return [...health.sentBefore(sentBefore)].filter(one => one.router === this && one.message);
     }
 
@@ -265,25 +281,29 @@ class Router {
     }
 
     /**
-     * Of those with the best rank, the one that has kept us waiting for the shortest time.
+     * Of those with the best rank, the one that lags least, or else the next in turn.
      *
      * @param {Message} message
      * @param {number} now
      */
-    #leastBad({ refusedBy }, now) {
+    #leastBad({ isRedelivery, refusedBy }, now) {
+        const { targets } = this;
+        const start = this.#turn++;
         let best;
-        let bestRank = Infinity;
+        let bestLag = 0;
+        // A redelivery can wait for a better broker.
+        let bestRank = isRedelivery ? RANK.hung : Infinity;
 
-        for (const target of this.targets) {
+        for (let step = 0; step < targets.length; step += 1) {
+            const target = targets[(start + step) % targets.length];
+            const lag = Math.max(this.#horizon - target.health.waitingSince, CONFIG.skipAfter);
             const rank = this.#rank(target, now);
-            const isBetter =
-                best && rank === bestRank
-                    ? target.health.waitingSince > best.health.waitingSince
-                    : rank < bestRank;
 
-            if (isBetter && !refusedBy?.includes(target)) {
-                best = target;
-                bestRank = rank;
+            if (
+                (rank === bestRank ? lag < bestLag : rank < bestRank) &&
+                !refusedBy?.includes(target)
+            ) {
+                [best, bestLag, bestRank] = [target, lag, rank];
             }
         }
         return best;
@@ -322,12 +342,18 @@ class Router {
 
         this.#end(request);
         target.health.lastReplyAt = now;
+        if (now - sentAt <= CONFIG.fastWithin) {
+            target.health.fastSentAt = sentAt;
+        }
         if (sentAt > this.#latest.sentAt) {
             this.#latest.latency = now - sentAt;
             this.#latest.sentAt = sentAt;
             this.#horizon = Math.max(this.#horizon, sentAt);
-            this.#fastSentAt = now - sentAt <= CONFIG.fastWithin ? sentAt : this.#fastSentAt;
         }
+    }
+
+    #advanceHorizon(/** @type {number} */ now) {
+        this.#horizon = Math.max(this.#horizon, now - this.#latest.latency);
     }
 
     #end(/** @type {Request} */ request) {

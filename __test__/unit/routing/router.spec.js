@@ -1,5 +1,6 @@
 'use strict';
 
+const { Router } = require('../../../lib/routing/router.js');
 const { Simulation } = require('./simulation.js');
 
 describe('a healthy fleet is used evenly, and no circuit opens', () => {
@@ -93,7 +94,27 @@ describe('a router', () => {
         world.brokers[2].isFull = false;
 
         expect(refused.errors).toEqual(['ERR_NO_BROKER: OOM']);
-        expect(world.load(100)).toEqual([0, 0, 20]);
+        world.load(100);
+        world.run(20);
+        expect(world.brokers[2].health.counters.written).toBe(20);
+    });
+
+    it('should avoid a broker for which only another cluster waits', () => {
+        broker.isFrozen = true;
+        world.send();
+        world.run(100);
+        world.router = new Router(world.brokers, world);
+
+        expect(world.load(5)).toEqual([0, 1, 0]);
+    });
+
+    it('should stay even after all have refused one bad message', () => {
+        world.brokers.forEach(one => (one.isFull = true));
+        world.send();
+        world.run(20);
+        world.brokers.forEach(one => (one.isFull = false));
+
+        expect(world.load(300)).toEqual([20, 20, 20]);
     });
 
     it('should prefer a leaving broker to one that hangs', () => {
@@ -138,6 +159,20 @@ describe('with redeliver', () => {
         world.run(2000);
 
         expect(consumed(1)).toBe(2);
+    });
+
+    test('a quiet sender uses a broker that has refused its last message', () => {
+        world = new Simulation(2, { redeliver: true });
+        const [other, holder] = world.brokers;
+
+        other.isFull = true;
+        holder.pops = 0;
+        world.load(100);
+        other.isFull = false;
+        holder.isFrozen = true;
+        world.run(4000);
+
+        expect(consumed(1)).toBe(20);
     });
 
     test('a full outbox forgets the oldest, and counts them', () => {

@@ -28,26 +28,26 @@ const LINGER_MS = 1000;
 
 /** @type {WeakMap<object, Sender>} */
 const senders = new WeakMap();
-/** The `send` that we wrap, of each queue. @type {WeakMap<QueueAdapter, (...args: Arguments) => Promise<string>>} */
-const routedSends = new WeakMap();
 
 function apply(/** @type {QueueAdapter} */ adapter) {
     const { cluster, queue } = adapter;
-    const sender = senders.get(cluster) ?? new Sender(cluster);
-    let cancelLinger = () => {};
+    const sender = senders.get(cluster) ?? new Sender(cluster, queue.send);
 
     senders.set(cluster, sender);
-    wrap(queue, 'send', send => {
-        routedSends.set(adapter, (...args) => {
-            if (adapter.isClosing) {
-                adapter.joinCluster();
-                cancelLinger();
-                cancelLinger = after(LINGER_MS, () => adapter.isClosing && queue.destroyWriter());
-            }
-            return send(...args);
-        });
-        return (...args) => sender.send(adapter, /** @type {Arguments} */ (args));
-    });
+    wrap(
+        queue,
+        'send',
+        () =>
+            (...args) =>
+                sender.send(adapter, /** @type {Arguments} */ (args)),
+    );
+    wrap(
+        queue,
+        'destroy',
+        destroy =>
+            (...args) =>
+                destroy(...args).finally(() => adapter.isRemoved || sender.destroyed.add(adapter)),
+    );
     if (cluster.startsItself) {
         // Core does not know of that start. The queue gets its listeners first.
         Promise.resolve().then(() => adapter.isClosing || adapter.needsWriter || start(adapter));
@@ -57,11 +57,20 @@ function apply(/** @type {QueueAdapter} */ adapter) {
 /** Sends the messages of one cluster. */
 class Sender {
     #cluster;
+    #cancelLinger = () => {};
     #isNew = true;
+    #route;
     /** Oldest first. @type {Set<{ adapter: QueueAdapter, args: Arguments, deadline: number, resolve(id: unknown): void }>} */
     #waiting = new Set();
+    /** The queues that the application has destroyed. @type {Set<QueueAdapter>} */
+    destroyed = new Set();
 
-    constructor(/** @type {import('../adapter.js').Cluster} */ cluster) {
+    /**
+     * @param {import('../adapter.js').Cluster} cluster
+     * @param {(...args: Arguments) => Promise<string>} route - the `send` of routing.js
+     */
+    constructor(cluster, route) {
+        this.#route = route;
         this.#cluster = cluster;
         after(CLIENT_CONNECT_MS, () => (this.#isNew = false));
     }
@@ -71,10 +80,8 @@ class Sender {
      * @param {Arguments} args
      */
     send(adapter, args) {
-        const target = this.#waiting.size === 0 && this.#pick(adapter);
-
-        if (target) {
-            return routedSends.get(target)?.(...args);
+        if (this.#waiting.size === 0 && this.#prepare(adapter)) {
+            return this.#route(...args);
         }
         return new Promise(resolve => {
             // The caller may change its object while we wait.
@@ -89,18 +96,18 @@ class Sender {
     async #flush() {
         for (const message of this.#waiting) {
             const { adapter, args, deadline, resolve } = message;
-            let target;
+            let isReady;
 
             while (
-                !(target = this.#pick(adapter)) &&
+                !(isReady = this.#prepare(adapter)) &&
                 now() < deadline &&
                 !this.#cluster.isDetached
             ) {
                 await sleep(POLL_MS, { ref: true });
             }
             this.#waiting.delete(message);
-            if (target) {
-                resolve(routedSends.get(target)?.(...args));
+            if (isReady) {
+                resolve(this.#route(...args));
             } else {
                 this.#fail(adapter, args, resolve);
             }
@@ -117,23 +124,35 @@ class Sender {
         );
     }
 
-    #pick(/** @type {QueueAdapter} */ preferred) {
-        if (this.#isClientConnecting(preferred)) {
-            return undefined;
-        }
-        const all = this.#cluster.adapters;
+    /** Opens what is missing. Returns whether the router has a broker now. */
+    #prepare(/** @type {QueueAdapter} */ preferred) {
+        const { adapters, isDetached } = this.#cluster;
 
-        // Any broker will do: the router makes the real choice.
-        if (preferred.needsWriter && all[0]?.isAvailable) {
-            return all[0];
+        if (this.#isClientConnecting(preferred)) {
+            return false;
         }
-        all.forEach(connect);
-        return (
-            all.find(one => one.isAvailable) ??
-            all.find(
-                one => one.isConnected && now() - (one.leavingSince ?? 0) > LEAVING_GRACE_MS,
-            ) ??
-            (this.#cluster.isDetached && !preferred.isRemoved ? preferred : undefined)
+        if (isDetached) {
+            this.#linger();
+        }
+        if (preferred.needsWriter && adapters[0]?.isAvailable) {
+            return true;
+        }
+        adapters.forEach(connect);
+        return adapters.some(
+            one =>
+                isDetached ||
+                (one.isConnected && now() - (one.leavingSince ?? -Infinity) > LEAVING_GRACE_MS),
+        );
+    }
+
+    /** After `destroy()`, the writers stay open for as long as late replies come. */
+    #linger() {
+        const destroyed = [...this.destroyed];
+
+        destroyed.forEach(adapter => adapter.joinCluster());
+        this.#cancelLinger();
+        this.#cancelLinger = after(LINGER_MS, () =>
+            destroyed.forEach(one => one.isClosing && one.queue.destroyWriter()),
         );
     }
 

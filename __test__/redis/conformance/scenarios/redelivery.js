@@ -20,6 +20,7 @@ async function sendBacklog(world, options) {
         await world.send(sender, count < 100 ? 0 : 2000);
     }
     await world.expect('all are written', () => total(world.manager, 'written') === 200);
+    return sender;
 }
 
 async function consume(world, options) {
@@ -102,4 +103,17 @@ exports['redeliver: eight senders share a backlog when their broker is killed'] 
         world.allowedDuplicates = lastSecond;
     },
     { brokers: 1 },
+);
+
+exports['redeliver: a broker with a backlog becomes a replica'] = scenario(
+    async (world, broker) => {
+        const sender = await sendBacklog(world);
+
+        await broker.call('REPLICAOF', '127.0.0.1', 1);
+        while (total(world.manager, 'refused') === 0 && world.sent < 1000) {
+            await world.send(sender);
+            await sender.queueLength().catch(() => {});
+        }
+        await consume(world);
+    },
 );

@@ -124,9 +124,12 @@ exports['a broker is frozen for good'] = {
     async run(world, broker) {
         const queue = await world.queue();
         const codes = [];
+        const send = () => queue.send('Work', world.message(), 0, ({ code }) => codes.push(code));
 
         broker.freeze();
-        world.traffic(() => queue.send('Work', world.message(), 0, ({ code }) => codes.push(code)));
+        // One for each broker, before routing can know.
+        await Promise.all([send(), send()]);
+        world.traffic(send);
         await world.resolves('publish()', queue.publish({}, 'News'));
         await world.expect(
             'an error for each lost message',
@@ -175,5 +178,50 @@ exports['the event loop blocks for 2 s, with 50 ms to all brokers'] = {
                 circuitOpens + redelivered === 0 && written > 20,
             );
         }
+    },
+};
+
+exports['short-lived senders send one message each'] = {
+    control: false,
+    async run(world, ...brokers) {
+        await world.queue();
+        for (let round = 0; round < 10; round += 1) {
+            const sender = await world.queue({ name: 'Sender' });
+
+            await world.send(sender);
+            await world.destroy(sender);
+        }
+        world.check(
+            'all brokers are used',
+            brokers.every(broker => statsOf(world, broker).written >= 3),
+        );
+    },
+};
+
+exports['handlers reply after destroy(), and a broker is full'] = {
+    async run(world, broker) {
+        const queue = await world.queue();
+
+        await fill(broker);
+        await world.destroy(queue);
+        world.traffic(() => world.send(queue));
+        await world.flow(10);
+        await world.queue({ clusterManagers: [world.createManager()] });
+    },
+};
+
+exports['a sender ends while its broker is frozen'] = {
+    brokers: 1,
+    control: false,
+    async run(world, broker) {
+        await world.queue();
+        const sender = await world.queue({ name: 'Sender' });
+        let code;
+
+        broker.freeze();
+        await sender.send('Work', world.message(), 0, error => (code = error.code));
+        await world.destroy(sender);
+        await world.expect('an error', () => code === 'ERR_OUTCOME_UNKNOWN');
+        broker.resume();
     },
 };
