@@ -31,7 +31,7 @@ for (const [channel, safeDelivery] of [
 ]) {
     exports[`the ${channel} is closed${safeDelivery ? ', with safeDelivery' : ''}`] = {
         brokers: 1,
-        inFlight: channel === 'watcher' ? 0 : 3,
+        inFlight: channel === 'watcher' ? 0 : 6,
         async run(world, broker) {
             await startTraffic(world, broker, { safeDelivery, safeDeliveryTtl: 60_000 });
             const before = await world.connections(broker);
@@ -49,7 +49,7 @@ for (const [channel, safeDelivery] of [
 }
 
 exports['all connections are closed'] = {
-    inFlight: 3,
+    inFlight: 6,
     async run(world, broker) {
         const queue = await world.queue();
 

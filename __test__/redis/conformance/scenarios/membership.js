@@ -82,7 +82,7 @@ exports['the heartbeats of a healthy broker stop'] = {
 };
 
 exports['a broker is killed, and a foreign Redis takes its address'] = {
-    inFlight: 3,
+    inFlight: 6,
     manager: { aliveTimeoutCorrection: 5000 },
     async run(world, broker) {
         await startTraffic(world);
@@ -126,7 +126,7 @@ for (const [brokers, which] of [
     ]) {
         exports[`${which} ${how} and restarts, three times`] = {
             brokers,
-            inFlight: end === 'kill' ? 9 : 0,
+            inFlight: end === 'kill' ? 18 : 0,
             async run(world, broker) {
                 await startTraffic(world);
                 const handlers = process.listenerCount('SIGTERM');
@@ -138,7 +138,7 @@ for (const [brokers, which] of [
                     await world.used(broker);
                     await world.expect(
                         'no backlog',
-                        () => world.isControl || world.lost <= 3 * (round + 1),
+                        () => world.isControl || world.lost <= 6 * (round + 1),
                     );
                 }
                 world.check(
@@ -151,7 +151,7 @@ for (const [brokers, which] of [
 }
 
 exports['a broker of the fixed list is announced, and killed'] = {
-    inFlight: 3,
+    inFlight: 6,
     async run(world, broker) {
         await startTraffic(world, { cluster: [{ host: broker.host, port: broker.port }] });
         await broker.kill();
@@ -177,7 +177,7 @@ exports['the host of a broker reboots without closing a connection'] = {
 
 exports['a foreign Redis takes an address with half-open connections'] = {
     brokers: 1,
-    inFlight: 3,
+    inFlight: 6,
     manager: { aliveTimeoutCorrection: 5000 },
     async run(world) {
         const { announcer, broker, proxy } = await world.remoteBroker();

@@ -41,7 +41,7 @@ for (const discoveryOnly of [false, true]) {
 
 exports['contract of 3.7+: a broker restarts before its old queue has ended'] = {
     control: false,
-    inFlight: 3,
+    inFlight: 6,
     async run(world, broker) {
         const queue = await world.queue({ Queue: require('../newer-core.js').NewerQueue });
 

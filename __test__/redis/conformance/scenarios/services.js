@@ -115,12 +115,12 @@ for (const safeDelivery of [false, true]) {
             world.traffic(() => times(5, () => world.send(producer)));
             for (let round = 0; round < 6; round += 1) {
                 await world.push(broker, 300);
-                const worker = await world.queue({ safeDelivery });
+                const worker = await world.queue({ safeDelivery, safeDeliveryTtl: 60_000 });
 
                 await (round % 2 === 0 && worker.stop());
                 await world.destroy(worker);
             }
-            await world.queue({ safeDelivery });
+            await world.queue({ safeDelivery, safeDeliveryTtl: 60_000 });
         },
     };
 }
