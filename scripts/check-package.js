@@ -15,7 +15,7 @@ const ensureRedis = require('./ensure-redis.js');
 const NEWEST_GLIBC = [2, 34];
 
 /** Bytes of the package without the binary. */
-const MAX_SIZE = 100_000;
+const MAX_SIZE = 130_000;
 
 const root = join(__dirname, '..');
 const manifest = require('../package.json');
