@@ -113,7 +113,7 @@ impl App {
             settings.key_file.clone(),
             waker,
         );
-        broker.redirect(settings.command.destinations());
+        broker.set_destinations(settings.command.destinations());
         Ok(Self {
             settings,
             broker,
@@ -144,7 +144,7 @@ impl App {
                 },
                 Ok(()) = self.services.changed() => {
                     let services = self.services.borrow_and_update().clone();
-                    self.broker.redirect(services);
+                    self.broker.set_destinations(services);
                 }
                 () = news.notified() => self.report(),
                 Some(request) = self.status_requests.recv() => {
@@ -215,7 +215,7 @@ impl App {
 
     fn status(&self) -> Status {
         let pods = self.pods.as_ref().map(Pods::status);
-        let obstacle = match (&*self.wanted.borrow(), pods) {
+        let not_ready_reason = match (&*self.wanted.borrow(), pods) {
             (Wanted::Nothing(_, reason), _) => Some(reason.clone()),
             (Wanted::Leaving, _) => Some("it is being drained".to_owned()),
             (_, Some(pods)) if pods.age.is_none() => {
@@ -224,16 +224,16 @@ impl App {
             (_, Some(pods)) if pods.pods == 0 && pods.mode == Mode::Waiting => {
                 Some("the Kubernetes API does not answer, and no pod is known".to_owned())
             }
-            _ => self.broker.obstacle(),
+            _ => self.broker.not_ready_reason(),
         };
         Status {
             command: self.settings.command.name(),
             redis: self.verdicts.borrow().code(),
-            announced: match obstacle {
+            announced: match not_ready_reason {
                 None => self.broker.addresses(),
                 Some(_) => Vec::new(),
             },
-            obstacle,
+            not_ready_reason,
             sent: self.broker.stats(),
             pods,
         }

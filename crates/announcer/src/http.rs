@@ -109,10 +109,10 @@ async fn respond(request: &Request<Incoming>, requests: &StatusRequests) -> Resp
 fn page(path: &str, status: &Status) -> Response<Full<Bytes>> {
     match path {
         "/healthz" => text(StatusCode::OK, "alive\n".to_owned()),
-        "/readyz" => match &status.obstacle {
-            Some(obstacle) => text(
+        "/readyz" => match &status.not_ready_reason {
+            Some(not_ready_reason) => text(
                 StatusCode::SERVICE_UNAVAILABLE,
-                format!("not announcing: {obstacle}\n"),
+                format!("not announcing: {not_ready_reason}\n"),
             ),
             None if status.announced.is_empty() => text(
                 StatusCode::OK,

@@ -90,7 +90,7 @@ mod tests {
             command: "kubernetes",
             redis: "hanging",
             announced: Vec::new(),
-            obstacle: None,
+            not_ready_reason: None,
             sent: AnnouncerStats::default(),
             pods: None,
         }

@@ -12,7 +12,7 @@ pub(crate) struct Status {
     /// The announced addresses.
     pub(crate) announced: Vec<String>,
     /// Why services get no announcements. `None` if they do, or if there is no service.
-    pub(crate) obstacle: Option<String>,
+    pub(crate) not_ready_reason: Option<String>,
     pub(crate) sent: AnnouncerStats,
     /// The state of the pods. `None` unless the command is `kubernetes`.
     pub(crate) pods: Option<PodsStatus>,

@@ -110,9 +110,9 @@ impl Broker {
     }
 
     /// Changes whom to announce to. New destinations get an announcement at once.
-    pub fn redirect(&mut self, destinations: Vec<Destination>) {
+    pub fn set_destinations(&mut self, destinations: Vec<Destination>) {
         for announcer in self.announcers.values() {
-            announcer.redirect(destinations.clone());
+            announcer.set_destinations(destinations.clone());
         }
         self.destinations = destinations;
     }
@@ -158,9 +158,13 @@ impl Broker {
     }
 
     /// Why services get no announcements. `None` if they do, or if there is no service.
-    pub fn obstacle(&self) -> Option<String> {
-        let obstacles: Option<Vec<_>> = self.announcers.values().map(Announcer::obstacle).collect();
-        obstacles?.pop()
+    pub fn not_ready_reason(&self) -> Option<String> {
+        let not_ready_reasons: Option<Vec<_>> = self
+            .announcers
+            .values()
+            .map(Announcer::not_ready_reason)
+            .collect();
+        not_ready_reasons?.pop()
     }
 
     /// How many announcements were sent, and how many have failed.
@@ -235,7 +239,7 @@ mod tests {
                 notify.send(()).ok();
             });
             let mut broker = Broker::new("imq".to_owned(), Duration::from_secs(60), None, waker);
-            broker.redirect(vec![service.local_addr().unwrap().into()]);
+            broker.set_destinations(vec![service.local_addr().unwrap().into()]);
             Self {
                 broker,
                 service,

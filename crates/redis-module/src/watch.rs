@@ -25,7 +25,7 @@ use crate::settings::Settings;
 pub enum Audience {
     /// To the network of the announced address, by broadcast.
     Networks,
-    /// To the hosts that [`Handle::redirect`] names.
+    /// To the hosts that [`Handle::set_destinations`] names.
     Hosts,
 }
 
@@ -132,7 +132,7 @@ impl Watch {
         };
         if audience == Audience::Networks {
             let everybody = SocketAddr::from(([255; 4], settings.port));
-            announcer.broker.redirect(vec![everybody.into()]);
+            announcer.broker.set_destinations(vec![everybody.into()]);
         }
         let thread = spawn_without_signals("imq-watch", move || announcer.run(wakeups))?;
         let signals = SIGNALS.iter().filter_map(|it| wake_on(*it, &shared).ok());
@@ -186,7 +186,7 @@ impl Watch {
 
 impl Handle {
     /// From now on, Redis is announced only to these hosts. New ones get an announcement at once.
-    pub fn redirect(&self, hosts: Vec<IpAddr>) {
+    pub fn set_destinations(&self, hosts: Vec<IpAddr>) {
         self.0.notes().hosts = Some(hosts);
         self.0.wake();
     }
@@ -266,7 +266,7 @@ impl AnnouncerThread {
         let mut notes = self.shared.notes();
         if let Some(hosts) = notes.hosts.take() {
             let to = |ip: &IpAddr| Destination::from(SocketAddr::new(*ip, self.port));
-            self.broker.redirect(hosts.iter().map(to).collect());
+            self.broker.set_destinations(hosts.iter().map(to).collect());
             self.hosts = hosts;
         }
         let state = current_state(&notes, now, self.signaled_at);

@@ -31,7 +31,7 @@ mod tests;
 pub struct AnnouncerOptions {
     /// What is sent, and how often.
     pub announcement: Announcement,
-    /// Where it is sent to. Can be empty until [`Announcer::redirect`].
+    /// Where it is sent to. Can be empty until [`Announcer::set_destinations`].
     ///
     /// Broadcasts to 255.255.255.255 leave through every interface that is up, except loopback and
     /// point-to-point ones. The list of interfaces is updated in each round. On a host without such an
@@ -72,7 +72,7 @@ pub struct Announcer {
 
 #[derive(Debug)]
 enum Command {
-    Redirect(Vec<Destination>),
+    SetDestinations(Vec<Destination>),
     /// Send `down` in each round from now on.
     Leave,
     /// Send `down`, then end. If there is a time, repeat the `down` only if that is likely to end by then.
@@ -90,7 +90,7 @@ struct User {
 struct Status {
     stats: AnnouncerStats,
     /// Why the last round reached nobody.
-    obstacle: Option<String>,
+    not_ready_reason: Option<String>,
 }
 
 impl Announcer {
@@ -134,8 +134,8 @@ impl Announcer {
 
     /// Replaces the destinations. New ones get an announcement at once. Those that are removed get no
     /// `down`.
-    pub fn redirect(&self, destinations: Vec<Destination>) {
-        self.command(Command::Redirect(destinations));
+    pub fn set_destinations(&self, destinations: Vec<Destination>) {
+        self.command(Command::SetDestinations(destinations));
     }
 
     /// The counters.
@@ -144,8 +144,8 @@ impl Announcer {
     }
 
     /// Why the last round reached nobody. `None` if it reached somebody, or if there are no destinations.
-    pub fn obstacle(&self) -> Option<String> {
-        self.user.status().obstacle.clone()
+    pub fn not_ready_reason(&self) -> Option<String> {
+        self.user.status().not_ready_reason.clone()
     }
 
     /// Takes all notices since the last call. The waker is called again when there are more.
@@ -207,7 +207,7 @@ impl Task for AnnouncerTask {
             select! {
                 biased;
                 command = self.commands.recv() => match command {
-                    Some(Command::Redirect(destinations)) => {
+                    Some(Command::SetDestinations(destinations)) => {
                         self.destinations.replace(destinations);
                         self.send_to_new();
                     }
@@ -275,7 +275,7 @@ impl AnnouncerTask {
             self.notify(Notice::new(Level::Info, "recovered", text));
         }
         self.failing = failure.is_some();
-        self.user.status().obstacle = failure.filter(|_| reaches_nobody);
+        self.user.status().not_ready_reason = failure.filter(|_| reaches_nobody);
     }
 
     /// Sends to the destinations that were not in the last round.

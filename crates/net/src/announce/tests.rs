@@ -108,12 +108,12 @@ async fn new_destinations_are_sent_to_at_once() {
     let (commands, _) = start(vec![one.clone()]);
     do_due_work().await;
     commands
-        .send(Command::Redirect(vec![one, two.clone()]))
+        .send(Command::SetDestinations(vec![one, two.clone()]))
         .unwrap();
     do_due_work().await;
     assert_eq!([kinds(&old), kinds(&new)], [["up"], ["up"]]);
 
-    commands.send(Command::Redirect(vec![two])).unwrap();
+    commands.send(Command::SetDestinations(vec![two])).unwrap();
     time::sleep(SECOND).await;
     commands.send(Command::Stop(None)).unwrap();
     commands.closed().await;
@@ -148,9 +148,11 @@ async fn failures_are_reported_once_a_minute_until_nothing_fails() {
     assert_eq!(notices(&user), ["failed"]);
     let stats = user.status().stats;
     assert_eq!((stats.sent, stats.failed), (61, 61));
-    assert!(user.status().obstacle.is_none());
+    assert!(user.status().not_ready_reason.is_none());
 
-    commands.send(Command::Redirect(vec![destination])).unwrap();
+    commands
+        .send(Command::SetDestinations(vec![destination]))
+        .unwrap();
     time::sleep(SECOND).await;
     assert_eq!(notices(&user), ["recovered"]);
 }
@@ -163,8 +165,11 @@ async fn a_name_without_an_address_is_a_failure() {
     time::sleep(2 * SECOND).await;
     assert_eq!(notices(&user), ["failed"]);
     assert!(user.status().stats.failed > 0);
-    let obstacle = user.status().obstacle.clone().unwrap();
-    assert!(obstacle.starts_with("a..b:1: "), "{obstacle}");
+    let not_ready_reason = user.status().not_ready_reason.clone().unwrap();
+    assert!(
+        not_ready_reason.starts_with("a..b:1: "),
+        "{not_ready_reason}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
