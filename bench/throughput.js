@@ -35,6 +35,9 @@ const SUBJECTS = {
     redeliver: { redeliver: true },
 };
 
+/** The second control shows the noise. */
+const CPU_SUBJECTS = { ...SUBJECTS, 'discoveryOnly again': SUBJECTS.discoveryOnly };
+
 /** Starts throughput-process.js. */
 function startProcess(fleet, options) {
     const child = fork(join(__dirname, 'throughput-process.js'), [
@@ -104,13 +107,13 @@ async function scaling() {
 /** For each round: the µs of each subject. */
 async function cpuPerMessage(brokers) {
     const fleet = await startFleet({ brokers, interval: 1 });
-    const children = Object.values(SUBJECTS).map(options => startProcess(fleet, options));
+    const children = Object.values(CPU_SUBJECTS).map(options => startProcess(fleet, options));
     const rounds = [];
 
     for (const broker of fleet.brokers) {
         await waitForReaders(broker, children.length);
     }
-    while (rounds.length < 230) {
+    while (rounds.length < 65) {
         rounds.push([]);
         for (const child of children) {
             rounds.at(-1).push(await child.run('cpuPerMessage', 1000));
@@ -119,24 +122,31 @@ async function cpuPerMessage(brokers) {
     await Promise.all(children.map(child => child.kill()));
     await fleet.stop();
     // The first ones warm up the JIT.
-    return rounds.slice(30);
+    return rounds.slice(25);
 }
 
 async function cpu() {
     const ratios = new Map();
 
     console.log(
-        '\nCPU time of Node.js to send and receive a message, in µs. Median of 200 rounds\n',
+        '\nCPU time of Node.js to send and receive a message, in µs. Median of 200 rounds in 5 processes\n',
     );
-    printHeader(['brokers', ...Object.keys(SUBJECTS)]);
+    printHeader(['brokers', ...Object.keys(CPU_SUBJECTS)]);
     for (const brokers of [3, 100]) {
-        const rounds = await cpuPerMessage(brokers);
+        const rounds = [];
 
+        // Two processes with the same code differ by up to a tenth, for as long as they live.
+        for (let set = 0; set < 5; set += 1) {
+            rounds.push(...(await cpuPerMessage(brokers)));
+        }
         printRow([
             brokers,
             ...rounds[0].map((_, column) => median(rounds.map(one => one[column])).toFixed(1)),
         ]);
-        ratios.set(brokers, median(rounds.map(([control, routing]) => routing / control)));
+        ratios.set(
+            brokers,
+            median(rounds.map(([control, routing, , again]) => (2 * routing) / (control + again))),
+        );
     }
     console.log();
     ratios.forEach((ratio, brokers) =>
