@@ -9,6 +9,7 @@ const { join } = require('node:path');
 const BENCHMARKS = {
     failover: 'calls that are lost or late while a broker is bad',
     throughput: 'messages a second by the number of brokers, and the CPU cost of routing',
+    drain: 'how long a drain takes for a million messages',
     discovery: 'time, CPU and memory for heartbeats',
     scale: 'what one broker and one service cost in a large fleet',
 };

@@ -8,6 +8,8 @@ const { Redis } = require('ioredis');
 const { Announcer } = require('../index.js');
 const { ServerProcess } = require('./server-process.js');
 
+const LEAVING_KEY = 'imqueue-broker:leaving';
+
 /** Reaches all processes of this host, and no other host. */
 const LOOPBACK_BROADCAST = '127.255.255.255';
 
@@ -79,7 +81,15 @@ class Broker {
     }
 
     async stop() {
-        await (this.#ended = this.leave().then(() => this.#redis?.stop()));
+        // A sidecar announces `down` when it sees Redis end.
+        const inOrder = [this.#announcer, this.#redis, this.#sidecar];
+
+        this.#announcer = this.#sidecar = undefined;
+        await (this.#ended = (async () => {
+            for (const part of inOrder) {
+                await part?.stop();
+            }
+        })());
     }
 
     async kill() {
@@ -113,10 +123,20 @@ class Broker {
     }
 
     async leave() {
-        const announcer = this.#announcer ?? this.#sidecar;
+        const announcer = this.#announcer;
 
-        this.#announcer = this.#sidecar = undefined;
+        this.#announcer = undefined;
         await announcer?.stop();
+        if (this.#sidecar) {
+            // As a drain does. To stop the sidecar would send no `down`.
+            const [, runId] = String(await this.call('INFO', 'server')).match(/run_id:(\w+)/) ?? [];
+
+            await this.call('SET', LEAVING_KEY, runId);
+            await this.#sidecar.waitForLog('being drained');
+            await this.#sidecar.stop();
+            this.#sidecar = undefined;
+            await this.call('DEL', LEAVING_KEY);
+        }
     }
 
     async silence() {

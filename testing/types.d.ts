@@ -67,7 +67,7 @@ export interface Broker {
     /** Stops the heartbeats without a `down`. Redis goes on. */
     silence(): Promise<void>;
 
-    /** Starts the heartbeats again, with a new id. Resolves when the first one has arrived. */
+    /** Starts the heartbeats again. Resolves when the first one has arrived. */
     announce(): Promise<void>;
 
     /** Runs a Redis command on a new connection, such as `call('LLEN', 'imq:Orders')`. Rejects on an error reply. */

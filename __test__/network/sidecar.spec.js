@@ -78,7 +78,7 @@ describeHosts('sidecars on several hosts', () => {
         const other = await fixture.recorder(2);
         await fixture.redis(4);
         const announcer = await fixture.sidecar(4, ['broadcast']);
-        await announcer.logged(/error: .*not announced: no network interface.*--advertise/);
+        await announcer.logged(/ERROR .*not announced: no network interface.*--advertise/);
 
         fixture.lan.plug(4, 0);
         await other.up({ address: '10.77.0.4:6379' });
@@ -90,7 +90,7 @@ describeHosts('sidecars on several hosts', () => {
         const sidecar = await fixture.sidecar(1, ['broadcast', '--redis', '10.77.0.1']);
         const up = await other.up({ address: '10.77.0.1:6379' });
         fixture.lan.setLink(1, 0, 'down');
-        await sidecar.logged(/error: .*not announced: no network interface/);
+        await sidecar.logged(/ERROR .*not announced: no network interface/);
 
         fixture.lan.setLink(1, 0, 'up');
         await other.up({ address: '10.77.0.1:6379' }, up.at + 1000);
@@ -120,7 +120,7 @@ describeHosts('sidecars on several hosts', () => {
         // As on Debian.
         const broker = await fixture.redis(1, { config: ['--bind', '127.0.0.1', '-::1'] });
         const announcer = await fixture.sidecar(1, ['broadcast', '--interval', '0.2']);
-        await announcer.logged(/error: .*not announced: nothing listens at 10\.77\.0\.1:6379: /);
+        await announcer.logged(/WARN .*not announced: nothing listens at 10\.77\.0\.1:6379: /);
         expect(other.heard).toEqual([]);
 
         await broker.call('CONFIG', 'SET', 'bind', '*');
@@ -182,7 +182,7 @@ describeHosts('sidecars on several hosts', () => {
         const down = await other.down({ id: up.id });
         // The connection stays open.
         expect(down.at - gone).toBeLessThan(1750);
-        await announcer.logged(/it has not answered for 1s/);
+        await announcer.logged(/it has not replied for 1s/);
 
         fixture.lan.setLink(1, 0, 'up');
         const again = await other.up({}, down.at, 15_000);

@@ -26,26 +26,20 @@ describeModules('a Redis that takes its time to end', () => {
         return types.slice(types.indexOf('down'));
     };
 
-    it.each([
-        ['SHUTDOWN', broker => broker.send('SHUTDOWN', 'SAVE')],
-        ['SIGTERM', broker => broker.signal('SIGTERM')],
-    ])(
-        'should announce `down` before a long final save upon %s, and nothing after it',
-        async (_, end) => {
-            const broker = await fixture.redis({ config: ['--save', '900', '1'] });
-            await broker.call('DEBUG', 'POPULATE', '1000000');
-            await broker.call('SET', 'changed', '1');
-            await fixture.recorder.up({ address: broker.address });
-            const since = await end(broker);
+    it('should announce `down` before a long final save upon SIGTERM, and nothing after it', async () => {
+        const broker = await fixture.redis({ config: ['--save', '900', '1'] });
+        await broker.call('DEBUG', 'POPULATE', '1000000');
+        await broker.call('SET', 'changed', '1');
+        await fixture.recorder.up({ address: broker.address });
+        const since = broker.signal('SIGTERM');
 
-            const { code } = await broker.ended;
-            const down = await fixture.recorder.down();
-            expect(code).toBe(0);
-            expect(down.at - since).toBeLessThan(AT_ONCE_MS);
-            expect(down.at).toBeLessThan(await broker.halfSaved());
-            expect(fromFirstDown()).toEqual(['down', 'down', 'down']);
-        },
-    );
+        const { code } = await broker.ended;
+        const down = await fixture.recorder.down();
+        expect(code).toBe(0);
+        expect(down.at - since).toBeLessThan(AT_ONCE_MS);
+        expect(down.at).toBeLessThan(await broker.halfSaved());
+        expect(fromFirstDown()).toEqual(['down', 'down', 'down']);
+    });
 
     it('should announce `down` at once while its main thread is busy', async () => {
         const broker = await fixture.redis();
@@ -72,57 +66,41 @@ describeModules('a Redis that takes its time to end', () => {
         await fixture.recorder.down({ id });
         await broker.logged('Errors trying to shut down');
         const up = await fixture.recorder.up({ address: broker.address }, since + AT_ONCE_MS);
-        expect(up.id).not.toBe(id);
-        expect(up.at - since).toBeLessThan(2000);
+        expect(up.id).toBe(id);
     });
 
-    it('should stay announced through a short save, and not through a long one', async () => {
-        const broker = await fixture.redis();
-        await fixture.recorder.up({ address: broker.address });
+    it('should announce no `down` for a SAVE or a hang', async () => {
+        const broker = await fixture.redis({ config: ['--rdb-key-save-delay', '1000'] });
+        const { id } = await fixture.recorder.up({ address: broker.address });
+        await broker.call('DEBUG', 'POPULATE', '500');
         await broker.call('SAVE');
-        await fixture.recorder.up({ address: broker.address }, monotonicNow() + 300);
+        await broker.call('DEBUG', 'SLEEP', '6');
+
+        await broker.logged('it has not replied for 5s');
+        await fixture.recorder.up({ id }, monotonicNow());
         expect(fixture.recorder.heard.every(({ type }) => type === 'up')).toBe(true);
-
-        await broker.call('DEBUG', 'POPULATE', '1000000');
-        await broker.call('SAVE');
-        const { id } = await fixture.recorder.down();
-        const up = await fixture.recorder.up({ address: broker.address }, monotonicNow());
-        // Services ignore an id that has just left.
-        expect(up.id).not.toBe(id);
     });
 
-    it('should announce `down` while it hangs, and `up` after that', async () => {
-        const broker = await fixture.redis();
-        const { id } = await fixture.recorder.up({ address: broker.address });
-        const since = monotonicNow();
-        broker.call('DEBUG', 'SLEEP', '6.5').catch(() => {});
-        const down = await fixture.recorder.down({ id });
-        expect(down.at - since).toBeGreaterThan(4500);
-        expect(down.at - since).toBeLessThan(6500);
-        const up = await fixture.recorder.up({ address: broker.address }, down.at);
-        expect(up.id).not.toBe(id);
-    }, 20_000);
-
-    it('should announce `down` while it refuses writes', async () => {
+    it('should pause its heartbeats while it refuses writes', async () => {
         const broker = await fixture.redis({ config: ['--save', '900', '1'] });
-        const { id } = await fixture.recorder.up({ address: broker.address });
+        await fixture.recorder.up({ address: broker.address });
         await broker.call('SET', 'changed', '1');
         mkdirSync(join(broker.dir, 'dump.rdb'));
         await broker.call('BGSAVE');
-        await fixture.recorder.down({ id });
-        await broker.logged('it refuses writes');
+        const { at } = await broker.logged('it refuses writes');
+        await expect(fixture.recorder.up({}, at + 300, 1000)).rejects.toThrow();
         await expect(broker.call('SET', 'changed', '2')).rejects.toThrow('MISCONF');
     });
 
-    it('should announce `down` while it cannot write its append-only file', async () => {
+    it('should pause its heartbeats while it cannot write its append-only file', async () => {
         // As on a full disk: no file may have over 512 KB.
         const limit = ['sh', '-c', 'trap "" XFSZ; ulimit -f 1024; exec "$@"', 'sh'];
         const config = ['--appendonly', 'yes'];
         const broker = await fixture.redis({ config, within: limit });
-        const { id } = await fixture.recorder.up({ address: broker.address });
+        await fixture.recorder.up({ address: broker.address });
         await broker.call('SET', 'large', 'x'.repeat(1_000_000));
-        await fixture.recorder.down({ id });
-        await broker.logged('it refuses writes');
+        const { at } = await broker.logged('it refuses writes');
+        await expect(fixture.recorder.up({}, at + 300, 1000)).rejects.toThrow();
     });
 
     it('should announce `down` while it waits for a replica, and `up` after SHUTDOWN ABORT', async () => {

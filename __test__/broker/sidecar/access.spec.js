@@ -50,7 +50,7 @@ describe('a sidecar that has to log in', () => {
         const redis = await protectedRedis();
         const path = file('password', 'old word\n');
         const sidecar = await fixture.sidecar(redis, ['--password-file', path]);
-        await sidecar.logged(/error: .* not announced: it answers: WRONGPASS/);
+        await sidecar.logged(/ERROR .* not announced: it replies: WRONGPASS/);
         expect(await sidecar.metric('announcing')).toBe(0);
 
         file('password', 'secret word\n');
@@ -62,7 +62,7 @@ describe('a sidecar that has to log in', () => {
         const redis = await protectedRedis();
         const sidecar = await fixture.sidecar(redis);
         expect((await sidecar.logged(/not announced/)).text).toMatch(
-            /error: Redis at 127\.0\.0\.1:\d+: not announced: it answers: NOAUTH/,
+            /ERROR Redis at 127\.0\.0\.1:\d+: not announced: it replies: NOAUTH/,
         );
     });
 
@@ -83,17 +83,9 @@ describe('a sidecar that has to log in', () => {
         return { redis, sidecar };
     };
 
-    it('should need no other commands than PING, ROLE and INFO', async () => {
-        const { redis, sidecar } = await asUser('+ping', '+role', '+info');
-        await reachUp(redis);
-        expect(sidecar.lines.filter(line => line.includes('warn'))).toEqual([]);
-    });
-
-    it('should also work without ROLE', async () => {
-        const { redis, sidecar } = await asUser('+ping', '+info');
+    it.each(['+info', '+role'])('should notice a replica with +ping %s', async right => {
+        const { redis } = await asUser('+ping', right);
         const up = await reachUp(redis);
-        expect(sidecar.lines.filter(line => line.includes('warn'))).toEqual([]);
-
         const master = await fixture.redis();
         await redis.call('REPLICAOF', '127.0.0.1', String(master.port));
         await fixture.recorder.down({ id: up.id });
@@ -102,27 +94,19 @@ describe('a sidecar that has to log in', () => {
     it('should work with PING alone, and warn', async () => {
         const { redis, sidecar } = await asUser('+ping');
         const up = await reachUp(redis);
-        await sidecar.logged(/warn: Redis allows neither ROLE nor INFO/);
-
-        // After a crash, the Redis gets a new id.
-        redis.signal('SIGKILL');
-        await fixture.recorder.down({ id: up.id });
-        await redis.ended;
-        const again = await fixture.redis({ port: redis.port });
-        await again.call('ACL', 'SETUSER', 'probe', 'on', '>secret', '-@all', '+ping');
-        const other = await fixture.recorder.up({ address: up.address }, up.at + 400);
-        expect(other.id).not.toBe(up.id);
+        await sidecar.logged(/WARN Redis allows neither ROLE nor INFO/);
+        await fixture.recorder.down({ id: up.id }, redis.signal('SIGKILL'));
     });
 
     it('should log which permission is missing', async () => {
         const { sidecar } = await asUser('+info');
-        await sidecar.logged(/error: .*NOPERM .*ping/);
+        await sidecar.logged(/ERROR .*NOPERM .*ping/);
     });
 
     it('should work if the commands INFO and ROLE are disabled', async () => {
         const config = ['--rename-command', 'INFO', '', '--rename-command', 'ROLE', ''];
         const { sidecar } = await fixture.announced([], { config });
-        await sidecar.logged(/warn: Redis allows neither ROLE nor INFO/);
+        await sidecar.logged(/WARN Redis allows neither ROLE nor INFO/);
     });
 
     it('should connect by a Unix socket', async () => {

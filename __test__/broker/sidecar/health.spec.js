@@ -2,17 +2,18 @@
 
 const { once } = require('node:events');
 const { connect } = require('node:net');
+const { pipeline } = require('node:stream');
 
 const { freeTcpPort } = require('../../../testing/ports.js');
-const { monotonicNow, sleep } = require('../../../testing/workload/wait.js');
+const { monotonicNow, sleep, waitFor } = require('../../../testing/workload/wait.js');
 const { replicaOf } = require('../../helpers/broker.js');
 const { isAdd, isRemove, outcome } = require('../../helpers/events.js');
+const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
 const { Program } = require('../../helpers/program.js');
 const { HERE, createFixture } = require('./fixture.js');
 
-/** How many crashes, and how many hangs, of a Redis are measured. */
+/** How many crashes of a Redis are measured. */
 const CRASHES = Number(process.env.IMQ_TEST_CRASHES ?? 5);
-const HANGS = Number(process.env.IMQ_TEST_HANGS ?? 1);
 
 /** The sidecar announces `down` within 100 ms. A busy machine may need more. */
 const DOWN_MS = 100;
@@ -80,36 +81,38 @@ describe('a Redis beside a sidecar', () => {
         10_000 + 2000 * CRASHES,
     );
 
-    it(
-        'should be announced as down when it hangs, and as up when it answers again',
-        async () => {
-            const { redis, sidecar, up } = await fixture.announced([
-                '--interval',
-                '0.5',
-                '--redis-timeout',
-                '1',
-            ]);
-            const { address } = up;
-            const delays = [];
-            const ids = new Set([up.id]);
-            for (let hang = 0; hang < HANGS; hang += 1) {
-                const stopped = redis.signal('SIGSTOP');
-                const down = await fixture.recorder.down({ address }, stopped);
-                delays.push(down.at - stopped);
-                await sidecar.logged(/it has not answered for 1s/);
-                expect((await sidecar.ask('/readyz')).status).toBe(503);
+    it('should have no heartbeats while it hangs, and no `down`', async () => {
+        const { redis, sidecar, up } = await fixture.announced([
+            '--interval',
+            '0.2',
+            '--redis-timeout',
+            '1',
+        ]);
+        redis.signal('SIGSTOP');
+        const { at } = await sidecar.logged(/it has not replied for 1s/);
+        expect((await sidecar.ask('/readyz')).status).toBe(503);
+        await expect(fixture.recorder.up({}, at + 300, 1000)).rejects.toThrow();
 
-                redis.signal('SIGCONT');
-                // It has a new id, since services ignore the old one for a second.
-                ids.add((await fixture.recorder.up({ address }, down.at)).id);
-            }
-            expect(ids.size).toBe(HANGS + 1);
-            report('hang to down', delays);
-            expect(Math.min(...delays)).toBeGreaterThan(500);
-            expect(Math.max(...delays)).toBeLessThan(1500 + SLACK_MS);
-        },
-        10_000 + 4000 * HANGS,
-    );
+        await fixture.recorder.up({ id: up.id }, redis.signal('SIGCONT'));
+        expect(fixture.recorder.heard.some(({ type }) => type === 'down')).toBe(false);
+    });
+
+    it('should be announced again when its address leads to the new primary', async () => {
+        const [first, second] = [await fixture.redis(), await fixture.redis()];
+        let primary = first;
+        const proxy = fixture.keep(
+            await startFakeTcpServer(socket =>
+                pipeline(socket, connect(primary.port, '127.0.0.1'), socket, () => {}),
+            ),
+        );
+        await fixture.sidecar(proxy.address);
+        await fixture.recorder.up();
+        await first.call('REPLICAOF', '127.0.0.1', String(second.port));
+        const down = await fixture.recorder.down();
+        primary = second;
+
+        expect((await fixture.recorder.up({}, down.at)).id).not.toBe(down.id);
+    });
 
     it('should not be announced as up after a crash', async () => {
         const { redis, up } = await fixture.announced(['--interval', '0.1']);
@@ -154,7 +157,7 @@ describe('a Redis beside a sidecar', () => {
         client.on('error', () => {});
         await once(client, 'close');
         await sidecar.logged(
-            /warn: Redis refuses connections of services: if it has no password.*maxclients/,
+            /WARN Redis refuses connections of services: if it has no password.*maxclients/,
         );
     });
 
@@ -163,9 +166,10 @@ describe('a Redis beside a sidecar', () => {
         redis.signal('SIGKILL');
         await redis.ended;
         const sidecar = await fixture.sidecar(redis);
-        await sidecar.logged(/Connection refused/);
+        expect((await sidecar.ask('/readyz')).body).toMatch('waiting for it to start');
         const again = await fixture.redis({ port: redis.port });
         await fixture.recorder.up({ address: again.address });
+        expect(sidecar.log).not.toMatch('WARN');
     });
 
     it('should not be announced while it loads', async () => {
@@ -218,11 +222,11 @@ describe('a Redis beside a sidecar', () => {
         let last = up;
         for (let time = 0; time < 3; time += 1) {
             await redis.call('REPLICAOF', '127.0.0.1', '1');
-            const down = await fixture.recorder.down({ id: last.id });
+            const down = await fixture.recorder.down({ id: last.id }, last.at);
             await redis.call('REPLICAOF', 'NO', 'ONE');
             last = await fixture.recorder.up({ address: up.address }, down.at);
-            await sidecar.logged(new RegExp(`announced at .* as ${last.id}`));
         }
+        await waitFor(() => sidecar.lines.length >= 8);
         const lines = sidecar.lines.map(line => /not announced|announced|started/.exec(line)[0]);
         const change = ['not announced', 'announced'];
         expect(lines).toEqual(['started', 'announced', ...change, ...change, ...change]);
@@ -237,7 +241,7 @@ describe('a Redis beside a sidecar', () => {
         expect(down.at - moved).toBeLessThan(FOLLOWED_MS);
         expect((await sidecar.logged(/nothing listens at/)).text).toMatch(
             new RegExp(
-                `^imq-announcer: error: .*not announced: nothing listens at ${up.address}:` +
+                `WARN .*not announced: nothing listens at ${up.address}:` +
                     '.*bind and port.*--advertise',
             ),
         );
@@ -249,7 +253,7 @@ describe('a Redis beside a sidecar', () => {
 
         await redis.call('CONFIG', 'SET', 'port', String(redis.port));
         const again = await fixture.recorder.up({ address: up.address }, down.at);
-        expect(again.id).not.toBe(up.id);
+        expect(again.id).toBe(up.id);
         expect(sidecar.lines.filter(line => /nothing listens/.test(line)).length).toBe(1);
     });
 
@@ -257,7 +261,7 @@ describe('a Redis beside a sidecar', () => {
         const redis = await fixture.redis();
         const port = await freeTcpPort();
         const sidecar = await fixture.sidecar(redis, ['--advertise', `127.0.0.1:${port}`]);
-        await sidecar.logged(/error: .*not announced: nothing listens at/);
+        await sidecar.logged(/WARN .*not announced: nothing listens at/);
         await sleep(500);
         expect(fixture.recorder.heard).toEqual([]);
     });
@@ -266,7 +270,7 @@ describe('a Redis beside a sidecar', () => {
         const redis = await fixture.redis();
         const sidecar = await fixture.sidecar(redis, ['--advertise', '192.0.2.1:1']);
         await fixture.recorder.up({ address: '192.0.2.1:1' });
-        expect(sidecar.lines.filter(line => /warn|error/.test(line))).toEqual([]);
+        expect(sidecar.lines.filter(line => /WARN|ERROR/.test(line))).toEqual([]);
     });
 
     it('should be announced as a replica with --replicas', async () => {
@@ -274,17 +278,18 @@ describe('a Redis beside a sidecar', () => {
         await fixture.announced(['--replicas'], { config: replicaOf(master) });
     });
 
-    it('should be announced as down when a signal ends the sidecar', async () => {
+    it('should keep its id, and get no `down`, when only the sidecar restarts', async () => {
+        let { redis, sidecar, up } = await fixture.announced(['--interval', '60']);
         for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT']) {
-            const { sidecar, up } = await fixture.announced(['--interval', '60']);
-            const asked = sidecar.signal(signal);
-            const down = await fixture.recorder.down({ id: up.id });
-            const ended = await sidecar.ended;
-            expect(ended).toMatchObject({ code: 0, signal: null });
-            expect(down.at - asked).toBeLessThan(50 + SLACK_MS);
-            expect(ended.at - asked).toBeLessThan(300 + SLACK_MS);
-            expect(sidecar.lines.at(-1)).toMatch(/ended by a signal/);
+            const at = sidecar.signal(signal);
+            expect(await sidecar.ended).toMatchObject({ code: 0, signal: null });
+            sidecar = await fixture.sidecar(redis, ['--interval', '60']);
+            await fixture.recorder.up({ id: up.id }, at);
         }
+        expect(fixture.recorder.heard.some(({ type }) => type === 'down')).toBe(false);
+
+        sidecar.signal('SIGTERM');
+        await fixture.recorder.down({ id: up.id }, redis.signal('SIGKILL'));
     });
 
     it('should stay announced when the terminal of a sidecar under nohup is closed', async () => {

@@ -47,7 +47,7 @@ describe('what a sidecar answers', () => {
         const redis = await fixture.redis();
         const unknown = ['unicast', '--to', `nowhere.invalid,${HERE}:${fixture.port}`];
         const sidecar = await fixture.sidecar(redis, ['--interval', '0.1'], {}, unknown);
-        await sidecar.logged(/warn: announcing to nowhere\.invalid:63000 failed/);
+        await sidecar.logged(/WARN announcing to nowhere\.invalid:63000 failed/);
         const failures = 'announcements_send_failures_total';
         expect(await sidecar.metric(failures)).toBeGreaterThan(0);
         await fixture.recorder.up();
@@ -60,7 +60,7 @@ describe('what a sidecar answers', () => {
             '--to',
             'nowhere.invalid',
         ]);
-        await sidecar.logged(/warn: announcing to nowhere\.invalid:63000 failed/);
+        await sidecar.logged(/WARN announcing to nowhere\.invalid:63000 failed/);
         await waitFor(async () => (await sidecar.ask('/readyz')).status === 503);
         expect(await sidecar.ask('/readyz')).toMatchObject({
             body: expect.stringMatching(/^not announcing: nowhere\.invalid:63000: /),
@@ -115,7 +115,7 @@ describe('what a sidecar answers', () => {
         expect(await second.ended).toMatchObject({ code: 2 });
         expect(second.lines).toEqual([
             expect.stringMatching(
-                /error: --health-port: cannot listen on 127\.0\.0\.1:\d+: Address already in use/,
+                /ERROR --health-port: cannot listen on 127\.0\.0\.1:\d+: Address already in use/,
             ),
         ]);
     });

@@ -83,7 +83,7 @@ describe('a sidecar in a Kubernetes cluster', () => {
         api.setPod('web-1', { ip: '127.0.0.2' });
         api.fail('all', { code: 500 });
         const { sidecar } = await start();
-        await sidecar.logged(/warn: the Kubernetes API answers 500/);
+        await sidecar.logged(/WARN the Kubernetes API answers 500/);
         expect(await sidecar.ask('/readyz')).toEqual({
             status: 503,
             body: 'not announcing: the Kubernetes API has not answered yet\n',
@@ -125,7 +125,7 @@ describe('a sidecar in a Kubernetes cluster', () => {
     it('should name the permission that is missing', async () => {
         api.forbid('all');
         const { sidecar } = await start();
-        await sidecar.logged(/error: .*system:serviceaccount:prod:redis.*list.*pods.*prod/);
+        await sidecar.logged(/ERROR .*system:serviceaccount:prod:redis.*list.*pods.*prod/);
     });
 
     // In a pod, the files of the service account have fixed paths.

@@ -14,7 +14,7 @@ describe('a sidecar that connects to something else than a Redis', () => {
     it('should log that this is no Redis', async () => {
         const web = await serve(socket => socket.end('HTTP/1.1 400 Bad Request\r\n\r\n'));
         const sidecar = await fixture.sidecar(web.address);
-        await sidecar.logged(/it cannot be reached: the answer did not come from a Redis/);
+        await sidecar.logged(/it cannot be reached: the reply did not come from a Redis/);
     });
 
     it('should stop reading an answer without end', async () => {
@@ -24,7 +24,7 @@ describe('a sidecar that connects to something else than a Redis', () => {
             }
         });
         const sidecar = await fixture.sidecar(flood.address);
-        await sidecar.logged(/the answer did not come from a Redis/);
+        await sidecar.logged(/the reply did not come from a Redis/);
     });
 
     it('should pause before it connects again', async () => {
@@ -43,16 +43,10 @@ describe('a sidecar that connects to something else than a Redis', () => {
     });
 
     it('should also pause if the server answers, but always closes the connection', async () => {
-        const replies = {
-            INFO: '$0\r\n\r\n',
-            PING: '+PONG\r\n',
-            ROLE: '*1\r\n$6\r\nmaster\r\n',
-        };
         const fickle = await serve(socket => {
             socket.setEncoding('utf8').on('data', command => {
-                const [, name] = /\r\n(INFO|PING|ROLE)\r\n/.exec(command);
-                socket.write(replies[name]);
-                if (name === 'ROLE') {
+                socket.write(command.includes('PING') ? '+PONG\r\n' : '-NOPERM\r\n');
+                if (command.includes('\nGET\r')) {
                     socket.end();
                 }
             });
@@ -84,7 +78,7 @@ describe('a sidecar that connects to something else than a Redis', () => {
     it('should open only one connection to a server that does not answer', async () => {
         const mute = await serve(() => {});
         const sidecar = await fixture.sidecar(mute.address);
-        await sidecar.logged(/not announced: it cannot be reached: no answer within 5s/);
+        await sidecar.logged(/not announced: it has not replied for 5s/);
         expect(mute.sockets.length).toBe(1);
     });
 });

@@ -9,7 +9,7 @@ describeServers('a sidecar', server => {
 
     it('should announce `up`, `down` after a crash, and `up` after the next start', async () => {
         const { redis, sidecar, up } = await fixture.announced(['--interval', '60'], { server });
-        expect(sidecar.lines.filter(line => /warn|error/.test(line))).toEqual([]);
+        expect(sidecar.lines.filter(line => /WARN|ERROR/.test(line))).toEqual([]);
 
         const killed = redis.signal('SIGKILL');
         const down = await fixture.recorder.down({ id: up.id });
@@ -53,6 +53,6 @@ describeServers('a sidecar', server => {
         );
         const sidecar = await fixture.sidecar(redis, ['--user', 'probe', '--password', 'secret']);
         await fixture.recorder.up({ address: redis.address });
-        expect(sidecar.lines.filter(line => /warn|error/.test(line))).toEqual([]);
+        expect(sidecar.lines.filter(line => /WARN|ERROR/.test(line))).toEqual([]);
     });
 });

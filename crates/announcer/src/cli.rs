@@ -1,207 +1,422 @@
-//! The flags and environment variables, as texts. `settings.rs` checks them.
+//! The commands, with their flags and environment variables.
 
-use clap::Parser;
+use std::env;
+use std::net::{Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
 
-use crate::given::Given;
+use clap::error::{ContextKind, ContextValue};
+use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use imqueue_broker::Selection;
+use imqueue_broker::settings::{DEFAULT_NAME, interval, name, port, selection, yes_or_no};
+use imqueue_udp_core::{MAX_INTERVAL, Signatures};
+use imqueue_udp_net::DEFAULT_PORT;
 
-/// Announces a Redis to the services of an @imqueue fleet.
+use crate::log::LogFormat;
+
+/// The sidecar of a Redis broker in an @imqueue fleet.
 ///
-/// imq-announcer checks the Redis all the time. While the Redis works as a master, imq-announcer
-/// announces it by UDP. When the Redis stops, crashes, hangs or becomes a replica, imq-announcer stops
-/// announcing it, and services stop using it.
-#[derive(Debug, Parser)]
-#[command(
-    name = "imq-announcer",
-    version,
-    after_help = EXAMPLES,
-    max_term_width = 100,
-    next_line_help = true,
-)]
+/// It checks the health of Redis, and sends UDP heartbeats by which services discover the broker.
+/// `imq-announcer COMMAND --help` lists the flags of a command. IMQ_ANNOUNCER_COMMAND can name the
+/// command.
+#[derive(Parser)]
+#[command(name = "imq-announcer", version, after_help = EXAMPLES, max_term_width = 100)]
 pub(crate) struct Cli {
-    /// How to announce the Redis.
-    ///
-    /// broadcast: to all networks of this host. For bare metal, a LAN, Docker bridges or a laptop. It
-    /// needs no other setting.
-    ///
-    /// kubernetes: to each pod of the namespace, as the Kubernetes API lists them. For clusters, where
-    /// broadcasts rarely arrive. The service account needs `list` on pods, better also `watch`.
-    ///
-    /// unicast: to the hosts in --to. For everything else. The name of a headless service stands for
-    /// all its pods.
-    ///
-    /// drain: announces nothing. It moves all messages of the Redis to another broker, so that you can
-    /// stop the Redis. It exits with code 0 when no message is left, and with code 1 when it has failed.
-    #[arg(
-        env = "IMQ_ANNOUNCER_COMMAND",
-        value_name = "broadcast|kubernetes|unicast|drain"
-    )]
-    pub(crate) command: Option<Given>,
+    #[command(subcommand)]
+    pub(crate) command: Command,
 
-    /// Print all settings and exit
-    #[arg(long)]
+    /// Check all settings, print them and exit
+    #[arg(long, global = true, help_heading = "Output")]
     pub(crate) print_config: bool,
 
-    /// Address of the Redis: host:port, redis://, rediss:// (TLS) or unix:///path. A URL can contain
-    /// user and password [default: 127.0.0.1:6379]
-    #[arg(long, env = "IMQ_ANNOUNCER_REDIS", hide_env_values = true, help_heading = REDIS, value_name = "ADDRESS")]
-    pub(crate) redis: Option<Given>,
+    /// Format of the log on standard error
+    #[arg(
+        long,
+        env = "IMQ_ANNOUNCER_LOG_FORMAT",
+        global = true,
+        help_heading = "Output",
+        default_value = "text",
+        value_name = "FORMAT"
+    )]
+    pub(crate) log_format: LogFormat,
 
-    /// ACL user. Grant it +ping +role +info +get ~imqueue-broker:leaving, or at least +ping
-    #[arg(long, env = "IMQ_ANNOUNCER_USER", help_heading = REDIS, value_name = "NAME")]
-    pub(crate) user: Option<Given>,
+    /// Lowest level that is logged
+    #[arg(
+        long,
+        env = "IMQ_ANNOUNCER_LOG_LEVEL",
+        global = true,
+        help_heading = "Output",
+        default_value = "info",
+        value_name = "info|warn|error"
+    )]
+    pub(crate) log_level: tracing::Level,
+}
 
-    /// Password. Other users of this host can see it on the command line: better use the variable or a
-    /// file
-    #[arg(long, env = "IMQ_ANNOUNCER_PASSWORD", hide_env_values = true, help_heading = REDIS, value_name = "TEXT")]
-    pub(crate) password: Option<Given>,
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Announce Redis to all networks of this host: for a LAN or a Docker bridge
+    Broadcast(SidecarArgs),
 
-    /// File with the password, read again for each connection
-    #[arg(long, env = "IMQ_ANNOUNCER_PASSWORD_FILE", help_heading = REDIS, value_name = "PATH")]
-    pub(crate) password_file: Option<Given>,
+    /// Announce Redis to each pod of a Kubernetes namespace
+    ///
+    /// The service account needs `list` on pods, and better also `watch`.
+    Kubernetes {
+        #[command(flatten)]
+        pods: PodArgs,
+        #[command(flatten)]
+        sidecar: SidecarArgs,
+    },
 
-    /// Use TLS, like rediss://
-    #[arg(long, env = "IMQ_ANNOUNCER_TLS", num_args = 0..=1, default_missing_value = "yes", require_equals = true, help_heading = REDIS, value_name = "yes|no")]
-    pub(crate) tls: Option<Given>,
+    /// Announce Redis to a list of hosts
+    Unicast {
+        /// host or host:port, separated by commas. A headless Service stands for all its pods
+        #[arg(long, env = TO, value_name = "HOSTS")]
+        to: String,
+        #[command(flatten)]
+        sidecar: SidecarArgs,
+    },
 
-    /// Certificate authorities to trust, PEM [default: those of the system]
-    #[arg(long, env = "IMQ_ANNOUNCER_TLS_CA", help_heading = REDIS, value_name = "PATH")]
-    pub(crate) tls_ca: Option<Given>,
+    /// Move all messages of Redis to the other brokers, so that it can be stopped
+    ///
+    /// Exit code 0: Redis is empty, and nothing arrives any more. 1: something is left, and the log names
+    /// it. 2: a setting is wrong.
+    Drain(DrainArgs),
+}
 
-    /// Client certificate with its chain, PEM
-    #[arg(long, env = "IMQ_ANNOUNCER_TLS_CERT", help_heading = REDIS, value_name = "PATH")]
-    pub(crate) tls_cert: Option<Given>,
-
-    /// Private key of the client certificate, PEM
-    #[arg(long, env = "IMQ_ANNOUNCER_TLS_KEY", help_heading = REDIS, value_name = "PATH")]
-    pub(crate) tls_key: Option<Given>,
-
-    /// Name in the certificate of the server [default: the host of --redis]
-    #[arg(long, env = "IMQ_ANNOUNCER_TLS_NAME", help_heading = REDIS, value_name = "NAME")]
-    pub(crate) tls_name: Option<Given>,
-
-    /// Stop announcing the Redis when it does not answer for this time [default: 5]
-    #[arg(long, env = "IMQ_ANNOUNCER_REDIS_TIMEOUT", help_heading = REDIS, value_name = "SECONDS")]
-    pub(crate) redis_timeout: Option<Given>,
-
-    /// Announce the Redis even if it is a replica, which refuses writes
-    #[arg(long, env = "REDIS_BROADCAST_REPLICAS", num_args = 0..=1, default_missing_value = "yes", require_equals = true, help_heading = REDIS, value_name = "yes|no")]
-    pub(crate) replicas: Option<Given>,
-
-    /// Name of the fleet, which services can filter by [default: imq-broker]
-    #[arg(long, env = "REDIS_BROADCAST_NAME", help_heading = ANNOUNCEMENT, value_name = "TEXT")]
-    pub(crate) name: Option<Given>,
-
-    /// UDP port that services listen on [default: 63000]
-    #[arg(long, env = "REDIS_BROADCAST_PORT", help_heading = ANNOUNCEMENT, value_name = "NUMBER")]
-    pub(crate) port: Option<Given>,
-
-    /// Time between announcements. When they stop, services drop the broker after this time plus five
-    /// seconds [default: 1]
-    #[arg(long, env = "REDIS_BROADCAST_INTERVAL", help_heading = ANNOUNCEMENT, value_name = "SECONDS")]
-    pub(crate) interval: Option<Given>,
-
-    /// File with the keys of the fleet, one per line. The first key signs announcements. You can change
-    /// the file without a restart [default: announcements are not signed]
-    #[arg(long, env = "IMQ_FLEET_KEY_FILE", help_heading = ANNOUNCEMENT, value_name = "PATH")]
-    pub(crate) key_file: Option<Given>,
-
-    /// drain: whether other brokers must sign their announcements [default: require with a key file,
-    /// off without]
-    #[arg(long, env = "IMQ_FLEET_SIGNATURES", help_heading = ANNOUNCEMENT, value_name = "off|warn|require")]
-    pub(crate) signatures: Option<Given>,
-
-    /// Whether services use TLS to connect to the Redis [default: as imq-announcer does]
-    #[arg(long, env = "REDIS_BROADCAST_TLS", help_heading = ANNOUNCEMENT, value_name = "yes|no")]
-    pub(crate) announce_tls: Option<Given>,
-
-    /// Address of the Redis for services: host, host:port or :port [default: the address of the Redis.
-    /// If that is loopback or a socket: the address of this host in the network of the services]
-    #[arg(long, env = "IMQ_ANNOUNCER_ADVERTISE", help_heading = ANNOUNCEMENT, value_name = "ADDRESS")]
-    pub(crate) advertise: Option<Given>,
+#[derive(Args)]
+pub(crate) struct SidecarArgs {
+    /// Address of Redis for services: host, host:port or :port [default: --redis. If that is loopback or
+    /// a socket: the address of this host in the network of the services]
+    #[arg(long, env = "IMQ_ANNOUNCER_ADVERTISE", value_name = "ADDRESS")]
+    pub(crate) advertise: Option<String>,
 
     /// Use only these networks of this host, such as 192.168. or 172.16.0.0/12, separated by commas
     /// [default: all but loopback]
-    #[arg(long, env = "SELECTED_INTERFACES", help_heading = ANNOUNCEMENT, value_name = "NETWORKS")]
-    pub(crate) interfaces: Option<Given>,
+    #[arg(long, env = "SELECTED_INTERFACES", value_parser = selection, value_name = "NETWORKS")]
+    pub(crate) interfaces: Option<Selection>,
 
-    /// unicast: hosts to announce to, as host or host:port, separated by commas; drain: the Redis that
-    /// gets the messages [default: any other broker of the fleet]
-    #[arg(long, env = "IMQ_ANNOUNCER_TO", help_heading = COMMANDS, value_name = "HOSTS")]
-    pub(crate) to: Option<Given>,
+    /// Whether services use TLS to connect to Redis [default: as the sidecar does]
+    #[arg(long, env = "REDIS_BROADCAST_TLS", value_parser = yes_or_no, value_name = "yes|no")]
+    pub(crate) announce_tls: Option<bool>,
 
-    /// drain: give up after this time. In Kubernetes, set less than terminationGracePeriodSeconds
-    /// [default: 60]
-    #[arg(long, env = "IMQ_ANNOUNCER_TIMEOUT", help_heading = COMMANDS, value_name = "SECONDS")]
-    pub(crate) timeout: Option<Given>,
+    /// Pause the heartbeats when Redis does not reply for this time [default: 5]
+    #[arg(long, env = "IMQ_ANNOUNCER_REDIS_TIMEOUT", value_parser = seconds, value_name = "SECONDS")]
+    pub(crate) redis_timeout: Option<Duration>,
 
-    /// drain: prefixes of the queues to move, separated by commas [default: imq,imq-job]
-    #[arg(long, env = "IMQ_ANNOUNCER_PREFIX", help_heading = COMMANDS, value_name = "PREFIXES")]
-    pub(crate) prefix: Option<Given>,
+    /// Announce Redis even if it is a replica, which refuses writes
+    #[arg(long, env = "REDIS_BROADCAST_REPLICAS", value_parser = yes_or_no, num_args = 0..=1, default_missing_value = "yes", require_equals = true, value_name = "yes|no")]
+    pub(crate) replicas: Option<bool>,
 
-    /// kubernetes: namespace of the pods [default: the one of this pod]
-    #[arg(long, env = "DEPLOYMENT_ENV", help_heading = COMMANDS, value_name = "NAME")]
-    pub(crate) namespace: Option<Given>,
+    /// TCP port, or address:port, for /healthz (liveness), /readyz (Redis is announced) and /metrics
+    #[arg(long, env = "IMQ_ANNOUNCER_HEALTH_PORT", value_parser = listen_address, value_name = "PORT")]
+    pub(crate) health_port: Option<SocketAddr>,
 
-    /// kubernetes: label selector of the pods [default: all]
-    #[arg(long, env = "IMQ_ANNOUNCER_SELECTOR", help_heading = COMMANDS, value_name = "LABELS")]
-    pub(crate) selector: Option<Given>,
-
-    /// kubernetes: time between lists of pods, if `watch` is not allowed [default: 5]
-    #[arg(long, env = "REDIS_BROADCAST_PODS_REFRESH", help_heading = COMMANDS, value_name = "SECONDS")]
-    pub(crate) pods_refresh: Option<Given>,
-
-    /// kubernetes: how long a request to the API may take [default: 5]
-    #[arg(long, env = "REDIS_BROADCAST_PODS_TIMEOUT", help_heading = COMMANDS, value_name = "SECONDS")]
-    pub(crate) pods_timeout: Option<Given>,
-
-    /// kubernetes: how long to announce to the last known pods while the API does not answer. 0 means
-    /// for ever [default: 0]
-    #[arg(long, env = "REDIS_BROADCAST_PODS_MAX_AGE", help_heading = COMMANDS, value_name = "SECONDS")]
-    pub(crate) pods_max_age: Option<Given>,
-
-    /// kubernetes: URL of the API [default: the one of this pod]
-    #[arg(long, env = "IMQ_ANNOUNCER_API_SERVER", help_heading = COMMANDS, value_name = "URL")]
-    pub(crate) api_server: Option<Given>,
-
-    /// kubernetes: certificate authority of the API named by --api-server
-    #[arg(long, env = "IMQ_ANNOUNCER_API_CA", help_heading = COMMANDS, value_name = "PATH")]
-    pub(crate) api_ca: Option<Given>,
-
-    /// kubernetes: file with the token for the API named by --api-server
-    #[arg(long, env = "IMQ_ANNOUNCER_API_TOKEN_FILE", help_heading = COMMANDS, value_name = "PATH")]
-    pub(crate) api_token_file: Option<Given>,
-
-    /// TCP port, or address:port, for GET /healthz (imq-announcer runs), /readyz (the Redis is
-    /// announced) and /metrics (Prometheus) [default: none]
-    #[arg(long, env = "IMQ_ANNOUNCER_HEALTH_PORT", value_name = "NUMBER")]
-    pub(crate) health_port: Option<Given>,
+    #[command(flatten)]
+    pub(crate) redis: RedisArgs,
+    #[command(flatten)]
+    pub(crate) fleet: FleetArgs,
 }
 
-const REDIS: &str = "The Redis";
-const ANNOUNCEMENT: &str = "Announcements";
-const COMMANDS: &str = "Settings of one command";
+#[derive(Args)]
+pub(crate) struct DrainArgs {
+    /// Print the plan, and change nothing. The exit code is 1 if something would be left
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+
+    /// Redis stops whatever happens, as after a preStop hook. Wait until --timeout for brokers with room,
+    /// use their headroom as a last resort, and keep announcing `down` after a failure
+    #[arg(long, env = "IMQ_ANNOUNCER_STOPPING", value_parser = yes_or_no)]
+    pub(crate) stopping: bool,
+
+    /// The Redis that gets all messages [default: the other brokers of the fleet, by free memory]
+    #[arg(long, env = TO, value_name = "HOST:PORT")]
+    pub(crate) to: Option<String>,
+
+    /// Give up after this time. In Kubernetes, set less than terminationGracePeriodSeconds
+    #[arg(long, env = "IMQ_ANNOUNCER_TIMEOUT", value_parser = seconds, default_value = "60", value_name = "SECONDS")]
+    pub(crate) timeout: Duration,
+
+    /// Each list with one of these prefixes is a queue. Queues with other prefixes are found by their
+    /// content
+    #[arg(long, env = "IMQ_ANNOUNCER_PREFIX", value_parser = prefix, value_delimiter = ',', default_value = "imq,imq-job", value_name = "PREFIXES")]
+    pub(crate) prefix: Vec<String>,
+
+    #[command(flatten)]
+    pub(crate) redis: RedisArgs,
+    #[command(flatten)]
+    pub(crate) fleet: FleetArgs,
+}
+
+// Values that can hold a secret have no parser here: clap would print them in its errors.
+#[derive(Args)]
+#[command(next_help_heading = "Redis")]
+pub(crate) struct RedisArgs {
+    /// host:port, redis://, rediss:// (TLS) or unix:///path. A URL can contain user and password
+    #[arg(
+        long,
+        env = "IMQ_ANNOUNCER_REDIS",
+        hide_env_values = true,
+        default_value = "127.0.0.1:6379",
+        value_name = "ADDRESS"
+    )]
+    pub(crate) redis: String,
+
+    /// ACL user. It needs ~* +@read +@write +@transaction +ping +info +eval +client
+    #[arg(long, env = "IMQ_ANNOUNCER_USER", value_name = "NAME")]
+    pub(crate) user: Option<String>,
+
+    /// Password. Other users of this host can read a flag: prefer the variable or a file
+    #[arg(
+        long,
+        env = "IMQ_ANNOUNCER_PASSWORD",
+        hide_env_values = true,
+        allow_hyphen_values = true,
+        value_name = "TEXT"
+    )]
+    pub(crate) password: Option<String>,
+
+    /// File with the password, read again for each connection
+    #[arg(long, env = "IMQ_ANNOUNCER_PASSWORD_FILE", value_name = "PATH")]
+    pub(crate) password_file: Option<PathBuf>,
+
+    /// Use TLS, like rediss://
+    #[arg(long, env = "IMQ_ANNOUNCER_TLS", value_parser = yes_or_no, num_args = 0..=1, default_missing_value = "yes", require_equals = true, value_name = "yes|no")]
+    pub(crate) tls: Option<bool>,
+
+    /// Certificate authorities to trust, PEM [default: those of the system]
+    #[arg(long, env = "IMQ_ANNOUNCER_TLS_CA", value_name = "PATH")]
+    pub(crate) tls_ca: Option<PathBuf>,
+
+    /// Client certificate with its chain, PEM
+    #[arg(
+        long,
+        env = "IMQ_ANNOUNCER_TLS_CERT",
+        requires = "tls_key",
+        value_name = "PATH"
+    )]
+    pub(crate) tls_cert: Option<PathBuf>,
+
+    /// Private key of the client certificate, PEM
+    #[arg(
+        long,
+        env = "IMQ_ANNOUNCER_TLS_KEY",
+        requires = "tls_cert",
+        value_name = "PATH"
+    )]
+    pub(crate) tls_key: Option<PathBuf>,
+
+    /// Name in the certificates of all brokers [default: the host of each]
+    #[arg(long, env = "IMQ_ANNOUNCER_TLS_NAME", value_name = "NAME")]
+    pub(crate) tls_name: Option<String>,
+}
+
+#[derive(Args)]
+#[command(next_help_heading = "Fleet")]
+pub(crate) struct FleetArgs {
+    /// Name of the fleet, which services can filter by
+    #[arg(long, env = "REDIS_BROADCAST_NAME", value_parser = name, default_value = DEFAULT_NAME)]
+    pub(crate) name: String,
+
+    /// UDP port of the heartbeats
+    #[arg(long, env = "REDIS_BROADCAST_PORT", value_parser = port, default_value_t = DEFAULT_PORT)]
+    pub(crate) port: u16,
+
+    /// Time between two heartbeats of a broker
+    #[arg(long, env = "REDIS_BROADCAST_INTERVAL", value_parser = interval, default_value = "1", value_name = "SECONDS")]
+    pub(crate) interval: Duration,
+
+    /// File with the signing keys, one per line. The first one signs. Changes need no restart
+    #[arg(long, env = "IMQ_FLEET_KEY_FILE", value_name = "PATH")]
+    pub(crate) key_file: Option<PathBuf>,
+
+    /// Whether the targets of a drain must sign their heartbeats [default: require with --key-file]
+    #[arg(long, env = "IMQ_FLEET_SIGNATURES", value_parser = signatures, value_name = "off|warn|require")]
+    pub(crate) signatures: Option<Signatures>,
+}
+
+#[derive(Args)]
+pub(crate) struct PodArgs {
+    /// Namespace of the pods [default: that of this pod]
+    #[arg(long, env = "DEPLOYMENT_ENV", value_parser = namespace, value_name = "NAME")]
+    pub(crate) namespace: Option<String>,
+
+    /// Label selector of the pods [default: all]
+    #[arg(long, env = "IMQ_ANNOUNCER_SELECTOR", value_name = "LABELS")]
+    pub(crate) selector: Option<String>,
+
+    /// Time between two lists of pods, if `watch` is not allowed
+    #[arg(long, env = "REDIS_BROADCAST_PODS_REFRESH", value_parser = seconds, default_value = "5", value_name = "SECONDS")]
+    pub(crate) pods_refresh: Duration,
+
+    /// Timeout of a request to the API
+    #[arg(long, env = "REDIS_BROADCAST_PODS_TIMEOUT", value_parser = seconds, default_value = "5", value_name = "SECONDS")]
+    pub(crate) pods_timeout: Duration,
+
+    /// How long to keep the last known pods while the API is down. 0 means for ever
+    #[arg(long, env = "REDIS_BROADCAST_PODS_MAX_AGE", value_parser = seconds_or_zero, default_value = "0", value_name = "SECONDS")]
+    pub(crate) pods_max_age: Duration,
+
+    /// URL of the API [default: that of this pod]
+    #[arg(long, env = "IMQ_ANNOUNCER_API_SERVER", value_name = "URL")]
+    pub(crate) api_server: Option<String>,
+
+    /// Certificate authority of --api-server
+    #[arg(
+        long,
+        env = "IMQ_ANNOUNCER_API_CA",
+        requires = "api_server",
+        value_name = "PATH"
+    )]
+    pub(crate) api_ca: Option<PathBuf>,
+
+    /// File with the token for --api-server
+    #[arg(
+        long,
+        env = "IMQ_ANNOUNCER_API_TOKEN_FILE",
+        requires = "api_server",
+        value_name = "PATH"
+    )]
+    pub(crate) api_token_file: Option<PathBuf>,
+}
+
+const TO: &str = "IMQ_ANNOUNCER_TO";
 
 const EXAMPLES: &str = "\
 Examples:
-  Announce the Redis on this host to all its networks:
-      imq-announcer broadcast
+  imq-announcer broadcast
+  imq-announcer kubernetes --health-port 63001
+  imq-announcer unicast --to workers.default.svc --redis rediss://cache.example.com:6379
+  imq-announcer drain --dry-run
 
-  Announce the Redis in the same Kubernetes pod:
-      imq-announcer kubernetes --health-port 63001
+Stopping the sidecar does not take a running Redis out of the fleet: drain it for that.";
 
-  Announce a managed Redis with TLS to all pods of a headless service:
-      IMQ_ANNOUNCER_PASSWORD=... imq-announcer unicast --to workers.default.svc \\
-          --redis rediss://cache.example.com:6379
+impl Cli {
+    /// Parses flags and variables, or exits. Also returns the text for `--print-config`.
+    pub(crate) fn read() -> (Self, String) {
+        let mut args: Vec<_> = env::args_os().collect();
+        let mut parser = Self::command()
+            .mut_args(without_empty_variable)
+            .mut_subcommands(|command| command.mut_args(without_empty_variable));
+        if let Some(command) = env::var_os("IMQ_ANNOUNCER_COMMAND").filter(|it| !it.is_empty()) {
+            if command == "unicast" {
+                // The drain shares the environment of its sidecar, where this variable names services.
+                parser = parser.mut_subcommand("drain", |it| it.mut_arg("to", |to| to.env(None)));
+            }
+            let is_command = |arg| {
+                parser.find_subcommand(arg).is_some()
+                    || ["help", "-h", "--help", "-V", "--version"]
+                        .iter()
+                        .any(|it| arg == it)
+            };
+            if !args.iter().skip(1).any(is_command) {
+                args.insert(1, command);
+            }
+        }
+        let parsed = parser.try_get_matches_from_mut(args).and_then(|matches| {
+            Ok((
+                Self::from_arg_matches(&matches)?,
+                listing(&parser, &matches).unwrap_or_default(),
+            ))
+        });
+        parsed.unwrap_or_else(|error| with_variable(error, &parser).exit())
+    }
+}
 
-  Before you stop this Redis: move its messages to another broker:
-      imq-announcer drain
+/// Templates often leave a variable empty. That counts as not set.
+fn without_empty_variable(arg: Arg) -> Arg {
+    match arg.get_env().and_then(env::var_os) {
+        Some(value) if value.is_empty() => arg.env(None),
+        _ => arg,
+    }
+}
 
-  Only print the settings:
-      imq-announcer broadcast --print-config
+/// clap names only the flag of a wrong value, even if the value is from a variable.
+fn with_variable(mut error: clap::Error, parser: &clap::Command) -> clap::Error {
+    let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let (flag, value) = (
+        text(ContextKind::InvalidArg),
+        text(ContextKind::InvalidValue),
+    );
+    let long = flag.trim_start_matches('-').split([' ', '[']).next();
+    let mut args = parser
+        .get_subcommands()
+        .flat_map(clap::Command::get_arguments);
+    if let Some(variable) = args
+        .find(|arg| arg.get_long() == long)
+        .and_then(Arg::get_env)
+        && env::var(variable).is_ok_and(|it| it == value)
+    {
+        error.insert(
+            ContextKind::InvalidArg,
+            ContextValue::String(variable.display().to_string()),
+        );
+    }
+    error
+}
 
-Services listen with RustUDPClusterManager, or with UDPClusterManager of @imqueue/core, on UDP port \
-63000.
+/// One line for each setting that has a value, without secrets.
+fn listing(parser: &clap::Command, matches: &ArgMatches) -> Option<String> {
+    let (command, matches) = matches.subcommand()?;
+    let line = |arg: &Arg| {
+        let values = matches.try_get_raw(arg.get_id().as_str()).ok()??;
+        let value = values
+            .map(|it| it.to_string_lossy())
+            .collect::<Vec<_>>()
+            .join(",");
+        let value = match arg.get_long()? {
+            "print-config" => return None,
+            "password" => "***".to_owned(),
+            "redis" => value
+                .parse::<crate::client::RedisUrl>()
+                .ok()?
+                .addr
+                .to_string(),
+            _ => value,
+        };
+        Some(format!("{:<16}{value}\n", arg.get_long()?))
+    };
+    let lines: String = parser
+        .find_subcommand(command)?
+        .get_arguments()
+        .filter_map(line)
+        .collect();
+    Some(format!("{:<16}{command}\n{lines}", "command"))
+}
 
-After SIGTERM, SIGINT, SIGQUIT or SIGHUP, imq-announcer stops announcing the Redis and exits with \
-code 0 (started by nohup, it ignores SIGHUP). If a setting is wrong or the health port is taken, it \
-exits with code 2.";
+fn seconds_or_zero(text: &str) -> Result<Duration, &'static str> {
+    let time = text
+        .parse()
+        .ok()
+        .and_then(|it| Duration::try_from_secs_f64(it).ok());
+    time.filter(|time| *time <= MAX_INTERVAL)
+        .ok_or("expected seconds, at most 86400")
+}
+
+fn seconds(text: &str) -> Result<Duration, &'static str> {
+    let time = seconds_or_zero(text).ok().filter(|time| !time.is_zero());
+    time.ok_or("expected seconds, more than 0 and at most 86400")
+}
+
+fn signatures(text: &str) -> Result<Signatures, &'static str> {
+    Signatures::parse(text).ok_or("expected off, warn or require")
+}
+
+fn namespace(text: &str) -> Result<String, &'static str> {
+    imqueue_kubernetes::is_label(text)
+        .then(|| text.to_owned())
+        .ok_or("expected a valid namespace")
+}
+
+fn prefix(text: &str) -> Result<String, &'static str> {
+    match text.trim().trim_end_matches(':') {
+        "" => Err("expected prefixes that are not empty, separated by commas"),
+        prefix => Ok(format!("{prefix}:")),
+    }
+}
+
+fn listen_address(text: &str) -> Result<SocketAddr, &'static str> {
+    let on_all = |_| port(text).map(|port| (Ipv6Addr::UNSPECIFIED, port).into());
+    text.parse()
+        .or_else(on_all)
+        .or(Err("expected a port from 1 to 65535, or address:port"))
+}

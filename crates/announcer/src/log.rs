@@ -1,26 +1,97 @@
-//! Writes the log to standard error. Changes of what is announced: the first ten at once, then one a
-//! minute. Other lines: one a minute for each cause.
+//! The log on standard error, its rate limits, and the progress bar below it.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
 use imqueue_udp_core::Throttle;
-pub(crate) use imqueue_udp_net::Level;
+use imqueue_udp_net::Level;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use tracing::{error, info, warn};
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
 
-/// Clones share their limits.
-#[derive(Clone, Debug)]
-pub(crate) struct Log(Arc<Mutex<Limits>>);
+/// Hidden until [`show_progress`].
+pub(crate) static PROGRESS: LazyLock<ProgressBar> = LazyLock::new(ProgressBar::hidden);
 
-#[derive(Debug)]
-struct Limits {
-    throttle: Throttle<&'static str>,
-    changes: Changes,
+#[derive(Clone, Copy, clap::ValueEnum)]
+pub(crate) enum LogFormat {
+    Text,
+    Json,
 }
 
-/// The changes of what is announced.
-#[derive(Debug)]
-struct Changes {
+pub(crate) fn init(format: LogFormat, level: tracing::Level) {
+    let lines = tracing_subscriber::fmt::layer()
+        .with_target(false)
+        .log_internal_errors(false)
+        .with_writer(|| AboveProgress);
+    let lines = match format {
+        LogFormat::Text => lines.boxed(),
+        LogFormat::Json => lines.json().flatten_event(true).boxed(),
+    };
+    // The Kubernetes client would log each failed request.
+    let ours = Targets::new().with_target(env!("CARGO_CRATE_NAME"), level);
+    tracing_subscriber::registry().with(lines).with(ours).init();
+}
+
+/// Has an effect only on a terminal.
+pub(crate) fn show_progress() {
+    let style =
+        ProgressStyle::with_template("{wide_bar} {human_pos}/{human_len} messages, {elapsed}");
+    PROGRESS.set_style(style.expect("the template is valid"));
+    PROGRESS.set_draw_target(ProgressDrawTarget::stderr());
+}
+
+struct AboveProgress;
+
+impl Write for AboveProgress {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        PROGRESS.suspend(|| io::stderr().write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Logs a text from outside as one line.
+pub(crate) fn write(level: Level, message: &str) {
+    let message = message.replace(char::is_control, " ");
+    match level {
+        Level::Info => info!("{message}"),
+        Level::Warn => warn!("{message}"),
+        Level::Error => error!("{message}"),
+    }
+}
+
+/// Logs at most one line a minute for each cause.
+pub(crate) fn throttled(level: Level, cause: &'static str, message: &str) {
+    static THROTTLE: LazyLock<Mutex<Throttle<&str>>> = LazyLock::new(|| Throttle::new().into());
+    match THROTTLE
+        .lock()
+        .ok()
+        .and_then(|mut it| it.admit(Instant::now(), cause))
+    {
+        None => {}
+        Some(0) => write(level, message),
+        Some(count) => write(level, &format!("{message} (and {count} more like it)")),
+    }
+}
+
+/// Logs each text once, and at most a thousand different ones.
+pub(crate) fn warn_once(message: &str) {
+    static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if LOGGED
+        .lock()
+        .is_ok_and(|mut it| it.len() < 1000 && it.insert(message.to_owned()))
+    {
+        write(Level::Warn, message);
+    }
+}
+
+/// A rate limit for changes of state that never drops the latest: ten at once, then one a minute.
+pub(crate) struct Changes {
     latest: Option<(Level, String)>,
     /// How many changes were not logged, including the latest one.
     not_logged: u64,
@@ -32,49 +103,8 @@ struct Changes {
 const AT_ONCE: u32 = 10;
 const MINUTE: Duration = Duration::from_secs(60);
 
-impl Log {
-    pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Limits {
-            throttle: Throttle::new(),
-            changes: Changes::new(Instant::now()),
-        })))
-    }
-
-    /// Writes a line, unless there was one for this cause in the last minute.
-    pub(crate) fn write_limited(&self, level: Level, cause: &'static str, message: &str) {
-        match self.limits().throttle.admit(Instant::now(), cause) {
-            None => {}
-            Some(0) => self.write(level, message),
-            Some(count) => self.write(level, &format!("{message} (and {count} more like it)")),
-        }
-    }
-
-    /// Writes what is announced now, or leaves that to [`catch_up`](Self::catch_up).
-    pub(crate) fn write_change(&self, level: Level, message: String) {
-        self.limits().changes.add(level, message);
-        self.catch_up();
-    }
-
-    /// Writes the latest change if it had to wait. Call this about once a second.
-    pub(crate) fn catch_up(&self) {
-        if let Some((level, message)) = self.limits().changes.due(Instant::now()) {
-            self.write(level, &message);
-        }
-    }
-
-    /// Writes a line in any case.
-    pub(crate) fn write(&self, level: Level, message: &str) {
-        // If standard error is closed, nobody reads the log.
-        let _ = io::stderr().write_all(line(level, message).as_bytes());
-    }
-
-    fn limits(&self) -> MutexGuard<'_, Limits> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Changes {
-    fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         Self {
             latest: None,
             not_logged: 0,
@@ -82,7 +112,7 @@ impl Changes {
         }
     }
 
-    fn add(&mut self, level: Level, message: String) {
+    pub(crate) fn add(&mut self, level: Level, message: String) {
         let latest = Some((level, message));
         if self.latest != latest {
             self.latest = latest;
@@ -91,7 +121,7 @@ impl Changes {
     }
 
     /// The latest change, if it has to be logged now.
-    fn due(&mut self, now: Instant) -> Option<(Level, String)> {
+    pub(crate) fn due(&mut self, now: Instant) -> Option<(Level, String)> {
         let has_room = self.used_until <= now + MINUTE * (AT_ONCE - 1);
         let (level, message) = self.latest.as_ref()?;
         if self.not_logged == 0 || !has_room {
@@ -107,23 +137,9 @@ impl Changes {
     }
 }
 
-/// Replaces control characters, which could break the line or change the terminal.
-fn line(level: Level, message: &str) -> String {
-    let message = message.replace(char::is_control, " ");
-    format!("imq-announcer: {}: {message}\n", level.as_str())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_event_is_one_line() {
-        assert_eq!(
-            line(Level::Warn, "it says: a\nb\u{1b}[2J"),
-            "imq-announcer: warn: it says: a b [2J\n"
-        );
-    }
 
     #[test]
     fn after_ten_changes_only_the_latest_is_logged_each_minute() {

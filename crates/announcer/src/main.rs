@@ -1,68 +1,57 @@
-//! `imq-announcer`: a program that announces a Redis from outside.
-//!
-//! It is for a Redis that cannot load a module, such as a managed one. `redis/` checks the Redis,
-//! `advertise.rs` chooses the addresses to announce, and `imqueue_broker::Broker` announces them.
-//! `app.rs` connects these.
-//!
-//! `imq-announcer drain` moves the messages of a Redis to another one (`drain.rs`).
+//! `imq-announcer`: the sidecar that announces a Redis (`sidecar/`), and the command that empties one
+//! (`drain/`). `cli.rs` has the flags, `settings.rs` checks how they combine, and `client/` connects to
+//! Redis.
 
-mod advertise;
-mod app;
+#![forbid(unsafe_code)]
+
 mod cli;
-mod command;
+mod client;
 mod drain;
-mod given;
-mod http;
 mod log;
-mod metrics;
-mod redis;
 mod settings;
+mod sidecar;
 mod signals;
-mod status;
 
+use std::error::Error;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use clap::Parser;
-
 use crate::cli::Cli;
 use crate::settings::Settings;
+use crate::signals::Signals;
 
-/// The exit code if a setting is wrong, a port is taken, or a bug stops the program.
-const EXIT_FAILED: u8 = 2;
+/// The exit code if it cannot start. clap uses the same for a wrong flag.
+const EXIT_CANNOT_START: u8 = 2;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
-    if cli
-        .command
-        .as_ref()
-        .is_some_and(|given| given.text() == "drain")
-    {
-        let options = match Settings::drain(&cli) {
-            Ok(options) => options,
-            Err(error) => return fail(&error.to_string()),
-        };
-        if cli.print_config {
-            let _ = write!(io::stdout(), "{options}");
-            return ExitCode::SUCCESS;
-        }
-        return drain::run(options).unwrap_or_else(|error| fail(&error.to_string()));
-    }
-    let settings = match Settings::read(&cli) {
-        Ok(settings) => settings,
-        Err(error) => return fail(&error.to_string()),
-    };
-    if cli.print_config {
-        let _ = write!(io::stdout(), "{settings}");
-        return ExitCode::SUCCESS;
-    }
-    match app::run(settings) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => fail(&error.to_string()),
-    }
+    let (cli, listing) = Cli::read();
+    log::init(cli.log_format, cli.log_level);
+    run(cli, &listing).unwrap_or_else(|error| {
+        tracing::error!("{error}");
+        ExitCode::from(EXIT_CANNOT_START)
+    })
 }
 
-fn fail(message: &str) -> ExitCode {
-    let _ = writeln!(io::stderr(), "imq-announcer: error: {message}");
-    ExitCode::from(EXIT_FAILED)
+fn run(cli: Cli, listing: &str) -> Result<ExitCode, Box<dyn Error>> {
+    let settings = Settings::try_from(cli.command)?;
+    if cli.print_config {
+        io::stdout().write_all(listing.as_bytes())?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let result = runtime.block_on(async {
+        let signals = Signals::new()?;
+        match settings {
+            Settings::Drain(options) => Ok(drain::run(*options, signals).await),
+            Settings::Sidecar(options) => {
+                sidecar::run(*options, signals).await?;
+                Ok(ExitCode::SUCCESS)
+            }
+        }
+    });
+    // Do not wait for a DNS lookup.
+    runtime.shutdown_background();
+    result
 }

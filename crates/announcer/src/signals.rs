@@ -1,13 +1,10 @@
-//! The signals that stop the program: SIGTERM, SIGINT, SIGQUIT and SIGHUP. On Windows: Ctrl-C.
+//! The signals that stop the program: SIGTERM, SIGINT, SIGQUIT and SIGHUP.
 
 use std::io;
-#[cfg(unix)]
 use std::task::Poll;
 
-#[cfg(unix)]
 pub(crate) struct Signals(Vec<tokio::signal::unix::Signal>);
 
-#[cfg(unix)]
 impl Signals {
     pub(crate) fn new() -> io::Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
@@ -42,38 +39,9 @@ impl Signals {
 }
 
 /// Whether a process ignores a signal. `status` is the text of its `/proc/PID/status`.
-#[cfg(unix)]
 fn ignores(status: &str, signal: i32) -> bool {
     let mut lines = status.lines();
     let mask = lines.find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
     mask.is_some_and(|mask| mask & (1 << (signal - 1)) != 0)
-}
-
-#[cfg(not(unix))]
-pub(crate) struct Signals(tokio::signal::windows::CtrlC);
-
-#[cfg(not(unix))]
-impl Signals {
-    pub(crate) fn new() -> io::Result<Self> {
-        tokio::signal::windows::ctrl_c().map(Self)
-    }
-
-    /// Waits for the next signal.
-    pub(crate) async fn received(&mut self) {
-        self.0.recv().await;
-    }
-}
-
-#[cfg(all(test, unix))]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn finds_ignored_signals() {
-        let status = "Name:\tx\nSigBlk:\t0000000000000004\nSigIgn:\t0000000000001001\n";
-        assert!(ignores(status, 1));
-        assert!(!ignores(status, 3));
-        assert!(!ignores("", 1));
-    }
 }

@@ -9,6 +9,7 @@ use socket2::{Domain, Socket, Type};
 use thiserror::Error;
 
 use crate::Selection;
+use crate::health::HealthStatus;
 
 /// An address to announce.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
@@ -43,6 +44,14 @@ pub enum AddressError {
 }
 
 impl AddressError {
+    /// What this means for the heartbeats. `advice` is added to the text.
+    pub fn to_status(&self, advice: &str) -> HealthStatus {
+        match self.keeps_old_addresses() {
+            true => HealthStatus::Refused(format!("{self}{advice}")),
+            false => HealthStatus::Stopped(format!("{self}{advice}")),
+        }
+    }
+
     /// Whether the addresses that were found before can still be right.
     pub fn keeps_old_addresses(&self) -> bool {
         matches!(self, Self::NoRoute(_) | Self::NotListed(_))

@@ -1,47 +1,61 @@
 //! Announces one Redis.
 
 use std::collections::HashMap;
+use std::error::Error;
 use std::fmt;
 use std::mem;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use imqueue_udp_core::{Announcement, IGNORED_AFTER_DOWN, Transport};
-use imqueue_udp_net::{Announcer, AnnouncerOptions, AnnouncerStats, Destination, Level, Waker};
+use imqueue_udp_core::{Announcement, IGNORED_AFTER_DOWN, Kind, Transport};
+use imqueue_udp_net::{
+    Announcer, AnnouncerOptions, AnnouncerStats, Destination, Level, Notice, Waker,
+};
 use uuid::Uuid;
 
-use crate::Address;
+use crate::address::Address;
+use crate::health::{HealthStatus, Heartbeat};
 
-/// A line for the log: its level, a code for its cause, and the text.
-pub type Line = (Level, &'static str, String);
+/// A line for the log.
+pub type LogLine = (Level, String);
+
+/// The id of a Redis in its heartbeats, from the `run_id` in its INFO.
+///
+/// It survives a restart of the sidecar. A new id would let the old one lapse, on which the manager of core
+/// 2.x deletes queues. Without a usable run id, it is `previous`, or a random one if that is nil.
+pub fn broker_id(run_id: Option<&str>, previous: Uuid) -> Uuid {
+    match run_id.and_then(|hex| u128::from_str_radix(hex.get(..32)?, 16).ok()) {
+        Some(random @ 1..) => uuid::Builder::from_random_bytes(random.to_be_bytes()).into_uuid(),
+        _ if previous.is_nil() => Uuid::new_v4(),
+        _ => previous,
+    }
+}
 
 /// How long services ignore a broker at an address after its last `down` there, with some time for that
 /// `down` to arrive.
 const IGNORED: Duration = IGNORED_AFTER_DOWN.saturating_add(Duration::from_millis(500));
 
-/// Announces one Redis, with an announcer for each of its addresses. All have the same id.
+/// Announces one Redis, with an announcer for each of its addresses. Dropping it sends no `down`.
 pub struct Broker {
     name: String,
     interval: Duration,
     key_file: Option<PathBuf>,
     destinations: Vec<Destination>,
-    /// New each time the Redis comes back, since services ignore an id for a while after its `down`.
     id: Uuid,
     announcers: HashMap<(Address, Transport), Announcer>,
     /// When `down` was sent for an address that this id no longer has.
     removed_at: HashMap<(Address, Transport), Instant>,
     /// Announcers whose last `down` is not sent yet.
     stopping: Vec<Announcer>,
-    /// Whether it sends `down` at each interval.
-    is_leaving: bool,
+    heartbeat: Heartbeat,
     /// The counters of announcers that have stopped.
     past: AnnouncerStats,
     waker: Waker,
 }
 
 impl Broker {
-    /// A Redis that is not announced yet. `waker` is called when there are [`lines`](Self::lines).
+    /// A Redis that is not announced yet. `waker` is called when there are [notices](Self::take_notices).
     pub fn new(name: String, interval: Duration, key_file: Option<PathBuf>, waker: Waker) -> Self {
         Self {
             name,
@@ -52,61 +66,80 @@ impl Broker {
             announcers: HashMap::new(),
             removed_at: HashMap::new(),
             stopping: Vec::new(),
-            is_leaving: false,
+            heartbeat: Heartbeat::Paused,
             past: AnnouncerStats::default(),
             waker,
         }
     }
 
-    /// Announces these addresses, and sends `down` for all others. Call it again after a second if it fails,
-    /// or if an address comes back right after its `down`. Returns whether a new address is announced.
+    /// Announces these addresses, and sends `down` for all others. Returns the state, for the log.
     ///
-    /// # Errors
-    ///
-    /// Why an address is not announced.
+    /// Call it again and again: an announcer may fail to start, and an address that comes back right after
+    /// its `down` has to wait.
     pub fn announce(
         &mut self,
+        id: Uuid,
         addresses: &[Address],
         transport: Transport,
-    ) -> Result<bool, String> {
-        if mem::take(&mut self.is_leaving) {
+    ) -> Option<LogLine> {
+        if id != self.id || self.heartbeat == Heartbeat::RepeatedDown {
             self.stop(None);
         }
+        if id != mem::replace(&mut self.id, id) {
+            self.removed_at.clear();
+        }
+        self.set_heartbeat(Heartbeat::Up);
         let wanted: Vec<_> = addresses.iter().map(|it| (it.clone(), transport)).collect();
-        let gone = self.announcers.extract_if(|it, _| !wanted.contains(it));
-        for (address, announcer) in gone {
-            announcer.stop();
-            self.stopping.push(announcer);
-            self.removed_at.insert(address, Instant::now());
-        }
+        self.stop_all_but(&wanted, None);
         self.removed_at.retain(|_, at| at.elapsed() < IGNORED);
-        let mut is_new = false;
         for address in wanted {
-            if self.announcers.is_empty() {
-                self.id = Uuid::new_v4();
-                self.removed_at.clear();
-            }
             if !self.announcers.contains_key(&address) && !self.removed_at.contains_key(&address) {
-                let announcer = self.start(&address)?;
-                self.announcers.insert(address, announcer);
-                is_new = true;
+                match self.start(&address) {
+                    Ok(announcer) => self.announcers.insert(address, announcer),
+                    Err(error) => return Some((Level::Error, format!("not announced: {error}"))),
+                };
             }
         }
-        Ok(is_new)
+        let addresses = self.addresses().join(", ");
+        (!addresses.is_empty()).then(|| (Level::Info, format!("announced at {addresses} as {id}")))
     }
 
-    fn start(&self, (address, transport): &(Address, Transport)) -> Result<Announcer, String> {
+    /// Applies the health rule to a Redis that is not ready. Returns the state, for the log.
+    pub fn withdraw(&mut self, status: &HealthStatus) -> Option<LogLine> {
+        self.set_heartbeat(status.heartbeat());
+        (*status != HealthStatus::Starting)
+            .then(|| (status.level(), format!("not announced: {status}")))
+    }
+
+    fn set_heartbeat(&mut self, heartbeat: Heartbeat) {
+        if heartbeat != mem::replace(&mut self.heartbeat, heartbeat) {
+            let kind = match heartbeat {
+                Heartbeat::Up => Some(Kind::Up),
+                Heartbeat::RepeatedDown => Some(Kind::Down),
+                Heartbeat::Paused => None,
+                Heartbeat::Down => return self.stop(None),
+            };
+            self.announcers
+                .values()
+                .for_each(|it| it.set_heartbeat(kind));
+        }
+    }
+
+    fn start(
+        &self,
+        (address, transport): &(Address, Transport),
+    ) -> Result<Announcer, Box<dyn Error>> {
         let Address { host, port, .. } = address;
         let (id, transport) = (self.id.to_string(), Some(*transport));
         let announcement =
             Announcement::new(&self.name, &id, host, *port, self.interval, transport);
         let options = AnnouncerOptions {
-            announcement: announcement.map_err(|error| error.to_string())?,
+            announcement: announcement?,
             destinations: self.destinations.clone(),
             interface: address.interface,
             key_file: self.key_file.clone(),
         };
-        Announcer::start(options, Arc::clone(&self.waker)).map_err(|error| error.to_string())
+        Ok(Announcer::start(options, Arc::clone(&self.waker))?)
     }
 
     /// Changes whom to announce to. New destinations get an announcement at once.
@@ -117,17 +150,14 @@ impl Broker {
         self.destinations = destinations;
     }
 
-    /// Sends `down` at each interval, until [`announce`](Self::announce) or [`stop`](Self::stop) is called. A
-    /// service that missed a single `down` would still send messages to a Redis that is being drained.
-    pub fn leave(&mut self) {
-        if !mem::replace(&mut self.is_leaving, true) {
-            self.announcers.values().for_each(Announcer::leave);
-        }
-    }
-
     /// Sends `down` for all addresses, three times. With `end`, it sends fewer if time is short.
     pub fn stop(&mut self, end: Option<Instant>) {
-        for (_, announcer) in self.announcers.drain() {
+        self.stop_all_but(&[], end);
+    }
+
+    fn stop_all_but(&mut self, kept: &[(Address, Transport)], end: Option<Instant>) {
+        for (address, announcer) in self.announcers.extract_if(|it, _| !kept.contains(it)) {
+            self.removed_at.insert(address, Instant::now());
             match end {
                 Some(end) => announcer.stop_by(end),
                 None => announcer.stop(),
@@ -136,14 +166,14 @@ impl Broker {
         }
     }
 
-    /// Whether every `down` is sent. Ask for [`lines`](Self::lines) first.
+    /// Whether every `down` is sent. Ask for [notices](Self::take_notices) first.
     pub fn is_gone(&self) -> bool {
         self.announcers.is_empty() && self.stopping.is_empty()
     }
 
     /// The addresses that are announced.
     pub fn addresses(&self) -> Vec<String> {
-        if self.is_leaving {
+        if self.heartbeat != Heartbeat::Up {
             return Vec::new();
         }
         let mut addresses: Vec<_> = self.announcers.keys().map(|it| it.0.to_string()).collect();
@@ -152,19 +182,14 @@ impl Broker {
         addresses
     }
 
-    /// The id of the announcements.
-    pub fn id(&self) -> Uuid {
-        self.id
-    }
-
     /// Why services get no announcements. `None` if they do, or if there is no service.
     pub fn not_ready_reason(&self) -> Option<String> {
-        let not_ready_reasons: Option<Vec<_>> = self
+        let reasons: Option<Vec<_>> = self
             .announcers
             .values()
             .map(Announcer::not_ready_reason)
             .collect();
-        not_ready_reasons?.pop()
+        reasons?.pop()
     }
 
     /// How many announcements were sent, and how many have failed.
@@ -177,30 +202,30 @@ impl Broker {
     }
 
     /// What has failed or works again since the last call.
-    pub fn lines(&mut self) -> Vec<Line> {
-        let mut lines = Vec::new();
+    pub fn take_notices(&mut self) -> Vec<Notice> {
+        let mut notices = Vec::new();
         for announcer in self.announcers.values() {
-            take_notices(announcer, &mut lines);
+            take_notices(announcer, &mut notices);
         }
         for announcer in mem::take(&mut self.stopping) {
-            if take_notices(&announcer, &mut lines) {
+            if take_notices(&announcer, &mut notices) {
                 self.past += announcer.stats();
             } else {
                 self.stopping.push(announcer);
             }
         }
-        lines
+        notices
     }
 }
 
 /// Returns whether the announcer has stopped.
-fn take_notices(announcer: &Announcer, lines: &mut Vec<Line>) -> bool {
+fn take_notices(announcer: &Announcer, notices: &mut Vec<Notice>) -> bool {
     let mut has_stopped = false;
     for notice in announcer.take() {
         match notice.code() {
             "stopped" => has_stopped = true,
             "announced" => {}
-            code => lines.push((notice.level(), code, notice.to_string())),
+            _ => notices.push(notice),
         }
     }
     has_stopped
@@ -223,17 +248,17 @@ mod tests {
     use super::*;
 
     /// A broker that announces itself once a minute, and a service that receives the announcements.
-    struct Scene {
+    struct Fixture {
         broker: Broker,
         service: UdpSocket,
         news: mpsc::Receiver<()>,
     }
 
-    impl Scene {
+    impl Fixture {
         fn new() -> Self {
             let service = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-            let patience = Some(Duration::from_secs(20));
-            service.set_read_timeout(patience).unwrap();
+            let timeout = Some(Duration::from_secs(20));
+            service.set_read_timeout(timeout).unwrap();
             let (notify, news) = mpsc::channel();
             let waker = Arc::new(move || {
                 notify.send(()).ok();
@@ -254,8 +279,9 @@ mod tests {
                 interface: None,
             };
             let addresses: Vec<_> = ports.iter().map(address).collect();
-            let announced = self.broker.announce(&addresses, Transport::Plain);
-            announced.unwrap()
+            self.broker
+                .announce(Uuid::max(), &addresses, Transport::Plain);
+            self.broker.addresses().len() == ports.len()
         }
 
         /// The types and addresses of the next announcements.
@@ -271,63 +297,59 @@ mod tests {
     }
 
     #[test]
-    fn has_another_id_each_time_that_it_comes_back() {
-        let mut scene = Scene::new();
-        scene.announce(&[1]);
-        let first = scene.broker.id();
-        scene.announce(&[1, 2]);
-        scene.announce(&[2]);
-        assert_eq!(scene.broker.id(), first);
-        assert_eq!(scene.broker.addresses(), ["h:2"]);
-
-        scene.announce(&[]);
-        scene.announce(&[2]);
-        assert_ne!(scene.broker.id(), first);
+    fn the_id_changes_only_with_the_redis_process() {
+        let id = |digit: &str| broker_id(Some(&digit.repeat(40)), Uuid::nil());
+        assert!(id("a") == id("a") && id("a") != id("b"));
+        // Proxies make one up.
+        assert_ne!(id("0"), id("0"));
+        assert_eq!(broker_id(None, id("a")), id("a"));
     }
 
     #[test]
     fn an_address_is_not_announced_while_services_ignore_it() {
-        let mut scene = Scene::new();
-        scene.announce(&[1, 2]);
-        scene.announce(&[1]);
-        assert!(!scene.announce(&[1, 2]));
-        assert_eq!(scene.broker.addresses(), ["h:1"]);
+        let mut fixture = Fixture::new();
+        fixture.announce(&[1, 2]);
+        fixture.announce(&[1]);
+        assert!(!fixture.announce(&[1, 2]));
+        assert_eq!(fixture.broker.addresses(), ["h:1"]);
 
         std::thread::sleep(IGNORED);
-        assert!(scene.announce(&[1, 2]));
+        assert!(fixture.announce(&[1, 2]));
     }
 
     #[test]
-    fn a_drained_broker_sends_down_until_it_is_announced_again() {
-        let mut scene = Scene::new();
-        scene.announce(&[1]);
-        assert_eq!(scene.receive(), ["up h:1"]);
-        scene.broker.leave();
-        assert_eq!(scene.receive(), ["down h:1"]);
-        assert!(scene.broker.addresses().is_empty());
-
-        let id = scene.broker.id();
-        assert!(scene.announce(&[1]));
-        assert_ne!(scene.broker.id(), id);
-        let received: [String; 4] = scene.receive();
-        assert_eq!(received.iter().filter(|it| *it == "up h:1").count(), 1);
+    fn sends_down_only_if_redis_leaves() {
+        let mut fixture = Fixture::new();
+        for status in [
+            HealthStatus::Hanging(IGNORED),
+            HealthStatus::Loading,
+            HealthStatus::Refused(String::new()),
+            HealthStatus::Unreachable(String::new()),
+        ] {
+            fixture.announce(&[1]);
+            assert_eq!(fixture.receive(), ["up h:1"]);
+            fixture.broker.withdraw(&status);
+            assert!(fixture.broker.addresses().is_empty());
+        }
+        fixture.broker.withdraw(&HealthStatus::Leaving);
+        assert_eq!(fixture.receive(), ["down h:1"]);
     }
 
     #[test]
     fn is_gone_once_every_down_is_sent() {
-        let mut scene = Scene::new();
-        scene.announce(&[1, 2]);
-        scene.receive::<2>();
-        scene.broker.stop(None);
-        while !scene.broker.is_gone() {
-            scene.news.recv().unwrap();
-            assert!(scene.broker.lines().is_empty());
+        let mut fixture = Fixture::new();
+        fixture.announce(&[1, 2]);
+        fixture.receive::<2>();
+        fixture.broker.stop(None);
+        while !fixture.broker.is_gone() {
+            fixture.news.recv().unwrap();
+            assert!(fixture.broker.take_notices().is_empty());
         }
-        let received: [String; 6] = scene.receive();
+        let received: [String; 6] = fixture.receive();
         assert!(
             received.iter().all(|it| it.starts_with("down")),
             "{received:?}"
         );
-        assert_eq!(scene.broker.stats().sent, 8);
+        assert_eq!(fixture.broker.stats().sent, 8);
     }
 }

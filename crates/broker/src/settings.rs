@@ -7,6 +7,11 @@ use imqueue_udp_core::Announcement;
 
 use crate::{NoPattern, Selection};
 
+/// The value of a setting is not what was expected.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+#[error("expected {0}")]
+pub struct InvalidValue(&'static str);
+
 /// The name that a broker announces itself under.
 pub const DEFAULT_NAME: &str = "imq-broker";
 
@@ -21,10 +26,10 @@ const INTERVALS: RangeInclusive<f64> = 0.1..=86_400.0;
 /// # Errors
 ///
 /// The text is not valid.
-pub fn name(text: &str) -> Result<String, String> {
+pub fn name(text: &str) -> Result<String, InvalidValue> {
     match Announcement::new(text, "id", "localhost", 1, DEFAULT_INTERVAL, None) {
         Ok(_) => Ok(text.to_owned()),
-        Err(_) => Err("expected 1 to 255 bytes without control characters".to_owned()),
+        Err(_) => Err(InvalidValue("1 to 255 bytes without control characters")),
     }
 }
 
@@ -33,11 +38,11 @@ pub fn name(text: &str) -> Result<String, String> {
 /// # Errors
 ///
 /// The text is not valid.
-pub fn interval(text: &str) -> Result<Duration, String> {
+pub fn interval(text: &str) -> Result<Duration, InvalidValue> {
     let seconds = text.parse().ok().filter(|it| INTERVALS.contains(it));
     seconds
         .map(Duration::from_secs_f64)
-        .ok_or_else(|| "expected seconds, from 0.1 to 86400".to_owned())
+        .ok_or(InvalidValue("seconds, from 0.1 to 86400"))
 }
 
 /// A port.
@@ -45,9 +50,9 @@ pub fn interval(text: &str) -> Result<Duration, String> {
 /// # Errors
 ///
 /// The text is not valid.
-pub fn port(text: &str) -> Result<u16, String> {
+pub fn port(text: &str) -> Result<u16, InvalidValue> {
     let port = text.parse().ok().filter(|port| *port != 0);
-    port.ok_or_else(|| "expected a port from 1 to 65535".to_owned())
+    port.ok_or(InvalidValue("a port from 1 to 65535"))
 }
 
 /// Yes or no, also as `true`, `on` or `1`.
@@ -55,11 +60,11 @@ pub fn port(text: &str) -> Result<u16, String> {
 /// # Errors
 ///
 /// The text is not valid.
-pub fn yes_or_no(text: &str) -> Result<bool, String> {
+pub fn yes_or_no(text: &str) -> Result<bool, InvalidValue> {
     match text.to_ascii_lowercase().as_str() {
         "1" | "yes" | "true" | "on" => Ok(true),
         "0" | "no" | "false" | "off" => Ok(false),
-        _ => Err("expected yes or no (or 1, true, on, 0, false, off)".to_owned()),
+        _ => Err(InvalidValue("yes or no (or 1, true, on, 0, false, off)")),
     }
 }
 
@@ -81,7 +86,12 @@ mod tests {
     #[test]
     fn says_what_was_expected() {
         assert_eq!(interval("0.5"), Ok(Duration::from_millis(500)));
-        assert!(interval("0.01").unwrap_err().contains("from 0.1 to 86400"));
+        assert!(
+            interval("0.01")
+                .unwrap_err()
+                .0
+                .contains("from 0.1 to 86400")
+        );
         assert_eq!((port("6379"), yes_or_no("ON")), (Ok(6379), Ok(true)));
         assert!(port("0").is_err() && yes_or_no("perhaps").is_err());
         assert!(name("mine").is_ok() && name("a\tb").is_err());

@@ -1,26 +1,22 @@
-//! The part of Redis' module API that is needed: the functions of Redis, and those that it calls.
+//! The part of Redis' module API (redismodule.h) that is needed. The crate `redis-module` would need libclang.
 //!
 //! Redis passes a context to each call. It begins with a function that finds the others by name. Valkey uses
 //! the same names. Call all of them only on Redis' main thread.
 
-use std::ffi::{CStr, CString, c_char, c_int, c_void};
+use std::ffi::{CStr, CString, c_char, c_int};
 use std::marker::PhantomData;
-use std::panic::{self, AssertUnwindSafe};
 use std::slice;
 use std::sync::OnceLock;
 
-use imqueue_udp_net::{Level, panic_text};
+use imqueue_udp_net::Level;
 
-use crate::module::{self, ModuleKind};
-
-use self::functions::{Functions, RawEvent, RedisString, Reply};
+use self::functions::{EventFn, Functions, RedisString, Reply};
+pub(crate) use self::functions::{OK, RawEvent};
 
 pub use self::functions::{Arguments, Context};
 
 mod functions;
 
-const OK: c_int = 0;
-const ERROR: c_int = 1;
 const API_VERSION: c_int = 1;
 
 const IS_REPLICA: c_int = 1 << 3;
@@ -31,36 +27,14 @@ const IS_LOADING_ASIDE: c_int = 1 << 23;
 /// If a module does not set this option, Redis ignores `repl-diskless-load swapdb`.
 const HANDLES_LOADING_ASIDE: c_int = 1 << 2;
 
-const PERSISTENCE: u64 = 1;
-const LOADING: u64 = 3;
-const SHUTDOWN: u64 = 5;
-const CRON: u64 = 8;
-
-/// The main thread saves. Saving by a child process has other numbers.
-const SAVE_STARTS: u64 = 2;
-const APPEND_ONLY_SAVE_STARTS: u64 = 5;
-const SAVE_ENDS: u64 = 3;
-const SAVE_FAILS: u64 = 4;
-
-/// Smaller numbers say that loading begins: a dump, an append-only file, or the data of a master.
-const LOADING_ENDS: u64 = 3;
-
-/// What happens in Redis.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Event {
-    /// The main thread begins to save, and answers nobody until it is done.
-    Saving,
-    /// The main thread begins to load data. A replica may go on answering meanwhile.
-    Loading,
-    /// The main thread has ended saving.
-    Done,
-    /// Redis' timer, ten times a second by default.
-    Cron,
-    Shutdown,
-}
+/// The type of an error reply.
+const ERROR_REPLY: c_int = 1;
 
 /// The functions of Redis. They stay at their addresses while Redis runs.
 static FUNCTIONS: OnceLock<Functions> = OnceLock::new();
+
+#[derive(Debug, Eq, PartialEq)]
+pub(crate) struct ErrorReply(pub(crate) String);
 
 /// Redis, during one of its calls.
 pub(crate) struct Server<'a> {
@@ -73,7 +47,7 @@ impl Server<'_> {
     /// # Safety
     ///
     /// Redis has passed `context` to the current call, and `Self` is dropped before that call ends.
-    unsafe fn new(context: *mut Context) -> Option<Self> {
+    pub(crate) unsafe fn new(context: *mut Context) -> Option<Self> {
         let find = || {
             // SAFETY: promised by the caller.
             let found = unsafe { Functions::find(context) }?;
@@ -140,6 +114,40 @@ impl Server<'_> {
         }
     }
 
+    /// Runs a script that replies with two strings. Its writes reach the AOF and the replicas.
+    pub(crate) fn eval(&self, args: [&str; 6]) -> Result<[String; 2], ErrorReply> {
+        let args = args.map(|arg| CString::new(arg).unwrap_or_default());
+        let [a, b, c, d, e, f] = args.each_ref().map(|arg| arg.as_ptr());
+        // `!` replicates a command. Redis 6 does that for a script anyway, and crashes if it is asked to.
+        let [version] = self.info(c"server", [c"redis_version"]);
+        let format = if version.is_some_and(|it| it.starts_with("6.")) {
+            c"cccccc"
+        } else {
+            c"!cccccc"
+        };
+        // SAFETY: the format is for six texts; for the rest, see above.
+        unsafe {
+            let (eval, format) = (c"EVAL".as_ptr(), format.as_ptr());
+            let reply = (self.functions.call)(self.context, eval, format, a, b, c, d, e, f);
+            if reply.is_null() {
+                return Err(ErrorReply("EVAL is not available".to_owned()));
+            }
+            let text = |reply| self.text(reply).unwrap_or_default();
+            let result = match (self.functions.reply_type)(reply) {
+                ERROR_REPLY => Err(ErrorReply(text(reply))),
+                _ => Ok([0, 1].map(|index| text((self.functions.reply_element)(reply, index)))),
+            };
+            (self.functions.free_reply)(reply);
+            result
+        }
+    }
+
+    /// Whether a module may write. During `CLIENT PAUSE` or a failover, a write would crash Redis.
+    pub(crate) fn may_write(&self) -> bool {
+        // SAFETY: it has no arguments.
+        !self.is_replica() && unsafe { (self.functions.is_paused)() } == 0
+    }
+
     /// # Safety
     ///
     /// `reply` is null, or a reply that was not freed.
@@ -190,7 +198,7 @@ impl Server<'_> {
     }
 
     /// Registers the module. Returns `false` if there is already one with this name.
-    fn register(&self, name: &'static CStr) -> bool {
+    pub(crate) fn register(&self, name: &'static CStr) -> bool {
         // SAFETY: the context is that of a module that is being loaded, and the name lives for ever.
         unsafe {
             let is_free = (self.functions.is_name_busy)(name.as_ptr()) == 0;
@@ -203,7 +211,7 @@ impl Server<'_> {
         }
     }
 
-    fn subscribe(&self, id: u64) -> bool {
+    pub(crate) fn subscribe(&self, id: u64, on_event: EventFn) -> bool {
         let event = RawEvent { id, version: 1 };
         // SAFETY: the function is one for events.
         unsafe { (self.functions.subscribe)(self.context, event, on_event) == OK }
@@ -212,7 +220,7 @@ impl Server<'_> {
     /// # Safety
     ///
     /// `arguments` are `count` strings of Redis.
-    unsafe fn strings(&self, arguments: Arguments, count: c_int) -> Vec<String> {
+    pub(crate) unsafe fn strings(&self, arguments: Arguments, count: c_int) -> Vec<String> {
         let count = usize::try_from(count).unwrap_or(0);
         if count == 0 {
             return Vec::new();
@@ -243,118 +251,10 @@ unsafe fn to_string(text: *const c_char, length: usize) -> Option<String> {
     Some(String::from_utf8_lossy(bytes).into_owned())
 }
 
-/// Loads a module: what [`export!`](crate::export) calls.
-///
-/// # Safety
-///
-/// The arguments must be those that Redis passes to `RedisModule_OnLoad`.
-pub unsafe fn load<K: ModuleKind>(
-    context: *mut Context,
-    arguments: Arguments,
-    count: c_int,
-) -> c_int {
-    // SAFETY: promised by the caller.
-    let Some(server) = (unsafe { Server::new(context) }) else {
-        // This Redis is too old, and lacks a function. Without the functions, nothing can be logged.
-        return ERROR;
-    };
-    guarded(&server, ERROR, || {
-        if !server.register(K::NAME) {
-            // Redis does not start, and does not log why.
-            server.log(Level::Error, &duplicate_message(K::NAME));
-            return ERROR;
-        }
-        // SAFETY: promised by the caller.
-        let arguments = unsafe { server.strings(arguments, count) };
-        // Subscribe last: old versions of Redis keep the subscriptions of a module that fails to load.
-        if let Err(error) = module::load::<K>(&server, &arguments) {
-            server.log(Level::Error, &format!("not loaded: {error}"));
-            return ERROR;
-        }
-        for event in [PERSISTENCE, LOADING, SHUTDOWN, CRON] {
-            server.subscribe(event);
-        }
-        OK
-    })
-}
-
-/// Unloads a module: what [`export!`](crate::export) calls.
-///
-/// # Safety
-///
-/// The argument must be the one that Redis passes to `RedisModule_OnUnload`.
-pub unsafe fn unload(context: *mut Context) -> c_int {
-    // SAFETY: promised by the caller.
-    if let Some(server) = unsafe { Server::new(context) } {
-        guarded(&server, (), || module::unload(&server));
-    }
-    OK
-}
-
-unsafe extern "C" fn on_event(
-    context: *mut Context,
-    event: RawEvent,
-    kind: u64,
-    _data: *mut c_void,
-) {
-    let event = match (event.id, kind) {
-        (PERSISTENCE, SAVE_STARTS | APPEND_ONLY_SAVE_STARTS) => Event::Saving,
-        // A child process that saves gets these events, too. It must not lock anything.
-        (PERSISTENCE, SAVE_ENDS | SAVE_FAILS) if !module::is_child() => Event::Done,
-        (LOADING, kind) if kind < LOADING_ENDS => Event::Loading,
-        (SHUTDOWN, _) => Event::Shutdown,
-        (CRON, _) => Event::Cron,
-        _ => return,
-    };
-    // SAFETY: Redis has just called with this context.
-    if let Some(server) = unsafe { Server::new(context) } {
-        guarded(&server, (), || module::handle(&server, event));
-    }
-}
-
-/// Calls `act`, and logs a panic. Otherwise the panic would end Redis.
-fn guarded<T>(server: &Server<'_>, otherwise: T, act: impl FnOnce() -> T) -> T {
-    caught(act).unwrap_or_else(|message| {
-        server.log(
-            Level::Error,
-            &format!("this module has a bug, but keeps running. Please report this: {message}"),
-        );
-        otherwise
-    })
-}
-
-fn caught<T>(act: impl FnOnce() -> T) -> Result<T, String> {
-    // The data that `act` changes is used further, even if a change is not complete.
-    panic::catch_unwind(AssertUnwindSafe(act)).map_err(|panic| panic_text(&*panic).to_owned())
-}
-
-fn duplicate_message(name: &CStr) -> String {
-    let name = name.to_string_lossy();
-    format!(
-        "{name} is not loaded: Redis already has a module of that name. Keep only one `loadmodule` \
-        of {name} in redis.conf and on the command line. Before `MODULE LOAD`, call \
-        `MODULE UNLOAD {name}`"
-    )
-}
-
 /// The version of this crate as one number: 1.2.3 is 10203.
 fn module_version() -> c_int {
     let parts = env!("CARGO_PKG_VERSION").split('.');
     parts.fold(0, |sum, part| {
         sum * 100 + part.parse::<c_int>().unwrap_or(0)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_panic_is_caught() {
-        assert_eq!(caught(|| 7), Ok(7));
-        assert_eq!(
-            caught(|| panic!("on {}", "purpose")),
-            Err::<(), _>("on purpose".to_owned())
-        );
-    }
 }

@@ -4,7 +4,7 @@
 //! A module implements [`ModuleKind`], which says where the announcements go. [`export!`] gives Redis the
 //! two functions that it looks for in a module. The rest is here:
 //!
-//! - `ffi.rs`: the functions of Redis, the functions that Redis calls, and all unsafe code for them;
+//! - `ffi.rs`: the functions of Redis; `entry.rs`: the functions that Redis calls;
 //! - `module.rs`: runs on Redis' main thread, and records the state of Redis five times a second;
 //! - `watch.rs`: a thread that reads this state, and announces Redis if it can be used. It can send `down`
 //!   even if the main thread hangs;
@@ -34,12 +34,14 @@
 
 #![cfg(unix)]
 
+mod entry;
 mod ffi;
 mod module;
 mod settings;
 mod watch;
 
-pub use ffi::{Arguments, Context, load, unload};
+pub use entry::{load, unload};
+pub use ffi::{Arguments, Context};
 pub use module::ModuleKind;
 pub use settings::Options;
 pub use watch::{Audience, Handle};

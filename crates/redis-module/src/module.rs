@@ -1,20 +1,21 @@
 //! Runs on Redis' main thread, and records the state of Redis. `watch.rs` does the rest.
 
 use std::any::Any;
+use std::env;
 use std::error::Error;
 use std::ffi::{CStr, CString};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
-use std::{env, process};
 
-use imqueue_broker::LEAVING_KEY;
+use imqueue_broker::drain::{LEAVING_KEY, RECOVERY_INTERVAL, recover_args, recovery_report};
+use imqueue_broker::{HealthStatus, broker_id};
 use imqueue_udp_core::Transport;
 use imqueue_udp_net::Level;
+use uuid::Uuid;
 
-use crate::ffi::{Event, Server};
+use crate::ffi::{ErrorReply, Server};
 use crate::settings::{Options, Settings};
-use crate::watch::{Audience, Handle, State, Watch};
+use crate::watch::{Audience, Ending, Handle, State, Watch};
 
 /// What differs between the modules: their names, and where their announcements go.
 pub trait ModuleKind: Sized + Send + 'static {
@@ -36,9 +37,6 @@ pub trait ModuleKind: Sized + Send + 'static {
 /// able to set it again.
 static MODULE: Mutex<Option<Module>> = Mutex::new(None);
 
-/// The process that loaded the module. Its child processes, which save data, have the module, too.
-static PROCESS: AtomicU32 = AtomicU32::new(0);
-
 /// How often the state of Redis is read. That takes some tens of microseconds.
 const PERIOD: Duration = Duration::from_millis(200);
 
@@ -48,71 +46,70 @@ struct Module {
     watch: Watch,
     settings: Settings,
     state_read_at: Option<Instant>,
+    recover_at: Instant,
+    recovery_cursor: String,
+    last_recovery_report: Option<String>,
 }
 
 /// Starts the module, before it gets any events.
-pub(crate) fn load<K: ModuleKind>(server: &Server<'_>, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn load<K: ModuleKind>(
+    server: &Server<'_>,
+    arguments: &[String],
+) -> Result<(), Box<dyn Error>> {
     let environment = |name: &str| Some(env::var_os(name)?.to_string_lossy().into_owned());
     let mut options = Options::new(arguments, environment);
     let settings = Settings::read(&mut options);
-    let watch = Watch::start(&settings, K::AUDIENCE);
+    let [run_id] = server.info(c"server", [c"run_id"]);
+    let watch = Watch::start(
+        &settings,
+        K::AUDIENCE,
+        broker_id(run_id.as_deref(), Uuid::nil()),
+    );
     let watch = watch.map_err(|error| format!("cannot start a thread: {error}"))?;
-    let kind = K::start(&mut options, watch.handle());
-    let kind = kind.map_err(|error| error.to_string())?;
+    let kind = K::start(&mut options, watch.handle())?;
     for warning in options.finish() {
         server.log(Level::Warn, &warning);
     }
-    PROCESS.store(process::id(), Ordering::Relaxed);
     let module = Module {
         _kind: Box::new(kind),
         watch,
         settings,
         state_read_at: None,
+        recover_at: Instant::now(),
+        recovery_cursor: "0".to_owned(),
+        last_recovery_report: None,
     };
     *MODULE.lock().unwrap_or_else(PoisonError::into_inner) = Some(module);
     Ok(())
 }
 
-/// Sends `down`, and stops the module.
-pub(crate) fn unload(server: &Server<'_>) {
+pub(crate) fn end(server: &Server<'_>, ending: Ending) {
     let module = MODULE.lock().unwrap_or_else(PoisonError::into_inner).take();
     if let Some(Module { _kind, watch, .. }) = module {
-        for (level, line) in watch.end() {
+        for (level, line) in watch.end(ending) {
             server.log(level, &line);
         }
     }
 }
 
-pub(crate) fn is_child() -> bool {
-    PROCESS.load(Ordering::Relaxed) != process::id()
-}
-
-pub(crate) fn handle(server: &Server<'_>, event: Event) {
-    match event {
-        Event::Loading if !server.is_loading() => {}
-        Event::Saving | Event::Loading => with_module(|module| module.watch.busy()),
-        Event::Done => with_module(|module| module.watch.done()),
-        Event::Cron => with_module(|module| module.cron(server)),
-        Event::Shutdown => unload(server),
-    }
-}
-
-/// Does nothing during another call of this function. Redis never makes nested calls.
-fn with_module(act: impl FnOnce(&mut Module)) {
+/// Reads the state of Redis, if that is due. Does nothing inside another call of itself.
+pub(crate) fn tick(server: &Server<'_>) {
     let mut slot = match MODULE.try_lock() {
         Ok(slot) => slot,
         Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
         Err(TryLockError::WouldBlock) => return,
     };
     if let Some(module) = &mut *slot {
-        act(module);
+        module.tick(server);
     }
 }
 
 impl Module {
-    fn cron(&mut self, server: &Server<'_>) {
-        // `state()` does not see that Redis is loading its data.
-        if server.is_loading() || self.state_read_at.is_some_and(|at| at.elapsed() < PERIOD) {
+    fn tick(&mut self, server: &Server<'_>) {
+        if server.is_loading() {
+            return self.watch.set_state(State::NotReady(HealthStatus::Loading));
+        }
+        if self.state_read_at.is_some_and(|at| at.elapsed() < PERIOD) {
             return;
         }
         self.state_read_at = Some(Instant::now());
@@ -120,28 +117,44 @@ impl Module {
         for (level, line) in self.watch.lines() {
             server.log(level, &line);
         }
+        if self.recover_at <= Instant::now() && server.may_write() {
+            self.recover(server);
+        }
+    }
+
+    /// Puts back what a killed drain has staged.
+    fn recover(&mut self, server: &Server<'_>) {
+        self.recover_at = Instant::now() + RECOVERY_INTERVAL;
+        let report = match server.eval(recover_args(&self.recovery_cursor)) {
+            Ok([cursor, count]) => {
+                self.recovery_cursor = cursor;
+                recovery_report(&count)
+            }
+            Err(ErrorReply(error)) => Some(format!(
+                "if a drain is killed, this module cannot put its messages back: {error}"
+            )),
+        };
+        if report != self.last_recovery_report {
+            self.last_recovery_report = report.inspect(|text| server.log(Level::Warn, text));
+        }
     }
 
     fn state(&self, server: &Server<'_>) -> State {
-        let silent = |level, reason: &str| State::Silent(level, reason.to_owned());
+        let stopped = |cause: &str| State::NotReady(HealthStatus::Stopped(cause.to_owned()));
         let [id, shutdown] = server.info(c"server", [c"run_id", c"shutdown_in_milliseconds"]);
         if shutdown.is_some() {
-            return silent(Level::Info, "it is shutting down");
+            return stopped("it is shutting down");
         }
         let key = CString::new(LEAVING_KEY).unwrap_or_default();
         if id.is_some() && server.get(&key) == id {
-            return State::Leaving;
+            return State::NotReady(HealthStatus::Leaving);
         }
         if server.is_replica() && !self.settings.replicas {
-            let reason = "it is a replica, which refuses writes (set REDIS_BROADCAST_REPLICAS=1 \
-                          to announce it anyway)";
-            return silent(Level::Info, reason);
+            return State::NotReady(HealthStatus::Replica);
         }
         if refuses_writes(server) {
-            return silent(
-                Level::Error,
-                "it refuses writes since it could not save its data",
-            );
+            let cause = "it refuses writes since it could not save its data";
+            return State::NotReady(HealthStatus::Refused(cause.to_owned()));
         }
         let port = |name| server.config(name)?.parse().ok().filter(|port| *port != 0);
         let plain = port(c"port").map(|port| (port, Transport::Plain));
@@ -153,8 +166,7 @@ impl Module {
         };
         match port {
             Some((port, transport)) => State::Serving(port, transport),
-            None => silent(
-                Level::Warn,
+            None => stopped(
                 "CONFIG GET shows no port to announce: check the settings port, tls-port and \
                  REDIS_BROADCAST_TLS. If CONFIG is renamed, use imq-announcer instead",
             ),

@@ -1,5 +1,5 @@
 //! A thread that announces Redis. Redis' main thread records the state of Redis, and this thread reads it. If
-//! the state is old, the main thread hangs, and this thread sends `down`.
+//! the state is old, the main thread hangs, and this thread pauses the heartbeats.
 
 use std::io::{self, Read, Write};
 use std::mem;
@@ -12,11 +12,13 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use imqueue_broker::{
-    Address, AddressError, Broker, Selection, address_towards, broadcast_addresses, is_listened_on,
+    Address, AddressError, Broker, HealthStatus, LogLine, RESPONSE_TIMEOUT, Selection,
+    address_towards, broadcast_addresses, is_listened_on,
 };
 use imqueue_udp_core::Transport;
 use imqueue_udp_net::{Destination, Level, spawn_without_signals};
 use signal_hook_registry::SigId;
+use uuid::Uuid;
 
 use crate::settings::Settings;
 
@@ -29,18 +31,21 @@ pub enum Audience {
     Hosts,
 }
 
-/// A line for Redis' log.
-pub(crate) type Line = (Level, String);
-
 /// The state of Redis.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum State {
     /// It serves clients on this port.
     Serving(u16, Transport),
-    /// Its messages are being moved to another Redis.
-    Leaving,
-    /// Services cannot use it, for this reason.
-    Silent(Level, String),
+    NotReady(HealthStatus),
+}
+
+/// Why the module ends.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Ending {
+    /// Redis stops, so `down` is sent.
+    Shutdown,
+    /// Redis goes on.
+    Unload,
 }
 
 /// The signals that stop Redis. Its own handlers get them, too, and act up to 0.1 s later.
@@ -49,20 +54,14 @@ const SIGNALS: [i32; 2] = [libc::SIGTERM, libc::SIGINT];
 /// How often the thread looks whether this host has other addresses now.
 const PERIOD: Duration = Duration::from_millis(250);
 
-/// If Redis saves or loads data for this time, it is no longer announced.
-const MAX_BUSY: Duration = Duration::from_millis(20);
-
-/// The main thread records the state five times a second. If it has not done so for this time, it hangs.
-const HANGING: Duration = Duration::from_secs(5);
-
 /// How long Redis may take to stop after a signal. If it still serves clients later, it is announced again.
-const STOPS_WITHIN: Duration = Duration::from_secs(1);
+const SIGNAL_GRACE: Duration = Duration::from_secs(1);
 
 /// Before Redis stops, `down` is sent three times, or less often if that takes longer than this.
-const REPEATED: Duration = Duration::from_millis(50);
+const DOWN_BUDGET: Duration = Duration::from_millis(50);
 
 /// How long Redis waits for the last `down`, in case the network thread does not run.
-const PATIENCE: Duration = Duration::from_millis(500);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// With this, the main thread controls the announcing thread.
 #[derive(Debug)]
@@ -78,37 +77,35 @@ pub struct Handle(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    notes: Mutex<Notes>,
+    mailbox: Mutex<Mailbox>,
     /// A byte that is written here wakes the thread.
     wake_socket: UnixStream,
     was_signaled: AtomicBool,
 }
 
 #[derive(Debug)]
-struct Notes {
+struct Mailbox {
     state: State,
     /// When the main thread last recorded the state.
     recorded_at: Instant,
-    /// Since when the main thread has been saving or loading data.
-    busy_since: Option<Instant>,
     /// The hosts to announce to, if they have changed.
     hosts: Option<Vec<IpAddr>>,
-    lines: Vec<Line>,
-    must_stop: bool,
+    lines: Vec<LogLine>,
+    ending: Option<Ending>,
 }
 
 impl Watch {
-    pub(crate) fn start(settings: &Settings, audience: Audience) -> io::Result<Self> {
+    pub(crate) fn start(settings: &Settings, audience: Audience, id: Uuid) -> io::Result<Self> {
         let (wake_socket, wakeups) = UnixStream::pair()?;
         wake_socket.set_nonblocking(true)?;
         let shared = Arc::new(Shared {
-            notes: Mutex::new(Notes {
-                state: State::Silent(Level::Info, "it is starting".to_owned()),
+            mailbox: Mutex::new(Mailbox {
+                state: State::NotReady(HealthStatus::Starting),
                 recorded_at: Instant::now(),
-                busy_since: None,
+
                 hosts: None,
                 lines: Vec::new(),
-                must_stop: false,
+                ending: None,
             }),
             wake_socket,
             was_signaled: AtomicBool::new(false),
@@ -123,11 +120,12 @@ impl Watch {
                 waker,
             ),
             audience,
+            id,
             port: settings.port,
             selection: settings.selection.clone(),
             hosts: Vec::new(),
             signaled_at: None,
-            last_line: Some((Level::Info, "not announced: it is starting".to_owned())),
+            last_line: None,
             shared: Arc::clone(&shared),
         };
         if audience == Audience::Networks {
@@ -149,57 +147,46 @@ impl Watch {
 
     /// Records the state of Redis.
     pub(crate) fn set_state(&self, state: State) {
-        let mut notes = self.shared.notes();
-        (notes.recorded_at, notes.busy_since) = (Instant::now(), None);
-        if notes.state != state {
-            notes.state = state;
+        let mut mailbox = self.shared.mailbox();
+        mailbox.recorded_at = Instant::now();
+        if mailbox.state != state {
+            mailbox.state = state;
             self.shared.wake();
         }
     }
 
-    /// The main thread begins with something that may take long.
-    pub(crate) fn busy(&self) {
-        self.shared.notes().busy_since = Some(Instant::now());
-        self.shared.wake();
+    pub(crate) fn lines(&self) -> Vec<LogLine> {
+        mem::take(&mut self.shared.mailbox().lines)
     }
 
-    /// The main thread has ended that.
-    pub(crate) fn done(&self) {
-        self.shared.notes().busy_since = None;
-    }
-
-    pub(crate) fn lines(&self) -> Vec<Line> {
-        mem::take(&mut self.shared.notes().lines)
-    }
-
-    /// Sends `down`, and ends the thread.
-    pub(crate) fn end(self) -> Vec<Line> {
+    /// Ends the thread.
+    pub(crate) fn end(self, ending: Ending) -> Vec<LogLine> {
         for signal in &self.signals {
             signal_hook_registry::unregister(*signal);
         }
-        self.shared.notes().must_stop = true;
+        self.shared.mailbox().ending = Some(ending);
         self.shared.wake();
         self.thread.join().ok();
-        mem::take(&mut self.shared.notes().lines)
+        mem::take(&mut self.shared.mailbox().lines)
     }
 }
 
 impl Handle {
     /// From now on, Redis is announced only to these hosts. New ones get an announcement at once.
     pub fn set_destinations(&self, hosts: Vec<IpAddr>) {
-        self.0.notes().hosts = Some(hosts);
+        self.0.mailbox().hosts = Some(hosts);
         self.0.wake();
     }
 
     /// Adds a line to Redis' log.
     pub fn log(&self, level: Level, message: String) {
-        self.0.notes().lines.push((level, message));
+        self.0.mailbox().lines.push((level, message));
     }
 }
 
 impl Shared {
-    fn notes(&self) -> MutexGuard<'_, Notes> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn mailbox(&self) -> MutexGuard<'_, Mailbox> {
+        self.mailbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn wake(&self) {
@@ -225,6 +212,7 @@ fn wake_on(signal: i32, shared: &Arc<Shared>) -> io::Result<SigId> {
 
 struct AnnouncerThread {
     broker: Broker,
+    id: Uuid,
     audience: Audience,
     /// The UDP port of the services.
     port: u16,
@@ -233,27 +221,25 @@ struct AnnouncerThread {
     /// When a signal came.
     signaled_at: Option<Instant>,
     /// The last line in the log that says whether Redis is announced.
-    last_line: Option<Line>,
+    last_line: Option<LogLine>,
     shared: Arc<Shared>,
 }
 
 impl AnnouncerThread {
     fn run(mut self, mut wakeups: UnixStream) {
+        wakeups.set_read_timeout(Some(PERIOD)).ok();
         loop {
             self.update(Instant::now());
-            let notes = self.shared.notes();
-            let (must_stop, is_busy) = (notes.must_stop, notes.busy_since.is_some());
-            drop(notes);
-            if must_stop {
-                break;
+            let ending = self.shared.mailbox().ending;
+            match ending {
+                None => wait(&mut wakeups),
+                Some(Ending::Unload) => return,
+                Some(Ending::Shutdown) => break,
             }
-            let pause = if is_busy { MAX_BUSY } else { PERIOD };
-            wakeups.set_read_timeout(Some(pause)).ok();
-            wait(&mut wakeups);
         }
         let now = Instant::now();
-        self.broker.stop(Some(now + REPEATED));
-        while !self.broker.is_gone() && now.elapsed() < PATIENCE {
+        self.broker.stop(Some(now + DOWN_BUDGET));
+        while !self.broker.is_gone() && now.elapsed() < SHUTDOWN_TIMEOUT {
             wait(&mut wakeups);
             self.report();
         }
@@ -263,54 +249,31 @@ impl AnnouncerThread {
         if self.shared.was_signaled.swap(false, Ordering::SeqCst) {
             self.signaled_at = Some(now);
         }
-        let mut notes = self.shared.notes();
-        if let Some(hosts) = notes.hosts.take() {
+        let mut mailbox = self.shared.mailbox();
+        if let Some(hosts) = mailbox.hosts.take() {
             let to = |ip: &IpAddr| Destination::from(SocketAddr::new(*ip, self.port));
             self.broker.set_destinations(hosts.iter().map(to).collect());
             self.hosts = hosts;
         }
-        let state = current_state(&notes, now, self.signaled_at);
-        drop(notes);
-        let result = match state {
-            State::Leaving => {
-                self.broker.leave();
-                Err((Level::Info, "it is being drained".to_owned()))
-            }
-            State::Silent(level, reason) => {
-                self.broker.stop(None);
-                Err((level, reason))
-            }
-            State::Serving(port, transport) => self.announce(port, transport),
-        };
-        let line = match result {
-            Ok(()) if self.broker.addresses().is_empty() => None,
-            Ok(()) => {
-                let (addresses, id) = (self.broker.addresses().join(", "), self.broker.id());
-                Some((Level::Info, format!("announced at {addresses} as {id}")))
-            }
-            Err((level, reason)) => Some((level, format!("not announced: {reason}"))),
+        let state = current_state(&mailbox, now, self.signaled_at);
+        drop(mailbox);
+        let line = match state {
+            State::NotReady(status) => self.broker.withdraw(&status),
+            State::Serving(port, transport) => match self.addresses(port) {
+                Ok(addresses) => self.broker.announce(self.id, &addresses, transport),
+                Err(error)
+                    if error.keeps_old_addresses() && !self.broker.addresses().is_empty() =>
+                {
+                    self.last_line.clone()
+                }
+                Err(error) => self.broker.withdraw(&error.to_status("")),
+            },
         };
         if self.last_line != line {
-            self.shared.notes().lines.extend(line.clone());
+            self.shared.mailbox().lines.extend(line.clone());
             self.last_line = line;
         }
         self.report();
-    }
-
-    fn announce(&mut self, port: u16, transport: Transport) -> Result<(), Line> {
-        let addresses = match self.addresses(port) {
-            Ok(addresses) => addresses,
-            // If the addresses cannot be found out now, keep the announced ones.
-            Err(error) if error.keeps_old_addresses() && !self.broker.addresses().is_empty() => {
-                return Ok(());
-            }
-            Err(error) => {
-                self.broker.stop(None);
-                return Err((Level::Warn, error.to_string()));
-            }
-        };
-        let announced = self.broker.announce(&addresses, transport);
-        announced.map(drop).map_err(|error| (Level::Error, error))
     }
 
     /// Where services reach this Redis.
@@ -353,9 +316,9 @@ impl AnnouncerThread {
 
     /// Writes what the announcers report to Redis' log.
     fn report(&mut self) {
-        let lines = self.broker.lines().into_iter();
-        let lines = lines.map(|(level, _, line)| (level, line));
-        self.shared.notes().lines.extend(lines);
+        let lines = self.broker.take_notices().into_iter();
+        let lines = lines.map(|notice| (notice.level(), notice.to_string()));
+        self.shared.mailbox().lines.extend(lines);
     }
 }
 
@@ -366,21 +329,16 @@ fn wait(wakeups: &mut UnixStream) {
 }
 
 /// The state of Redis now, from what the main thread has recorded.
-fn current_state(notes: &Notes, now: Instant, signaled_at: Option<Instant>) -> State {
-    let silent = |level, reason: &str| State::Silent(level, reason.to_owned());
-    if signaled_at.is_some_and(|at| notes.recorded_at < at + STOPS_WITHIN) {
-        return silent(Level::Info, "it got a signal to stop");
+fn current_state(mailbox: &Mailbox, now: Instant, signaled_at: Option<Instant>) -> State {
+    if signaled_at.is_some_and(|at| mailbox.recorded_at < at + SIGNAL_GRACE) {
+        return State::NotReady(HealthStatus::Stopped("it got a signal to stop".to_owned()));
     }
-    if notes
-        .busy_since
-        .is_some_and(|since| now - since >= MAX_BUSY)
+    if matches!(mailbox.state, State::Serving(..))
+        && now.saturating_duration_since(mailbox.recorded_at) >= RESPONSE_TIMEOUT
     {
-        return silent(Level::Info, "it is saving or loading its data");
+        return State::NotReady(HealthStatus::Hanging(RESPONSE_TIMEOUT));
     }
-    if now.saturating_duration_since(notes.recorded_at) >= HANGING {
-        return silent(Level::Warn, "it hangs");
-    }
-    notes.state.clone()
+    mailbox.state.clone()
 }
 
 #[cfg(test)]
@@ -391,29 +349,25 @@ mod tests {
     fn a_redis_that_does_not_serve_is_not_announced() {
         let start = Instant::now();
         let serving = State::Serving(6379, Transport::Plain);
-        let mut notes = Notes {
+        let mut mailbox = Mailbox {
             state: serving.clone(),
             recorded_at: start,
-            busy_since: None,
+
             hosts: None,
             lines: Vec::new(),
-            must_stop: false,
+            ending: None,
         };
         let ms = Duration::from_millis;
-        let is_serving =
-            |notes: &Notes, now, signal| current_state(notes, start + ms(now), signal) == serving;
+        let is_serving = |mailbox: &Mailbox, now, signal| {
+            current_state(mailbox, start + ms(now), signal) == serving
+        };
 
-        assert!(is_serving(&notes, 4_999, None));
-        assert!(!is_serving(&notes, 5_000, None));
-
-        notes.busy_since = Some(start);
-        assert!(is_serving(&notes, 19, None));
-        assert!(!is_serving(&notes, 20, None));
+        assert!(is_serving(&mailbox, 4_999, None));
+        assert!(!is_serving(&mailbox, 5_000, None));
 
         // After a signal it is not announced, unless it still serves clients after a second.
-        notes.busy_since = None;
-        assert!(!is_serving(&notes, 100, Some(start)));
-        notes.recorded_at = start + ms(1000);
-        assert!(is_serving(&notes, 1000, Some(start)));
+        assert!(!is_serving(&mailbox, 100, Some(start)));
+        mailbox.recorded_at = start + ms(1000);
+        assert!(is_serving(&mailbox, 1000, Some(start)));
     }
 }

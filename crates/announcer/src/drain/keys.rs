@@ -1,113 +1,152 @@
-//! The names of keys that a drain reads and writes.
+//! How @imqueue names its keys and connections, and what its messages look like.
+//!
+//! This mirrors `send`, `readSafe`, `pack` and `getChannelName` in `RedisQueue.ts` of @imqueue/core.
+//! `__test__/fixtures/keys.json` has examples from all versions.
 
-use std::time::SystemTime;
+use imqueue_broker::drain::STAGED_PREFIX;
 
-use uuid::Uuid;
+const DELAYED_SUFFIX: &str = ":delayed";
 
-/// The key of messages that were set aside begins with this. A number and the name of their queue follow.
-pub(super) const ASIDE: &str = "imqueue-broker:drain:";
-
-/// The lock. Only the drain that has written this key sets messages aside and moves them.
-pub(super) const LOCK: &str = "imqueue-broker:drain";
-
-/// The longest time until a message is due, in ms: some thousand years. A message can be due at `inf`.
-const LONGEST_DELAY: u128 = 100_000_000_000_000;
-
-/// A message that a worker has taken with safe delivery. It is in a list of its own, whose name is
-/// `QUEUE:worker:ID:EXPIRY`.
-pub(super) struct Lease {
-    pub(super) queue: Vec<u8>,
-    pub(super) expiry: Vec<u8>,
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) enum KeyType {
+    List,
+    SortedSet,
 }
 
-impl Lease {
-    pub(super) fn of(key: &[u8]) -> Option<Self> {
-        let mut parts = key.rsplitn(4, |byte| *byte == b':');
-        let (expiry, _id) = (parts.next()?, parts.next()?);
-        let (worker, queue) = (parts.next()?, parts.next()?);
-        let is_lease =
-            worker == b"worker" && !expiry.is_empty() && expiry.iter().all(u8::is_ascii_digit);
-        is_lease.then(|| Self {
-            queue: queue.to_vec(),
-            expiry: expiry.to_vec(),
+/// What a key is, if it is @imqueue's.
+#[derive(Debug, Eq, PartialEq)]
+pub(super) enum Layout<'a> {
+    /// `PREFIX:NAME`, or `PREFIX:NAME:delayed` for a sorted set.
+    Queue(&'a str),
+    /// A message that a worker has taken with `safeDelivery`: `QUEUE:worker:ID:EXPIRY`. From core 3.4.3,
+    /// the owner `pid:N:host:NAME` stands before the expiry, and the key stays while the handler runs.
+    Lease {
+        queue: &'a str,
+        owner: Option<&'a str>,
+        expiry: u64,
+    },
+    /// A drain has renamed this key.
+    Staged(&'a str),
+}
+
+impl<'a> Layout<'a> {
+    pub(super) fn parse(key: &'a str, key_type: KeyType) -> Option<Self> {
+        if let Some(rest) = key.strip_prefix(STAGED_PREFIX) {
+            return Some(Self::Staged(rest.split_once(':')?.1));
+        }
+        match key_type {
+            KeyType::SortedSet => key.strip_suffix(DELAYED_SUFFIX).map(Self::Queue),
+            KeyType::List => Self::lease(key).or(key.contains(':').then_some(Self::Queue(key))),
+        }
+    }
+
+    fn lease(key: &'a str) -> Option<Self> {
+        // The expiry is a date in ms.
+        let (rest, expiry) = key.rsplit_once(':').filter(|(_, last)| last.len() >= 13)?;
+        let (rest, owner) =
+            split_owner(rest).map_or((rest, None), |(rest, owner)| (rest, Some(owner)));
+        let queue = rest.rsplit_once(':')?.0.strip_suffix(":worker")?;
+        Some(Self::Lease {
+            queue,
+            owner,
+            expiry: expiry.parse().ok()?,
         })
     }
 }
 
-/// The key of a queue that is set aside.
-pub(super) fn aside(number: u128, queue: &[u8]) -> Vec<u8> {
-    [format!("{ASIDE}{number}:").as_bytes(), queue].concat()
+/// The name of a connection of core: `QUEUE:CHANNEL:pid:N:host:NAME`.
+#[derive(Debug)]
+pub(super) struct ClientName {
+    pub(super) queue: String,
+    pub(super) is_reader: bool,
+    pub(super) owner: String,
 }
 
-/// The queue that a key belonged to before it was set aside.
-pub(super) fn queue_of(key: &[u8]) -> Vec<u8> {
-    let rest = key.strip_prefix(ASIDE.as_bytes());
-    let name = rest.and_then(|rest| rest.splitn(2, |byte| *byte == b':').nth(1));
-    name.unwrap_or(key).to_vec()
-}
-
-/// The pattern of all keys with this prefix.
-pub(super) fn pattern(prefix: &str) -> String {
-    let mut pattern = String::new();
-    for letter in prefix.chars() {
-        if r"\*?[]".contains(letter) {
-            pattern.push('\\');
-        }
-        pattern.push(letter);
+impl ClientName {
+    pub(super) fn parse(name: &str) -> Option<Self> {
+        let (rest, owner) = split_owner(name)?;
+        let (queue, channel) = rest.rsplit_once(':')?;
+        Some(Self {
+            queue: queue.to_owned(),
+            is_reader: channel == "reader",
+            owner: owner.to_owned(),
+        })
     }
-    pattern + ":*"
 }
 
-/// The command that wakes services after this time, in ms: they look for delayed messages when such a key
-/// expires.
-pub(super) fn wake(queue: &[u8], after: u128) -> Vec<Vec<u8>> {
-    let queue = queue.strip_suffix(b":delayed").unwrap_or(queue);
-    let key = [queue, format!(":{}:ttl", Uuid::new_v4()).as_bytes()].concat();
-    let after = after.clamp(1, LONGEST_DELAY).to_string().into_bytes();
-    vec![b"SET".to_vec(), key, Vec::new(), b"PX".to_vec(), after]
+fn split_owner(text: &str) -> Option<(&str, &str)> {
+    let at = text[..text.rfind(":host:")?].rfind(":pid:")?;
+    Some((&text[..at], &text[at + 1..]))
 }
 
-/// How many ms it is until a message is due.
-pub(super) fn until(due: &[u8]) -> u128 {
-    let due = str::from_utf8(due).ok().and_then(|due| due.parse().ok());
-    due.map_or(0, |due: f64| (due as u128).saturating_sub(now()))
+/// Whether the two ends of an element are those of a message: JSON with `id`, `message` and `from`, or
+/// gzip (RFC 1952) or zstd (RFC 8878) in which each byte is written as one character.
+pub(super) fn is_message(ends: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(ends);
+    let is_json = text.starts_with(r#"{"id":"#)
+        && text.contains(r#""message":"#)
+        && text.contains(r#""from":"#);
+    is_json || text.starts_with("\u{1f}\u{8b}\u{8}") || text.starts_with("\u{28}\u{b5}\u{2f}\u{fd}")
 }
 
-/// The time as services write it, in ms since 1970.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "services compare the date of a delayed message with their clocks"
-)]
-pub(super) fn now() -> u128 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    since.unwrap_or_default().as_millis()
+/// A key whose expiry makes services look for due messages in this sorted set.
+pub(super) fn timer_key(delayed_key: &str, due: u64) -> String {
+    let queue = delayed_key
+        .strip_suffix(DELAYED_SUFFIX)
+        .unwrap_or(delayed_key);
+    format!("{queue}:{due}:ttl")
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
 
-    #[test]
-    fn only_lists_of_workers_are_leases() {
-        let queue =
-            |key: &[u8]| Lease::of(key).map(|lease| String::from_utf8(lease.queue).unwrap());
-        assert_eq!(
-            queue(b"imq:A:worker:4711-ab:1700000000000"),
-            Some("imq:A".to_owned())
-        );
-        assert_eq!(queue(b"imq:mail:worker:high"), None);
-        assert_eq!(queue(b"imq:mail:worker:a:b"), None);
+    fn examples(part: &str) -> Vec<Value> {
+        let all: Value = include_str!("../../../../__test__/fixtures/keys.json")
+            .parse()
+            .unwrap();
+        all[part].as_array().unwrap().clone()
     }
 
     #[test]
-    fn a_key_that_was_set_aside_has_its_queue_in_its_name() {
-        assert_eq!(queue_of(&aside(17, b"imq:a:b")), b"imq:a:b");
-        assert_eq!(queue_of(b"imq:a"), b"imq:a");
+    fn knows_the_keys_of_all_cores() {
+        for example in examples("keys") {
+            let text = |field| example[field].as_str().unwrap_or_default();
+            let queue = text("queue");
+            let (key_type, original) = match text("type") {
+                "list" => (KeyType::List, queue.to_owned()),
+                "zset" => (KeyType::SortedSet, format!("{queue}:delayed")),
+                _ => continue,
+            };
+            let expected = match text("role") {
+                "queue" | "delayed" => Some(Layout::Queue(queue)),
+                "staged" => Some(Layout::Staged(&original)),
+                "lease" => Some(Layout::Lease {
+                    queue,
+                    owner: example["owner"].as_str(),
+                    expiry: example["expiry"].as_u64().unwrap(),
+                }),
+                _ => None,
+            };
+            assert_eq!(Layout::parse(text("key"), key_type), expected);
+        }
     }
 
     #[test]
-    fn a_prefix_with_special_characters_matches_only_itself() {
-        assert_eq!(pattern("imq-job"), "imq-job:*");
-        assert_eq!(pattern(r"a[b]*?\"), r"a\[b\]\*\?\\:*");
+    fn knows_the_names_of_connections() {
+        for example in examples("connections") {
+            let name = ClientName::parse(example["name"].as_str().unwrap());
+            let found = name.as_ref().map(|it| (&*it.queue, &*it.owner));
+            assert_eq!(
+                found,
+                example["queue"].as_str().zip(example["owner"].as_str())
+            );
+            assert_eq!(
+                name.is_some_and(|it| it.is_reader),
+                example["channel"] == "reader"
+            );
+        }
     }
 }

@@ -1,136 +1,116 @@
-//! Finds the broker that gets the messages of a drain.
+//! A broker that gets messages.
 
-use std::io::{self, IsTerminal};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use imqueue_udp_core::{Change, FleetConfig, Server, Transport};
-use imqueue_udp_net::{Listener, ListenerOptions};
-use tokio::sync::Notify;
-use tokio::task::JoinSet;
-use tokio::time::timeout;
+use imqueue_broker::drain::LEAVING_KEY;
+use redis::{InfoDict, pipe};
+use thiserror::Error;
 
-use super::store::Store;
-use super::{Drain, DrainError, DrainOptions, Result};
-use crate::log::Level;
-use crate::redis::{Place, Target, Tls};
+use super::keys::{KeyType, timer_key};
+use super::plan::{Capacity, timers};
+use super::source::{Batch, Phase, RESPONSE_TIMEOUT};
+use crate::client::{ClientError, Connection, ConnectionInfo, with_timeout};
 
-/// How long to look for another broker at a terminal, or if there are no messages.
-const SEARCH: Duration = Duration::from_secs(3);
+/// Shorter than the timeout of a write: to give up here makes no duplicates.
+pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long another broker may take to answer when it is tried. Then all are tried again.
-const TRY_LIMIT: Duration = Duration::from_secs(2);
+#[derive(Debug, Error)]
+pub(super) enum TargetError {
+    #[error("it is the Redis that is drained")]
+    Source,
+    #[error("it is a replica")]
+    Replica,
+    #[error("it is being drained")]
+    Leaving,
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
 
-impl Drain {
-    /// Finds a broker that can take the messages.
-    pub(super) async fn find_target(&mut self) -> Result<Store> {
-        let mut target = match self.options.to.clone() {
-            Some(place) => {
-                let login = self.options.source.clone();
-                let mut target =
-                    Store::open(&Target { place, ..login }, Some(self.deadline)).await?;
-                match target.accepts_from(self.source.run_id()).await? {
-                    true => target,
-                    false => return Err(DrainError::Unusable(target.name)),
-                }
-            }
-            None => self.hear_target().await?,
+pub(super) struct Target {
+    connection: Connection,
+    source_run_id: String,
+    pub(super) run_id: String,
+    /// As of the last check.
+    pub(super) capacity: Capacity,
+}
+
+impl Target {
+    pub(super) async fn open(
+        info: ConnectionInfo,
+        source_run_id: String,
+    ) -> Result<Self, TargetError> {
+        let connection = with_timeout(CHECK_TIMEOUT, Connection::open(&info)).await?;
+        let mut target = Self {
+            connection,
+            source_run_id,
+            run_id: String::new(),
+            capacity: Capacity::default(),
         };
-        let name = target.name.clone();
-        self.log_info(&format!("moving messages to {name}"));
-        if let Ok(true) = target.deletes_messages().await {
-            let advice = "set its maxmemory-policy to noeviction";
-            let text = format!("{name} deletes messages when it is full: {advice}");
-            self.log.write(Level::Warn, &text);
-        }
+        target.check().await?;
         Ok(target)
     }
 
-    /// Listens to the announcements of other brokers, and tries all of them at once: some may hang. Without
-    /// a terminal, this is probably a hook that runs before the Redis stops: then it waits until `--timeout`.
-    async fn hear_target(&mut self) -> Result<Store> {
-        let news = Arc::new(Notify::new());
-        let notify = Arc::clone(&news);
-        let options = ListenerOptions {
-            port: self.options.port,
-            key_file: self.options.key_file.clone(),
-            fleet: FleetConfig {
-                names: vec![self.options.name.as_str().into()],
-                signatures: self.options.signatures,
-                ..FleetConfig::default()
-            },
-            ..ListenerOptions::default()
-        };
-        let listener = Listener::start(options, Arc::new(move || notify.notify_one()))?;
-        let began = Instant::now();
-        let end = match io::stderr().is_terminal() {
-            true => self.deadline.min(began + SEARCH),
-            false => self.deadline,
-        };
-        let mut known: Vec<Arc<Server>> = Vec::new();
-        let mut problem = String::new();
-        while Instant::now() < end {
-            self.renew().await?;
-            if began.elapsed() > SEARCH
-                && self
-                    .source
-                    .remaining(&self.options.prefixes)
-                    .await?
-                    .is_empty()
-            {
-                break;
-            }
-            for change in listener.take().changes {
-                if let Change::Added(server) | Change::Updated { server, .. } = change {
-                    known.push(server);
-                }
-            }
-            let mut tries = JoinSet::new();
-            for server in &known {
-                if began.elapsed() > SEARCH || self.avoid != Some(place_of(server).to_string()) {
-                    let (server, options) = (Arc::clone(server), self.options.clone());
-                    let run_id = self.source.run_id().to_owned();
-                    let until = end.min(Instant::now() + TRY_LIMIT);
-                    tries.spawn(try_target(server, options, run_id, until));
-                }
-            }
-            while let Some(Ok(tried)) = tries.join_next().await {
-                match tried {
-                    Ok(Some(mut target)) => {
-                        target.deadline = Some(self.deadline);
-                        return Ok(target);
-                    }
-                    Ok(None) => {}
-                    Err(error) => problem = format!(" ({error})"),
-                }
-            }
-            timeout(Duration::from_secs(1), news.notified()).await.ok();
+    /// Reads its memory, and whether it may get messages. If a drain of it starts after this, the next
+    /// [`write`](Self::write) does nothing.
+    pub(super) async fn check(&mut self) -> Result<(), TargetError> {
+        let mut commands = pipe();
+        commands
+            .cmd("UNWATCH")
+            .ignore()
+            .cmd("WATCH")
+            .arg(LEAVING_KEY)
+            .ignore();
+        commands.get(LEAVING_KEY).cmd("INFO");
+        let (phase, info): (Option<String>, InfoDict) =
+            with_timeout(CHECK_TIMEOUT, self.connection.pipeline(&commands)).await?;
+
+        let text = |name| info.get::<String>(name).unwrap_or_default();
+        let size = |name| info.get::<u64>(name).filter(|bytes| *bytes > 0);
+        let run_id = text("run_id");
+        let is = |it: Phase| phase == Some(it.value(&run_id));
+        if run_id == self.source_run_id {
+            return Err(TargetError::Source);
         }
-        Err(DrainError::NoTarget(problem))
+        if matches!(&*text("role"), "slave" | "replica") {
+            return Err(TargetError::Replica);
+        }
+        // If all brokers are drained at once, the one with the greatest id stays.
+        if is(Phase::Leaving) || (is(Phase::Planning) && run_id < self.source_run_id) {
+            return Err(TargetError::Leaving);
+        }
+        self.run_id = run_id;
+        self.capacity.used = size("used_memory").ok_or(ClientError::Protocol)?;
+        self.capacity.limit = size("maxmemory")
+            .or(size("total_system_memory"))
+            .unwrap_or(1 << 40);
+        self.capacity.evicts = text("maxmemory_policy") != "noeviction";
+        Ok(())
     }
-}
 
-/// Connects to a broker, with the same user and password. Returns `None` if it does not take the messages
-/// of the Redis with this run id.
-async fn try_target(
-    server: Arc<Server>,
-    options: DrainOptions,
-    run_id: String,
-    until: Instant,
-) -> Result<Option<Store>> {
-    let place = place_of(&server);
-    let tls = match server.transport {
-        Some(Transport::Tls) => Tls::new(options.files, &server.host)
-            .map(Some)
-            .map_err(|error| DrainError::Unreachable(place.to_string(), error.to_string()))?,
-        _ => None,
-    };
-    let login = options.source.login;
-    let mut target = Store::open(&Target { place, tls, login }, Some(until)).await?;
-    let accepts = target.accepts_from(&run_id).await?;
-    Ok(accepts.then_some(target))
-}
-
-fn place_of(server: &Server) -> Place {
-    Place::Host(server.host.to_string(), server.port)
+    /// Appends the messages in one transaction, as core's `send` would. Returns whether it did.
+    pub(super) async fn write(&mut self, key: &str, batch: &Batch) -> Result<bool, TargetError> {
+        let mut commands = pipe();
+        match batch.key_type {
+            KeyType::List => {
+                commands.cmd("LPUSH").arg(key).arg(&batch.messages);
+            }
+            KeyType::SortedSet => {
+                let members: Vec<_> = batch.scores.iter().zip(&batch.messages).collect();
+                commands.cmd("ZADD").arg(key).arg(members);
+                let now = imqueue_signing::date();
+                for due in timers(batch.scores.iter().filter_map(|it| it.parse().ok()), now) {
+                    commands
+                        .cmd("SET")
+                        .arg((timer_key(key, due), "", "PX", due - now));
+                }
+            }
+        }
+        let reply: Option<()> = with_timeout(
+            RESPONSE_TIMEOUT,
+            self.connection.pipeline(commands.atomic()),
+        )
+        .await?;
+        self.capacity.used += batch.cost();
+        Ok(reply.is_some())
+    }
 }

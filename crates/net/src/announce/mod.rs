@@ -73,8 +73,7 @@ pub struct Announcer {
 #[derive(Debug)]
 enum Command {
     SetDestinations(Vec<Destination>),
-    /// Send `down` in each round from now on.
-    Leave,
+    SetHeartbeat(Option<Kind>),
     /// Send `down`, then end. If there is a time, repeat the `down` only if that is likely to end by then.
     Stop(Option<Instant>),
 }
@@ -114,9 +113,9 @@ impl Announcer {
         })
     }
 
-    /// Sends `down` instead of `up` from now on: at once, and in each round.
-    pub fn leave(&self) {
-        self.command(Command::Leave);
+    /// Sends this from now on: at once, and in each round. `None` pauses the heartbeats.
+    pub fn set_heartbeat(&self, kind: Option<Kind>) {
+        self.command(Command::SetHeartbeat(kind));
     }
 
     /// Ends the heartbeats, then sends `down` to all destinations, three times.
@@ -182,7 +181,7 @@ struct AnnouncerTask {
     rounds: Rounds,
     user: Arc<User>,
     /// What each round sends.
-    kind: Kind,
+    kind: Option<Kind>,
     /// At least one `up` was sent.
     announced: bool,
     /// Something could not be sent in the last round.
@@ -211,9 +210,9 @@ impl Task for AnnouncerTask {
                         self.destinations.replace(destinations);
                         self.send_to_new();
                     }
-                    Some(Command::Leave) => {
-                        self.kind = Kind::Down;
-                        self.send_to_all(Kind::Down);
+                    Some(Command::SetHeartbeat(kind)) => {
+                        self.kind = kind;
+                        self.send_to_all();
                     }
                     Some(Command::Stop(end)) => self.stop = Some(end),
                     None => return,
@@ -221,10 +220,10 @@ impl Task for AnnouncerTask {
                 () = self.destinations.resolved() => self.send_to_new(),
                 _ = next_look.tick(), if self.signer.has_keys() => {
                     if self.look_for_keys() {
-                        self.send_to_all(self.kind);
+                        self.send_to_all();
                     }
                 }
-                _ = next_round.tick() => self.send_to_all(self.kind),
+                _ = next_round.tick() => self.send_to_all(),
             }
         }
         if self.announced {
@@ -252,7 +251,7 @@ impl AnnouncerTask {
             destinations: Destinations::new(options.destinations, options.interface),
             rounds: Rounds::default(),
             user,
-            kind: Kind::Up,
+            kind: Some(Kind::Up),
             announced: false,
             failing: false,
             stop: None,
@@ -260,7 +259,8 @@ impl AnnouncerTask {
         (sender, task)
     }
 
-    fn send_to_all(&mut self, kind: Kind) {
+    fn send_to_all(&mut self) {
+        let Some(kind) = self.kind else { return };
         let datagram = self.signer.datagram(now(), date(), kind);
         self.send_round(kind, &datagram);
     }
@@ -280,8 +280,9 @@ impl AnnouncerTask {
 
     /// Sends to the destinations that were not in the last round.
     fn send_to_new(&mut self) {
-        let routes = self.destinations.routes(self.kind);
-        let datagram = self.signer.datagram(now(), date(), self.kind);
+        let Some(kind) = self.kind else { return };
+        let routes = self.destinations.routes(kind);
+        let datagram = self.signer.datagram(now(), date(), kind);
         let report = self.rounds.send_to_new(&datagram, routes);
         self.failing |= self.report(report).is_some();
     }

@@ -3,7 +3,7 @@
 use std::ffi::{c_char, c_int, c_void};
 use std::mem;
 
-use super::OK;
+pub(crate) const OK: c_int = 0;
 
 /// Redis passes this to each call of a module.
 #[repr(C)]
@@ -29,13 +29,13 @@ pub(super) struct Info([u8; 0]);
 
 #[repr(C)]
 #[derive(Clone, Copy)]
-pub(super) struct RawEvent {
-    pub(super) id: u64,
+pub(crate) struct RawEvent {
+    pub(crate) id: u64,
     pub(super) version: u64,
 }
 
 type FindFn = unsafe extern "C" fn(*const c_char, *mut *mut c_void) -> c_int;
-type EventFn = unsafe extern "C" fn(*mut Context, RawEvent, u64, *mut c_void);
+pub(crate) type EventFn = unsafe extern "C" fn(*mut Context, RawEvent, u64, *mut c_void);
 
 /// Declares the functions that are used, and how to find them all.
 macro_rules! functions {
@@ -80,9 +80,11 @@ functions! {
     info_text: c"RedisModule_ServerInfoGetFieldC"
         = fn(*mut Info, *const c_char;) -> *const c_char,
     is_name_busy: c"RedisModule_IsModuleNameBusy" = fn(*const c_char;) -> c_int,
+    is_paused: c"RedisModule_AvoidReplicaTraffic" = fn(;) -> c_int,
     log: c"RedisModule_Log" = fn(*mut Context, *const c_char, *const c_char; ...),
     reply_element: c"RedisModule_CallReplyArrayElement" = fn(*mut Reply, usize;) -> *mut Reply,
     reply_string: c"RedisModule_CallReplyStringPtr" = fn(*mut Reply, *mut usize;) -> *const c_char,
+    reply_type: c"RedisModule_CallReplyType" = fn(*mut Reply;) -> c_int,
     set_attributes: c"RedisModule_SetModuleAttribs"
         = fn(*mut Context, *const c_char, c_int, c_int;),
     set_options: c"RedisModule_SetModuleOptions" = fn(*mut Context, c_int;),

@@ -34,7 +34,7 @@ describe('a fleet that grows to five brokers, and is drained to one', () => {
             timeout: TIMEOUT_MS,
         });
 
-        expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
+        expect({ code, errors: stderr && stdout + stderr }).toEqual({ code: 0, errors: '' });
         expect(stdout.match(/has stopped/g).length).toBeGreaterThanOrEqual(DRAINS);
         expect(stdout).toMatch(/^[1-9]\d* calls, [1-9]\d* of them delayed, 0 lost$/m);
     });

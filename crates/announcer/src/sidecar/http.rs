@@ -22,30 +22,29 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::metrics;
-use crate::status::Status;
+use super::metrics::{self, Snapshot};
 
 /// Probes need few connections. More at a time are a mistake or an attack.
 const MAX_CONNECTIONS: usize = 64;
 
 /// How long a connection may last.
-const CONNECTION_LIMIT: Duration = Duration::from_secs(5);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The smallest buffer that hyper allows, in bytes. Probes send much less.
 const MAX_HEADERS: usize = 8192;
 
-/// The pause after the system could not accept a connection, such as with too many open files.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The delay after the system could not accept a connection, such as with too many open files.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Asks `app.rs` for the status. An answer also shows that the program does not hang.
-pub(crate) type StatusRequests = mpsc::Sender<oneshot::Sender<Status>>;
+/// Asks the main loop for the status. An answer also shows that the program does not hang.
+pub(super) type StatusRequests = mpsc::Sender<oneshot::Sender<Snapshot>>;
 
 /// Listens at an address. On a host without IPv6, `[::]` stands for `0.0.0.0`.
 ///
 /// # Errors
 ///
 /// Another program listens there, or this host does not have the address.
-pub(crate) fn bind(address: SocketAddr) -> io::Result<std::net::TcpListener> {
+pub(super) fn bind(address: SocketAddr) -> io::Result<std::net::TcpListener> {
     let bound = std::net::TcpListener::bind(address).or_else(|error| {
         if address.ip().is_unspecified() && error.kind() != io::ErrorKind::AddrInUse {
             return std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port()));
@@ -58,11 +57,11 @@ pub(crate) fn bind(address: SocketAddr) -> io::Result<std::net::TcpListener> {
 }
 
 /// Answers requests for ever.
-pub(crate) async fn serve(listener: TcpListener, requests: StatusRequests) {
+pub(super) async fn serve(listener: TcpListener, requests: StatusRequests) {
     let mut connections = VecDeque::<AbortHandle>::with_capacity(MAX_CONNECTIONS);
     loop {
         let Ok((stream, _)) = listener.accept().await else {
-            sleep(PAUSE).await;
+            sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
         connections.retain(|connection| !connection.is_finished());
@@ -71,7 +70,7 @@ pub(crate) async fn serve(listener: TcpListener, requests: StatusRequests) {
         {
             oldest.abort();
         }
-        let connection = timeout(CONNECTION_LIMIT, answer(stream, requests.clone()));
+        let connection = timeout(CONNECTION_TIMEOUT, answer(stream, requests.clone()));
         connections.push_back(tokio::spawn(connection).abort_handle());
     }
 }
@@ -96,7 +95,7 @@ async fn respond(request: &Request<Incoming>, requests: &StatusRequests) -> Resp
         );
     }
     let (answer, status) = oneshot::channel();
-    // If there is no answer, `CONNECTION_LIMIT` ends the wait.
+    // If there is no answer, `CONNECTION_TIMEOUT` ends the wait.
     if requests.send(answer).await.is_err() {
         return text(StatusCode::SERVICE_UNAVAILABLE, "stopping\n".to_owned());
     }
@@ -106,7 +105,7 @@ async fn respond(request: &Request<Incoming>, requests: &StatusRequests) -> Resp
     }
 }
 
-fn page(path: &str, status: &Status) -> Response<Full<Bytes>> {
+fn page(path: &str, status: &Snapshot) -> Response<Full<Bytes>> {
     match path {
         "/healthz" => text(StatusCode::OK, "alive\n".to_owned()),
         "/readyz" => match &status.not_ready_reason {
@@ -125,7 +124,7 @@ fn page(path: &str, status: &Status) -> Response<Full<Bytes>> {
         },
         "/metrics" => {
             let mut response = text(StatusCode::OK, metrics::render(status));
-            let kind = hyper::header::HeaderValue::from_static("text/plain; version=0.0.4");
+            let kind = hyper::header::HeaderValue::from_static(metrics::CONTENT_TYPE);
             response.headers_mut().insert(CONTENT_TYPE, kind);
             response
         }

@@ -1,0 +1,141 @@
+'use strict';
+
+// How long `imq-announcer drain` takes to move a backlog, against the fastest way that Redis has in
+// the same run. Needs `npm run build:broker`, and exits with 1 if a target is missed.
+//
+//   --messages N   default: a million
+
+const { execFile, execFileSync } = require('node:child_process');
+const { randomUUID } = require('node:crypto');
+const { readFileSync } = require('node:fs');
+const { join } = require('node:path');
+const { parseArgs, promisify } = require('node:util');
+
+const ensureRedis = require('../scripts/ensure-redis.js');
+const { startFleet } = require('../testing/index.js');
+const { median } = require('../testing/workload/median.js');
+const { monotonicNow, sleep } = require('../testing/workload/wait.js');
+const { printHeader, printRow } = require('./report.js');
+
+const SIDECAR = join(__dirname, '..', 'dist', 'imq-announcer');
+const HOUR_MS = 3_600_000;
+
+/** 200 bytes. */
+const packet = id => JSON.stringify({ id, message: 'x'.repeat(127), from: 'Bench' });
+const encode = args =>
+    `*${args.length}\r\n${args.map(arg => `$${`${arg}`.length}\r\n${arg}\r\n`).join('')}`;
+
+const BACKLOGS = {
+    queued: {
+        commands: id => [['LPUSH', 'imq:A', packet(id)]],
+        control: 'MIGRATE',
+        count: ['LLEN', 'imq:A'],
+        maxRatio: 3,
+    },
+    delayed: {
+        commands: (id, delay = Math.round(HOUR_MS * (1 + Math.random()))) => [
+            ['ZADD', 'imq:A:delayed', Date.now() + delay, packet(id)],
+            ['SET', `imq:A:${id}:ttl`, '', 'PX', delay, 'NX'],
+        ],
+        control: 'redis-cli --pipe',
+        count: ['ZCARD', 'imq:A:delayed'],
+        maxRatio: 4,
+    },
+};
+
+async function seconds(work) {
+    const start = monotonicNow();
+
+    await work();
+    return (monotonicNow() - start) / 1000;
+}
+
+/** Seconds for the control, until all has arrived, and until the drain exits; its peak memory in MB. */
+async function measure({ control, count }, input, messages) {
+    const fleet = await startFleet({ brokers: 2, sidecar: SIDECAR });
+    const [from, to] = fleet.brokers;
+    let controlTime = await seconds(() =>
+        execFileSync('redis-cli', ['-p', from.port, '--pipe'], { input }),
+    );
+
+    if (control === 'MIGRATE') {
+        controlTime = await seconds(() =>
+            from.call('MIGRATE', to.host, to.port, 'imq:A', 0, 60_000, 'COPY'),
+        );
+        await to.call('FLUSHALL');
+    }
+    const drain = promisify(execFile)(SIDECAR, [
+        'drain',
+        '--redis',
+        from.address,
+        '--to',
+        to.address,
+    ]);
+    let peak;
+    const times = await Promise.all([
+        seconds(async () => {
+            while ((await to.call(...count)) < messages) {
+                peak =
+                    /VmHWM:\s+(\d+)/.exec(
+                        readFileSync(`/proc/${drain.child.pid}/status`, 'utf8'),
+                    )[1] / 1000;
+                await sleep(100);
+            }
+        }),
+        seconds(() => drain),
+    ]);
+
+    await fleet.stop();
+    return [controlTime, ...times, peak];
+}
+
+async function main() {
+    const { values } = parseArgs({ options: { messages: { default: '1000000', type: 'string' } } });
+    const messages = Number(values.messages);
+
+    if (!Number.isInteger(messages) || messages < 1) {
+        throw new Error(`--messages must be a positive integer, got ${values.messages}`);
+    }
+    ensureRedis();
+    console.log(`${messages} messages of 200 bytes. Median of 3\n`);
+    printHeader([
+        'messages',
+        'control',
+        'all moved after',
+        'ratio',
+        'drain exits after',
+        'its memory',
+    ]);
+    for (const [name, backlog] of Object.entries(BACKLOGS)) {
+        const input = Buffer.concat(
+            Array.from({ length: messages }, () =>
+                Buffer.from(backlog.commands(randomUUID()).map(encode).join('')),
+            ),
+        );
+        const runs = [];
+
+        while (runs.length < 3) {
+            runs.push(await measure(backlog, input, messages));
+        }
+        const [control, moved, exited, peak] = runs[0].map((_, column) =>
+            median(runs.map(run => run[column])).toFixed(1),
+        );
+        const ratio = median(runs.map(run => run[1] / run[0]));
+        const holds = ratio <= backlog.maxRatio;
+
+        printRow([
+            name,
+            `${backlog.control}: ${control} s`,
+            `${moved} s`,
+            `${ratio.toFixed(1)} (at most ${backlog.maxRatio}: ${holds ? 'holds' : 'MISSED'})`,
+            `${exited} s`,
+            `${peak} MB`,
+        ]);
+        process.exitCode ||= Number(!holds);
+    }
+}
+
+main().catch(error => {
+    console.error(`bench: ${error.message}`);
+    process.exit(2);
+});

@@ -1,0 +1,199 @@
+//! One connection, logged in: TCP, TLS or a Unix socket.
+
+use std::io::{self, ErrorKind};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use redis::aio::MultiplexedConnection;
+use redis::{
+    AsyncConnectionConfig, Cmd, FromRedisValue, Pipeline, RedisConnectionInfo, RedisError, cmd,
+};
+use thiserror::Error;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::task::JoinSet;
+
+use super::info::{ConnectionAddr, ConnectionInfo};
+
+/// Anybody can announce a server whose reply never ends, and the `redis` crate would buffer all of it.
+const MAX_REPLY_BYTES: usize = 256 * 1024;
+
+#[derive(Debug, Error)]
+pub(crate) enum ClientError {
+    /// An error reply.
+    #[error("{code} {detail}")]
+    Reply { code: String, detail: String },
+    #[error("no reply in {0:?}")]
+    Timeout(Duration),
+    #[error("the connection was closed")]
+    Closed,
+    #[error("the reply did not come from a Redis")]
+    Protocol,
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl ClientError {
+    /// Whether this is an error reply that begins with this word.
+    pub(crate) fn is(&self, word: &str) -> bool {
+        matches!(self, Self::Reply { code, .. } if code == word)
+    }
+
+    /// Whether the ACL, `rename-command` or a proxy forbids this one command.
+    pub(crate) fn is_forbidden(&self) -> bool {
+        let text = self.to_string().to_lowercase();
+        self.is("NOPERM")
+            || text.contains("unknown command")
+            || text.contains("unsupported command")
+    }
+}
+
+impl From<RedisError> for ClientError {
+    fn from(error: RedisError) -> Self {
+        let replies = error.clone().into_server_errors().unwrap_or_default();
+        match replies.first() {
+            Some((_, reply)) => Self::Reply {
+                code: reply.code().replace(char::is_control, " "),
+                detail: reply
+                    .details()
+                    .unwrap_or_default()
+                    .replace(char::is_control, " "),
+            },
+            None if !error.is_io_error() => Self::Protocol,
+            None if error.is_connection_dropped() => Self::Closed,
+            None => Self::Io(io::Error::other(error)),
+        }
+    }
+}
+
+pub(crate) struct Connection {
+    client: MultiplexedConnection,
+    /// The task that owns the stream. It is aborted when this is dropped.
+    driver: JoinSet<()>,
+    /// How many more bytes the current reply may have.
+    budget: Arc<AtomicUsize>,
+    pub(crate) max_reply_bytes: usize,
+}
+
+impl Connection {
+    pub(crate) async fn open(info: &ConnectionInfo) -> Result<Self, ClientError> {
+        let mut connection = match &info.addr {
+            ConnectionAddr::Unix(path) => Self::over(UnixStream::connect(path).await?).await?,
+            ConnectionAddr::Tcp(host, port) => {
+                let stream = TcpStream::connect((host.as_str(), *port)).await?;
+                stream.set_nodelay(true)?;
+                if info.uses_tls {
+                    let (connector, name) = info.tls.connector(host).map_err(io::Error::other)?;
+                    Self::over(connector.connect(name, stream).await?).await?
+                } else {
+                    Self::over(stream).await?
+                }
+            }
+        };
+        // The crate's own login would hide the error reply.
+        if let Some(password) = &info.password {
+            () = connection
+                .query(cmd("AUTH").arg(&info.user).arg(password.read()?))
+                .await?;
+        }
+        Ok(connection)
+    }
+
+    async fn over(
+        stream: impl AsyncRead + AsyncWrite + Send + 'static,
+    ) -> Result<Self, ClientError> {
+        let budget = Arc::new(AtomicUsize::new(MAX_REPLY_BYTES));
+        let (reader, writer) = tokio::io::split(stream);
+        let stream = tokio::io::join(LimitedReader(reader, Arc::clone(&budget)), writer);
+        let settings = RedisConnectionInfo::default().set_skip_set_lib_name();
+        let config = AsyncConnectionConfig::new().set_response_timeout(None);
+        let (client, driver) =
+            MultiplexedConnection::new_with_config(&settings, stream, config).await?;
+        Ok(Self {
+            client,
+            driver: JoinSet::from_iter([driver]),
+            budget,
+            max_reply_bytes: MAX_REPLY_BYTES,
+        })
+    }
+
+    pub(crate) async fn query<T: FromRedisValue>(
+        &mut self,
+        command: &Cmd,
+    ) -> Result<T, ClientError> {
+        self.budget.store(self.max_reply_bytes, Relaxed);
+        Ok(command.query_async(&mut self.client).await?)
+    }
+
+    /// Returns `None` if the command is forbidden.
+    pub(crate) async fn query_if_allowed<T: FromRedisValue>(
+        &mut self,
+        command: &Cmd,
+    ) -> Result<Option<T>, ClientError> {
+        match self.query(command).await {
+            Err(error) if error.is_forbidden() => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// Fails if any reply is an error.
+    pub(crate) async fn pipeline<T: FromRedisValue>(
+        &mut self,
+        commands: &Pipeline,
+    ) -> Result<T, ClientError> {
+        self.budget.store(self.max_reply_bytes, Relaxed);
+        Ok(commands.query_async(&mut self.client).await?)
+    }
+
+    /// Waits until the other side closes the connection.
+    pub(crate) async fn closed(&mut self) {
+        self.driver.join_next().await;
+    }
+}
+
+pub(crate) async fn with_timeout<T, E: From<ClientError>>(
+    time: Duration,
+    request: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    tokio::time::timeout(time, request)
+        .await
+        .or(Err(ClientError::Timeout(time)))?
+}
+
+/// Endless delays between attempts. They double up to eight times the first. Jitter adds up to 100 %.
+pub(crate) fn backoff(first: Duration) -> ExponentialBackoff {
+    let delays = ExponentialBuilder::new()
+        .with_min_delay(first)
+        .with_max_delay(8 * first);
+    delays.with_jitter().without_max_times().build()
+}
+
+/// Fails when it has used up its budget of bytes.
+struct LimitedReader<R>(R, Arc<AtomicUsize>);
+
+impl<R: AsyncRead + Unpin> AsyncRead for LimitedReader<R> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let budget = self.1.load(Relaxed);
+        if budget == 0 {
+            return Poll::Ready(Err(io::Error::new(
+                ErrorKind::InvalidData,
+                ClientError::Protocol,
+            )));
+        }
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.0).poll_read(context, buffer))?;
+        self.1.store(
+            budget.saturating_sub(buffer.filled().len() - before),
+            Relaxed,
+        );
+        Poll::Ready(Ok(()))
+    }
+}

@@ -1,0 +1,468 @@
+//! `imq-announcer drain`: moves the messages of a Redis to the other brokers. `plan.rs` decides, and this
+//! file executes:
+//!
+//! 1. Take the lock, find the queues, and find brokers with room. Without room, nothing changes.
+//! 2. Stage the queues: rename them, since the manager of core 2.x deletes queues on `down`.
+//! 3. Write the key on which the sidecar or the module announces `down`.
+//! 4. In passes of one scan each, stage what has arrived and move batches, until all is quiet.
+//!
+//! A batch is deleted here only after its target has confirmed it. So a failure can duplicate one batch,
+//! but loses nothing.
+
+mod keys;
+mod peers;
+mod plan;
+mod report;
+mod source;
+mod target;
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::mem;
+use std::process::ExitCode;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use imqueue_udp_net::StartError;
+use indicatif::HumanBytes;
+use thiserror::Error;
+use tokio::time::{sleep, timeout, timeout_at};
+use tracing::{error, info, warn};
+
+pub(crate) use self::peers::Discovery;
+use self::peers::Peers;
+use self::plan::{Fill, Key, Move, Origin, Plan, QUIET_PERIOD, Reclaim};
+use self::source::{Phase, RESPONSE_TIMEOUT, Source, SourceError};
+use self::target::CHECK_TIMEOUT;
+use crate::client::{ClientError, ConnectionInfo, with_timeout};
+use crate::log::{self, PROGRESS};
+use crate::signals::Signals;
+
+/// The shortest pass. While `down` is on its way, passes are much shorter: what is not staged
+/// when it arrives, the manager of core 2.x deletes.
+const PASS: Duration = Duration::from_millis(100);
+const HANDOVER: Duration = Duration::from_secs(3);
+
+/// A pass moves messages for so many times as long as its scan took.
+const MOVE_TO_SCAN_RATIO: u32 = 10;
+
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// With `--stopping`, the leases of running jobs are moved so long before the timeout.
+const LAST_CALL: Duration = Duration::from_secs(2);
+
+/// After the timeout or a signal, the batch in flight has this time, and so has the cleanup.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long `down` goes on after the drain, so that Redis can be stopped.
+const TIME_TO_STOP: Duration = Duration::from_secs(60);
+
+pub(crate) struct DrainOptions {
+    pub(crate) source: ConnectionInfo,
+    pub(crate) discovery: Discovery,
+    /// Between two heartbeats of a broker.
+    pub(crate) interval: Duration,
+    pub(crate) timeout: Duration,
+    pub(crate) prefixes: Vec<String>,
+    pub(crate) dry_run: bool,
+    /// Redis stops whatever happens.
+    pub(crate) stopping: bool,
+}
+
+#[derive(Debug, Error)]
+enum DrainError {
+    #[error(transparent)]
+    Source(#[from] SourceError),
+    #[error("cannot listen for heartbeats: {0}")]
+    Listen(#[from] StartError),
+    #[error("there is no other broker that takes messages{0}")]
+    NoTarget(String),
+    #[error("the other brokers have no room: {} are needed, and {} are free", HumanBytes(*.needed), HumanBytes(*.free))]
+    NoRoom { needed: u64, free: u64 },
+    #[error(
+        "all queues were moved, but it has other lists or sorted sets. If they are queues, set --prefix"
+    )]
+    Foreign,
+    #[error("--timeout is over, and {0}")]
+    Timeout(&'static str),
+    #[error("a signal stopped the drain")]
+    Interrupted,
+}
+
+type Result<T> = std::result::Result<T, DrainError>;
+
+/// The exit code is 0 only if Redis was seen empty and quiet.
+pub(crate) async fn run(options: DrainOptions, mut signals: Signals) -> ExitCode {
+    let addr = options.source.addr.clone();
+    let mut drain = match Drain::new(options).await {
+        Ok(drain) => drain,
+        Err(error) => {
+            error!("{addr} was not drained: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    // The drain stops between two batches, so that it makes no duplicates. Only a hang is cut off.
+    let (interrupter, deadline) = (Rc::clone(&drain.is_interrupted), drain.deadline);
+    let cut_off = async {
+        interrupter.set(
+            timeout_at(deadline.into(), signals.received())
+                .await
+                .is_ok(),
+        );
+        sleep(SHUTDOWN_TIMEOUT).await;
+        match interrupter.get() {
+            true => DrainError::Interrupted,
+            false => DrainError::Timeout("a Redis does not reply"),
+        }
+    };
+    let result = tokio::select! {
+        result = drain.execute() => result,
+        error = cut_off => Err(error),
+    };
+    if drain.options.dry_run {
+        report::print_plan(&drain.plan, &drain.peers).ok();
+        match &result {
+            Ok(()) => {}
+            Err(DrainError::Foreign) => {
+                error!("{addr} would keep lists or sorted sets that are no queues")
+            }
+            Err(error) => error!("{addr} cannot be drained: {error}"),
+        }
+    } else {
+        drain.clean_up(&result).await;
+        let moved = drain.moved();
+        match &result {
+            Ok(()) => info!("{addr} is empty: {moved} messages were moved. It can be stopped"),
+            Err(error) => error!("{addr} was not emptied: {error}. {moved} messages were moved"),
+        }
+        report::log_moved(&drain.peers);
+    }
+    result.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+struct Drain {
+    options: DrainOptions,
+    source: Source,
+    peers: Peers,
+    /// Of the last scan.
+    plan: Plan,
+    scan_time: Duration,
+    write_stats: [Option<String>; 2],
+    deadline: Instant,
+    is_interrupted: Rc<Cell<bool>>,
+    leaving_since: Option<Instant>,
+    last_arrival: Instant,
+    /// The last queue of which a batch was tried.
+    last_turn: String,
+}
+
+impl Drain {
+    async fn new(options: DrainOptions) -> Result<Self> {
+        let started_at = Instant::now();
+        let peers = Peers::new(
+            options.source.clone(),
+            options.discovery.clone(),
+            options.interval,
+        )?;
+        let source = Source::open(options.source.clone());
+        let mut source = with_timeout(options.timeout.min(RESPONSE_TIMEOUT), source).await?;
+        Ok(Self {
+            write_stats: source.write_stats().await?,
+            source,
+            peers,
+            plan: Plan::default(),
+            scan_time: Duration::ZERO,
+            deadline: started_at + options.timeout,
+            is_interrupted: Rc::default(),
+            leaving_since: None,
+            last_arrival: started_at,
+            last_turn: String::new(),
+            options,
+        })
+    }
+
+    /// Repeats the next step until the drain is done, or has an error that will not pass.
+    async fn execute(&mut self) -> Result<()> {
+        let mut progress_at = Instant::now();
+        let mut logged = HashSet::new();
+        loop {
+            let moved = self.moved();
+            let result = match self.leaving_since {
+                None => self.prepare().await.map(|()| self.options.dry_run),
+                Some(since) => self.pass(since).await,
+            };
+            if result.is_ok() || self.moved() > moved {
+                progress_at = Instant::now();
+            }
+            match result {
+                Ok(true) if self.plan.foreign.is_empty() => return Ok(()),
+                Ok(true) => return Err(DrainError::Foreign),
+                _ if self.is_interrupted.get() => return Err(DrainError::Interrupted),
+                Ok(false) if self.must_stop() => return Err(self.timeout_error()),
+                Ok(false) => {}
+                Err(error) if self.must_stop() || !self.may_pass(&error, progress_at.elapsed()) => {
+                    return Err(error);
+                }
+                Err(error) => {
+                    let kind = mem::discriminant(&error);
+                    if (self.options.stopping || matches!(error, DrainError::Source(_)))
+                        && logged.insert(kind)
+                    {
+                        warn!("waiting: {error}");
+                    }
+                    sleep(RETRY_DELAY).await;
+                    self.peers.check_all().await;
+                }
+            }
+        }
+    }
+
+    fn may_pass(&self, error: &DrainError, lasted: Duration) -> bool {
+        let has_begun = self.leaving_since.is_some();
+        match error {
+            DrainError::Source(SourceError::Client(error @ ClientError::Reply { .. })) => {
+                has_begun || error.is("BUSY") || error.is("LOADING")
+            }
+            DrainError::Source(_) => true,
+            _ if self.options.stopping && !self.options.dry_run => true,
+            DrainError::NoTarget(_) if has_begun => lasted < RESPONSE_TIMEOUT,
+            // A heartbeat may have been lost.
+            _ => lasted < 2 * self.options.interval + RETRY_DELAY,
+        }
+    }
+
+    /// Steps 1 to 3.
+    async fn prepare(&mut self) -> Result<()> {
+        if !self.options.dry_run {
+            self.source.lock(Phase::Planning).await?;
+        }
+        let limit = Instant::now() + self.options.interval + 2 * CHECK_TIMEOUT;
+        self.peers.refresh(&self.source.run_id);
+        while !self.peers.is_complete() && Instant::now() < limit && !self.must_stop() {
+            sleep(PASS / 10).await;
+            self.peers.refresh(&self.source.run_id);
+        }
+        self.scan(true).await?;
+        let needed = self.plan.bytes();
+        let has_room = match self.free() {
+            // The last broker of a fleet may leave if nobody uses it.
+            None => {
+                self.plan.moves.is_empty()
+                    && QUIET_PERIOD.min(self.elapsed()) <= self.last_arrival.elapsed()
+            }
+            // If Redis stops anyway, a part is better than nothing.
+            Some(free) => {
+                needed <= free || (self.options.stopping && !self.options.dry_run && free > 0)
+            }
+        };
+        if !has_room {
+            return Err(self.no_room(needed));
+        }
+        if !self.options.dry_run {
+            info!(
+                "moving {} messages ({}) to {} other brokers",
+                self.plan.messages(),
+                HumanBytes(needed),
+                self.peers.capacities().count()
+            );
+            log::show_progress();
+            self.source.stage(&mut self.plan.moves).await?;
+            self.source.lock(Phase::Leaving).await?;
+            self.last_arrival = Instant::now();
+            self.leaving_since = Some(self.last_arrival);
+        }
+        Ok(())
+    }
+
+    /// Step 4. Returns whether the drain is done.
+    async fn pass(&mut self, leaving_since: Instant) -> Result<bool> {
+        let shortest = if leaving_since.elapsed() < HANDOVER {
+            PASS / 50
+        } else {
+            PASS
+        };
+        let end = Instant::now() + shortest.max(MOVE_TO_SCAN_RATIO * self.scan_time);
+        let moves = mem::take(&mut self.plan.moves);
+        if moves.is_empty() {
+            let until_quiet = QUIET_PERIOD.saturating_sub(self.last_arrival.elapsed());
+            sleep(shortest.max(self.scan_time.min(until_quiet))).await;
+        }
+        let moved = self.move_batches(moves, end).await;
+        if self.must_stop() && self.scan_time > PASS {
+            return moved.and(Err(DrainError::Timeout("messages may be left")));
+        }
+        let quiet_for = self.last_arrival.elapsed();
+        let has_arrivals = self.scan(false).await?;
+        self.source.stage(&mut self.plan.moves).await?;
+        moved.map(|()| !has_arrivals && self.plan.is_done(quiet_for))
+    }
+
+    /// Makes a new plan. Returns whether messages have arrived.
+    async fn scan(&mut self, measure: bool) -> Result<bool> {
+        let began = Instant::now();
+        let reclaim = if self.options.stopping
+            && self.deadline < began + LAST_CALL
+            && !self.plan.running.is_empty()
+        {
+            log::warn_once(
+                "Redis is about to stop: moving the jobs that still run. They may run twice",
+            );
+            Reclaim::All
+        } else if self.last_arrival.elapsed() >= QUIET_PERIOD {
+            // Not sooner: old cores set the expiry before they wait for a message.
+            Reclaim::ExpiredAt(imqueue_signing::date())
+        } else {
+            Reclaim::None
+        };
+        self.peers.refresh(&self.source.run_id);
+        let keys = self.source.scan(measure).await?;
+        let clients = self.source.clients().await?;
+        let stats = self.source.write_stats().await?;
+        self.plan = Plan::new(keys, clients.as_deref(), &self.options.prefixes, reclaim);
+        self.scan_time = began.elapsed();
+        PROGRESS.set_length(self.moved() + self.plan.messages());
+
+        let has_arrivals = self.plan.has_arrivals(stats != self.write_stats);
+        self.write_stats = stats;
+        if has_arrivals {
+            self.last_arrival = Instant::now();
+        }
+        Ok(has_arrivals)
+    }
+
+    /// Moves one batch of each queue in turn, so that a long backlog holds up no other queue.
+    async fn move_batches(&mut self, moves: Vec<Move>, end: Instant) -> Result<()> {
+        let mut queues = BTreeMap::<_, VecDeque<_>>::new();
+        for item in moves.into_iter().filter(|it| it.origin == Origin::Staged) {
+            queues
+                .entry(item.destination)
+                .or_default()
+                .push_back(item.key);
+        }
+        let mut turns = VecDeque::from_iter(queues);
+        turns.rotate_left(turns.partition_point(|(name, _)| *name <= self.last_turn));
+
+        let mut result = Ok(());
+        while let Some((destination, mut keys)) = turns.pop_front() {
+            self.last_turn.clone_from(&destination);
+            match self.move_batch(&keys[0], &destination).await {
+                Ok(true) => drop(keys.pop_front()),
+                Ok(false) => {}
+                // The messages of another queue may be smaller.
+                Err(error @ DrainError::NoRoom { .. }) => {
+                    result = Err(error);
+                    keys.clear();
+                }
+                Err(error) => return Err(error),
+            }
+            if !keys.is_empty() {
+                turns.push_back((destination, keys));
+            }
+            if end <= Instant::now() || self.must_stop() {
+                break;
+            }
+        }
+        result
+    }
+
+    /// Returns whether the key is empty now.
+    async fn move_batch(&mut self, key: &Key, destination: &str) -> Result<bool> {
+        self.peers.refresh(&self.source.run_id);
+        let fill = self.fill();
+        let roomiest = self
+            .peers
+            .capacities()
+            .map(|it| it.1)
+            .max_by_key(|it| it.free(fill));
+        let batch = self
+            .source
+            .read(key, roomiest.unwrap_or_default().batch_limits(fill))
+            .await?;
+        if batch.len() == 0 {
+            return Ok(true);
+        }
+        match self.peers.write(destination, &batch, fill).await {
+            None => Err(self.no_room(batch.cost() * batch.total / batch.len())),
+            Some(false) => Ok(false),
+            Some(true) => {
+                PROGRESS.inc(batch.len());
+                self.source.delete(key, &batch).await?;
+                Ok(batch.len() == batch.total)
+            }
+        }
+    }
+
+    /// Puts back what was not moved, and names all that is left.
+    async fn clean_up(&mut self, result: &Result<()>) {
+        PROGRESS.finish_and_clear();
+        let is_drained = matches!(result, Ok(()) | Err(DrainError::Foreign));
+        let keep_leaving = if is_drained || self.options.stopping {
+            TIME_TO_STOP
+        } else {
+            Duration::ZERO
+        };
+        if let Err(error) = with_timeout(SHUTDOWN_TIMEOUT, self.source.release(keep_leaving)).await
+        {
+            warn!("cannot clean up: {error}. The sidecar or the module puts staged messages back");
+        } else if !is_drained
+            && !matches!(timeout(SHUTDOWN_TIMEOUT, self.scan(false)).await, Ok(Ok(_)))
+        {
+            warn!("cannot count the messages that are left");
+        } else {
+            report::log_left(&self.plan);
+        }
+        if self.leaving_since.is_some_and(|it| it.elapsed() > HANDOVER)
+            && self.peers.is_source_announced()
+        {
+            warn!(
+                "this Redis is still announced, so services may send more: its announcer ignores the drain"
+            );
+        }
+        self.peers.check_all().await;
+    }
+
+    /// A new broker may come in the first half of the time.
+    fn fill(&self) -> Fill {
+        match self.options.stopping && self.elapsed() > self.options.timeout / 2 {
+            true => Fill::LastResort,
+            false => Fill::LeaveHeadroom,
+        }
+    }
+
+    /// The free bytes of all targets. `None` if there is no target.
+    fn free(&self) -> Option<u64> {
+        self.peers
+            .capacities()
+            .map(|(_, it)| it.free(self.fill()))
+            .reduce(u64::saturating_add)
+    }
+
+    fn no_room(&self, needed: u64) -> DrainError {
+        match self.free() {
+            Some(free) => DrainError::NoRoom { needed, free },
+            None => DrainError::NoTarget(report::skipped(&self.peers)),
+        }
+    }
+
+    fn timeout_error(&self) -> DrainError {
+        DrainError::Timeout(if !self.plan.running.is_empty() {
+            "jobs are still running"
+        } else if self.last_arrival.elapsed() < QUIET_PERIOD {
+            "messages may still arrive: it was not quiet for 6 s"
+        } else {
+            "messages are left"
+        })
+    }
+
+    fn moved(&self) -> u64 {
+        self.peers.all.iter().map(|it| it.moved).sum()
+    }
+
+    fn elapsed(&self) -> Duration {
+        (self.deadline - self.options.timeout).elapsed()
+    }
+
+    fn must_stop(&self) -> bool {
+        self.is_interrupted.get() || self.deadline <= Instant::now()
+    }
+}

@@ -1,0 +1,248 @@
+//! The other brokers: which there are, which have failed, and how many messages each has got.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use backon::ExponentialBackoff;
+use futures_util::future::join_all;
+use imqueue_udp_core::{Change, Signatures, Transport};
+use imqueue_udp_net::{Level, Listener, ListenerOptions, StartError};
+use tokio::task::JoinSet;
+
+use super::plan::{Capacity, Fill, choose};
+use super::source::Batch;
+use super::target::{Target, TargetError};
+use crate::client::{ConnectionAddr, ConnectionInfo, backoff};
+use crate::log;
+
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// Limits the sockets and the memory of a drain in a very large fleet.
+const MAX_CONNECTIONS: usize = 128;
+
+#[derive(Clone)]
+pub(crate) enum Discovery {
+    Fixed(ConnectionAddr),
+    Heartbeats(ListenerOptions),
+}
+
+pub(super) struct Peer {
+    pub(super) info: ConnectionInfo,
+    pub(super) moved: u64,
+    /// Whether another process has got some of these messages.
+    pub(super) has_restarted: bool,
+    run_id: String,
+    /// Why it is not connected.
+    pub(super) error: Option<TargetError>,
+    target: Option<Target>,
+    is_announced: bool,
+    /// False for an unsigned broker with `--signatures warn`. It is used only if no signed one is there.
+    is_trusted: bool,
+    failures: u32,
+    /// When to connect. `None` while it is connected or connecting.
+    connect_at: Option<Instant>,
+    delays: ExponentialBackoff,
+}
+
+impl Peer {
+    fn fail(&mut self, error: TargetError) {
+        if matches!(error, TargetError::Client(_)) {
+            log::warn_once(&format!("skipping {}: {error}", self.info.addr));
+        }
+        self.connect_at = self.delays.next().map(|delay| Instant::now() + delay);
+        (self.target, self.error) = (None, Some(error));
+    }
+}
+
+pub(super) struct Peers {
+    /// It only grows, so an index stays valid.
+    pub(super) all: Vec<Peer>,
+    source: ConnectionInfo,
+    /// The first one hears the trusted brokers. The last one is the one that the user has configured.
+    listeners: Vec<Listener>,
+    /// By then, each broker has sent a heartbeat.
+    heard_all_at: Instant,
+    connecting: JoinSet<(usize, Result<Target, TargetError>)>,
+}
+
+impl Peers {
+    pub(super) fn new(
+        source: ConnectionInfo,
+        discovery: Discovery,
+        interval: Duration,
+    ) -> Result<Self, StartError> {
+        let mut peers = Self {
+            all: Vec::new(),
+            source,
+            listeners: Vec::new(),
+            heard_all_at: Instant::now(),
+            connecting: JoinSet::new(),
+        };
+        match discovery {
+            Discovery::Fixed(addr) => peers.entry(addr, false).is_trusted = true,
+            Discovery::Heartbeats(options) => {
+                if options.fleet.signatures == Signatures::Warn {
+                    let mut strict = options.clone();
+                    strict.fleet.signatures = Signatures::Require;
+                    peers
+                        .listeners
+                        .push(Listener::start(strict, Arc::new(|| {}))?);
+                }
+                peers
+                    .listeners
+                    .push(Listener::start(options, Arc::new(|| {}))?);
+                peers.heard_all_at += interval + Duration::from_millis(200);
+            }
+        }
+        Ok(peers)
+    }
+
+    fn entry(&mut self, addr: ConnectionAddr, announces_tls: bool) -> &mut Peer {
+        let index = self
+            .all
+            .iter()
+            .position(|it| it.info.addr == addr)
+            .unwrap_or(self.all.len());
+        if index == self.all.len() {
+            self.all.push(Peer {
+                info: self.source.for_peer(addr, announces_tls),
+                moved: 0,
+                has_restarted: false,
+                run_id: String::new(),
+                error: None,
+                target: None,
+                is_announced: true,
+                is_trusted: false,
+                failures: 0,
+                connect_at: Some(Instant::now()),
+                delays: backoff(RETRY_DELAY),
+            });
+        }
+        &mut self.all[index]
+    }
+
+    /// Takes in heartbeats and new connections. It never waits: a broker that hangs delays no other.
+    pub(super) fn refresh(&mut self, source_run_id: &str) {
+        self.read_heartbeats();
+        while let Some(Ok((index, result))) = self.connecting.try_join_next() {
+            let peer = &mut self.all[index];
+            match result {
+                Ok(target) => {
+                    peer.has_restarted |= peer.moved > 0 && peer.run_id != target.run_id;
+                    peer.run_id.clone_from(&target.run_id);
+                    (peer.target, peer.error) = (Some(target), None);
+                }
+                Err(error) => peer.fail(error),
+            }
+        }
+        let (now, is_eligible) = (Instant::now(), self.eligibility());
+        let open = self.all.iter().filter(|it| it.connect_at.is_none()).count();
+        let due = self
+            .all
+            .iter_mut()
+            .enumerate()
+            .filter(|(_, it)| is_eligible(it) && it.connect_at.is_some_and(|at| at <= now));
+        for (index, peer) in due.take(MAX_CONNECTIONS - open) {
+            peer.connect_at = None;
+            let target = Target::open(peer.info.clone(), source_run_id.to_owned());
+            self.connecting.spawn(async move { (index, target.await) });
+        }
+    }
+
+    fn read_heartbeats(&mut self) {
+        for number in 0..self.listeners.len() {
+            let batch = self.listeners[number].take();
+            if number + 1 == self.listeners.len() {
+                let problems = batch.notices.iter().filter(|it| it.level() > Level::Info);
+                problems.for_each(|it| log::write(it.level(), &it.to_string()));
+            }
+            for change in batch.changes {
+                let (server, is_announced) = match change {
+                    Change::Removed(server, _) => (server, false),
+                    Change::Added(server)
+                    | Change::Renewed(server)
+                    | Change::Updated { server, .. } => (server, true),
+                };
+                let addr = ConnectionAddr::Tcp(server.host.to_string(), server.port);
+                let peer = self.entry(addr, server.transport == Some(Transport::Tls));
+                // An unsigned `down` must not take a signed broker away.
+                if number == 0 || !peer.is_trusted {
+                    (peer.is_announced, peer.is_trusted) =
+                        (is_announced, is_announced && number == 0);
+                }
+            }
+        }
+    }
+
+    /// Which brokers may get the password and the messages.
+    fn eligibility(&self) -> impl Fn(&Peer) -> bool + use<> {
+        let has_trusted = self
+            .all
+            .iter()
+            .any(|it| it.is_trusted && matches!(it.error, None | Some(TargetError::Client(_))));
+        let allows_untrusted = !has_trusted && self.heard_all_at <= Instant::now();
+        move |peer| peer.is_announced && (peer.is_trusted || allows_untrusted)
+    }
+
+    /// Whether each broker was heard, and has replied or failed.
+    pub(super) fn is_complete(&self) -> bool {
+        self.heard_all_at <= Instant::now()
+            && self
+                .all
+                .iter()
+                .all(|it| it.connect_at.is_some() || it.target.is_some() || it.error.is_some())
+    }
+
+    pub(super) fn is_source_announced(&self) -> bool {
+        self.all
+            .iter()
+            .any(|it| it.is_announced && matches!(it.error, Some(TargetError::Source)))
+    }
+
+    /// The brokers that can be written to, by their index.
+    pub(super) fn capacities(&self) -> impl Iterator<Item = (usize, Capacity)> {
+        let is_eligible = self.eligibility();
+        self.all
+            .iter()
+            .enumerate()
+            .filter_map(move |(index, peer)| {
+                let capacity = Capacity {
+                    failures: peer.failures,
+                    ..peer.target.as_ref()?.capacity
+                };
+                is_eligible(peer).then_some((index, capacity))
+            })
+    }
+
+    /// Reads the memory of all connected brokers again.
+    pub(super) async fn check_all(&mut self) {
+        let check = async |peer: &mut Peer| {
+            if let Some(target) = &mut peer.target
+                && let Err(error) = target.check().await
+            {
+                peer.fail(error);
+            }
+        };
+        join_all(self.all.iter_mut().map(check)).await;
+    }
+
+    /// Tries to write a batch to the best broker. Returns whether it has arrived; `None` if none has room.
+    pub(super) async fn write(&mut self, key: &str, batch: &Batch, fill: Fill) -> Option<bool> {
+        let (index, _) = choose(self.capacities(), batch.cost(), fill)?;
+        let peer = &mut self.all[index];
+        let target = peer.target.as_mut()?;
+        let result = match target.check().await {
+            Ok(()) if target.capacity.fits(batch.cost(), fill) => target
+                .write(key, batch)
+                .await
+                .inspect_err(|_| peer.failures += 1),
+            checked => checked.map(|()| false),
+        };
+        let has_arrived = result.unwrap_or_else(|error| {
+            peer.fail(error);
+            false
+        });
+        peer.moved += if has_arrived { batch.len() } else { 0 };
+        Some(has_arrived)
+    }
+}

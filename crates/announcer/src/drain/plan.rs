@@ -1,0 +1,372 @@
+//! The decisions of a drain: which keys are queues, where a batch goes, how large it is, and when the
+//! drain is done. No I/O and no clock.
+
+use std::cmp::Reverse;
+use std::collections::HashSet;
+use std::time::Duration;
+
+use super::keys::{ClientName, KeyType, Layout};
+
+/// Redis is empty only if nothing has arrived for this time. Even a service that has missed every `down`
+/// notices by then that the heartbeats have stopped.
+pub(super) const QUIET_PERIOD: Duration = Duration::from_secs(6);
+
+pub(super) const MAX_BATCH_LEN: u64 = 2000;
+const MAX_BATCH_BYTES: u64 = 1024 * 1024;
+
+/// What Redis needs beside the text of a delayed message, in bytes: its node in the set, and its timer.
+const SORTED_SET_OVERHEAD: u64 = 120;
+const TIMER_BYTES: u64 = 140;
+
+/// A list or a sorted set.
+#[derive(Clone, Debug)]
+pub(super) struct Key {
+    pub(super) name: String,
+    pub(super) key_type: KeyType,
+    pub(super) len: u64,
+    /// Its memory. Zero if that was not measured.
+    pub(super) bytes: u64,
+    /// Whether its first or last element looks like a message.
+    pub(super) has_messages: bool,
+}
+
+/// A key whose messages are moved.
+#[derive(Debug)]
+pub(super) struct Move {
+    pub(super) key: Key,
+    /// The key that gets them on the target.
+    pub(super) destination: String,
+    pub(super) origin: Origin,
+}
+
+/// Oldest first.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) enum Origin {
+    Staged,
+    AbandonedLease { expiry: u64 },
+    Queue,
+}
+
+/// Which leases of connected workers are moved. Their jobs may run twice.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Reclaim {
+    None,
+    /// Those that have expired before this date, in ms. Core would hand them out again, too.
+    ExpiredAt(u64),
+    All,
+}
+
+/// What becomes of each key.
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    pub(super) moves: Vec<Move>,
+    /// The leases of running jobs. The drain waits for them.
+    pub(super) running: Vec<Key>,
+    /// What is not @imqueue's. It stays.
+    pub(super) foreign: Vec<Key>,
+}
+
+impl Plan {
+    /// `clients` is `None` if they are not known. Each of the `prefixes` ends with `:`.
+    pub(super) fn new(
+        keys: Vec<Key>,
+        clients: Option<&[ClientName]>,
+        prefixes: &[String],
+        reclaim: Reclaim,
+    ) -> Self {
+        let known = clients.unwrap_or_default();
+        let connected: HashSet<_> = known.iter().map(|it| &*it.queue).collect();
+        let read: HashSet<_> = known
+            .iter()
+            .filter(|it| it.is_reader)
+            .map(|it| &*it.queue)
+            .collect();
+        let owners: HashSet<_> = known.iter().map(|it| &*it.owner).collect();
+
+        let mut plan = Self::default();
+        for key in keys {
+            let is_ours = |queue: &str| {
+                key.has_messages
+                    || connected.contains(queue)
+                    || prefixes.iter().any(|it| queue.starts_with(it))
+            };
+            let (destination, origin) = match Layout::parse(&key.name, key.key_type) {
+                Some(Layout::Staged(original)) => (original, Origin::Staged),
+                Some(Layout::Queue(queue)) if is_ours(queue) => (&*key.name, Origin::Queue),
+                Some(Layout::Lease {
+                    queue,
+                    owner,
+                    expiry,
+                }) if is_ours(queue) => {
+                    let has_worker = clients.is_none()
+                        || owner.map_or(read.contains(queue), |it| owners.contains(it));
+                    let is_reclaimed = match reclaim {
+                        Reclaim::None => false,
+                        Reclaim::ExpiredAt(now) => expiry < now,
+                        Reclaim::All => true,
+                    };
+                    if has_worker && !is_reclaimed {
+                        plan.running.push(key);
+                        continue;
+                    }
+                    (queue, Origin::AbandonedLease { expiry })
+                }
+                _ => {
+                    plan.foreign.push(key);
+                    continue;
+                }
+            };
+            plan.moves.push(Move {
+                destination: destination.to_owned(),
+                key,
+                origin,
+            });
+        }
+        plan.moves
+            .sort_by(|a, b| (a.origin, &a.key.name).cmp(&(b.origin, &b.key.name)));
+        plan
+    }
+
+    pub(super) fn messages(&self) -> u64 {
+        self.moves.iter().map(|it| it.key.len).sum()
+    }
+
+    /// The memory that the targets need for the messages.
+    pub(super) fn bytes(&self) -> u64 {
+        self.moves.iter().map(|it| it.key.bytes).sum()
+    }
+
+    /// Whether messages have come since the queues were staged. A waiting consumer takes a message before
+    /// any scan sees it, so write commands count, too: unless another application may have sent them.
+    pub(super) fn has_arrivals(&self, has_new_writes: bool) -> bool {
+        self.moves.iter().any(|it| it.origin == Origin::Queue)
+            || (has_new_writes && self.foreign.is_empty())
+    }
+
+    /// `quiet_for` is the time without arrivals before the scan of this plan began.
+    pub(super) fn is_done(&self, quiet_for: Duration) -> bool {
+        self.moves.is_empty() && self.running.is_empty() && quiet_for >= QUIET_PERIOD
+    }
+}
+
+/// How full a target may become.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Fill {
+    /// Up to 85 %, so that services can go on sending.
+    LeaveHeadroom,
+    /// Up to 97 %: the messages would be lost otherwise. Not for a target that evicts keys.
+    LastResort,
+}
+
+/// What is known about a target. Sizes are in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Capacity {
+    pub(super) used: u64,
+    /// Its `maxmemory`, or else the memory of its host.
+    pub(super) limit: u64,
+    pub(super) evicts: bool,
+    /// How many writes to it have failed.
+    pub(super) failures: u32,
+}
+
+impl Capacity {
+    pub(super) fn free(&self, fill: Fill) -> u64 {
+        let percent = if fill == Fill::LastResort && !self.evicts {
+            97
+        } else {
+            85
+        };
+        (self.limit / 100 * percent).saturating_sub(self.used)
+    }
+
+    /// While Redis runs a write, it has the batch three times: as input, as arguments, and in the key.
+    pub(super) fn fits(&self, cost: u64, fill: Fill) -> bool {
+        cost <= self.free(fill) && (!self.evicts || self.used + 3 * cost <= self.limit)
+    }
+
+    /// The limits of the next batch: messages and bytes. It takes only a part of the free memory, since
+    /// other drains may write there, too.
+    pub(super) fn batch_limits(&self, fill: Fill) -> (u64, u64) {
+        let bytes = (self.free(fill) / 8).min(MAX_BATCH_BYTES);
+        (
+            (bytes / (SORTED_SET_OVERHEAD + TIMER_BYTES)).clamp(1, MAX_BATCH_LEN),
+            bytes,
+        )
+    }
+}
+
+/// The most memory that a batch takes on its target. The allocator rounds sizes up by at most a quarter.
+pub(super) fn batch_cost(key_type: KeyType, len: u64, bytes: u64) -> u64 {
+    let overhead = match key_type {
+        KeyType::List => 16,
+        KeyType::SortedSet => SORTED_SET_OVERHEAD + TIMER_BYTES,
+    };
+    bytes + bytes / 4 + len * overhead
+}
+
+/// The target for a batch: the one with most free memory, among those that have failed least.
+pub(super) fn choose<Id>(
+    targets: impl Iterator<Item = (Id, Capacity)>,
+    cost: u64,
+    fill: Fill,
+) -> Option<(Id, Capacity)> {
+    let fitting = targets.filter(|(_, it)| it.fits(cost, fill));
+    fitting.max_by_key(|(_, it)| (Reverse(it.failures), it.free(fill)))
+}
+
+/// How many of these bytes each target would get.
+pub(super) fn shares(mut bytes: u64, mut targets: Vec<Capacity>) -> Vec<u64> {
+    let mut shares = vec![0; targets.len()];
+    while bytes > 0
+        && let Some((index, target)) =
+            choose(targets.iter().copied().enumerate(), 1, Fill::LeaveHeadroom)
+    {
+        let batch = target.batch_limits(Fill::LeaveHeadroom).1.clamp(1, bytes);
+        targets[index].used += batch;
+        shares[index] += batch;
+        bytes -= batch;
+    }
+    shares
+}
+
+/// When the timers for these sorted due dates fire, in ms since 1970. Messages that are due within the
+/// same 10 ms share one.
+pub(super) fn timers(due_dates: impl Iterator<Item = f64>, now: u64) -> Vec<u64> {
+    /// In the year 5138. A message can be due at `inf`, which Redis refuses as an expiry.
+    const NEVER: u64 = 100_000_000_000_000;
+    let mut timers: Vec<_> = due_dates
+        .map(|due| ((due as u64).clamp(now, NEVER) + 1).next_multiple_of(10))
+        .collect();
+    timers.dedup();
+    timers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MB: u64 = 1_000_000;
+    const LEASE: &str = "imq:A:worker:id:pid:7:host:api:1790000000000";
+    const OLD_LEASE: &str = "imq:A:worker:id:1790000000000";
+
+    fn plan(name: &str, has_messages: bool, client: Option<&str>, reclaim: Reclaim) -> Plan {
+        let key = Key {
+            name: name.to_owned(),
+            key_type: KeyType::List,
+            len: 1,
+            bytes: 0,
+            has_messages,
+        };
+        let clients = client.map(|name| Vec::from_iter(ClientName::parse(name)));
+        Plan::new(vec![key], clients.as_deref(), &["imq:".to_owned()], reclaim)
+    }
+
+    fn at(percent: u64) -> Capacity {
+        Capacity {
+            used: percent * MB,
+            limit: 100 * MB,
+            ..Capacity::default()
+        }
+    }
+
+    #[test]
+    fn finds_queues_by_prefix_content_or_connection() {
+        let client = Some("shop:Live:reader:pid:1:host:a");
+        let is_moved = |name, has_messages| {
+            plan(name, has_messages, client, Reclaim::None)
+                .foreign
+                .is_empty()
+        };
+        assert!(
+            is_moved("imq:A", false) && is_moved("shop:A", true) && is_moved("shop:Live", false)
+        );
+        assert!(
+            !is_moved("shop:recent", false)
+                && !is_moved("imqx:A", false)
+                && !is_moved("chat", true)
+        );
+    }
+
+    #[test]
+    fn waits_for_a_lease_while_its_worker_may_run() {
+        let waits = |name, client, reclaim| !plan(name, true, client, reclaim).running.is_empty();
+        let (owner, other) = (
+            Some("imq:B:writer:pid:7:host:api"),
+            Some("imq:A:reader:pid:8:host:api"),
+        );
+        assert!(waits(LEASE, owner, Reclaim::ExpiredAt(1)) && waits(LEASE, None, Reclaim::None));
+        assert!(!waits(LEASE, other, Reclaim::None));
+        assert!(
+            !waits(LEASE, owner, Reclaim::ExpiredAt(u64::MAX))
+                && !waits(LEASE, owner, Reclaim::All)
+        );
+        assert!(waits(OLD_LEASE, other, Reclaim::None) && !waits(OLD_LEASE, owner, Reclaim::None));
+    }
+
+    #[test]
+    fn is_done_when_it_is_empty_and_quiet() {
+        let with = |name| plan(name, false, None, Reclaim::None);
+        assert!(
+            Plan::default().is_done(QUIET_PERIOD) && !Plan::default().is_done(QUIET_PERIOD / 2)
+        );
+        assert!(!with("imq:A").is_done(QUIET_PERIOD) && !with(LEASE).is_done(QUIET_PERIOD));
+        assert!(with("imq:A").has_arrivals(false) && Plan::default().has_arrivals(true));
+        assert!(!with("log:lines").has_arrivals(true));
+    }
+
+    #[test]
+    fn levels_the_free_memory_and_leaves_headroom() {
+        let spread = |megabytes, used: [u64; 3]| {
+            let shares = shares(megabytes * MB, used.map(at).to_vec());
+            Vec::from_iter(shares.iter().map(|it| (it + 5 * MB / 2) / (5 * MB) * 5))
+        };
+        assert_eq!(spread(60, [55, 55, 55]), [20, 20, 20]);
+        assert_eq!(spread(60, [10, 50, 99]), [50, 10, 0]);
+        assert_eq!(spread(99, [80, 80, 90]), [5, 5, 0]);
+    }
+
+    #[test]
+    fn uses_a_target_that_has_failed_only_if_no_other_has_room() {
+        let targets = [
+            Capacity {
+                failures: 1,
+                ..at(0)
+            },
+            at(80),
+        ];
+        let chosen = |cost| {
+            choose(targets.into_iter().enumerate(), cost, Fill::LeaveHeadroom).map(|it| it.0)
+        };
+        assert_eq!([MB, 10 * MB, 90 * MB].map(chosen), [Some(1), Some(0), None]);
+    }
+
+    #[test]
+    fn never_makes_a_target_evict() {
+        let evicting = |percent| Capacity {
+            evicts: true,
+            ..at(percent)
+        };
+        assert!(at(90).fits(MB, Fill::LastResort) && !evicting(90).fits(MB, Fill::LastResort));
+        assert!(!evicting(50).fits(20 * MB, Fill::LeaveHeadroom));
+    }
+
+    #[test]
+    fn the_largest_batch_fits_its_target() {
+        for target in (0..85).map(at) {
+            let (len, bytes) = target.batch_limits(Fill::LeaveHeadroom);
+            assert!(bytes <= MAX_BATCH_BYTES);
+            assert!(target.fits(
+                batch_cost(KeyType::SortedSet, len, bytes),
+                Fill::LeaveHeadroom
+            ));
+        }
+    }
+
+    #[test]
+    fn no_timer_fires_before_its_messages_are_due() {
+        assert_eq!(
+            timers([-1.0, 5.0, 1020.5, 1029.0, 1030.0].into_iter(), 1000),
+            [1010, 1030, 1040]
+        );
+    }
+}

@@ -1,0 +1,82 @@
+//! What a drain tells its user: the plan of `--dry-run`, and the last lines of the log.
+
+use std::io::{self, Write};
+
+use indicatif::HumanBytes;
+use tracing::{info, warn};
+
+use super::peers::Peers;
+use super::plan::{Key, Plan, shares};
+use super::target::TargetError;
+
+pub(super) fn print_plan(plan: &Plan, peers: &Peers) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    for Key {
+        name, len, bytes, ..
+    } in plan.moves.iter().map(|it| &it.key)
+    {
+        writeln!(
+            out,
+            "move    {}: {len} messages, {}",
+            name.escape_debug(),
+            HumanBytes(*bytes)
+        )?;
+    }
+    for key in &plan.running {
+        writeln!(out, "wait    {}: a running job", key.name.escape_debug())?;
+    }
+    for key in &plan.foreign {
+        writeln!(
+            out,
+            "leave   {}: not a queue of @imqueue",
+            key.name.escape_debug()
+        )?;
+    }
+    let shares = shares(plan.bytes(), peers.capacities().map(|it| it.1).collect());
+    for ((index, it), share) in peers.capacities().zip(shares) {
+        let [before, after] =
+            [it.used, it.used + share].map(|used| used.saturating_mul(100) / it.limit);
+        let (addr, share, limit) = (
+            &peers.all[index].info.addr,
+            HumanBytes(share),
+            HumanBytes(it.limit),
+        );
+        writeln!(
+            out,
+            "target  {addr}: gets {share}, from {before} % to {after} % of {limit}"
+        )?;
+    }
+    Ok(())
+}
+
+pub(super) fn log_left(plan: &Plan) {
+    let log = |key: &Key, what| warn!("left in {}: {} {what}", key.name.escape_debug(), key.len);
+    plan.moves.iter().for_each(|it| log(&it.key, "messages"));
+    plan.running.iter().for_each(|key| log(key, "running job"));
+    plan.foreign
+        .iter()
+        .for_each(|key| log(key, "elements that are not messages of @imqueue"));
+}
+
+pub(super) fn log_moved(peers: &Peers) {
+    for peer in peers.all.iter().filter(|it| it.moved > 0) {
+        let moved = format!("{} messages were moved to {}", peer.moved, peer.info.addr);
+        match (&peer.error, peer.has_restarted) {
+            (_, true) => warn!("{moved}, which has restarted since"),
+            (None | Some(TargetError::Leaving), _) => info!("{moved}"),
+            (Some(error), _) => warn!("{moved}, which has failed since: {error}"),
+        }
+    }
+}
+
+/// Why the brokers that were found cannot be used, in brackets. Empty if there are none.
+pub(super) fn skipped(peers: &Peers) -> String {
+    let errors = peers
+        .all
+        .iter()
+        .filter_map(|it| Some(format!("{}: {}", it.info.addr, it.error.as_ref()?)));
+    match errors.take(10).collect::<Vec<_>>().join("; ") {
+        list if list.is_empty() => list,
+        list => format!(" ({list})"),
+    }
+}

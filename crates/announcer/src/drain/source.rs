@@ -1,0 +1,336 @@
+//! The Redis that is emptied.
+
+use std::time::{Duration, Instant};
+
+use imqueue_broker::drain::{INDEX_KEY, LEAVING_KEY, LOCK_KEY, STAGED_PREFIX, recover_args};
+use redis::{Cmd, FromRedisValue, InfoDict, ToRedisArgs, cmd};
+use thiserror::Error;
+use tracing::warn;
+use uuid::Uuid;
+
+use super::keys::{ClientName, KeyType, is_message};
+use super::plan::{Key, Move, Origin, batch_cost};
+use crate::client::{ClientError, Connection, ConnectionInfo, with_timeout};
+use crate::log;
+
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// After this time, a killed drain is recovered. It is longer than any wait for a target.
+const LOCK_TTL: Duration = Duration::from_secs(20);
+const RENEW_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The settings by which a Redis that cannot save refuses all writes, each after its field in INFO.
+const WRITE_BLOCKERS: [(&str, &str); 2] = [
+    ("rdb_last_bgsave_status", "stop-writes-on-bgsave-error"),
+    ("aof_last_write_status", "appendonly"),
+];
+
+#[derive(Debug, Error)]
+pub(super) enum SourceError {
+    #[error("another drain is running, or was killed less than {LOCK_TTL:?} ago")]
+    Locked,
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
+
+type Result<T> = std::result::Result<T, SourceError>;
+
+/// What the drain tells the announcer of this Redis, and other drains.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Phase {
+    /// It looks for targets.
+    Planning,
+    /// `down` has to be announced.
+    Leaving,
+}
+
+impl Phase {
+    /// The value of [`LEAVING_KEY`]. With the run id, it does not count after a restart.
+    pub(super) fn value(self, run_id: &str) -> String {
+        match self {
+            Self::Planning => format!("{run_id}?"),
+            Self::Leaving => run_id.to_owned(),
+        }
+    }
+}
+
+/// The oldest messages of a staged key, oldest first.
+pub(super) struct Batch {
+    pub(super) key_type: KeyType,
+    pub(super) messages: Vec<Vec<u8>>,
+    /// For delayed messages: when each is due, in ms since 1970.
+    pub(super) scores: Vec<String>,
+    /// The length of the key, with these messages.
+    pub(super) total: u64,
+}
+
+impl Batch {
+    pub(super) fn len(&self) -> u64 {
+        self.messages.len() as u64
+    }
+
+    pub(super) fn cost(&self) -> u64 {
+        batch_cost(
+            self.key_type,
+            self.len(),
+            self.messages.iter().map(|it| it.len() as u64).sum(),
+        )
+    }
+}
+
+pub(super) struct Source {
+    info: ConnectionInfo,
+    /// `None` after a request that failed or was canceled. The next one connects again.
+    connection: Option<Connection>,
+    pub(super) run_id: String,
+    token: String,
+    /// While this drain has the lock: what it has last published, and when.
+    published: Option<(Phase, Instant)>,
+    /// The number in the name of the last staged key.
+    sequence: u64,
+    /// Those of [`WRITE_BLOCKERS`] that this drain has switched off.
+    switched_off: Vec<&'static str>,
+}
+
+impl Source {
+    pub(super) async fn open(info: ConnectionInfo) -> Result<Self> {
+        let mut source = Self {
+            info,
+            connection: None,
+            run_id: String::new(),
+            token: Uuid::new_v4().to_string(),
+            published: None,
+            sequence: 1000 * imqueue_signing::date(),
+            switched_off: Vec::new(),
+        };
+        let keyspace: InfoDict = source.query(cmd("INFO").arg("keyspace")).await?;
+        for database in keyspace
+            .keys()
+            .filter(|it| it.starts_with("db") && *it != "db0")
+        {
+            warn!("the keys in {database} are not checked, and stay: @imqueue uses only db0");
+        }
+        Ok(source)
+    }
+
+    async fn query<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T> {
+        let request = async {
+            let mut connection = match self.connection.take() {
+                Some(connection) => connection,
+                None => self.connect().await?,
+            };
+            let reply = connection.query(command).await;
+            if matches!(reply, Ok(_) | Err(ClientError::Reply { .. })) {
+                self.connection = Some(connection);
+            }
+            Ok(reply?)
+        };
+        with_timeout(RESPONSE_TIMEOUT, request).await
+    }
+
+    async fn connect(&mut self) -> Result<Connection> {
+        let mut connection = Connection::open(&self.info).await?;
+        let server: InfoDict = connection.query(cmd("INFO").arg("server")).await?;
+        self.run_id = server.get("run_id").ok_or(ClientError::Protocol)?;
+        connection.max_reply_bytes = usize::MAX;
+        Ok(connection)
+    }
+
+    /// Runs a step of source.lua, after it has renewed the lock if that is due.
+    async fn step<T: FromRedisValue>(&mut self, args: impl ToRedisArgs) -> Result<T> {
+        if let Some((phase, at)) = self.published
+            && at.elapsed() > RENEW_INTERVAL
+        {
+            self.lock(phase).await?;
+        }
+        self.query(&script(args)).await
+    }
+
+    /// Takes or renews the lock, and publishes the phase.
+    pub(super) async fn lock(&mut self, phase: Phase) -> Result<()> {
+        let command = script((
+            "lock",
+            &self.token,
+            LOCK_TTL.as_millis() as u64,
+            phase.value(&self.run_id),
+        ));
+        let has_lock: bool = match self.query(&command).await {
+            // Before Redis 7, the code is in the middle of the error of a script.
+            Err(error) if error.to_string().contains("MISCONF") => {
+                self.allow_writes().await.or(Err(error))?;
+                self.query(&command).await?
+            }
+            reply => reply?,
+        };
+        if !has_lock {
+            return Err(SourceError::Locked);
+        }
+        self.published = Some((phase, Instant::now()));
+        Ok(())
+    }
+
+    async fn allow_writes(&mut self) -> Result<()> {
+        let persistence: InfoDict = self.query(cmd("INFO").arg("persistence")).await?;
+        for (status, setting) in WRITE_BLOCKERS {
+            let (_, value): (String, String) =
+                self.query(cmd("CONFIG").arg(("GET", setting))).await?;
+            if value == "yes" && persistence.get::<String>(status).as_deref() == Some("err") {
+                () = self
+                    .query(cmd("CONFIG").arg(("SET", setting, "no")))
+                    .await?;
+                warn!(
+                    "Redis cannot save, and refuses writes: {setting} is off until the drain ends"
+                );
+                self.switched_off.push(setting);
+            }
+        }
+        Ok(())
+    }
+
+    /// Releases the lock, and puts back what is still staged. `down` goes on for `keep_leaving`.
+    pub(super) async fn release(&mut self, keep_leaving: Duration) -> Result<()> {
+        if self.published.take().is_some() {
+            () = self
+                .query(&script((
+                    "unlock",
+                    &self.token,
+                    keep_leaving.as_millis() as u64,
+                )))
+                .await?;
+            () = self.query(cmd("EVAL").arg(&recover_args("0"))).await?;
+        }
+        while let Some(setting) = self.switched_off.pop() {
+            () = self
+                .query(cmd("CONFIG").arg(("SET", setting, "yes")))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// All lists and sorted sets. To `measure` their memory, Redis has to walk them.
+    pub(super) async fn scan(&mut self, measure: bool) -> Result<Vec<Key>> {
+        type Found = (Vec<u8>, String, u64, u64, Vec<u8>, Vec<u8>);
+        let (mut keys, mut cursor) = (Vec::new(), 0);
+        loop {
+            let (next, page): (u64, Vec<Found>) = self.step(("scan", cursor, measure)).await?;
+            keys.extend(
+                page.into_iter()
+                    .map(|(name, kind, len, bytes, first, last)| Key {
+                        // Core writes only UTF-8. Without a colon, such a name is never taken for a queue.
+                        name: String::from_utf8(name).unwrap_or_else(|it| {
+                            it.as_bytes()
+                                .escape_ascii()
+                                .to_string()
+                                .replace(':', r"\x3a")
+                        }),
+                        key_type: if kind == "list" {
+                            KeyType::List
+                        } else {
+                            KeyType::SortedSet
+                        },
+                        len,
+                        bytes,
+                        has_messages: is_message(&first) || is_message(&last),
+                    }),
+            );
+            cursor = next;
+            if cursor == 0 {
+                // SCAN can return a key twice.
+                keys.sort_by(|a, b| a.name.cmp(&b.name));
+                keys.dedup_by(|a, b| a.name == b.name);
+                return Ok(keys);
+            }
+        }
+    }
+
+    /// The connections of services. `None` if `CLIENT LIST` is forbidden.
+    ///
+    /// On `down`, the manager of core 2.x sends QUIT behind a blocking read. That read would take one more
+    /// message, and drop it. So while Redis is leaving, such readers are unblocked.
+    pub(super) async fn clients(&mut self) -> Result<Option<Vec<ClientName>>> {
+        let list: Vec<u8> = match self.query(cmd("CLIENT").arg("LIST")).await {
+            Err(SourceError::Client(error)) if error.is_forbidden() => {
+                log::warn_once(&format!("cannot see which workers are running: {error}"));
+                return Ok(None);
+            }
+            reply => reply?,
+        };
+        let mut clients = Vec::new();
+        for line in String::from_utf8_lossy(&list).lines() {
+            let field = |name| {
+                line.split(' ')
+                    .find_map(|it| it.strip_prefix(name))
+                    .unwrap_or_default()
+            };
+            let Some(name) = ClientName::parse(field("name=")) else {
+                continue;
+            };
+            if matches!(self.published, Some((Phase::Leaving, _)))
+                && field("flags=").contains('b')
+                && field("qbuf=") != "0"
+            {
+                self.query::<()>(cmd("CLIENT").arg(("UNBLOCK", field("id="))))
+                    .await
+                    .ok();
+            }
+            clients.push(name);
+        }
+        Ok(Some(clients))
+    }
+
+    /// A value that changes with each command that sends a message, even if Redis refuses it.
+    pub(super) async fn write_stats(&mut self) -> Result<[Option<String>; 2]> {
+        let stats: InfoDict = self.query(cmd("INFO").arg("commandstats")).await?;
+        Ok(["cmdstat_lpush", "cmdstat_zadd"].map(|name| stats.get(name)))
+    }
+
+    /// Renames the keys, so that no service reads or deletes them while they are moved.
+    pub(super) async fn stage(&mut self, moves: &mut [Move]) -> Result<()> {
+        for item in moves.iter_mut().filter(|it| it.origin != Origin::Staged) {
+            self.sequence += 1;
+            let staged = format!("{STAGED_PREFIX}{}:{}", self.sequence, item.destination);
+            () = self.step(("stage", &item.key.name, &staged)).await?;
+            (item.key.name, item.origin) = (staged, Origin::Staged);
+        }
+        Ok(())
+    }
+
+    /// Reads at most so many messages and bytes, but at least one message.
+    pub(super) async fn read(&mut self, key: &Key, limits: (u64, u64)) -> Result<Batch> {
+        let (total, messages, scores) = self
+            .step(("read", &key.name, type_name(key), limits))
+            .await?;
+        Ok(Batch {
+            key_type: key.key_type,
+            messages,
+            scores,
+            total,
+        })
+    }
+
+    pub(super) async fn delete(&mut self, key: &Key, batch: &Batch) -> Result<()> {
+        self.step(("trim", &key.name, type_name(key), batch.total, batch.len()))
+            .await
+    }
+}
+
+fn script(args: impl ToRedisArgs) -> Cmd {
+    let mut command = cmd("EVAL");
+    command
+        .arg((
+            include_str!("source.lua"),
+            3,
+            LOCK_KEY,
+            LEAVING_KEY,
+            INDEX_KEY,
+        ))
+        .arg(args);
+    command
+}
+
+fn type_name(key: &Key) -> &'static str {
+    match key.key_type {
+        KeyType::List => "list",
+        KeyType::SortedSet => "zset",
+    }
+}

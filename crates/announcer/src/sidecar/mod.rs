@@ -1,0 +1,228 @@
+//! The sidecar. `probe.rs` checks Redis, `advertise.rs` finds the addresses to announce, and
+//! [`Broker`] sends the heartbeats. This file connects them.
+
+mod advertise;
+mod http;
+mod metrics;
+mod probe;
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use imqueue_broker::{Broker, HealthStatus};
+use imqueue_kubernetes::{Mode, Pods, PodsEvent, PodsOptions};
+use imqueue_udp_core::Transport;
+use imqueue_udp_net::{Destination, Level};
+use thiserror::Error;
+use tokio::net::TcpListener;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::{sleep, timeout};
+use tracing::info;
+use uuid::Uuid;
+
+pub(crate) use self::advertise::Advertiser;
+use self::advertise::DesiredState;
+use self::metrics::Snapshot;
+use self::probe::{Probe, ProbeResult};
+use crate::client::ConnectionInfo;
+use crate::log::{self, Changes};
+use crate::signals::Signals;
+
+/// The longest time between two health checks.
+const MAX_PROBE_PERIOD: Duration = Duration::from_secs(1);
+
+/// How often the desired state is applied again: an announcer may fail to start, or have to wait.
+const RECONCILE_PERIOD: Duration = Duration::from_millis(250);
+
+/// Redis and its sidecar often get their signals together. If Redis ends within this time, `down` is sent.
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(300);
+
+pub(crate) struct SidecarOptions {
+    pub(crate) redis: ConnectionInfo,
+    pub(crate) redis_timeout: Duration,
+    /// Whether to announce a replica, too.
+    pub(crate) replicas: bool,
+    pub(crate) name: String,
+    /// The UDP port of the services.
+    pub(crate) port: u16,
+    pub(crate) interval: Duration,
+    pub(crate) key_file: Option<PathBuf>,
+    pub(crate) transport: Transport,
+    pub(crate) advertiser: Advertiser,
+    pub(crate) audience: Audience,
+    /// Where to answer probes and Prometheus.
+    pub(crate) health: Option<SocketAddr>,
+}
+
+/// Who gets the heartbeats.
+pub(crate) enum Audience {
+    Broadcast,
+    Kubernetes(Box<PodsOptions>),
+    Unicast(Vec<Destination>),
+}
+
+#[derive(Debug, Error)]
+pub(crate) enum SidecarError {
+    #[error("--health-port: cannot listen on {0}: {1}")]
+    HealthPort(SocketAddr, #[source] io::Error),
+    #[error("cannot watch the pods: {0}")]
+    Pods(#[from] imqueue_kubernetes::StartError),
+    #[error("a task of the sidecar has panicked. This is a bug: please report it")]
+    Panicked,
+}
+
+/// Announces Redis until a signal comes.
+pub(crate) async fn run(options: SidecarOptions, mut signals: Signals) -> Result<(), SidecarError> {
+    let (requester, mut requests) = mpsc::channel(1);
+    if let Some(address) = options.health {
+        let listener = http::bind(address).and_then(TcpListener::from_std);
+        let listener = listener.map_err(|error| SidecarError::HealthPort(address, error))?;
+        tokio::spawn(http::serve(listener, requester));
+    }
+    let (services, pods) = watch_services(&options)?;
+
+    let (publisher, health) = watch::channel((HealthStatus::Starting, Uuid::nil()));
+    let period = (options.interval / 2).min(MAX_PROBE_PERIOD);
+    let probe = Probe::new(options.redis.clone(), options.replicas);
+    let mut probe = tokio::spawn(probe.run(period, options.redis_timeout, publisher));
+
+    let (publisher, desired) = watch::channel(DesiredState::Withdrawn(HealthStatus::Starting));
+    tokio::spawn(
+        options
+            .advertiser
+            .clone()
+            .run(health.clone(), services.clone(), publisher),
+    );
+
+    let notices = Arc::new(Notify::new());
+    let notifier = Arc::clone(&notices);
+    let waker = Arc::new(move || notifier.notify_one());
+    let mut broker = Broker::new(
+        options.name.clone(),
+        options.interval,
+        options.key_file.clone(),
+        waker,
+    );
+    broker.set_destinations(services.borrow().clone());
+
+    info!("Redis at {}: health checks started", options.redis.addr);
+    let changes = Changes::new(Instant::now());
+    let mut sidecar = Sidecar {
+        options,
+        broker,
+        health,
+        desired,
+        services,
+        pods,
+        changes,
+    };
+    let mut serve = async || loop {
+        tokio::select! {
+            changed = sidecar.desired.changed() => if changed.is_err() { return },
+            _ = &mut probe => return,
+            Ok(()) = sidecar.services.changed() => {
+                sidecar.broker.set_destinations(sidecar.services.borrow().clone());
+            }
+            Some(request) = requests.recv() => drop(request.send(sidecar.snapshot())),
+            () = notices.notified() => {}
+            () = sleep(RECONCILE_PERIOD) => {}
+        }
+        sidecar.reconcile();
+    };
+    tokio::select! {
+        () = serve() => return Err(SidecarError::Panicked),
+        () = signals.received() => {}
+    }
+    timeout(SHUTDOWN_GRACE, serve()).await.ok();
+    info!("ended by a signal");
+    Ok(())
+}
+
+fn watch_services(
+    options: &SidecarOptions,
+) -> Result<(watch::Receiver<Vec<Destination>>, Option<Pods>), SidecarError> {
+    let port = options.port;
+    let to = move |ip| Destination::from(SocketAddr::new(ip, port));
+    let fixed = match &options.audience {
+        Audience::Broadcast => vec![to(Ipv4Addr::BROADCAST.into())],
+        Audience::Unicast(hosts) => hosts.clone(),
+        Audience::Kubernetes(pods) => {
+            let (publisher, services) = watch::channel(Vec::new());
+            let pods = Pods::watch(*pods.clone(), move |event| match event {
+                PodsEvent::Changed(ips) => drop(publisher.send(ips.into_iter().map(to).collect())),
+                PodsEvent::Notice { level, message } => log::write(level, &message),
+            })?;
+            return Ok((services, Some(pods)));
+        }
+    };
+    Ok((watch::channel(fixed).1, None))
+}
+
+struct Sidecar {
+    options: SidecarOptions,
+    broker: Broker,
+    health: watch::Receiver<ProbeResult>,
+    desired: watch::Receiver<DesiredState>,
+    services: watch::Receiver<Vec<Destination>>,
+    pods: Option<Pods>,
+    changes: Changes,
+}
+
+impl Sidecar {
+    /// Makes the heartbeats match the desired state, and logs what has changed.
+    fn reconcile(&mut self) {
+        let line = match &*self.desired.borrow() {
+            DesiredState::Up(id, addresses) => {
+                self.broker.announce(*id, addresses, self.options.transport)
+            }
+            DesiredState::Withdrawn(status) => self.broker.withdraw(status),
+        };
+        if let Some((level, text)) = line {
+            self.changes.add(level, text);
+        }
+        if let Some((level, text)) = self.changes.due(Instant::now()) {
+            log::write(
+                level,
+                &format!("Redis at {}: {text}", self.options.redis.addr),
+            );
+        }
+        for notice in self.broker.take_notices() {
+            match notice.level() {
+                Level::Info => log::write(Level::Info, &notice.to_string()),
+                level => log::throttled(level, notice.code(), &notice.to_string()),
+            }
+        }
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        let pods = self.pods.as_ref().map(Pods::status);
+        let not_ready_reason = match (&*self.desired.borrow(), pods) {
+            (DesiredState::Withdrawn(status), _) => Some(status.to_string()),
+            (_, Some(pods)) if pods.age.is_none() => {
+                Some("the Kubernetes API has not answered yet".to_owned())
+            }
+            (_, Some(pods)) if pods.pods == 0 && pods.mode == Mode::Waiting => {
+                Some("the Kubernetes API does not answer, and no pod is known".to_owned())
+            }
+            _ => self.broker.not_ready_reason(),
+        };
+        Snapshot {
+            command: match self.options.audience {
+                Audience::Broadcast => "broadcast",
+                Audience::Kubernetes(_) => "kubernetes",
+                Audience::Unicast(_) => "unicast",
+            },
+            redis: self.health.borrow().0.code(),
+            announced: match not_ready_reason {
+                None => self.broker.addresses(),
+                Some(_) => Vec::new(),
+            },
+            not_ready_reason,
+            stats: self.broker.stats(),
+            pods,
+        }
+    }
+}

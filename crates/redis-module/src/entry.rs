@@ -1,0 +1,121 @@
+//! The functions that Redis calls.
+
+use std::ffi::{CStr, c_int, c_void};
+use std::panic::{self, AssertUnwindSafe};
+
+use imqueue_udp_net::{Level, panic_text};
+
+use crate::ffi::{Arguments, Context, OK, RawEvent, Server};
+use crate::module::{self, ModuleKind};
+use crate::watch::Ending;
+
+const ERROR: c_int = 1;
+
+/// The events of Redis that the module subscribes to.
+const LOADING: u64 = 3;
+const SHUTDOWN: u64 = 5;
+/// Redis' timer, ten times a second by default.
+const CRON: u64 = 8;
+
+/// Loads a module: what [`export!`](crate::export) calls.
+///
+/// # Safety
+///
+/// The arguments must be those that Redis passes to `RedisModule_OnLoad`.
+pub unsafe fn load<K: ModuleKind>(
+    context: *mut Context,
+    arguments: Arguments,
+    count: c_int,
+) -> c_int {
+    // SAFETY: promised by the caller.
+    let Some(server) = (unsafe { Server::new(context) }) else {
+        // This Redis is too old, and lacks a function. Without the functions, nothing can be logged.
+        return ERROR;
+    };
+    guarded(&server, ERROR, || {
+        if !server.register(K::NAME) {
+            // Redis does not start, and does not log why.
+            server.log(Level::Error, &duplicate_message(K::NAME));
+            return ERROR;
+        }
+        // SAFETY: promised by the caller.
+        let arguments = unsafe { server.strings(arguments, count) };
+        // Subscribe last: old versions of Redis keep the subscriptions of a module that fails to load.
+        if let Err(error) = module::load::<K>(&server, &arguments) {
+            server.log(Level::Error, &format!("not loaded: {error}"));
+            return ERROR;
+        }
+        for event in [LOADING, SHUTDOWN, CRON] {
+            server.subscribe(event, on_event);
+        }
+        OK
+    })
+}
+
+/// Unloads a module: what [`export!`](crate::export) calls.
+///
+/// # Safety
+///
+/// The argument must be the one that Redis passes to `RedisModule_OnUnload`.
+pub unsafe fn unload(context: *mut Context) -> c_int {
+    // SAFETY: promised by the caller.
+    if let Some(server) = unsafe { Server::new(context) } {
+        guarded(&server, (), || module::end(&server, Ending::Unload));
+    }
+    OK
+}
+
+unsafe extern "C" fn on_event(
+    context: *mut Context,
+    event: RawEvent,
+    _kind: u64,
+    _data: *mut c_void,
+) {
+    // SAFETY: Redis has just called with this context.
+    if let Some(server) = unsafe { Server::new(context) } {
+        guarded(&server, (), || match event.id {
+            SHUTDOWN => module::end(&server, Ending::Shutdown),
+            LOADING if !server.is_loading() => {}
+            _ => module::tick(&server),
+        });
+    }
+}
+
+/// Calls `act`, and logs a panic. Otherwise the panic would end Redis.
+fn guarded<T>(server: &Server<'_>, otherwise: T, act: impl FnOnce() -> T) -> T {
+    caught(act).unwrap_or_else(|message| {
+        server.log(
+            Level::Error,
+            &format!("this module has a bug, but keeps running. Please report this: {message}"),
+        );
+        otherwise
+    })
+}
+
+fn caught<T>(act: impl FnOnce() -> T) -> Result<T, String> {
+    // The data that `act` changes is used further, even if a change is not complete.
+    panic::catch_unwind(AssertUnwindSafe(act)).map_err(|panic| panic_text(&*panic).to_owned())
+}
+
+fn duplicate_message(name: &CStr) -> String {
+    let name = name.to_string_lossy();
+    format!(
+        "{name} is not loaded: Redis already has a module of that name. Keep only one `loadmodule` \
+        of {name} in redis.conf and on the command line. Before `MODULE LOAD`, call \
+        `MODULE UNLOAD {name}`"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_is_caught() {
+        assert_eq!(caught(|| 7), Ok(7));
+        assert_eq!(
+            caught(|| panic!("on {}", "purpose")),
+            Err::<(), _>("on purpose".to_owned())
+        );
+    }
+}
