@@ -20,9 +20,10 @@ const PRODUCTS = {
 /** Arguments for cargo to test these packages. With the same profile, nothing is compiled twice. */
 const TEST_OPTIONS = [
     ...['--locked', '--profile', 'broker', '--workspace'],
-    ...['imqueue-udp-cluster', 'imqueue-udp-core', 'imqueue-udp-net', 'imqueue-signing'].flatMap(
-        name => ['--exclude', name],
-    ),
+    ...['imqueue-udp-cluster', 'imqueue-udp-core', 'imqueue-udp-net'].flatMap(name => [
+        '--exclude',
+        name,
+    ]),
 ];
 
 module.exports = { PRODUCTS, TEST_OPTIONS };

@@ -6,9 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use imqueue_broker::settings::{self, port, yes_or_no};
-use imqueue_signing::KeyFile;
 use imqueue_udp_core::{Announcement, MAX_INTERVAL, Signatures, Transport};
-use imqueue_udp_net::DEFAULT_PORT;
+use imqueue_udp_net::{DEFAULT_PORT, KeyFile};
 
 use crate::advertise::Plan;
 use crate::cli::Cli;

@@ -2,8 +2,9 @@
 
 use std::io;
 
-use imqueue_signing::KeyFileError;
 use thiserror::Error;
+
+use crate::key_file::KeyFileError;
 
 /// Why a [`Listener`](crate::Listener) or an [`Announcer`](crate::Announcer) was not started.
 ///

@@ -41,9 +41,11 @@
 
 mod announce;
 mod backoff;
+mod clock;
 mod error;
 mod inbox;
 mod interfaces;
+mod key_file;
 mod listen;
 mod notice;
 #[cfg(all(test, target_os = "linux"))]
@@ -55,6 +57,7 @@ pub use announce::{Announcer, AnnouncerOptions, AnnouncerStats, DEFAULT_PORT, De
 pub use error::{DestinationError, StartError};
 pub use inbox::Waker;
 pub use interfaces::{InterfaceAddress, interface_addresses, is_relayed};
+pub use key_file::{KeyFile, KeyFileError};
 pub use listen::{Batch, Listener, ListenerOptions, ListenerStats};
 pub use notice::{Level, Notice};
 pub use thread::{panic_text, spawn_without_signals};

@@ -4,9 +4,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use imqueue_signing::KeyFileError;
-
 use crate::interfaces::is_relayed;
+use crate::key_file::KeyFileError;
 
 /// How much a notice matters.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]

@@ -7,15 +7,16 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use imqueue_signing::{KeyFile, Signer, date};
 use imqueue_udp_core::{Announcement, Kind};
 use tokio::select;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
-use tokio::time;
 
 use self::destinations::Destinations;
 use self::rounds::{Report, Rounds};
+use self::signer::Signer;
+use crate::clock::{now, unix_millis};
 use crate::inbox::{Inbox, Notices, Waker};
+use crate::key_file::KeyFile;
 use crate::thread::{Lease, Task};
 use crate::{Level, Notice, StartError};
 
@@ -23,6 +24,7 @@ pub use self::destinations::{DEFAULT_PORT, Destination};
 
 mod destinations;
 mod rounds;
+mod signer;
 #[cfg(test)]
 mod tests;
 
@@ -261,7 +263,7 @@ impl AnnouncerTask {
     }
 
     fn send_to_all(&mut self, kind: Kind) {
-        let datagram = self.signer.datagram(now(), date(), kind);
+        let datagram = self.signer.datagram(now(), unix_millis(), kind);
         self.send_round(kind, &datagram);
     }
 
@@ -281,7 +283,7 @@ impl AnnouncerTask {
     /// Sends to the destinations that were not in the last round.
     fn send_to_new(&mut self) {
         let routes = self.destinations.routes(self.kind);
-        let datagram = self.signer.datagram(now(), date(), self.kind);
+        let datagram = self.signer.datagram(now(), unix_millis(), self.kind);
         let report = self.rounds.send_to_new(&datagram, routes);
         self.failing |= self.report(report).is_some();
     }
@@ -303,7 +305,7 @@ impl AnnouncerTask {
 
     fn send_downs(&mut self) {
         let end = self.stop.flatten();
-        let datagram = self.signer.datagram(now(), date(), Kind::Down);
+        let datagram = self.signer.datagram(now(), unix_millis(), Kind::Down);
         for _ in 0..DOWNS {
             let began = now();
             self.send_round(Kind::Down, &datagram);
@@ -336,9 +338,4 @@ impl AnnouncerTask {
         let post = |notices: &mut Notices| notices.push(now(), notice);
         self.user.notices.post(post);
     }
-}
-
-/// The time by the clock of the runtime, which tests can control.
-fn now() -> Instant {
-    time::Instant::now().into_std()
 }

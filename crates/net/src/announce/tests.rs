@@ -2,6 +2,8 @@ use std::iter;
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use tokio::time;
+
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -8,11 +8,11 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use imqueue_signing::KeyFile;
 use imqueue_udp_core::{Change, Changes, FleetConfig, FleetCounters};
 use tokio::sync::mpsc::{self, UnboundedSender, WeakUnboundedSender};
 
 use crate::inbox::{Inbox, Notices, Waker};
+use crate::key_file::KeyFile;
 use crate::thread::Lease;
 use crate::{DEFAULT_PORT, Notice, StartError};
 

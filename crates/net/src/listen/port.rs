@@ -9,11 +9,12 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time;
 
 use crate::backoff::Backoff;
+use crate::clock::now;
 use crate::interfaces::{Interfaces, LOOPBACK_BROADCAST};
 use crate::thread::Task;
 use crate::{Level, Notice};
 
-use super::reader::{LONGEST_PAUSE, Reader, Reading, Received, now};
+use super::reader::{LONGEST_PAUSE, Reader, Reading, Received};
 use super::relay::{Class, Relay, Situation};
 use super::tracker::Tracker;
 use super::{ListenerOptions, Status, Subscriber, neighbors};

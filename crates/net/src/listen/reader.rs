@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use tokio::task::coop;
 use tokio::time;
 
+use crate::clock::now;
+
 use super::socket::{Arrival, Buffers, Socket};
 
 /// The open sockets of a port.
@@ -219,11 +221,6 @@ fn gathering_time(read: usize, elapsed: Duration, room: usize) -> Option<Duratio
     let until_quarter_full = elapsed.mul_f64(room as f64 / 4.0 / read as f64);
     let pause = until_quarter_full.min(LONGEST).checked_sub(TIMER)?;
     comes_fast.then_some(pause)
-}
-
-/// The time by the clock of the runtime, which tests can control.
-pub(super) fn now() -> Instant {
-    time::Instant::now().into_std()
 }
 
 #[cfg(test)]

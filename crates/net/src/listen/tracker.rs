@@ -4,13 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use imqueue_signing::{KeyFile, date};
 use imqueue_udp_core::{
     Datagram, Distrust, Event, Fleet, IgnoreReason, KeyId, Keys, Kind, Outcome, Signatures,
     Throttle,
 };
 
+use crate::clock::unix_millis;
 use crate::interfaces::{Interfaces, Network};
+use crate::key_file::KeyFile;
 use crate::notice::sender;
 use crate::{Level, Notice};
 
@@ -243,7 +244,7 @@ impl Tracker {
         let Some(file) = &mut self.key_file else {
             return;
         };
-        self.fleet.set_date(now, date());
+        self.fleet.set_date(now, unix_millis());
         let mut problem = None;
         let old: Vec<_> = file.keys().ids().collect();
         let has_changed = file.refresh(|error| problem = Some(error));

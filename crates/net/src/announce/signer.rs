@@ -2,11 +2,11 @@
 
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use imqueue_udp_core::{Announcement, KeyId, Kind};
 
-use crate::{KeyFile, KeyFileError};
+use crate::key_file::{KeyFile, KeyFileError};
 
 /// Announcers that start within this time can share a signature.
 const TOGETHER: Duration = Duration::from_secs(1);
@@ -16,7 +16,7 @@ const REPEATED: Duration = Duration::from_secs(60);
 
 /// Makes the datagrams of one announcer.
 #[derive(Debug)]
-pub struct Signer {
+pub(super) struct Signer {
     announcement: Announcement,
     key_file: Option<KeyFile>,
     /// It has signed an `up`.
@@ -25,7 +25,7 @@ pub struct Signer {
 
 impl Signer {
     /// A signer that has read no key yet. Without a `key_file`, it signs nothing.
-    pub fn new(announcement: Announcement, key_file: Option<&Path>) -> Self {
+    pub(super) fn new(announcement: Announcement, key_file: Option<&Path>) -> Self {
         Self {
             announcement,
             key_file: key_file.map(KeyFile::new),
@@ -34,29 +34,29 @@ impl Signer {
     }
 
     /// How often the heartbeat is to be sent.
-    pub fn interval(&self) -> Duration {
+    pub(super) fn interval(&self) -> Duration {
         self.announcement.interval()
     }
 
     /// Whether there is a key file.
-    pub fn has_keys(&self) -> bool {
+    pub(super) fn has_keys(&self) -> bool {
         self.key_file.is_some()
     }
 
     /// The key that signs.
-    pub fn key(&self) -> Option<KeyId> {
+    pub(super) fn key(&self) -> Option<KeyId> {
         self.key_file.as_ref()?.keys().ids().next()
     }
 
     /// Reads the key file again. `report` gets what is wrong with it.
-    pub fn refresh(&mut self, report: impl FnOnce(KeyFileError)) {
+    pub(super) fn refresh(&mut self, report: impl FnOnce(KeyFileError)) {
         if let Some(file) = &mut self.key_file {
             file.refresh(report);
         }
     }
 
     /// The datagram to send. `date` is the date of `now`, in ms since 1970.
-    pub fn datagram(&mut self, now: Instant, date: u64, kind: Kind) -> Vec<u8> {
+    pub(super) fn datagram(&mut self, now: Instant, date: u64, kind: Kind) -> Vec<u8> {
         let Some(file) = &self.key_file else {
             return self.announcement.datagram(kind).to_vec();
         };
@@ -69,16 +69,6 @@ impl Signer {
         let time = signing_time(now, date, repeated);
         self.announcement.signed(kind, file.keys(), time)
     }
-}
-
-/// The date, in ms since 1970.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a signature has a date that other hosts compare with theirs"
-)]
-pub fn date() -> u64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    since.map_or(0, |since| since.as_millis() as u64)
 }
 
 /// The time to sign with. `date` is the date of `now`, in ms since 1970. Each time is later than the one
@@ -116,6 +106,7 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::clock::unix_millis;
 
     #[test]
     fn signs_with_the_first_key_that_there_is() {
@@ -143,7 +134,7 @@ mod tests {
     #[test]
     fn each_down_is_signed_later_and_so_is_the_next_up() {
         const DAY: u64 = 86_400_000;
-        let (start, first) = (date() + DAY, Instant::now());
+        let (start, first) = (unix_millis() + DAY, Instant::now());
         let say = |repeated, seconds, date| {
             let now = first + Duration::from_secs(seconds);
             signing_time(now, start + date, repeated) - start
