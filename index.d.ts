@@ -306,13 +306,13 @@ export interface ClusterStats {
     /**
      * Announcements without a valid signature, by the reason. With `signatures: 'warn'`, they were still used.
      */
-    distrusted: {
+    unauthenticated: {
         /** The clock of the sender is more than 10 minutes off. */
-        clock: number;
+        clockSkew: number;
         /** The signature is wrong: somebody made the announcement up, or changed it. */
-        forged: number;
+        badSignature: number;
         /** Somebody repeated an old announcement. */
-        recording: number;
+        replay: number;
         /** The key is not in the key file. */
         unknownKey: number;
         /** There is no signature. */
@@ -344,7 +344,7 @@ export interface ClusterStats {
     updated: number;
 
     /** Removed brokers whose announcements had stopped. */
-    evicted: number;
+    lapsed: number;
 
     /**
      * How often JavaScript was called because something changed, for all managers and announcers of the
@@ -404,9 +404,9 @@ export interface SendError extends Error {
  * - `leaving`: it announced that it leaves.
  * - `lapsed`: its announcements stopped. Queues still use it while it answers.
  * - `replaced`: another broker now uses its address, and the option `name` excludes that broker.
- * - `distrusted`: it signs with a key that was removed from the key file.
+ * - `unauthenticated`: it signs with a key that was removed from the key file.
  */
-export type RemovalReason = 'leaving' | 'lapsed' | 'replaced' | 'distrusted';
+export type RemovalReason = 'leaving' | 'lapsed' | 'replaced' | 'unauthenticated';
 
 /** Events of {@link RustUDPClusterManager}, with their arguments. */
 export interface RustUDPClusterManagerEvents {

@@ -139,7 +139,7 @@ class Broker {
         if (!removed && silence <= limit) {
             return 'up';
         }
-        if (!answers || removed === 'replaced' || removed === 'distrusted') {
+        if (!answers || removed === 'replaced' || removed === 'unauthenticated') {
             return 'lost';
         }
         return removed === 'leaving' ? 'leaving' : 'silent';

@@ -109,7 +109,7 @@ class ClusterSync {
     dropSilent() {
         for (const { endpoint, leftBecause } of this.#members.values()) {
             if (leftBecause) {
-                this.left(endpoint, 'distrusted');
+                this.left(endpoint, 'unauthenticated');
             }
         }
     }

@@ -24,7 +24,7 @@ use crate::error::{failed, invalid};
 use crate::stats;
 
 /// `(kind, id, name, host, port, timeout in ms, transport, detail)`. For a `remove`, the detail is the
-/// reason: `distrusted`, `lapsed`, `leaving` or `replaced`. For an `update`, it is the previous id.
+/// reason: `unauthenticated`, `lapsed`, `leaving` or `replaced`. For an `update`, it is the previous id.
 type ChangeArgs<'a> = (
     &'a str,
     &'a str,

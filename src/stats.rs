@@ -1,6 +1,6 @@
 //! The counters of a listener under their JavaScript names.
 
-use imqueue_udp_core::{Distrust, IgnoreReason, ReadError};
+use imqueue_udp_core::{AuthError, IgnoreReason, ReadError};
 use imqueue_udp_net::ListenerStats;
 
 /// Calls `each` with the name and the value of every counter. In a name with a dot, the first part is the
@@ -17,7 +17,7 @@ pub(crate) fn for_each<E>(
         ("added", fleet.added),
         ("updated", fleet.updated),
         ("removed", fleet.removed),
-        ("evicted", fleet.evicted),
+        ("lapsed", fleet.lapsed),
         ("relayed", stats.relayed),
         ("relayEchoes", stats.relay_echoes),
         ("relayErrors", stats.relay_errors),
@@ -38,8 +38,8 @@ pub(crate) fn for_each<E>(
             fleet.ignored[reason as usize],
         )?;
     }
-    for (code, count) in Distrust::CODES.iter().zip(fleet.distrusted) {
-        each(&format!("distrusted.{code}"), count)?;
+    for (code, count) in AuthError::CODES.iter().zip(fleet.unauthenticated) {
+        each(&format!("unauthenticated.{code}"), count)?;
     }
     Ok(())
 }

@@ -35,7 +35,7 @@ describe('signed announcements', () => {
     afterAll(() => rmSync(directory, { recursive: true }));
 
     /** Sends datagrams. Resolves with the reasons for which some were refused. */
-    async function distrustReasons(...contents) {
+    async function authErrors(...contents) {
         for (const content of contents) {
             await fleet.sender.send(content);
         }
@@ -43,8 +43,8 @@ describe('signed announcements', () => {
         const last = waitForEvent(fleet.manager, 'add', ({ id }) => id === 'last');
         await fleet.sender.send(sign(up('last', { port: 1 }), KEY));
         await last;
-        const { distrusted } = fleet.manager.stats();
-        return Object.keys(distrusted).filter(reason => distrusted[reason] > 0);
+        const { unauthenticated } = fleet.manager.stats();
+        return Object.keys(unauthenticated).filter(reason => unauthenticated[reason] > 0);
     }
 
     it('should match the examples in signatures.json', () => {
@@ -58,16 +58,20 @@ describe('signed announcements', () => {
     it.each([
         ['one that is not signed', () => [up('a')], 'unsigned'],
         ['one with another key', () => [sign(up('a'), OTHER)], 'unknownKey'],
-        ['a changed address', () => [sign(up('a'), KEY).replace('10.0.0.1', '10.0.0.2')], 'forged'],
-        ['a clock that is an hour off', () => [sign(up('a'), KEY, Date.now() + HOUR)], 'clock'],
         [
-            'a recording of an hour ago',
+            'a changed address',
+            () => [sign(up('a'), KEY).replace('10.0.0.1', '10.0.0.2')],
+            'badSignature',
+        ],
+        ['a clock that is an hour off', () => [sign(up('a'), KEY, Date.now() + HOUR)], 'clockSkew'],
+        [
+            'a replay of an hour ago',
             () => [sign(up('b'), KEY), sign(up('a'), KEY, Date.now() - HOUR)],
-            'recording',
+            'replay',
         ],
     ])('should refuse %s', async (_, make, reason) => {
         fleet = await startListener({ keyFile });
-        expect(await distrustReasons(...make())).toEqual([reason]);
+        expect(await authErrors(...make())).toEqual([reason]);
         expect(fleet.manager.servers.map(({ guid }) => guid)).not.toContain('a');
         expect(fleet.notices.codes('warn')).toContain(reason);
         expect(fleet.logger.warn.mock.calls.join()).not.toContain(KEY);
@@ -75,7 +79,7 @@ describe('signed announcements', () => {
 
     it('should not be required if `signatures` is "warn", but their lack causes a warning', async () => {
         fleet = await startListener({ keyFile, signatures: 'warn' });
-        expect(await distrustReasons(up('a'))).toEqual(['unsigned']);
+        expect(await authErrors(up('a'))).toEqual(['unsigned']);
         expect(fleet.manager.servers.map(({ guid }) => guid)).toContain('a');
         expect(fleet.notices.codes('warn')).toContain('unsigned');
     });

@@ -79,7 +79,7 @@ const faultsIn = directory => ({
     replica: { redis: ['--replicaof', '10.77.0.2', '1'] },
 
     // Settings.
-    clock: { hasWrongClock: true },
+    clockSkew: { hasWrongClock: true },
     memoryFull: { redis: ['--maxmemory', '500kb'] },
     connections: { redis: ['--maxclients', '5'] },
     keyspaceEvents: { redis: ['--notify-keyspace-events', ''] },

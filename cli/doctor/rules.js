@@ -38,16 +38,16 @@ const KEEPALIVE_S = 60;
 const FULL = 0.9;
 
 /**
- * What to do about announcements that are ignored, by the reasons in `stats().distrusted`.
+ * What to do about announcements that are ignored, by the reasons in `stats().unauthenticated`.
  *
  * @type {Record<string, string>}
  */
 const DISTRUST = {
-    clock: 'On the host whose clock is wrong: timedatectl set-ntp true',
+    clockSkew: 'On the host whose clock is wrong: timedatectl set-ntp true',
     unknownKey: `Give this host and the broker the same key file: ${DOCS}/security.md`,
     unsigned: `Give the broker the key file: ${DOCS}/security.md`,
-    forged: `Find out who sends this: ${DOCS}/security.md`,
-    recording: `Find out who sends this: ${DOCS}/security.md`,
+    badSignature: `Find out who sends this: ${DOCS}/security.md`,
+    replay: `Find out who sends this: ${DOCS}/security.md`,
 };
 
 /**
@@ -144,13 +144,13 @@ function* examineHost(/** @type {Facts} */ { coreVersion, failure, isListening, 
 /** @returns {Generator<Finding>} */
 function* examineAnnouncements(/** @type {Facts} */ facts) {
     const { brokers, notices, pod, port } = facts;
-    const distrusted = notices.filter(({ code }) => Object.hasOwn(DISTRUST, code));
+    const unauthenticated = notices.filter(({ code }) => Object.hasOwn(DISTRUST, code));
     const names = [...new Set(brokers.map(({ name }) => name))];
 
-    for (const { code, message } of distrusted) {
+    for (const { code, message } of unauthenticated) {
         yield error(code, message, DISTRUST[code]);
     }
-    if (brokers.length === 0 && distrusted.length === 0) {
+    if (brokers.length === 0 && unauthenticated.length === 0) {
         yield explainSilence(facts);
         if (pod?.mayFollowPods === false) {
             const seen = `${pod.account} may not list and watch pods. If brokers use it, they find no service`;
@@ -240,7 +240,11 @@ function* examineSettings(/** @type {HeardBroker} */ broker, /** @type {Facts} *
 
     if (Math.abs(ahead) > CLOCK_MS) {
         const off = `${duration(Math.abs(ahead))} ${ahead > 0 ? 'ahead of' : 'behind'}`;
-        yield error('clock', `has a clock that is ${off} that of this host`, DISTRUST.clock);
+        yield error(
+            'clockSkew',
+            `has a clock that is ${off} that of this host`,
+            DISTRUST.clockSkew,
+        );
     }
     if (room > 0 && used > FULL * room) {
         const seen = `uses ${Math.round((100 * used) / room)} % of its memory (maxmemory)`;

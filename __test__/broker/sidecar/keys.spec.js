@@ -92,7 +92,7 @@ describe('a fleet that signs its announcements', () => {
         const careful = { ...options, signatures: 'warn' };
         const listener = keep(Program.start('listen-process.js', careful));
         await listener.some(3, isAdd);
-        expect((await listener.ask('servers')).stats.distrusted.unsigned).toBeGreaterThan(0);
+        expect((await listener.ask('servers')).stats.unauthenticated.unsigned).toBeGreaterThan(0);
 
         for (const { redis, sidecar } of brokers) {
             sidecar.signal('SIGTERM');

@@ -177,7 +177,7 @@ describe('a listener that is kept from running', () => {
 
                 // The network thread has processed everything meanwhile.
                 expect(stats.ups - before.stats.ups).toBeGreaterThan(8 * BROKERS);
-                expect(stats).toMatchObject({ added: BROKERS + 4, removed: 3, evicted: 1 });
+                expect(stats).toMatchObject({ added: BROKERS + 4, removed: 3, lapsed: 1 });
 
                 await listener.line(({ event, id }) => event === 'add' && id === 'comes');
                 // A sleep to prove that nothing else changes: one deadline.

@@ -59,7 +59,7 @@ describe('the fleet that the command line shows', () => {
         expect(changes).toEqual(['up', 'leaving', 'lost left on purpose']);
     });
 
-    it.each(['replaced', 'distrusted'])('should show a broker as lost that is %s', reason => {
+    it.each(['replaced', 'unauthenticated'])('should show a broker as lost that is %s', reason => {
         answer(0);
         fleet.left(100, ADDRESS, reason);
         expect(broker().state).toBe('lost');

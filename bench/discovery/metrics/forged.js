@@ -57,11 +57,11 @@ module.exports = {
         // Wait for the datagrams that are still in the socket.
         await sleep(1000);
         const cpu = cpuMs() - before;
-        const { distrusted, kernelDrops, removed } = manager.stats();
+        const { unauthenticated, kernelDrops, removed } = manager.stats();
         rmSync(directory, { recursive: true });
 
-        if (distrusted.forged + kernelDrops < sent) {
-            throw new Error(`only ${distrusted.forged} of ${sent} were verified`);
+        if (unauthenticated.badSignature + kernelDrops < sent) {
+            throw new Error(`only ${unauthenticated.badSignature} of ${sent} were verified`);
         }
         return { cpu: cpu / seconds, removed };
     },

@@ -1,7 +1,7 @@
 //! The statistics of a fleet.
 
 use crate::error::ReadError;
-use crate::outcome::{Distrust, IgnoreReason, Outcome};
+use crate::outcome::{AuthError, IgnoreReason, Outcome};
 use crate::wire::Kind;
 
 /// Totals since the fleet was created.
@@ -17,9 +17,9 @@ pub struct FleetCounters {
     pub rejected: [u64; ReadError::COUNT],
     /// Ignored datagrams, by `IgnoreReason as usize`.
     pub ignored: [u64; IgnoreReason::COUNT],
-    /// Datagrams whose signature is missing or not accepted, by [`Distrust::place`]. With
+    /// Datagrams whose signature is missing or not accepted, by [`AuthError::index`]. With
     /// [`Signatures::Warn`](crate::Signatures::Warn), the fleet uses them anyway.
-    pub distrusted: [u64; Distrust::COUNT],
+    pub unauthenticated: [u64; AuthError::COUNT],
     /// Brokers that were added.
     pub added: u64,
     /// Brokers that were removed, for any reason.
@@ -27,7 +27,7 @@ pub struct FleetCounters {
     /// Brokers that restarted under another guid.
     pub updated: u64,
     /// Brokers that were removed as [`Lapsed`](crate::RemovalReason::Lapsed). `removed` counts them, too.
-    pub evicted: u64,
+    pub lapsed: u64,
 }
 
 impl FleetCounters {
@@ -40,7 +40,10 @@ impl FleetCounters {
 
     pub(crate) fn count(&mut self, outcome: Outcome) {
         match outcome {
-            Outcome::Changed | Outcome::Distrusted | Outcome::Refreshed | Outcome::Repeated => {}
+            Outcome::Changed
+            | Outcome::Unauthenticated
+            | Outcome::Refreshed
+            | Outcome::Repeated => {}
             Outcome::Ignored(reason) => self.ignored[reason as usize] += 1,
             Outcome::Rejected(error) => self.rejected[error as usize] += 1,
         }

@@ -7,7 +7,7 @@ use thiserror::Error;
 /// Why [`Datagram::read`](crate::Datagram::read) could not read a datagram: the first
 /// field that is wrong, from left to right.
 ///
-/// `error as usize` is the error's place in [`ALL`](Self::ALL) and in the arrays of
+/// `error as usize` is the error's index in [`ALL`](Self::ALL) and in the arrays of
 /// [`FleetCounters`](crate::FleetCounters).
 #[derive(Clone, Copy, Debug, Eq, Error, Hash, PartialEq)]
 #[non_exhaustive]

@@ -27,7 +27,7 @@ pub enum Event {
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum RemovalReason {
     /// Its announcements stopped, and the key that signed them was removed: do not use it.
-    Distrusted,
+    Unauthenticated,
     /// Its announcements stopped. It may be healthy.
     Lapsed,
     /// It announced `down`. It may still answer.
@@ -37,10 +37,10 @@ pub enum RemovalReason {
 }
 
 impl RemovalReason {
-    /// A stable word: `distrusted`, `lapsed`, `leaving` or `replaced`.
+    /// A stable word: `unauthenticated`, `lapsed`, `leaving` or `replaced`.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Self::Distrusted => "distrusted",
+            Self::Unauthenticated => "unauthenticated",
             Self::Lapsed => "lapsed",
             Self::Leaving => "leaving",
             Self::Replaced => "replaced",

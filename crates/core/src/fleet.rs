@@ -9,15 +9,15 @@ use crate::config::{FleetConfig, Signatures};
 use crate::counters::FleetCounters;
 use crate::event::{Event, RemovalReason};
 use crate::keys::{Keys, Signature};
-use crate::outcome::{Distrust, IgnoreReason, Outcome};
+use crate::outcome::{AuthError, IgnoreReason, Outcome};
 use crate::server::{LastUp, Server};
 use crate::wire::{self, Datagram, Kind};
 
 use self::endpoints::{Endpoints, Heartbeat};
-use self::recordings::Recordings;
+use self::replay_guard::ReplayGuard;
 
 mod endpoints;
-mod recordings;
+mod replay_guard;
 
 /// Rule 8: an `up` that arrives within this time after the `down` of its broker is late, and is ignored.
 pub const IGNORED_AFTER_DOWN: Duration = Duration::from_secs(1);
@@ -42,9 +42,9 @@ pub struct Fleet {
     /// Rule 10: until then, no broker can be replaced.
     full_until: Option<Instant>,
     keys: Keys,
-    recordings: Recordings,
+    replay_guard: ReplayGuard,
     /// Why the last datagram is not trusted.
-    distrust: Option<Distrust>,
+    auth_error: Option<AuthError>,
     counters: FleetCounters,
 }
 
@@ -57,8 +57,8 @@ impl Fleet {
             left: VecDeque::new(),
             full_until: None,
             keys: Keys::default(),
-            recordings: Recordings::default(),
-            distrust: None,
+            replay_guard: ReplayGuard::default(),
+            auth_error: None,
             counters: FleetCounters::default(),
         }
     }
@@ -67,7 +67,7 @@ impl Fleet {
     /// so within a minute, or by its deadline if that is earlier.
     pub fn set_keys(&mut self, now: Instant, keys: Keys) {
         self.keys = keys;
-        self.recordings.retain(|key| self.keys.have(key));
+        self.replay_guard.retain(|key| self.keys.have(key));
         let is_trusted = |server: &Server| is_trusted(server, &self.keys);
         self.endpoints.forget_heartbeats(now, is_trusted);
     }
@@ -75,7 +75,7 @@ impl Fleet {
     /// Sets the date at `now`, in ms since 1970. Call it now and then if signatures are checked: the fleet
     /// compares the clocks of brokers with it.
     pub fn set_date(&mut self, now: Instant, date: u64) {
-        self.recordings.set_date(now, date);
+        self.replay_guard.set_date(now, date);
     }
 
     /// Reads a datagram that arrived at `now` from `source`, and applies the rules to it. Does not look for
@@ -87,7 +87,7 @@ impl Fleet {
         source: SocketAddr,
         events: &mut Vec<Event>,
     ) -> Outcome {
-        self.distrust = None;
+        self.auth_error = None;
         let outcome = if self.endpoints.repeat(now, bytes, source) {
             self.counters.ups += 1;
             Outcome::Repeated
@@ -102,8 +102,8 @@ impl Fleet {
     }
 
     /// Why the last datagram is not trusted, whether it was used or not.
-    pub fn distrust(&self) -> Option<Distrust> {
-        self.distrust
+    pub fn auth_error(&self) -> Option<AuthError> {
+        self.auth_error
     }
 
     /// Removes the brokers whose deadlines have passed, the earliest first (rule 5).
@@ -176,11 +176,11 @@ impl Fleet {
                         last_up.key = Some(signature.key);
                     }
                 }
-                Err(distrust) => {
-                    self.distrust = Some(distrust);
-                    self.counters.distrusted[distrust.place()] += 1;
+                Err(auth_error) => {
+                    self.auth_error = Some(auth_error);
+                    self.counters.unauthenticated[auth_error.index()] += 1;
                     if self.config.signatures == Signatures::Require {
-                        return Outcome::Distrusted;
+                        return Outcome::Unauthenticated;
                     }
                     // The next one is read even if it is the same, so that the log can name the broker again.
                     heartbeat.bytes = None;
@@ -196,23 +196,25 @@ impl Fleet {
         datagram: &Datagram<'_>,
         now: Instant,
         bytes: &'a [u8],
-    ) -> Result<(Signature<'a>, Instant), Distrust> {
-        let signature = Signature::read(wire::trim_end(bytes)).ok_or(Distrust::Unsigned)?;
+    ) -> Result<(Signature<'a>, Instant), AuthError> {
+        let signature = Signature::read(wire::trim_end(bytes)).ok_or(AuthError::Unsigned)?;
         match self.keys.verify(&signature) {
-            None => return Err(Distrust::UnknownKey(signature.key)),
-            Some(false) => return Err(Distrust::Forged),
+            None => return Err(AuthError::UnknownKey(signature.key)),
+            Some(false) => return Err(AuthError::BadSignature),
             Some(true) => {}
         }
         let address = datagram.address();
         let owner = self.endpoints.owner(&address);
         if datagram.kind == Kind::Down && owner.is_some_and(|it| *it.id != *datagram.id) {
             // Rule 7 ignores this `down`. Do not record its time: otherwise the owner's next announcement
-            // could count as a recording.
+            // could count as a replay.
             return Ok((signature, now));
         }
         let patience = self.config.alive_check.unwrap_or_default();
         let patience = patience.saturating_add(datagram.interval);
-        let expires_at = self.recordings.check(now, datagram, &signature, patience)?;
+        let expires_at = self
+            .replay_guard
+            .check(now, datagram, &signature, patience)?;
         Ok((signature, expires_at))
     }
 
@@ -288,7 +290,7 @@ impl Fleet {
     fn remove(&mut self, server: Arc<Server>, reason: RemovalReason, events: &mut Vec<Event>) {
         self.endpoints.remove(&server);
         self.counters.removed += 1;
-        self.counters.evicted += u64::from(reason == RemovalReason::Lapsed);
+        self.counters.lapsed += u64::from(reason == RemovalReason::Lapsed);
         events.push(Event::Removed(server, reason));
     }
 
@@ -331,7 +333,7 @@ impl Fleet {
 fn reason_of_silence(server: &Server, keys: &Keys) -> RemovalReason {
     match is_trusted(server, keys) {
         true => RemovalReason::Lapsed,
-        false => RemovalReason::Distrusted,
+        false => RemovalReason::Unauthenticated,
     }
 }
 

@@ -50,7 +50,7 @@ pub use error::{AnnouncementError, ReadError};
 pub use event::{Event, RemovalReason};
 pub use fleet::{Fleet, IGNORED_AFTER_DOWN};
 pub use keys::{KeyError, KeyId, Keys};
-pub use outcome::{Distrust, IgnoreReason, Outcome};
+pub use outcome::{AuthError, IgnoreReason, Outcome};
 pub use server::Server;
 pub use throttle::Throttle;
 pub use wire::{Datagram, Kind, MAX_INTERVAL, Transport};

@@ -17,7 +17,7 @@ pub enum Outcome {
     /// It could be read, but changed nothing.
     Ignored(IgnoreReason),
     /// It could be read, but its signature is missing or not accepted.
-    Distrusted,
+    Unauthenticated,
     /// It is no announcement, or a malformed one.
     Rejected(ReadError),
 }
@@ -25,10 +25,10 @@ pub enum Outcome {
 /// Why an announcement is not trusted.
 #[derive(Clone, Copy, Debug, Eq, Error, Hash, PartialEq)]
 #[non_exhaustive]
-pub enum Distrust {
+pub enum AuthError {
     /// The clock of the sender is far from ours.
     #[error("the clock of the sender is {seconds} s {}", if *ahead { "ahead" } else { "behind" })]
-    Clock {
+    ClockSkew {
         /// The difference.
         seconds: u64,
         /// Whether the sender's clock is ahead of ours.
@@ -36,10 +36,10 @@ pub enum Distrust {
     },
     /// The key is known, but somebody has changed the announcement, or made it up.
     #[error("the signature is wrong")]
-    Forged,
+    BadSignature,
     /// Somebody sent an old announcement again.
     #[error("somebody sent an old announcement again")]
-    Recording,
+    Replay,
     /// It is signed with a key that is not known here.
     #[error("it is signed with the unknown key {0}")]
     UnknownKey(KeyId),
@@ -48,20 +48,25 @@ pub enum Distrust {
     Unsigned,
 }
 
-impl Distrust {
+impl AuthError {
     /// How many reasons there are.
     pub const COUNT: usize = 5;
 
-    /// A stable word for each reason, in the order of [`place`](Self::place).
-    pub const CODES: [&'static str; Self::COUNT] =
-        ["clock", "forged", "recording", "unknownKey", "unsigned"];
+    /// A stable word for each reason, in the order of [`index`](Self::index).
+    pub const CODES: [&'static str; Self::COUNT] = [
+        "clockSkew",
+        "badSignature",
+        "replay",
+        "unknownKey",
+        "unsigned",
+    ];
 
-    /// The place of the reason in the arrays of [`FleetCounters`](crate::FleetCounters).
-    pub const fn place(self) -> usize {
+    /// The index of the reason in the arrays of [`FleetCounters`](crate::FleetCounters).
+    pub const fn index(self) -> usize {
         match self {
-            Self::Clock { .. } => 0,
-            Self::Forged => 1,
-            Self::Recording => 2,
+            Self::ClockSkew { .. } => 0,
+            Self::BadSignature => 1,
+            Self::Replay => 2,
             Self::UnknownKey(_) => 3,
             Self::Unsigned => 4,
         }
@@ -70,7 +75,7 @@ impl Distrust {
 
 /// Why a datagram that could be read changed nothing.
 ///
-/// `reason as usize` is the reason's place in [`ALL`](Self::ALL) and in the arrays of
+/// `reason as usize` is the reason's index in [`ALL`](Self::ALL) and in the arrays of
 /// [`FleetCounters`](crate::FleetCounters).
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 #[non_exhaustive]

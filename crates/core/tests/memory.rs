@@ -90,8 +90,8 @@ fn strangers_cannot_make_a_fleet_remember_more_than_its_limit_allows() {
         assert!(held < PER_SERVER * LIMIT.cast_signed(), "{held} bytes");
     }
     let counters = fleet.counters();
-    let left = counters.removed - counters.evicted;
-    assert!(counters.updated > 100 && counters.evicted > 100 && left > 100);
+    let left = counters.removed - counters.lapsed;
+    assert!(counters.updated > 100 && counters.lapsed > 100 && left > 100);
     drop(fleet);
     assert_eq!(HELD.get(), before);
 }

@@ -1,11 +1,11 @@
-//! Tests which signed announcements are trusted, and what a recording can do.
+//! Tests which signed announcements are trusted, and what a replay can do.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use imqueue_udp_core::{
-    Announcement, Distrust, Event, Fleet, FleetConfig, IgnoreReason, Keys, Kind, Outcome,
+    Announcement, AuthError, Event, Fleet, FleetConfig, IgnoreReason, Keys, Kind, Outcome,
     Signatures, Transport,
 };
 use serde::Deserialize;
@@ -82,9 +82,9 @@ impl World {
     }
 
     /// Why it is not trusted.
-    fn distrust(&mut self, datagram: &[u8]) -> Distrust {
-        assert_eq!(self.hear(datagram), Outcome::Distrusted);
-        self.fleet.distrust().expect("there is a reason")
+    fn auth_error(&mut self, datagram: &[u8]) -> AuthError {
+        assert_eq!(self.hear(datagram), Outcome::Unauthenticated);
+        self.fleet.auth_error().expect("there is a reason")
     }
 
     fn wait(&mut self, ms: u64) {
@@ -148,11 +148,11 @@ fn each_reason_is_counted() {
     let mut world = World::new(Signatures::Require);
     assert_eq!(world.hear(&up("ann", START)), Outcome::Changed);
     assert_eq!(
-        world.distrust(b"imq\tbob\tup\thost:1\t1"),
-        Distrust::Unsigned
+        world.auth_error(b"imq\tbob\tup\thost:1\t1"),
+        AuthError::Unsigned
     );
-    let other = world.distrust(&announce("ann", Kind::Up, NEW, START));
-    assert!(matches!(other, Distrust::UnknownKey(id) if id == keys(&[NEW]).ids().next().unwrap()));
+    let other = world.auth_error(&announce("ann", Kind::Up, NEW, START));
+    assert!(matches!(other, AuthError::UnknownKey(id) if id == keys(&[NEW]).ids().next().unwrap()));
 
     let text = String::from_utf8(up("ann", START + 1)).unwrap();
     let changes = [
@@ -164,21 +164,21 @@ fn each_reason_is_counted() {
     for (from, to) in changes {
         let changed = text.replacen(from, to, 1);
         assert_eq!(
-            world.distrust(changed.as_bytes()),
-            Distrust::Forged,
+            world.auth_error(changed.as_bytes()),
+            AuthError::BadSignature,
             "{changed}"
         );
     }
 
     let old = up("ann", START - 60 * MINUTE);
-    assert_eq!(world.distrust(&old), Distrust::Recording);
+    assert_eq!(world.auth_error(&old), AuthError::Replay);
     let mut world_without_ann = World::new(Signatures::Require);
-    let clock = Distrust::Clock {
+    let clock = AuthError::ClockSkew {
         seconds: 3600,
         ahead: false,
     };
-    assert_eq!(world_without_ann.distrust(&old), clock);
-    assert_eq!(world.fleet.counters().distrusted, [0, 4, 1, 1, 1]);
+    assert_eq!(world_without_ann.auth_error(&old), clock);
+    assert_eq!(world.fleet.counters().unauthenticated, [0, 4, 1, 1, 1]);
     assert_eq!(world.events(), ["+ann"]);
 }
 
@@ -191,20 +191,20 @@ fn heartbeats_that_repeat_are_not_verified_again() {
         assert_eq!(world.hear(&up("ann", START)), Outcome::Repeated);
     }
     assert_eq!(world.hear(&up("ann", START + MINUTE)), Outcome::Refreshed);
-    assert_eq!(world.distrust(&up("ann", START)), Distrust::Recording);
+    assert_eq!(world.auth_error(&up("ann", START)), AuthError::Replay);
     assert_eq!(world.events(), ["+ann"]);
 }
 
 #[test]
-fn a_recording_keeps_a_dead_broker_for_two_minutes_at_most() {
+fn a_replay_keeps_a_dead_broker_for_two_minutes_at_most() {
     let mut world = World::new(Signatures::Require);
     world.hear(&up("ann", START));
     while world.time < START + 2 * MINUTE - SECOND {
         world.wait(SECOND);
-        let mut recording = up("ann", START);
-        // Another text with the same signature is the same recording.
-        recording.extend(format!("\t{}", world.time).into_bytes());
-        assert_ne!(world.hear(&recording), Outcome::Distrusted);
+        let mut replay = up("ann", START);
+        // Another text with the same signature is the same replay.
+        replay.extend(format!("\t{}", world.time).into_bytes());
+        assert_ne!(world.hear(&replay), Outcome::Unauthenticated);
     }
     assert_eq!(world.events(), ["+ann"]);
     world.wait(SECOND);
@@ -212,31 +212,31 @@ fn a_recording_keeps_a_dead_broker_for_two_minutes_at_most() {
     // Nor does it bring the broker back.
     for _ in 0..60 {
         world.wait(MINUTE / 2);
-        let distrust = world.distrust(&up("ann", START));
+        let auth_error = world.auth_error(&up("ann", START));
         assert!(matches!(
-            distrust,
-            Distrust::Recording | Distrust::Clock { .. }
+            auth_error,
+            AuthError::Replay | AuthError::ClockSkew { .. }
         ));
     }
 }
 
 #[test]
-fn a_recording_removes_nobody_and_brings_nobody_back() {
+fn a_replay_removes_nobody_and_brings_nobody_back() {
     let mut world = World::new(Signatures::Require);
     world.hear(&up("ann", START));
     world.wait(SECOND);
     world.hear(&down("ann", START + SECOND));
-    assert_eq!(world.distrust(&up("ann", START)), Distrust::Recording);
+    assert_eq!(world.auth_error(&up("ann", START)), AuthError::Replay);
     world.wait(2 * SECOND);
     world.hear(&up("ann", START + 3 * SECOND));
     assert_eq!(
-        world.distrust(&down("ann", START + SECOND)),
-        Distrust::Recording
+        world.auth_error(&down("ann", START + SECOND)),
+        AuthError::Replay
     );
     world.hear(&up("bob", START + 4 * SECOND));
     assert_eq!(
-        world.distrust(&up("ann", START + 3 * SECOND)),
-        Distrust::Recording
+        world.auth_error(&up("ann", START + 3 * SECOND)),
+        AuthError::Replay
     );
     assert_eq!(world.events(), ["+ann", "-ann leaving", "+ann", "ann>bob"]);
 }
@@ -266,12 +266,12 @@ fn a_broker_is_removed_after_its_key() {
     world.set_keys(&[NEW]);
     for _ in 0..7 {
         assert!(matches!(
-            world.distrust(&up("ann", START)),
-            Distrust::UnknownKey(_)
+            world.auth_error(&up("ann", START)),
+            AuthError::UnknownKey(_)
         ));
         world.wait(SECOND);
     }
-    assert_eq!(world.events(), ["+ann", "-ann distrusted"]);
+    assert_eq!(world.events(), ["+ann", "-ann unauthenticated"]);
 }
 
 #[test]
@@ -292,7 +292,7 @@ fn a_thief_cannot_outlive_his_key_by_a_long_interval() {
         world.set_keys(&[NEW]);
         world.fleet.grant_grace(world.now());
         world.wait(MINUTE + 1);
-        assert_eq!(world.events(), ["+thief", "-thief distrusted"]);
+        assert_eq!(world.events(), ["+thief", "-thief unauthenticated"]);
         // The thief signed with a later time, which does not keep other brokers from this address.
         let up = announce("ann", Kind::Up, NEW, START + MINUTE);
         assert_eq!(world.hear(&up), Outcome::Changed);
@@ -303,8 +303,8 @@ fn a_thief_cannot_outlive_his_key_by_a_long_interval() {
 fn a_wrong_clock_is_found_out_at_once_and_does_no_harm_later() {
     let mut world = World::new(Signatures::Require);
     world.hear(&up("ann", START));
-    let wrong = world.distrust(&up("ann", START + 60 * MINUTE));
-    assert!(matches!(wrong, Distrust::Clock { ahead: true, .. }));
+    let wrong = world.auth_error(&up("ann", START + 60 * MINUTE));
+    assert!(matches!(wrong, AuthError::ClockSkew { ahead: true, .. }));
     assert_eq!(
         world.hear(&up("ann", START + 9 * MINUTE)),
         Outcome::Refreshed
@@ -312,7 +312,7 @@ fn a_wrong_clock_is_found_out_at_once_and_does_no_harm_later() {
 }
 
 #[test]
-fn recordings_are_of_no_use_after_ten_minutes_also_one_after_the_other() {
+fn replays_are_of_no_use_after_ten_minutes_also_one_after_the_other() {
     let mut world = World::new(Signatures::Require);
     // The broker signed once a minute. The service starts when the broker stops.
     for minute in 0..10 {
@@ -321,7 +321,7 @@ fn recordings_are_of_no_use_after_ten_minutes_also_one_after_the_other() {
     }
     world.events();
     for minute in 0..10 {
-        world.distrust(&up("ann", START - minute * MINUTE));
+        world.auth_error(&up("ann", START - minute * MINUTE));
     }
     assert_eq!(world.events(), [""; 0]);
 }
@@ -353,7 +353,7 @@ fn a_thief_who_loses_his_place_is_not_kept_either() {
     world.set_keys(&[NEW]);
     world.wait(10 * SECOND);
     world.hear(&announce("ann", Kind::Up, NEW, START));
-    assert_eq!(world.events(), ["+thief", "-thief distrusted", "+ann"]);
+    assert_eq!(world.events(), ["+thief", "-thief unauthenticated", "+ann"]);
 }
 
 #[test]
@@ -361,10 +361,10 @@ fn warn_accepts_brokers_that_do_not_sign() {
     let mut world = World::new(Signatures::Warn);
     for expected in [Outcome::Changed, Outcome::Refreshed] {
         assert_eq!(world.hear(b"imq\tann\tup\thost:1\t1"), expected);
-        assert_eq!(world.fleet.distrust(), Some(Distrust::Unsigned));
+        assert_eq!(world.fleet.auth_error(), Some(AuthError::Unsigned));
     }
     assert_eq!(world.hear(&up("ann", START)), Outcome::Refreshed);
-    assert_eq!(world.fleet.distrust(), None);
+    assert_eq!(world.fleet.auth_error(), None);
     assert_eq!(world.hear(&up("ann", START)), Outcome::Repeated);
     assert_eq!(world.events(), ["+ann"]);
 }

@@ -149,7 +149,7 @@ impl Health {
             (Some(true), None) => {
                 let (server, reason) = self.last_removed.as_ref()?;
                 let why = match reason {
-                    RemovalReason::Distrusted => "signed with a key that was removed",
+                    RemovalReason::Unauthenticated => "signed with a key that was removed",
                     RemovalReason::Leaving => "stopped",
                     RemovalReason::Lapsed => "timed out",
                     RemovalReason::Replaced => "lost its address to another fleet",
@@ -182,14 +182,14 @@ fn describe(server: &Server) -> String {
 fn nothing_heard(port: u16, stats: &ListenerStats, fleet: &FleetCounters) -> Notice {
     let datagrams = stats.datagrams;
     let rejected: u64 = fleet.rejected.iter().sum();
-    let distrusted: u64 = fleet.distrusted.iter().sum();
-    let ignored = distrusted + fleet.ignored.iter().sum::<u64>();
+    let unauthenticated: u64 = fleet.unauthenticated.iter().sum();
+    let ignored = unauthenticated + fleet.ignored.iter().sum::<u64>();
     let cause = if datagrams == 0 {
         "Are the brokers announced? A firewall may block UDP, and most cloud networks block broadcasts."
     } else if rejected == datagrams {
         "Some other program sends to this port. See stats().rejected."
-    } else if distrusted > 0 {
-        "The brokers do not sign with a key of your key file. See stats().distrusted."
+    } else if unauthenticated > 0 {
+        "The brokers do not sign with a key of your key file. See stats().unauthenticated."
     } else if ignored == 0 {
         "All announcements came from other networks than that of the option address."
     } else {
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn silence_says_where_to_look() {
-        let text = |datagrams, rejected, ignored, distrusted| {
+        let text = |datagrams, rejected, ignored, unauthenticated| {
             let stats = ListenerStats {
                 datagrams,
                 ..ListenerStats::default()
@@ -293,14 +293,14 @@ mod tests {
             let mut fleet = FleetCounters::default();
             fleet.rejected[0] = rejected;
             fleet.ignored[0] = ignored;
-            fleet.distrusted[0] = distrusted;
+            fleet.unauthenticated[0] = unauthenticated;
             nothing_heard(63_000, &stats, &fleet).to_string()
         };
         assert!(text(0, 0, 0, 0).contains("firewall"));
         assert!(text(3, 3, 0, 0).contains("stats().rejected"));
         assert!(text(3, 1, 0, 0).contains("other networks"));
         assert!(text(3, 1, 2, 0).contains("stats().ignored"));
-        assert!(text(3, 1, 0, 2).contains("stats().distrusted"));
+        assert!(text(3, 1, 0, 2).contains("stats().unauthenticated"));
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub(super) struct Situation {
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Class {
     /// It is not trusted here. Other processes may have its key.
-    Distrusted,
+    Unauthenticated,
     /// It changes nothing here, but perhaps in other processes.
     Other,
     /// It changes the fleet.
@@ -48,7 +48,7 @@ impl Class {
         match outcome {
             Some(Outcome::Changed) => Some(Self::Change),
             Some(Outcome::Refreshed | Outcome::Repeated) => Some(Self::Heartbeat),
-            Some(Outcome::Distrusted) => Some(Self::Distrusted),
+            Some(Outcome::Unauthenticated) => Some(Self::Unauthenticated),
             Some(Outcome::Ignored(_)) | None => Some(Self::Other),
             Some(Outcome::Rejected(_)) => None,
         }
@@ -150,7 +150,7 @@ impl Limits {
             (self.second, self.counts) = (Some(now), [0; 4]);
         }
         // A datagram that is not trusted must not keep a trusted one from passing.
-        let is_trusted = class != Class::Distrusted;
+        let is_trusted = class != Class::Unauthenticated;
         let key = self.hasher.hash_one((is_trusted, kind, id, host, port));
         if self.passed.get(&key).is_some_and(|at| is_recent(*at)) {
             return false;
@@ -198,7 +198,11 @@ mod tests {
             (usual, Some(Outcome::Repeated), Some(Class::Heartbeat)),
             (usual, Some(Outcome::Changed), Some(Class::Change)),
             (usual, Some(ignored), Some(Class::Other)),
-            (usual, Some(Outcome::Distrusted), Some(Class::Distrusted)),
+            (
+                usual,
+                Some(Outcome::Unauthenticated),
+                Some(Class::Unauthenticated),
+            ),
             (usual, None, Some(Class::Other)),
             (usual, Some(rejected), None),
             (alone, Some(Outcome::Refreshed), None),
@@ -225,7 +229,7 @@ mod tests {
     #[test]
     fn a_flood_leaves_room_for_heartbeats() {
         let (mut limits, now) = (Limits::default(), Instant::now());
-        for class in [Class::Change, Class::Other, Class::Distrusted] {
+        for class in [Class::Change, Class::Other, Class::Unauthenticated] {
             let flood = ups(20_000);
             assert_eq!(passed(&mut limits, now, class, &flood), Limits::PER_SECOND);
         }

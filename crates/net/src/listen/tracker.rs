@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use imqueue_udp_core::{
-    Datagram, Distrust, Event, Fleet, IgnoreReason, KeyId, Keys, Kind, Outcome, Signatures,
+    AuthError, Datagram, Event, Fleet, IgnoreReason, KeyId, Keys, Kind, Outcome, Signatures,
     Throttle,
 };
 
@@ -145,26 +145,29 @@ impl Tracker {
                     format!("{source} sent something that is not an announcement: {error}. {rest}")
                 });
             }
-            Outcome::Repeated | Outcome::Ignored(_) | Outcome::Distrusted => {}
+            Outcome::Repeated | Outcome::Ignored(_) | Outcome::Unauthenticated => {}
         }
-        if let Some(distrust) = self.fleet.distrust() {
-            self.warn_of_distrust(datagram, distrust);
+        if let Some(auth_error) = self.fleet.auth_error() {
+            self.warn_of_auth_error(datagram, auth_error);
         }
         Some(outcome)
     }
 
     /// Warns of an announcement without a valid signature.
-    fn warn_of_distrust(&mut self, datagram: &Received<'_>, distrust: Distrust) {
+    fn warn_of_auth_error(&mut self, datagram: &Received<'_>, auth_error: AuthError) {
         let verb = match self.options.fleet.signatures {
             Signatures::Require => "is ignored",
             _ => "is used, but would be ignored with the option signatures 'require'",
         };
-        let known = match (distrust, &self.key_file) {
-            (Distrust::UnknownKey(_), Some(file)) => file.keys().clone(),
+        let known = match (auth_error, &self.key_file) {
+            (AuthError::UnknownKey(_), Some(file)) => file.keys().clone(),
             _ => Keys::default(),
         };
-        self.warn(datagram.now, Distrust::CODES[distrust.place()], || {
-            let text = format!("an announcement of {}, {verb}: {distrust}", name(datagram));
+        self.warn(datagram.now, AuthError::CODES[auth_error.index()], || {
+            let text = format!(
+                "an announcement of {}, {verb}: {auth_error}",
+                name(datagram)
+            );
             match known.ids().next() {
                 Some(_) => format!("{text}. Known keys: {known}"),
                 None => text,

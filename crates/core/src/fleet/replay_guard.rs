@@ -1,10 +1,10 @@
-//! Remembers the last signed announcement of each endpoint, so that nobody can use a recording.
+//! Remembers the last signed announcement of each endpoint, so that nobody can replay an older one.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use crate::keys::{KeyId, Signature};
-use crate::outcome::Distrust;
+use crate::outcome::AuthError;
 use crate::server::Address;
 use crate::wire::{Datagram, MAX_INTERVAL};
 
@@ -22,7 +22,7 @@ const REPEATED: Duration = Duration::from_secs(60);
 const MAX_ENDPOINTS: usize = 10_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Recordings {
+pub(super) struct ReplayGuard {
     last: HashMap<Address, Last>,
     /// A moment, and its date in ms since 1970.
     date: Option<(Instant, u64)>,
@@ -37,7 +37,7 @@ struct Last {
     expires_at: Instant,
 }
 
-impl Recordings {
+impl ReplayGuard {
     pub(super) fn set_date(&mut self, now: Instant, date: u64) {
         self.date = Some((now, date));
     }
@@ -55,7 +55,7 @@ impl Recordings {
         datagram: &Datagram<'_>,
         signature: &Signature<'_>,
         patience: Duration,
-    ) -> Result<Instant, Distrust> {
+    ) -> Result<Instant, AuthError> {
         let address = datagram.address();
         let Signature { key, time, .. } = *signature;
         if let Some(last) = self.last.get(&address)
@@ -63,9 +63,7 @@ impl Recordings {
             && time <= last.time
         {
             let is_valid = time == last.time && now <= last.expires_at;
-            return is_valid
-                .then_some(last.expires_at)
-                .ok_or(Distrust::Recording);
+            return is_valid.then_some(last.expires_at).ok_or(AuthError::Replay);
         }
         self.check_clock(now, time)?;
         if self.last.len() >= MAX_ENDPOINTS {
@@ -86,7 +84,7 @@ impl Recordings {
         Ok(expires_at)
     }
 
-    fn check_clock(&self, now: Instant, time: u64) -> Result<(), Distrust> {
+    fn check_clock(&self, now: Instant, time: u64) -> Result<(), AuthError> {
         let date = self.date.map_or(0, |(at, date)| {
             u128::from(date) + now.saturating_duration_since(at).as_millis()
         });
@@ -96,6 +94,6 @@ impl Recordings {
             return Ok(());
         }
         let seconds = u64::try_from(off / 1000).unwrap_or(u64::MAX);
-        Err(Distrust::Clock { seconds, ahead })
+        Err(AuthError::ClockSkew { seconds, ahead })
     }
 }
