@@ -2,6 +2,8 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ffi::c_void;
+use std::panic;
 use std::rc::{Rc, Weak};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -48,7 +50,7 @@ impl Environment {
 
         // The last hook runs first. So at the end of a worker thread, this hook runs before the one by which
         // Node closes the function.
-        cleanup_hook::add(env, id).inspect_err(|_| close_all(id))?;
+        cleanup_hook::add(env, CLEANUP, id).inspect_err(|_| close_all(id))?;
         Ok(Self { id })
     }
 
@@ -73,7 +75,7 @@ impl Environment {
     #[napi(catch_unwind)]
     pub fn close(&self, env: &Env) -> Result<()> {
         close_all(self.id);
-        cleanup_hook::remove(env, self.id)
+        cleanup_hook::remove(env, CLEANUP, self.id)
     }
 }
 
@@ -182,8 +184,15 @@ fn begin_draining(id: u32) {
     }
 }
 
+static CLEANUP: cleanup_hook::Hook = cleanup;
+
+extern "C" fn cleanup(id: *mut c_void) {
+    // A panic must not reach Node.
+    panic::catch_unwind(|| close_all(id.addr() as u32)).ok();
+}
+
 /// Ends all native objects of an environment, and drops its wake function outside of the lock.
-pub(crate) fn close_all(id: u32) {
+fn close_all(id: u32) {
     let own = OBJECTS
         .with_borrow_mut(|objects| objects.remove(&id))
         .unwrap_or_default();

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::event::{Event, RemovalReason};
-use crate::server::{Address, Server};
+use crate::server::Server;
+use crate::wire::Address;
 
 /// The difference between what a subscriber knows and what is true now.
 ///

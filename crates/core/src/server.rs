@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::keys::KeyId;
-use crate::wire::{Datagram, Transport};
+use crate::wire::{Address, Datagram, Transport};
 
 /// A broker at an endpoint, with what it announced when it was first heard there.
 ///
@@ -36,9 +36,6 @@ pub(crate) struct LastUp {
     /// The key that signed it.
     pub(crate) key: Option<KeyId>,
 }
-
-/// A host and a port. Tables use it as a key.
-pub(crate) type Address = (Arc<str>, u16);
 
 impl Server {
     pub(crate) fn new(up: &Datagram<'_>, last_up: LastUp) -> Self {

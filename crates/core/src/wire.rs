@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::ReadError;
-use crate::server::Address;
 
 pub(crate) mod host;
 
@@ -23,6 +22,9 @@ pub(crate) const MAX_ID: usize = 128;
 
 /// Old Redis modules write into 256 bytes with a NUL at the end, and so cut off what is longer.
 const CUT: usize = 255;
+
+/// The key of an endpoint in tables.
+pub(crate) type Address = (Arc<str>, u16);
 
 /// One announcement as it travels: tab-separated UTF-8, fields by position.
 ///

@@ -10,9 +10,9 @@ use kube::{Client, Config};
 use tokio::time::timeout;
 
 use crate::failure::{Failure, Verb};
-use crate::follow::{Events, Listing, Source};
+use crate::follow::{Events, Source};
 use crate::options::{ApiServer, PodsOptions, is_label};
-use crate::pod::{Event, Item, PodList};
+use crate::pod::{Event, Item, Listing, PodList};
 
 /// The pods of a namespace, asked for over the network.
 pub(crate) struct Api {

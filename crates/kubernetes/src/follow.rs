@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{self, Instant};
 
 use crate::failure::Failure;
-use crate::pod::{Event, Pod};
+use crate::pod::{Event, Listing};
 use crate::state::{Position, State};
 
 /// Lists and watches pods: the API, or a script in tests.
@@ -28,13 +28,6 @@ pub(crate) trait Source {
 pub(crate) trait Events {
     /// The next event, or `None` at the end of the watch. A canceled call loses no event.
     fn next(&mut self) -> impl Future<Output = Result<Option<Event>, Failure>>;
-}
-
-/// All pods, at a version.
-#[derive(Debug)]
-pub(crate) struct Listing {
-    pub(crate) pods: Vec<Pod>,
-    pub(crate) version: String,
 }
 
 /// Follows the pods of a source.

@@ -35,6 +35,7 @@
 
 mod api;
 mod error;
+mod event;
 mod failure;
 mod follow;
 mod options;
@@ -45,7 +46,8 @@ mod roster;
 mod state;
 
 pub use error::StartError;
+pub use event::{Mode, PodsEvent, PodsStatus};
 pub use options::{ApiServer, PodsOptions, is_label};
-pub use pods::{Mode, Pods, PodsEvent, PodsStatus};
+pub use pods::Pods;
 
 pub use imqueue_udp_net::Level;

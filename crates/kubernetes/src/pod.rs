@@ -24,6 +24,13 @@ pub(crate) struct Pod {
     pub(crate) addresses: Vec<IpAddr>,
 }
 
+/// All pods, at a version.
+#[derive(Debug)]
+pub(crate) struct Listing {
+    pub(crate) pods: Vec<Pod>,
+    pub(crate) version: String,
+}
+
 /// A page of a list.
 #[derive(Debug)]
 pub(crate) struct Page {

@@ -1,17 +1,16 @@
-//! The thread that follows pods, and the events that it reports.
+//! The thread that follows pods.
 
-use std::net::IpAddr;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
-use imqueue_udp_net::{Level, panic_text, spawn_without_signals};
+use imqueue_udp_net::{panic_text, spawn_without_signals};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
 use crate::api::Api;
 use crate::error::StartError;
+use crate::event::{Mode, PodsEvent, PodsStatus};
 use crate::follow::Follower;
 use crate::options::PodsOptions;
 use crate::state::{Snapshot, State};
@@ -26,44 +25,6 @@ pub struct Pods {
     /// Dropping it ends the thread.
     running: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
-}
-
-/// An event for the user of [`Pods`].
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub enum PodsEvent {
-    /// From now on, announce to these addresses: sorted, each once. There are none if the API has said for a
-    /// minute that there are no pods, or after [`PodsOptions::max_age`].
-    Changed(Vec<IpAddr>),
-    /// A line for the log.
-    Notice {
-        /// Its level.
-        level: Level,
-        /// Its text.
-        message: String,
-    },
-}
-
-/// The state of [`Pods`].
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct PodsStatus {
-    /// How many addresses were reported last.
-    pub pods: usize,
-    /// How long ago the API last confirmed the pods. While nothing changes, each new watch request confirms
-    /// them. `None`: never.
-    pub age: Option<Duration>,
-    /// How pods are followed now.
-    pub mode: Mode,
-}
-
-/// How pods are followed.
-#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub enum Mode {
-    /// Not now: the API has not answered yet, or fails.
-    Waiting,
-    /// The API reports each change at once.
-    Watching,
-    /// They are listed every [`PodsOptions::refresh`].
-    Polling,
 }
 
 impl Pods {
@@ -149,6 +110,9 @@ fn run(runtime: Runtime, mut follower: Follower<Api>, mut stopped: oneshot::Rece
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
+    use std::time::Duration;
+
+    use imqueue_udp_net::Level;
 
     use super::*;
     use crate::options::ApiServer;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use imqueue_udp_net::Level;
 use tokio::time::Instant;
 
+use crate::event::PodsEvent;
 use crate::failure::{Cause, Failure, excerpt};
-use crate::pods::PodsEvent;
 use crate::roster::Roster;
 
 /// Remembers what was logged.

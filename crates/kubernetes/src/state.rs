@@ -8,11 +8,10 @@ use std::time::Duration;
 use imqueue_udp_net::Level;
 use tokio::time::{self, Instant};
 
+use crate::event::{Mode, PodsEvent};
 use crate::failure::{Failure, excerpt};
-use crate::follow::Listing;
 use crate::options::PodsOptions;
-use crate::pod::Event;
-use crate::pods::{Mode, PodsEvent};
+use crate::pod::{Event, Listing};
 use crate::report::{self, LASTING, Report};
 use crate::roster::Roster;
 

@@ -3,9 +3,10 @@
 
 use std::collections::HashSet;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 
-use crate::listen::Arrival;
+use crate::arrival::Arrival;
+use crate::loopback::LOOPBACK_BROADCAST;
 use crate::{Level, Notice};
 
 // The code that lists the interfaces.
@@ -17,18 +18,6 @@ mod imp;
 #[cfg(all(test, target_os = "linux"))]
 #[path = "imp/interfaces.rs"]
 mod elsewhere;
-
-/// Reaches every socket on a port of this host, and nobody else.
-pub(crate) const LOOPBACK_BROADCAST: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 255);
-
-/// The relay sends copies from this address, so that they differ from what brokers of this host send.
-/// Not every system allows it.
-pub(crate) const RELAY: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 254);
-
-/// Whether a datagram from `source` is a copy that another process of this host sent.
-pub fn is_relayed(source: SocketAddr) -> bool {
-    source.ip() == RELAY
-}
 
 /// One IPv4 address of this host.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]

@@ -40,6 +40,7 @@
 //! its state.
 
 mod announce;
+mod arrival;
 mod backoff;
 mod clock;
 mod error;
@@ -47,6 +48,7 @@ mod inbox;
 mod interfaces;
 mod key_file;
 mod listen;
+mod loopback;
 mod notice;
 #[cfg(all(test, target_os = "linux"))]
 #[path = "imp/seccomp.rs"]
@@ -56,8 +58,9 @@ mod thread;
 pub use announce::{Announcer, AnnouncerOptions, AnnouncerStats, DEFAULT_PORT, Destination};
 pub use error::{DestinationError, StartError};
 pub use inbox::Waker;
-pub use interfaces::{InterfaceAddress, interface_addresses, is_relayed};
+pub use interfaces::{InterfaceAddress, interface_addresses};
 pub use key_file::{KeyFile, KeyFileError};
 pub use listen::{Batch, Listener, ListenerOptions, ListenerStats};
+pub use loopback::is_relayed;
 pub use notice::{Level, Notice};
 pub use thread::{panic_text, spawn_without_signals};

@@ -4,8 +4,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::interfaces::is_relayed;
 use crate::key_file::KeyFileError;
+use crate::loopback::is_relayed;
 
 /// How much a notice matters.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]

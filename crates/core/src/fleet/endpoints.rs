@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use slab::Slab;
 
-use crate::server::{Address, Server};
+use crate::server::Server;
+use crate::wire::Address;
 
 /// Added to every deadline, so that a heartbeat which arrives just on time is not too late.
 const SLACK: Duration = Duration::from_millis(1);

@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::keys::{KeyId, Signature};
 use crate::outcome::AuthError;
-use crate::server::Address;
-use crate::wire::{Datagram, MAX_INTERVAL};
+use crate::wire::{Address, Datagram, MAX_INTERVAL};
 
 /// How far the clock of a broker may be off. An endpoint is forgotten this time after its last announcement
 /// has expired.

@@ -14,7 +14,7 @@ use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::interfaces::LOOPBACK_BROADCAST;
+use crate::loopback::LOOPBACK_BROADCAST;
 use crate::thread::catch;
 use crate::{DestinationError, InterfaceAddress, interface_addresses};
 

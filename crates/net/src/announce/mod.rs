@@ -2,7 +2,6 @@
 
 use std::mem;
 use std::net::Ipv4Addr;
-use std::ops::AddAssign;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -21,6 +20,7 @@ use crate::thread::{Lease, Task};
 use crate::{Level, Notice, StartError};
 
 pub use self::destinations::{DEFAULT_PORT, Destination};
+pub use self::rounds::AnnouncerStats;
 
 mod destinations;
 mod rounds;
@@ -44,23 +44,6 @@ pub struct AnnouncerOptions {
     pub interface: Option<Ipv4Addr>,
     /// The file with the keys of the fleet. `None`: announcements are not signed.
     pub key_file: Option<PathBuf>,
-}
-
-/// How many datagrams an [`Announcer`] has sent. These counters only grow.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct AnnouncerStats {
-    /// Datagrams that were sent.
-    pub sent: u64,
-    /// Datagrams that could not be sent, and host names without an address.
-    pub failed: u64,
-}
-
-impl AddAssign for AnnouncerStats {
-    fn add_assign(&mut self, more: Self) {
-        self.sent += more.sent;
-        self.failed += more.failed;
-    }
 }
 
 /// Announces one broker, from when it starts until it is stopped or dropped.

@@ -4,13 +4,13 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::ops::AddAssign;
 use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use super::AnnouncerStats;
 use super::destinations::Route;
 
 /// Unicasts leave from this many ports. Each round uses the next one.
@@ -36,6 +36,23 @@ pub(super) struct Rounds {
     turn: usize,
     /// Where the last round went, in order.
     last: Vec<Route>,
+}
+
+/// How many datagrams an [`Announcer`](crate::Announcer) has sent. These counters only grow.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct AnnouncerStats {
+    /// Datagrams that were sent.
+    pub sent: u64,
+    /// Datagrams that could not be sent, and host names without an address.
+    pub failed: u64,
+}
+
+impl AddAssign for AnnouncerStats {
+    fn add_assign(&mut self, more: Self) {
+        self.sent += more.sent;
+        self.failed += more.failed;
+    }
 }
 
 /// The result of sending.

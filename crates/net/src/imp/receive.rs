@@ -6,7 +6,7 @@ use std::net::{IpAddr, UdpSocket};
 
 use quinn_udp::{BATCH_SIZE, RecvMeta, UdpSockRef, UdpSocketState};
 
-use super::Arrival;
+use crate::arrival::Arrival;
 
 /// Room for what one system call receives. Pages that no datagram ever touched cost no memory.
 #[derive(Debug)]

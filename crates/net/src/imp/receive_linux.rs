@@ -14,7 +14,7 @@ use nix::sys::socket::{
     setsockopt, sockopt,
 };
 
-use super::Arrival;
+use crate::arrival::Arrival;
 
 /// Room for what one system call receives. Pages that no datagram ever touched cost no memory.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use imqueue_udp_core::{Event, Fleet, FleetCounters, RemovalReason, Server};
 use crate::notice::sender;
 use crate::{Level, Notice};
 
-use super::ListenerStats;
+use super::subscriber::ListenerStats;
 
 /// Makes a notice when the first broker is found, when no broker is left, when none is found at all, and
 /// when a broker keeps leaving and returning.

@@ -4,65 +4,32 @@
 //! `relay.rs`, and the tracker tells its listeners what changed.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
-use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::net::SocketAddrV4;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use imqueue_udp_core::{Change, Changes, FleetConfig, FleetCounters};
+use imqueue_udp_core::Change;
 use tokio::sync::mpsc::{self, UnboundedSender, WeakUnboundedSender};
 
-use crate::inbox::{Inbox, Notices, Waker};
+use crate::inbox::{Inbox, Waker};
 use crate::key_file::KeyFile;
 use crate::thread::Lease;
-use crate::{DEFAULT_PORT, Notice, StartError};
+use crate::{Notice, StartError};
 
 use self::port::{Command, Port};
+use self::subscriber::Subscriber;
+
+pub use self::options::ListenerOptions;
+pub use self::subscriber::ListenerStats;
 
 mod health;
 mod neighbors;
+mod options;
 mod port;
 mod reader;
 mod relay;
 mod socket;
+mod subscriber;
 mod tracker;
-
-pub(crate) use self::socket::Arrival;
-
-/// What to listen to. Listeners of one process share a socket if they have the same port, and a
-/// fleet if all their options are equal.
-#[derive(Clone, Debug, Eq, Hash, PartialEq)]
-pub struct ListenerOptions {
-    /// The UDP port, 63000 by default. With 0 the system chooses one, the same for all listeners
-    /// of the process that ask for 0.
-    pub port: u16,
-    /// With 255.255.255.255 (the default) or 0.0.0.0, announcements from all networks count. With a
-    /// directed broadcast address, such as 10.0.1.255, only those from that network count. The host need
-    /// not have that network yet.
-    pub address: Ipv4Addr,
-    /// Whether to copy unicast announcements to the other processes of this host, since the system gives
-    /// each unicast to only one process. True by default.
-    pub relay: bool,
-    /// Whether to leave unicasts to the other processes of this host, and to use their copies. For tools,
-    /// on Linux only. False by default. Makes no difference while no other process listens.
-    pub passive: bool,
-    /// The options of the fleet.
-    pub fleet: FleetConfig,
-    /// The file with the keys of the fleet, for [`FleetConfig::signatures`].
-    pub key_file: Option<PathBuf>,
-}
-
-impl Default for ListenerOptions {
-    fn default() -> Self {
-        Self {
-            port: DEFAULT_PORT,
-            address: Ipv4Addr::BROADCAST,
-            relay: true,
-            passive: false,
-            fleet: FleetConfig::default(),
-            key_file: None,
-        }
-    }
-}
 
 /// Follows the brokers of a fleet from its start until it is dropped.
 ///
@@ -141,53 +108,6 @@ pub struct Batch {
     pub notices: Vec<Notice>,
 }
 
-/// The counters of a [`Listener`]. They only grow.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct ListenerStats {
-    /// Datagrams received on the port, without the copies that this listener sent itself.
-    pub datagrams: u64,
-    /// How many times receiving failed.
-    pub receive_errors: u64,
-    /// Datagrams that the system dropped because the socket's buffer was full. Only Linux reports them.
-    pub kernel_drops: u64,
-    /// Unicast datagrams that were copied to the other processes of this host, failures included.
-    pub relayed: u64,
-    /// How many times sending such a copy failed.
-    pub relay_errors: u64,
-    /// Copies that came back to the listener that had sent them, and were ignored.
-    pub relay_echoes: u64,
-    /// The counters of the fleet. They include only datagrams from the listener's network.
-    pub fleet: FleetCounters,
-    /// Who sent the last datagram that is not an announcement.
-    pub rejected_from: Option<SocketAddr>,
-}
-
-/// What a listener and its port's task share.
-#[derive(Debug)]
-struct Subscriber {
-    inbox: Inbox<News>,
-    status: Mutex<Status>,
-}
-
-#[derive(Debug, Default)]
-struct News {
-    changes: Changes,
-    notices: Notices,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Status {
-    address: Option<SocketAddrV4>,
-    stats: ListenerStats,
-}
-
-impl Subscriber {
-    fn status(&self) -> MutexGuard<'_, Status> {
-        lock(&self.status)
-    }
-}
-
 /// The task of each port. Passive listeners of a port have a task of their own (`true`).
 static PORTS: Mutex<BTreeMap<(u16, bool), WeakUnboundedSender<Command>>> =
     Mutex::new(BTreeMap::new());
@@ -202,7 +122,7 @@ fn subscribe(
     let is_passive = options.passive && cfg!(target_os = "linux");
     let key = (options.port, is_passive);
     let command = Command::Subscribe(options, subscriber);
-    let mut ports = lock(&PORTS);
+    let mut ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(port) = ports.get(&key).and_then(WeakUnboundedSender::upgrade) {
         port.send(command).ok();
         return port;
@@ -213,9 +133,4 @@ fn subscribe(
     lease.spawn(Port::new(key.0, is_passive, commands));
     ports.insert(key, port.downgrade());
     port
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No thread panics while it holds one of these locks.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -10,14 +10,17 @@ use tokio::time;
 
 use crate::backoff::Backoff;
 use crate::clock::now;
-use crate::interfaces::{Interfaces, LOOPBACK_BROADCAST};
+use crate::interfaces::Interfaces;
+use crate::loopback::LOOPBACK_BROADCAST;
 use crate::thread::Task;
 use crate::{Level, Notice};
 
+use super::neighbors;
+use super::options::ListenerOptions;
 use super::reader::{LONGEST_PAUSE, Reader, Reading, Received};
 use super::relay::{Class, Relay, Situation};
+use super::subscriber::{Status, Subscriber};
 use super::tracker::Tracker;
-use super::{ListenerOptions, Status, Subscriber, neighbors};
 
 /// What listeners send to a port's task.
 #[derive(Debug)]

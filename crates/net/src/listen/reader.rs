@@ -9,9 +9,10 @@ use std::time::{Duration, Instant};
 use tokio::task::coop;
 use tokio::time;
 
+use crate::arrival::Arrival;
 use crate::clock::now;
 
-use super::socket::{Arrival, Buffers, Socket};
+use super::socket::{Buffers, Socket};
 
 /// The open sockets of a port.
 #[derive(Debug)]
@@ -229,7 +230,7 @@ mod tests {
 
     use super::*;
     #[cfg(target_os = "linux")]
-    use crate::interfaces::LOOPBACK_BROADCAST;
+    use crate::loopback::LOOPBACK_BROADCAST;
 
     const MS: Duration = Duration::from_millis(1);
     const ONE: Ipv4Addr = Ipv4Addr::LOCALHOST;

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use imqueue_udp_core::{Datagram, Outcome};
 
-use crate::interfaces::{LOOPBACK_BROADCAST, RELAY};
+use crate::loopback::{LOOPBACK_BROADCAST, RELAY};
 
 /// What decides whether a datagram is relayed.
 #[derive(Clone, Copy, Debug)]

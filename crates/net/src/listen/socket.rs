@@ -34,16 +34,6 @@ pub(super) struct Socket {
     dropped: u32,
 }
 
-/// What is known about a datagram beside its bytes.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Arrival {
-    pub(crate) source: SocketAddr,
-    /// The address it was sent to, if the system reports it.
-    pub(crate) destination: Option<Ipv4Addr>,
-    /// The index of the interface it arrived on, if the system reports it.
-    pub(crate) interface: Option<u32>,
-}
-
 impl Socket {
     /// Binds a socket that shares the port with other processes. With the address 0.0.0.0, it hears all
     /// that arrives on the port. With an address of this host, it hears only what is sent there, on Linux.

@@ -16,8 +16,9 @@ use crate::notice::sender;
 use crate::{Level, Notice};
 
 use super::health::Health;
+use super::options::ListenerOptions;
 use super::reader::Received;
-use super::{ListenerOptions, ListenerStats, Status, Subscriber};
+use super::subscriber::{ListenerStats, Status, Subscriber};
 
 /// Keeps the fleet for all listeners with the same options.
 #[derive(Debug)]
@@ -329,8 +330,8 @@ mod tests {
     use imqueue_udp_core::Change;
 
     use super::*;
+    use crate::arrival::Arrival;
     use crate::inbox::{Inbox, Waker};
-    use crate::listen::Arrival;
 
     fn subscriber(waker: Waker) -> Subscriber {
         Subscriber {

@@ -5,7 +5,8 @@ use std::future;
 use std::sync::{Arc, Mutex};
 
 use super::*;
-use crate::pods::{Mode, PodsEvent};
+use crate::event::{Mode, PodsEvent};
+use crate::pod::Pod;
 use crate::state::Snapshot;
 
 /// The answer to one request.

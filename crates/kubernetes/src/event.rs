@@ -1,0 +1,44 @@
+//! What [`Pods`](crate::Pods) reports to its user.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use imqueue_udp_net::Level;
+
+/// An event for the user of [`Pods`](crate::Pods).
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub enum PodsEvent {
+    /// From now on, announce to these addresses: sorted, each once. There are none if the API has said for a
+    /// minute that there are no pods, or after [`PodsOptions::max_age`](crate::PodsOptions::max_age).
+    Changed(Vec<IpAddr>),
+    /// A line for the log.
+    Notice {
+        /// Its level.
+        level: Level,
+        /// Its text.
+        message: String,
+    },
+}
+
+/// The state of [`Pods`](crate::Pods).
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct PodsStatus {
+    /// How many addresses were reported last.
+    pub pods: usize,
+    /// How long ago the API last confirmed the pods. While nothing changes, each new watch request confirms
+    /// them. `None`: never.
+    pub age: Option<Duration>,
+    /// How pods are followed now.
+    pub mode: Mode,
+}
+
+/// How pods are followed.
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
+pub enum Mode {
+    /// Not now: the API has not answered yet, or fails.
+    Waiting,
+    /// The API reports each change at once.
+    Watching,
+    /// They are listed every [`PodsOptions::refresh`](crate::PodsOptions::refresh).
+    Polling,
+}

@@ -1,0 +1,44 @@
+//! The options of a listener.
+
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+
+use imqueue_udp_core::FleetConfig;
+
+use crate::DEFAULT_PORT;
+
+/// What to listen to. Listeners of one process share a socket if they have the same port, and a
+/// fleet if all their options are equal.
+#[derive(Clone, Debug, Eq, Hash, PartialEq)]
+pub struct ListenerOptions {
+    /// The UDP port, 63000 by default. With 0 the system chooses one, the same for all listeners
+    /// of the process that ask for 0.
+    pub port: u16,
+    /// With 255.255.255.255 (the default) or 0.0.0.0, announcements from all networks count. With a
+    /// directed broadcast address, such as 10.0.1.255, only those from that network count. The host need
+    /// not have that network yet.
+    pub address: Ipv4Addr,
+    /// Whether to copy unicast announcements to the other processes of this host, since the system gives
+    /// each unicast to only one process. True by default.
+    pub relay: bool,
+    /// Whether to leave unicasts to the other processes of this host, and to use their copies. For tools,
+    /// on Linux only. False by default. Makes no difference while no other process listens.
+    pub passive: bool,
+    /// The options of the fleet.
+    pub fleet: FleetConfig,
+    /// The file with the keys of the fleet, for [`FleetConfig::signatures`].
+    pub key_file: Option<PathBuf>,
+}
+
+impl Default for ListenerOptions {
+    fn default() -> Self {
+        Self {
+            port: DEFAULT_PORT,
+            address: Ipv4Addr::BROADCAST,
+            relay: true,
+            passive: false,
+            fleet: FleetConfig::default(),
+            key_file: None,
+        }
+    }
+}
