@@ -74,7 +74,8 @@ impl Announcer {
     pub fn drain(&self, on_notice: Function<'_, FnArgs<(&str, &str, &str)>, ()>) -> Result<()> {
         for notice in self.native.with(net::Announcer::take).unwrap_or_default() {
             let message = notice.to_string();
-            on_notice.call((notice.level().as_str(), notice.code(), &*message).into())?;
+            let (level, code) = (notice.level().as_str(), notice.code().as_str());
+            on_notice.call((level, code, &*message).into())?;
         }
         Ok(())
     }

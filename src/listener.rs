@@ -129,7 +129,8 @@ impl Listener {
             self.backlog.borrow_mut().extend(batch.changes);
             for notice in batch.notices {
                 let message = notice.to_string();
-                on_notice.call((notice.level().as_str(), notice.code(), &*message).into())?;
+                let (level, code) = (notice.level().as_str(), notice.code().as_str());
+                on_notice.call((level, code, &*message).into())?;
             }
         }
         for _ in 0..limit {

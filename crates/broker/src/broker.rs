@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use imqueue_udp_core::{Announcement, IGNORED_AFTER_DOWN, Transport};
-use imqueue_udp_net::{Announcer, AnnouncerOptions, AnnouncerStats, Destination, Level, Waker};
+use imqueue_udp_net::{
+    Announcer, AnnouncerOptions, AnnouncerStats, Destination, Level, NoticeCode, Waker,
+};
 use uuid::Uuid;
 
 use crate::Address;
@@ -198,9 +200,9 @@ fn take_notices(announcer: &Announcer, lines: &mut Vec<Line>) -> bool {
     let mut has_stopped = false;
     for notice in announcer.take() {
         match notice.code() {
-            "stopped" => has_stopped = true,
-            "announced" => {}
-            code => lines.push((notice.level(), code, notice.to_string())),
+            NoticeCode::Stopped => has_stopped = true,
+            NoticeCode::Announced => {}
+            code => lines.push((notice.level(), code.as_str(), notice.to_string())),
         }
     }
     has_stopped

@@ -85,11 +85,12 @@ pub(crate) struct Notices {
 impl Notices {
     /// Adds a notice. Returns false if it was dropped: a throttled one is added at most once a minute.
     pub(crate) fn push(&mut self, now: Instant, notice: Notice) -> bool {
-        let code = notice.code();
+        let code = notice.code().as_str();
         if notice.is_throttled() && self.throttle.admit(now, code).is_none() {
             return false;
         }
-        self.waiting.retain(|waiting| waiting.code() != code);
+        self.waiting
+            .retain(|waiting| waiting.code().as_str() != code);
         self.waiting.push(notice);
         true
     }
@@ -118,7 +119,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::Level;
+    use crate::{Level, NoticeCode};
 
     fn counted() -> (Inbox<Vec<u8>>, Arc<AtomicUsize>) {
         let calls = Arc::new(AtomicUsize::new(0));
@@ -188,7 +189,7 @@ mod tests {
         let mut notices = Notices::default();
         let start = Instant::now();
         let mut push = |second| {
-            let failed = Notice::throttled(Level::Warn, "failed", "failed");
+            let failed = Notice::throttled(Level::Warn, NoticeCode::Failed, "failed");
             notices.push(start + Duration::from_secs(second), failed)
         };
         assert_eq!(
@@ -202,9 +203,12 @@ mod tests {
     fn keeps_the_latest_notice_of_each_code() {
         let mut notices = Notices::default();
         let now = Instant::now();
-        notices.push(now, Notice::new(Level::Info, "state", "one"));
-        notices.push(now, Notice::throttled(Level::Warn, "failed", "failed"));
-        notices.push(now, Notice::new(Level::Info, "state", "two"));
+        notices.push(now, Notice::new(Level::Info, NoticeCode::Listening, "one"));
+        notices.push(
+            now,
+            Notice::throttled(Level::Warn, NoticeCode::Failed, "failed"),
+        );
+        notices.push(now, Notice::new(Level::Info, NoticeCode::Listening, "two"));
         assert_eq!(texts(&mut notices), ["failed", "two"]);
     }
 }

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use crate::arrival::Arrival;
 use crate::loopback::LOOPBACK_BROADCAST;
-use crate::{Level, Notice};
+use crate::{Level, Notice, NoticeCode};
 
 // The code that lists the interfaces.
 #[cfg_attr(target_os = "linux", path = "imp/interfaces_linux.rs")]
@@ -125,7 +125,7 @@ impl Network {
         match name {
             Some(interface) => was_missing.then(|| {
                 let text = format!("listening to {} on interface {interface}", self.address);
-                Notice::new(Level::Info, "interfaceFound", text)
+                Notice::new(Level::Info, NoticeCode::InterfaceFound, text)
             }),
             None if was_missing => None,
             None => self.missing(),
@@ -141,7 +141,7 @@ impl Network {
                 "the option address is {address}, but this host has no such network. It has: {present}. \
                  The manager waits until the network appears"
             );
-            Notice::new(Level::Warn, "interfaceMissing", text)
+            Notice::new(Level::Warn, NoticeCode::InterfaceMissing, text)
         })
     }
 
@@ -297,7 +297,11 @@ mod tests {
         let mut network = Network::new(DIRECTED);
         assert!(network.missing().is_none());
         let (none, some) = (Interfaces::default(), Interfaces::example());
-        let mut look = |interfaces| network.find_interfaces(interfaces).map(|it| it.code());
+        let mut look = |interfaces| {
+            network
+                .find_interfaces(interfaces)
+                .map(|it| it.code().as_str())
+        };
         assert_eq!(look(&some), None);
         assert_eq!(look(&none), Some("interfaceMissing"));
         assert_eq!(look(&none), None);

@@ -62,5 +62,5 @@ pub use interfaces::{InterfaceAddress, interface_addresses};
 pub use key_file::{KeyFile, KeyFileError};
 pub use listen::{Batch, Listener, ListenerOptions, ListenerStats};
 pub use loopback::is_relayed;
-pub use notice::{Level, Notice};
+pub use notice::{Level, Notice, NoticeCode};
 pub use thread::{panic_text, spawn_without_signals};

@@ -4,6 +4,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use imqueue_udp_core::AuthError;
+
 use crate::key_file::KeyFileError;
 use crate::loopback::is_relayed;
 
@@ -29,6 +31,92 @@ impl Level {
     }
 }
 
+/// What a [`Notice`] reports.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub enum NoticeCode {
+    /// The first `up` was sent.
+    Announced,
+    /// The port cannot be bound.
+    BindFailed,
+    /// An announcement could not be sent.
+    Failed,
+    /// A broker keeps leaving and returning.
+    Flapping,
+    /// The last broker is gone.
+    FleetEmpty,
+    /// The first broker was found.
+    FleetFound,
+    /// A new broker was ignored: the fleet is at its limit.
+    FleetFull,
+    /// The network of the option `address` has appeared.
+    InterfaceFound,
+    /// No interface has the network of the option `address`.
+    InterfaceMissing,
+    /// The key file is unreadable, or has an invalid line.
+    KeyFile,
+    /// A key was revoked.
+    KeyRemoved,
+    /// Keys were loaded.
+    Keys,
+    /// The port is bound.
+    Listening,
+    /// A heartbeat interval is so long that a crash would go unnoticed.
+    LongInterval,
+    /// An endpoint is announced under another fleet name.
+    NameChanged,
+    /// No broker was found in time.
+    NothingHeard,
+    /// The system forbids `recvmmsg`.
+    OneAtATime,
+    /// A task panicked, and was restarted.
+    Panicked,
+    /// The socket failed, and will be reopened.
+    ReceiveFailed,
+    /// Announcements can be sent again.
+    Recovered,
+    /// A unicast could not be relayed to the other processes.
+    RelayFailed,
+    /// The announcer has ended.
+    Stopped,
+    /// A datagram could not be parsed.
+    Unreadable,
+    /// An announcement failed authentication.
+    Unauthenticated(AuthError),
+}
+
+impl NoticeCode {
+    /// The stable name that JavaScript sees. Rate limits use it as their key: a sender cannot vary it.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Announced => "announced",
+            Self::BindFailed => "bindFailed",
+            Self::Failed => "failed",
+            Self::Flapping => "flapping",
+            Self::FleetEmpty => "fleetEmpty",
+            Self::FleetFound => "fleetFound",
+            Self::FleetFull => "fleetFull",
+            Self::InterfaceFound => "interfaceFound",
+            Self::InterfaceMissing => "interfaceMissing",
+            Self::KeyFile => "keyFile",
+            Self::KeyRemoved => "keyRemoved",
+            Self::Keys => "keys",
+            Self::Listening => "listening",
+            Self::LongInterval => "longInterval",
+            Self::NameChanged => "nameChanged",
+            Self::NothingHeard => "nothingHeard",
+            Self::OneAtATime => "oneAtATime",
+            Self::Panicked => "panicked",
+            Self::ReceiveFailed => "receiveFailed",
+            Self::Recovered => "recovered",
+            Self::RelayFailed => "relayFailed",
+            Self::Stopped => "stopped",
+            Self::Unreadable => "unreadable",
+            Self::Unauthenticated(error) => AuthError::CODES[error.index()],
+        }
+    }
+}
+
 /// A line for the log, from a [`Listener`](crate::Listener) or an [`Announcer`](crate::Announcer).
 /// After a problem, they continue by themselves.
 ///
@@ -36,14 +124,14 @@ impl Level {
 #[derive(Clone, Debug)]
 pub struct Notice {
     level: Level,
-    code: &'static str,
+    code: NoticeCode,
     text: Arc<str>,
     is_throttled: bool,
 }
 
 impl Notice {
     /// A notice that the user always gets.
-    pub(crate) fn new(level: Level, code: &'static str, text: impl Into<Arc<str>>) -> Self {
+    pub(crate) fn new(level: Level, code: NoticeCode, text: impl Into<Arc<str>>) -> Self {
         Self {
             level,
             code,
@@ -53,7 +141,7 @@ impl Notice {
     }
 
     /// A notice that the user gets at most once a minute, since its cause can repeat.
-    pub(crate) fn throttled(level: Level, code: &'static str, text: impl Into<Arc<str>>) -> Self {
+    pub(crate) fn throttled(level: Level, code: NoticeCode, text: impl Into<Arc<str>>) -> Self {
         Self {
             is_throttled: true,
             ..Self::new(level, code, text)
@@ -65,14 +153,14 @@ impl Notice {
         let text = format!(
             "the UDP thread had an internal error, and continues. Please report this: {message}"
         );
-        Self::throttled(Level::Error, "panicked", text)
+        Self::throttled(Level::Error, NoticeCode::Panicked, text)
     }
 
     /// Something is wrong with a key file.
     pub(crate) fn key_file(error: &KeyFileError) -> Self {
         let rest =
             "Valid keys in the file are used. If there are none, the previous keys stay in use";
-        Self::throttled(Level::Warn, "keyFile", format!("{error}. {rest}"))
+        Self::throttled(Level::Warn, NoticeCode::KeyFile, format!("{error}. {rest}"))
     }
 
     /// How much it matters.
@@ -80,8 +168,8 @@ impl Notice {
         self.level
     }
 
-    /// A stable word for the kind of notice.
-    pub const fn code(&self) -> &'static str {
+    /// What happened.
+    pub const fn code(&self) -> NoticeCode {
         self.code
     }
 

@@ -17,7 +17,7 @@ use crate::clock::{now, unix_millis};
 use crate::inbox::{Inbox, Notices, Waker};
 use crate::key_file::KeyFile;
 use crate::thread::{Lease, Task};
-use crate::{Level, Notice, StartError};
+use crate::{Level, Notice, NoticeCode, StartError};
 
 pub use self::destinations::{DEFAULT_PORT, Destination};
 pub use self::rounds::AnnouncerStats;
@@ -215,7 +215,11 @@ impl Task for AnnouncerTask {
         if self.announced {
             self.send_downs();
         }
-        self.notify(Notice::new(Level::Info, "stopped", "stopped announcing"));
+        self.notify(Notice::new(
+            Level::Info,
+            NoticeCode::Stopped,
+            "stopped announcing",
+        ));
     }
 
     fn report_panic(&mut self, now: Instant, message: &Arc<str>) {
@@ -257,7 +261,7 @@ impl AnnouncerTask {
         let failure = self.report(report);
         if self.failing && failure.is_none() {
             let text = "announcing works again";
-            self.notify(Notice::new(Level::Info, "recovered", text));
+            self.notify(Notice::new(Level::Info, NoticeCode::Recovered, text));
         }
         self.failing = failure.is_some();
         self.user.status().not_ready_reason = failure.filter(|_| reaches_nobody);
@@ -281,7 +285,7 @@ impl AnnouncerTask {
         let key = self.signer.key().filter(|key| Some(*key) != previous);
         if let Some(key) = key {
             let text = format!("signing with the key {key}");
-            self.notify(Notice::new(Level::Info, "keys", text));
+            self.notify(Notice::new(Level::Info, NoticeCode::Keys, text));
         }
         key.is_some()
     }
@@ -309,11 +313,11 @@ impl AnnouncerTask {
         }
         self.user.status().stats += report.stats;
         if report.stats.sent > 0 && !mem::replace(&mut self.announced, true) {
-            self.notify(Notice::new(Level::Info, "announced", "announced"));
+            self.notify(Notice::new(Level::Info, NoticeCode::Announced, "announced"));
         }
         let (destination, error) = report.failure?;
         let text = format!("announcing to {destination} failed: {error}; trying again");
-        self.notify(Notice::throttled(Level::Warn, "failed", text));
+        self.notify(Notice::throttled(Level::Warn, NoticeCode::Failed, text));
         Some(format!("{destination}: {error}"))
     }
 

@@ -59,7 +59,7 @@ fn kinds(listener: &UdpSocket) -> Vec<String> {
 
 fn notices(user: &User) -> Vec<&'static str> {
     let notices = user.notices.take(Notices::take);
-    notices.iter().map(Notice::code).collect()
+    notices.iter().map(|it| it.code().as_str()).collect()
 }
 
 /// Lets the task do what is due now.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use imqueue_udp_core::{Event, Fleet, FleetCounters, RemovalReason, Server};
 
 use crate::notice::sender;
-use crate::{Level, Notice};
+use crate::{Level, Notice, NoticeCode};
 
 use super::subscriber::ListenerStats;
 
@@ -47,9 +47,6 @@ const QUIET: Duration = Duration::from_secs(60);
 /// A broker that returns twice in this time causes a warning.
 const FLAPPING: Duration = Duration::from_secs(60);
 
-/// The code of the notice for the first broker.
-const FOUND: &str = "fleetFound";
-
 /// How many endpoints are remembered. Forged announcements must not fill the memory.
 const MAX_LEFT: usize = 64;
 
@@ -80,7 +77,7 @@ impl Health {
                         describe(server),
                         sender(removed_by)
                     );
-                    Notice::throttled(Level::Warn, "flapping", text)
+                    Notice::throttled(Level::Warn, NoticeCode::Flapping, text)
                 })
             }
             Event::Removed(server, reason) => {
@@ -105,14 +102,16 @@ impl Health {
                     "{server} had the name {before} before. If two fleets share this network, set the \
                      option name"
                 );
-                Notice::throttled(Level::Warn, "nameChanged", text)
+                Notice::throttled(Level::Warn, NoticeCode::NameChanged, text)
             }),
         }
     }
 
     /// Whether the last notice was that there is a broker. `None` before the first notice.
     fn last_was_found(&self) -> Option<bool> {
-        self.last_notice.as_ref().map(|it| it.code() == FOUND)
+        self.last_notice
+            .as_ref()
+            .map(|it| it.code() == NoticeCode::FleetFound)
     }
 
     /// Finds a broker by its endpoint, since a forged `down` can have any guid.
@@ -156,13 +155,13 @@ impl Health {
                 };
                 self.empty_at = Some(now);
                 let text = format!("no brokers left: {} {why}", describe(server));
-                Notice::new(Level::Warn, "fleetEmpty", text)
+                Notice::new(Level::Warn, NoticeCode::FleetEmpty, text)
             }
             (Some(true), Some(_)) | (Some(false), None) => return None,
             (None | Some(false), Some(server)) => {
                 self.found_at = Some(now);
                 let text = format!("first broker found: {}", describe(server));
-                Notice::new(Level::Info, FOUND, text)
+                Notice::new(Level::Info, NoticeCode::FleetFound, text)
             }
         };
         self.last_notice = Some(notice.clone());
@@ -199,7 +198,7 @@ fn nothing_heard(port: u16, stats: &ListenerStats, fleet: &FleetCounters) -> Not
         "no broker found on UDP port {port} within {SILENCE:?}. {cause} To find out more, run: npx \
          imqueue-udp-cluster doctor"
     );
-    Notice::new(Level::Warn, "nothingHeard", text)
+    Notice::new(Level::Warn, NoticeCode::NothingHeard, text)
 }
 
 #[cfg(test)]
@@ -239,14 +238,14 @@ mod tests {
             let record = |event| self.health.record(now, event, Some(source));
             let mut notices: Vec<_> = events.iter().filter_map(record).collect();
             notices.extend(self.check(now));
-            let codes: Vec<_> = notices.iter().map(Notice::code).collect();
+            let codes: Vec<_> = notices.iter().map(|it| it.code().as_str()).collect();
             codes.join(" ")
         }
 
         /// The code of the notice when nothing comes until then.
         fn wait(&mut self, seconds: u64) -> String {
             let notice = self.check(self.start + Duration::from_secs(seconds));
-            notice.iter().map(Notice::code).collect()
+            notice.iter().map(|it| it.code().as_str()).collect()
         }
 
         fn check(&mut self, now: Instant) -> Option<Notice> {

@@ -13,7 +13,7 @@ use crate::clock::now;
 use crate::interfaces::Interfaces;
 use crate::loopback::LOOPBACK_BROADCAST;
 use crate::thread::Task;
-use crate::{Level, Notice};
+use crate::{Level, Notice, NoticeCode};
 
 use super::neighbors;
 use super::options::ListenerOptions;
@@ -134,13 +134,13 @@ impl Port {
         if self.status.address.replace(address).is_none() {
             self.backoff.reset();
             let text = format!("listening on UDP {address}");
-            let notice = Notice::new(Level::Info, "listening", text);
+            let notice = Notice::new(Level::Info, NoticeCode::Listening, text);
             self.state = Some(notice.clone());
             self.notify(now, notice);
             if self.reader.as_ref().is_some_and(Reader::one_at_a_time) {
                 let text = "this system forbids recvmmsg, perhaps by a seccomp profile. To save CPU time, \
                             allow recvmmsg in the seccomp profile";
-                self.notify(now, Notice::new(Level::Warn, "oneAtATime", text));
+                self.notify(now, Notice::new(Level::Warn, NoticeCode::OneAtATime, text));
             }
         }
         let mut has_changed = false;
@@ -196,7 +196,10 @@ impl Port {
                 "cannot pass an announcement on to other processes of this host, at \
                  127.255.255.255:{port}: {error}"
             );
-            self.notify(now(), Notice::throttled(Level::Warn, "relayFailed", text));
+            self.notify(
+                now(),
+                Notice::throttled(Level::Warn, NoticeCode::RelayFailed, text),
+            );
         }
         reading
     }
@@ -246,12 +249,12 @@ impl Port {
                     "cannot listen on UDP port {port}: {error}. Next try in {pause:?}{}",
                     owner_hint(port, &error)
                 );
-                Notice::throttled(Level::Error, "bindFailed", text)
+                Notice::throttled(Level::Error, NoticeCode::BindFailed, text)
             }
             Some(_) => {
                 let text =
                     format!("cannot receive on UDP port {port}: {error}. Next try in {pause:?}");
-                Notice::throttled(Level::Warn, "receiveFailed", text)
+                Notice::throttled(Level::Warn, NoticeCode::ReceiveFailed, text)
             }
         };
         self.retry_at = now + pause;
@@ -382,7 +385,7 @@ mod tests {
 
         fn codes(&self) -> Vec<&'static str> {
             let notices = self.follower.inbox.take(|news| news.notices.take());
-            notices.iter().map(Notice::code).collect()
+            notices.iter().map(|it| it.code().as_str()).collect()
         }
     }
 

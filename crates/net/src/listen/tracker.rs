@@ -13,7 +13,7 @@ use crate::clock::unix_millis;
 use crate::interfaces::{Interfaces, Network};
 use crate::key_file::KeyFile;
 use crate::notice::sender;
-use crate::{Level, Notice};
+use crate::{Level, Notice, NoticeCode};
 
 use super::health::Health;
 use super::options::ListenerOptions;
@@ -130,7 +130,7 @@ impl Tracker {
         match outcome {
             Outcome::Ignored(IgnoreReason::FleetFull) => {
                 let limit = self.options.fleet.max_servers;
-                self.warn(now, "fleetFull", || {
+                self.warn(now, NoticeCode::FleetFull, || {
                     format!(
                         "new brokers are ignored: the option maxServers allows {limit}. If they are yours, \
                          raise it"
@@ -141,7 +141,7 @@ impl Tracker {
             Outcome::Rejected(error) => {
                 let source = arrival.source;
                 self.rejected_from = Some(source);
-                self.warn(now, "unreadable", || {
+                self.warn(now, NoticeCode::Unreadable, || {
                     let rest = "stats().rejected counts such datagrams";
                     format!("{source} sent something that is not an announcement: {error}. {rest}")
                 });
@@ -155,20 +155,17 @@ impl Tracker {
     }
 
     /// Warns of an announcement without a valid signature.
-    fn warn_of_auth_error(&mut self, datagram: &Received<'_>, auth_error: AuthError) {
+    fn warn_of_auth_error(&mut self, datagram: &Received<'_>, error: AuthError) {
         let verb = match self.options.fleet.signatures {
             Signatures::Require => "is ignored",
             _ => "is used, but would be ignored with the option signatures 'require'",
         };
-        let known = match (auth_error, &self.key_file) {
+        let known = match (error, &self.key_file) {
             (AuthError::UnknownKey(_), Some(file)) => file.keys().clone(),
             _ => Keys::default(),
         };
-        self.warn(datagram.now, AuthError::CODES[auth_error.index()], || {
-            let text = format!(
-                "an announcement of {}, {verb}: {auth_error}",
-                name(datagram)
-            );
+        self.warn(datagram.now, NoticeCode::Unauthenticated(error), || {
+            let text = format!("an announcement of {}, {verb}: {error}", name(datagram));
             match known.ids().next() {
                 Some(_) => format!("{text}. Known keys: {known}"),
                 None => text,
@@ -183,7 +180,7 @@ impl Tracker {
             && up.kind == Kind::Up
             && up.interval > LONG_INTERVAL
         {
-            self.warn(datagram.now, "longInterval", || {
+            self.warn(datagram.now, NoticeCode::LongInterval, || {
                 format!(
                     "{}, is announced only every {:?}. If it crashes, services may notice only after that \
                      time",
@@ -195,8 +192,8 @@ impl Tracker {
     }
 
     /// Sends a warning at most once a minute, since any sender can cause it again and again.
-    fn warn(&mut self, now: Instant, code: &'static str, text: impl FnOnce() -> String) {
-        if self.throttle.admit(now, code).is_some() {
+    fn warn(&mut self, now: Instant, code: NoticeCode, text: impl FnOnce() -> String) {
+        if self.throttle.admit(now, code.as_str()).is_some() {
             self.notify(now, &Notice::new(Level::Warn, code, text()));
         }
     }
@@ -263,10 +260,14 @@ impl Tracker {
             let is_removal =
                 self.options.fleet.signatures == Signatures::Require && old.iter().any(is_gone);
             let notice = match is_removal {
-                false => Notice::new(Level::Info, "keys", text),
+                false => Notice::new(Level::Info, NoticeCode::Keys, text),
                 true => {
                     let rest = "Brokers that sign with another key are dropped within a minute";
-                    Notice::new(Level::Info, "keyRemoved", format!("{text}. {rest}"))
+                    Notice::new(
+                        Level::Info,
+                        NoticeCode::KeyRemoved,
+                        format!("{text}. {rest}"),
+                    )
                 }
             };
             self.notify(now, &notice);
@@ -355,7 +356,7 @@ mod tests {
 
     fn codes(subscriber: &Subscriber) -> Vec<&'static str> {
         let notices = subscriber.inbox.take(|news| news.notices.take());
-        notices.iter().map(Notice::code).collect()
+        notices.iter().map(|it| it.code().as_str()).collect()
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use imqueue_udp_core::Announcement;
-use imqueue_udp_net::{AnnouncerOptions, Destination};
+use imqueue_udp_net::{AnnouncerOptions, Destination, NoticeCode};
 
 use crate::common::{EVERYONE, Follower, ONE, Port, QUIET, Speaker, hear, sender, up};
 
@@ -14,7 +14,7 @@ fn hears_an_announcer_until_it_is_stopped() {
     let port = Port::reserve();
     let mut follower = Follower::listening(port.options());
     let speaker = Speaker::start("a", &[format!("127.255.255.255:{}", port.number)]);
-    speaker.notice("announced");
+    speaker.notice(NoticeCode::Announced);
     follower.expect(&["+a"]);
     speaker.stop();
     follower.expect(&["-a leaving"]);
@@ -30,7 +30,7 @@ fn sends_three_downs_and_then_nothing() {
     }
     speaker.announcer.stop();
     speaker.announcer.stop();
-    speaker.notice("stopped");
+    speaker.notice(NoticeCode::Stopped);
 
     // The notice `stopped` comes after the last `down`, so all datagrams are in the buffer by now. The
     // timeout shows that nothing follows.
@@ -82,7 +82,7 @@ fn announces_to_host_names() {
     let mut follower = Follower::listening(port.options());
     let speaker = Speaker::start("a", &[format!("localhost:{}", port.number)]);
     follower.expect(&["+a"]);
-    speaker.notice("announced");
+    speaker.notice(NoticeCode::Announced);
     speaker.stop();
     follower.expect(&["-a leaving"]);
 }
@@ -112,7 +112,7 @@ fn announces_to_host_names_beside_a_busy_listener() {
         }
         let receiver = sender();
         let destination = format!("localhost:{}", receiver.local_addr().unwrap().port());
-        Speaker::start("a", &[destination]).notice("announced");
+        Speaker::start("a", &[destination]).notice(NoticeCode::Announced);
     });
 }
 
@@ -142,7 +142,7 @@ fn a_destination_that_fails_does_not_affect_others() {
         key_file: None,
     });
 
-    let notice = speaker.notice("failed");
+    let notice = speaker.notice(NoticeCode::Failed);
     assert!(notice.to_string().contains("to 127.0.0.1:0 failed"));
     follower.expect(&["+a"]);
     speaker.stop();

@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use imqueue_udp_core::{Announcement, Change};
-use imqueue_udp_net::{Announcer, AnnouncerOptions, Listener, ListenerOptions, Notice, Waker};
+use imqueue_udp_net::{
+    Announcer, AnnouncerOptions, Listener, ListenerOptions, Notice, NoticeCode, Waker,
+};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 /// How long to wait for what must happen. A busy machine may need long.
@@ -112,7 +114,7 @@ impl Follower {
     /// One whose port is bound.
     pub(crate) fn listening(options: ListenerOptions) -> Self {
         let mut follower = Self::start(options);
-        follower.notice("listening");
+        follower.notice(NoticeCode::Listening);
         follower
     }
 
@@ -137,7 +139,7 @@ impl Follower {
     }
 
     /// Waits for a notice with that code.
-    pub(crate) fn notice(&mut self, code: &str) -> Notice {
+    pub(crate) fn notice(&mut self, code: NoticeCode) -> Notice {
         loop {
             self.wakes.wait();
             let batch = self.listener.take();
@@ -199,7 +201,7 @@ impl Speaker {
     }
 
     /// Waits for a notice with that code.
-    pub(crate) fn notice(&self, code: &str) -> Notice {
+    pub(crate) fn notice(&self, code: NoticeCode) -> Notice {
         loop {
             self.wakes.wait();
             let mut notices = self.announcer.take().into_iter();
@@ -211,7 +213,7 @@ impl Speaker {
 
     pub(crate) fn stop(self) {
         self.announcer.stop();
-        self.notice("stopped");
+        self.notice(NoticeCode::Stopped);
     }
 }
 

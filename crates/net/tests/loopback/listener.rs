@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use imqueue_udp_core::FleetConfig;
-use imqueue_udp_net::ListenerOptions;
+use imqueue_udp_net::{ListenerOptions, NoticeCode};
 use quinn_udp::{Transmit, UdpSockRef, UdpSocketState};
 
 use crate::common::{EVERYONE, Follower, ONE, Port, Stall, down, sender, up};
@@ -143,7 +143,7 @@ fn different_options_share_the_socket() {
 
     port.send(ONE, up("b", 2));
     first.expect(&["+b"]);
-    let notice = second.notice("fleetFull");
+    let notice = second.notice(NoticeCode::FleetFull);
     assert!(notice.to_string().contains("maxServers"));
 }
 
@@ -157,7 +157,7 @@ fn a_directed_address_hears_its_network_only() {
     };
     let mut loopback = Follower::listening(directed(EVERYONE));
     let mut foreign = Follower::start(directed(Ipv4Addr::new(198, 51, 100, 255)));
-    let notice = foreign.notice("interfaceMissing");
+    let notice = foreign.notice(NoticeCode::InterfaceMissing);
     assert!(
         notice.to_string().contains("127.255.255.255 (lo)"),
         "{notice}"
@@ -184,7 +184,7 @@ fn waits_for_a_port_that_another_program_does_not_share() {
         ..Default::default()
     };
     let mut follower = Follower::start(options.clone());
-    let notice = follower.notice("bindFailed");
+    let notice = follower.notice(NoticeCode::BindFailed);
     assert!(
         notice
             .to_string()
@@ -199,11 +199,11 @@ fn waits_for_a_port_that_another_program_does_not_share() {
 
     // A later listener gets the notice, too.
     let mut second = Follower::start(options);
-    second.notice("bindFailed");
+    second.notice(NoticeCode::BindFailed);
 
     drop(exclusive);
-    follower.notice("listening");
-    second.notice("listening");
+    follower.notice(NoticeCode::Listening);
+    second.notice(NoticeCode::Listening);
     sender()
         .send_to(up("a", 1).as_bytes(), (EVERYONE, port))
         .unwrap();
@@ -241,7 +241,7 @@ fn names_the_sender_of_other_datagrams_once() {
     for junk in ["", "junk", "a\tb\tup\tc:1\t"] {
         port.send(EVERYONE, junk);
     }
-    let notice = follower.notice("unreadable");
+    let notice = follower.notice(NoticeCode::Unreadable);
     port.send(EVERYONE, up("a", 1));
     follower.expect(&["+a"]);
     assert!(follower.wakes.count() <= before + 2);

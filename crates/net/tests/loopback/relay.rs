@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use imqueue_udp_net::{Listener, ListenerOptions};
+use imqueue_udp_net::{Listener, ListenerOptions, NoticeCode};
 
 use crate::common::{
     EVERYONE, Follower, ONE, PATIENCE, Port, QUIET, Speaker, Wakes, describe, down, hear, process,
@@ -187,7 +187,7 @@ fn other_process() {
         if batch
             .notices
             .iter()
-            .any(|notice| notice.code() == "listening")
+            .any(|notice| notice.code() == NoticeCode::Listening)
         {
             writeln!(stdout, "\nlistening").unwrap();
         }
