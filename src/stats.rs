@@ -1,6 +1,6 @@
 //! The counters of a listener under their JavaScript names.
 
-use imqueue_udp_core::{AuthError, IgnoreReason, ReadError};
+use imqueue_udp_core::{AuthError, IgnoreReason, ParseError};
 use imqueue_udp_net::ListenerStats;
 
 /// Calls `each` with the name and the value of every counter. In a name with a dot, the first part is the
@@ -26,7 +26,7 @@ pub(crate) fn for_each<E>(
     ] {
         each(name, value)?;
     }
-    for error in ReadError::ALL {
+    for error in ParseError::ALL {
         each(
             &format!("rejected.{}", error.as_str()),
             fleet.rejected[error as usize],

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use imqueue_udp_core::{Announcement, Datagram, Kind, MAX_INTERVAL};
+use imqueue_udp_core::{Announcement, Datagram, DatagramKind, MAX_INTERVAL};
 use libfuzzer_sys::fuzz_target;
 
 const MAX_NAME: usize = 255;
@@ -13,7 +13,7 @@ const MAX_ID: usize = 128;
 const MAX_HOST: usize = 253;
 
 fuzz_target!(|bytes: &[u8]| {
-    let Ok(datagram) = Datagram::read(bytes) else {
+    let Ok(datagram) = Datagram::parse(bytes) else {
         return;
     };
     check_label(&datagram.name, MAX_NAME);
@@ -44,11 +44,11 @@ fn check_label(label: &str, limit: usize) {
 /// Written and read again, it must be the same. But a `down` has no interval and no transport.
 fn check_written(datagram: &Datagram<'_>) {
     let mut expected = datagram.clone();
-    if expected.kind == Kind::Down {
+    if expected.kind == DatagramKind::Down {
         (expected.interval, expected.transport) = (Duration::ZERO, None);
     }
     let line = datagram.to_string();
-    assert_eq!(Datagram::read(line.as_bytes()), Ok(expected), "{line:?}");
+    assert_eq!(Datagram::parse(line.as_bytes()), Ok(expected), "{line:?}");
 }
 
 /// An announcer must be able to send what a listener reads, and the other way round.
@@ -68,9 +68,9 @@ fn check_announced(datagram: &Datagram<'_>) {
     let announced = announced.expect("what is read can be announced");
     let written = datagram.to_string();
     assert_eq!(announced.datagram(datagram.kind), written.as_bytes());
-    for kind in [Kind::Down, Kind::Up] {
+    for kind in [DatagramKind::Down, DatagramKind::Up] {
         assert_eq!(
-            Datagram::read(announced.datagram(kind)).map(|read| read.kind),
+            Datagram::parse(announced.datagram(kind)).map(|read| read.kind),
             Ok(kind)
         );
     }

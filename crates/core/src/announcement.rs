@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use crate::error::AnnouncementError;
 use crate::keys::Keys;
-use crate::wire::{self, Datagram, Kind, MAX_INTERVAL, Transport};
+use crate::wire::{self, Datagram, DatagramKind, MAX_INTERVAL, Transport};
 
 /// The two datagrams of one broker, checked and ready to send.
 ///
-/// [`Datagram::read`] reads the same values from them, with an IPv6 address in its usual form.
+/// [`Datagram::parse`] reads the same values from them, with an IPv6 address in its usual form.
 ///
 /// ```
 /// use imqueue_udp_core::{Announcement, Transport};
@@ -53,7 +53,7 @@ impl Announcement {
         if !wire::is_label(id, wire::MAX_ID) {
             return Err(AnnouncementError::Id(id.into()));
         }
-        let Some(host) = wire::host::read(host) else {
+        let Some(host) = wire::host::parse(host) else {
             return Err(AnnouncementError::Host(host.into()));
         };
         if port == 0 {
@@ -77,41 +77,41 @@ impl Announcement {
         Ok(Self {
             interval,
             transport,
-            up: compose(Kind::Up),
-            down: compose(Kind::Down),
+            up: compose(DatagramKind::Up),
+            down: compose(DatagramKind::Down),
         })
     }
 
     /// The datagram of either kind, as bytes to send.
-    pub fn datagram(&self, kind: Kind) -> &[u8] {
+    pub fn datagram(&self, kind: DatagramKind) -> &[u8] {
         match kind {
-            Kind::Down => &self.down,
-            Kind::Up => &self.up,
+            DatagramKind::Down => &self.down,
+            DatagramKind::Up => &self.up,
         }
     }
 
     /// The heartbeat.
     pub fn up(&self) -> &[u8] {
-        self.datagram(Kind::Up)
+        self.datagram(DatagramKind::Up)
     }
 
     /// The datagram that says that the broker leaves.
     pub fn down(&self) -> &[u8] {
-        self.datagram(Kind::Down)
+        self.datagram(DatagramKind::Down)
     }
 
     /// The datagram of either kind, signed with the first of `keys` at `time`, in ms since 1970.
-    pub fn signed(&self, kind: Kind, keys: &Keys, time: u64) -> Vec<u8> {
+    pub fn signed(&self, kind: DatagramKind, keys: &Keys, time: u64) -> Vec<u8> {
         let mut bytes = self.datagram(kind).to_vec();
         // The signature is the seventh field.
         match (kind, self.transport) {
-            (Kind::Down, None) => bytes.extend(b"\t0\t"),
-            (Kind::Down, Some(transport)) => {
+            (DatagramKind::Down, None) => bytes.extend(b"\t0\t"),
+            (DatagramKind::Down, Some(transport)) => {
                 bytes.extend(b"\t0\t");
                 bytes.extend(transport.as_str().as_bytes());
             }
-            (Kind::Up, None) => bytes.push(b'\t'),
-            (Kind::Up, Some(_)) => {}
+            (DatagramKind::Up, None) => bytes.push(b'\t'),
+            (DatagramKind::Up, Some(_)) => {}
         }
         keys.sign(&mut bytes, time);
         bytes

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::event::{Event, RemovalReason};
 use crate::server::Server;
-use crate::wire::Address;
+use crate::wire::HostPort;
 
 /// The difference between what a subscriber knows and what is true now.
 ///
@@ -15,7 +15,7 @@ use crate::wire::Address;
 #[derive(Debug, Default)]
 pub struct Changes {
     /// Only endpoints where the two differ.
-    pending: HashMap<Address, Pending>,
+    pending: HashMap<HostPort, Pending>,
     /// How many events were recorded. It numbers them.
     recorded: u64,
 }

@@ -34,7 +34,7 @@ pub enum Signatures {
 }
 
 impl Signatures {
-    /// Reads `off`, `warn` or `require`.
+    /// Parses `off`, `warn` or `require`.
     pub fn parse(name: &str) -> Option<Self> {
         match name {
             "off" => Some(Self::Off),

@@ -1,8 +1,8 @@
 //! The statistics of a fleet.
 
-use crate::error::ReadError;
+use crate::error::ParseError;
 use crate::outcome::{AuthError, IgnoreReason, Outcome};
-use crate::wire::Kind;
+use crate::wire::DatagramKind;
 
 /// Totals since the fleet was created.
 ///
@@ -13,8 +13,8 @@ pub struct FleetCounters {
     pub ups: u64,
     /// Readable `down` datagrams, ignored ones included.
     pub downs: u64,
-    /// Unreadable datagrams, by `ReadError as usize`.
-    pub rejected: [u64; ReadError::COUNT],
+    /// Unreadable datagrams, by `ParseError as usize`.
+    pub rejected: [u64; ParseError::COUNT],
     /// Ignored datagrams, by `IgnoreReason as usize`.
     pub ignored: [u64; IgnoreReason::COUNT],
     /// Datagrams whose signature is missing or not accepted, by [`AuthError::index`]. With
@@ -31,10 +31,10 @@ pub struct FleetCounters {
 }
 
 impl FleetCounters {
-    pub(crate) fn count_kind(&mut self, kind: Kind) {
+    pub(crate) fn count_kind(&mut self, kind: DatagramKind) {
         match kind {
-            Kind::Down => self.downs += 1,
-            Kind::Up => self.ups += 1,
+            DatagramKind::Down => self.downs += 1,
+            DatagramKind::Up => self.ups += 1,
         }
     }
 

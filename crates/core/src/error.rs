@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-/// Why [`Datagram::read`](crate::Datagram::read) could not read a datagram: the first
+/// Why [`Datagram::parse`](crate::Datagram::parse) could not read a datagram: the first
 /// field that is wrong, from left to right.
 ///
 /// `error as usize` is the error's index in [`ALL`](Self::ALL) and in the arrays of
 /// [`FleetCounters`](crate::FleetCounters).
 #[derive(Clone, Copy, Debug, Eq, Error, Hash, PartialEq)]
 #[non_exhaustive]
-pub enum ReadError {
+pub enum ParseError {
     /// The fourth field is no `host:port` that a client could connect to.
     #[error("address is not a host and port to connect to")]
     Address,
@@ -33,7 +33,7 @@ pub enum ReadError {
     Name,
 }
 
-impl ReadError {
+impl ParseError {
     /// Every error, in the order of the counters.
     pub const ALL: [Self; 6] = [
         Self::Address,
@@ -93,12 +93,12 @@ mod tests {
     fn errors_cross_threads() {
         fn assert_send_sync<E: std::error::Error + Send + Sync + 'static>() {}
         assert_send_sync::<AnnouncementError>();
-        assert_send_sync::<ReadError>();
+        assert_send_sync::<ParseError>();
     }
 
     #[test]
     fn read_errors_are_numbered_by_their_place() {
-        for (place, error) in ReadError::ALL.into_iter().enumerate() {
+        for (place, error) in ParseError::ALL.into_iter().enumerate() {
             assert_eq!(error as usize, place, "{error:?}");
         }
     }

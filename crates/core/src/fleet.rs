@@ -11,7 +11,7 @@ use crate::event::{Event, RemovalReason};
 use crate::keys::{Keys, Signature};
 use crate::outcome::{AuthError, IgnoreReason, Outcome};
 use crate::server::{LastUp, Server};
-use crate::wire::{self, Datagram, Kind};
+use crate::wire::{self, Datagram, DatagramKind};
 
 use self::endpoints::{Endpoints, Heartbeat};
 use self::replay_guard::ReplayGuard;
@@ -23,10 +23,10 @@ mod replay_guard;
 pub const IGNORED_AFTER_DOWN: Duration = Duration::from_secs(1);
 
 /// Rule 8: how many brokers that left are remembered.
-const MAX_LEFT: usize = 64;
+const MAX_TOMBSTONES: usize = 64;
 
 /// Rule 10: a new broker can replace one that has been silent for this time.
-const SILENT: Duration = Duration::from_secs(10);
+const EVICTABLE_AFTER: Duration = Duration::from_secs(10);
 
 /// The brokers that announce themselves, by the rules of `docs/protocol.md`.
 ///
@@ -38,7 +38,7 @@ pub struct Fleet {
     config: FleetConfig,
     endpoints: Endpoints,
     /// Which brokers sent `down`, and when, the latest first.
-    left: VecDeque<(Instant, Arc<Server>)>,
+    tombstones: VecDeque<(Instant, Arc<Server>)>,
     /// Rule 10: until then, no broker can be replaced.
     full_until: Option<Instant>,
     keys: Keys,
@@ -54,7 +54,7 @@ impl Fleet {
         Self {
             endpoints: Endpoints::new(config.alive_check),
             config,
-            left: VecDeque::new(),
+            tombstones: VecDeque::new(),
             full_until: None,
             keys: Keys::default(),
             replay_guard: ReplayGuard::default(),
@@ -67,18 +67,18 @@ impl Fleet {
     /// so within a minute, or by its deadline if that is earlier.
     pub fn set_keys(&mut self, now: Instant, keys: Keys) {
         self.keys = keys;
-        self.replay_guard.retain(|key| self.keys.have(key));
+        self.replay_guard.retain(|key| self.keys.contains(key));
         let is_trusted = |server: &Server| is_trusted(server, &self.keys);
         self.endpoints.forget_heartbeats(now, is_trusted);
     }
 
-    /// Sets the date at `now`, in ms since 1970. Call it now and then if signatures are checked: the fleet
+    /// Sets the wall clock at `now`, as Unix time in ms. Call it now and then if signatures are checked: the fleet
     /// compares the clocks of brokers with it.
-    pub fn set_date(&mut self, now: Instant, date: u64) {
-        self.replay_guard.set_date(now, date);
+    pub fn set_unix_millis(&mut self, now: Instant, unix_millis: u64) {
+        self.replay_guard.set_unix_millis(now, unix_millis);
     }
 
-    /// Reads a datagram that arrived at `now` from `source`, and applies the rules to it. Does not look for
+    /// Parses a datagram that arrived at `now` from `source`, and applies the rules to it. Does not look for
     /// deadlines that have passed.
     pub fn handle_datagram(
         &mut self,
@@ -92,7 +92,7 @@ impl Fleet {
             self.counters.ups += 1;
             Outcome::Repeated
         } else {
-            match Datagram::read(bytes) {
+            match Datagram::parse(bytes) {
                 Ok(datagram) => self.verify_and_handle(&datagram, now, bytes, source, events),
                 Err(error) => Outcome::Rejected(error),
             }
@@ -112,7 +112,7 @@ impl Fleet {
     /// are unread datagrams: one of them may be a heartbeat.
     pub fn handle_timeout(&mut self, as_of: Instant, events: &mut Vec<Event>) {
         for server in self.endpoints.overdue(as_of) {
-            let reason = reason_of_silence(&server, &self.keys);
+            let reason = timeout_reason(&server, &self.keys);
             self.remove(server, reason, events);
         }
     }
@@ -197,7 +197,7 @@ impl Fleet {
         now: Instant,
         bytes: &'a [u8],
     ) -> Result<(Signature<'a>, Instant), AuthError> {
-        let signature = Signature::read(wire::trim_end(bytes)).ok_or(AuthError::Unsigned)?;
+        let signature = Signature::parse(wire::trim_end(bytes)).ok_or(AuthError::Unsigned)?;
         match self.keys.verify(&signature) {
             None => return Err(AuthError::UnknownKey(signature.key)),
             Some(false) => return Err(AuthError::BadSignature),
@@ -205,16 +205,16 @@ impl Fleet {
         }
         let address = datagram.address();
         let owner = self.endpoints.owner(&address);
-        if datagram.kind == Kind::Down && owner.is_some_and(|it| *it.id != *datagram.id) {
+        if datagram.kind == DatagramKind::Down && owner.is_some_and(|it| *it.id != *datagram.id) {
             // Rule 7 ignores this `down`. Do not record its time: otherwise the owner's next announcement
             // could count as a replay.
             return Ok((signature, now));
         }
-        let patience = self.config.alive_check.unwrap_or_default();
-        let patience = patience.saturating_add(datagram.interval);
+        let timeout = self.config.alive_check.unwrap_or_default();
+        let timeout = timeout.saturating_add(datagram.interval);
         let expires_at = self
             .replay_guard
-            .check(now, datagram, &signature, patience)?;
+            .check(now, datagram, &signature, timeout)?;
         Ok((signature, expires_at))
     }
 
@@ -233,32 +233,32 @@ impl Fleet {
         let is_accepted = self.config.accepts(&datagram.name);
         let server = match (datagram.kind, owner) {
             // Rule 9.
-            (Kind::Up, Some(owner)) if !is_accepted => {
+            (DatagramKind::Up, Some(owner)) if !is_accepted => {
                 self.remove(owner, RemovalReason::Replaced, events);
                 return Outcome::Changed;
             }
             _ if !is_accepted => return Outcome::Ignored(IgnoreReason::Name),
             // Rule 6.
-            (Kind::Down, Some(owner)) if *owner.id == *id => {
-                self.left.truncate(MAX_LEFT - 1);
-                self.left.push_front((now, Arc::clone(&owner)));
+            (DatagramKind::Down, Some(owner)) if *owner.id == *id => {
+                self.tombstones.truncate(MAX_TOMBSTONES - 1);
+                self.tombstones.push_front((now, Arc::clone(&owner)));
                 self.remove(owner, RemovalReason::Leaving, events);
                 return Outcome::Changed;
             }
             // Rule 7.
-            (Kind::Down, _) => return Outcome::Ignored(IgnoreReason::Late),
+            (DatagramKind::Down, _) => return Outcome::Ignored(IgnoreReason::Late),
             // Rule 2.
-            (Kind::Up, Some(owner)) if *owner.id == *id => {
+            (DatagramKind::Up, Some(owner)) if *owner.id == *id => {
                 owner.renew(last_up);
                 self.endpoints.put(owner, heartbeat);
                 return Outcome::Refreshed;
             }
             // Rule 8.
-            (Kind::Up, _) if self.has_left(datagram, now) => {
+            (DatagramKind::Up, _) if self.has_left(datagram, now) => {
                 return Outcome::Ignored(IgnoreReason::Late);
             }
             // Rule 3.
-            (Kind::Up, Some(previous)) => {
+            (DatagramKind::Up, Some(previous)) => {
                 let server = Arc::new(Server::new(datagram, last_up));
                 self.counters.updated += 1;
                 events.push(Event::Updated {
@@ -268,15 +268,17 @@ impl Fleet {
                 server
             }
             // Rule 4.
-            (Kind::Up, None) if self.endpoints.is_used_elsewhere(id, datagram.interval, now) => {
+            (DatagramKind::Up, None)
+                if self.endpoints.is_used_elsewhere(id, datagram.interval, now) =>
+            {
                 return Outcome::Ignored(IgnoreReason::OtherAddress);
             }
             // Rule 10.
-            (Kind::Up, None) if !self.make_room(now, events) => {
+            (DatagramKind::Up, None) if !self.ensure_capacity(now, events) => {
                 return Outcome::Ignored(IgnoreReason::FleetFull);
             }
             // Rule 1.
-            (Kind::Up, None) => {
+            (DatagramKind::Up, None) => {
                 let server = Arc::new(Server::new(datagram, last_up));
                 self.counters.added += 1;
                 events.push(Event::Added(Arc::clone(&server)));
@@ -296,7 +298,7 @@ impl Fleet {
 
     /// Whether this guid has just left this endpoint.
     fn has_left(&self, up: &Datagram<'_>, now: Instant) -> bool {
-        self.left
+        self.tombstones
             .iter()
             .take_while(|(at, _)| now.saturating_duration_since(*at) < IGNORED_AFTER_DOWN)
             .any(|(_, server)| {
@@ -305,8 +307,8 @@ impl Fleet {
     }
 
     /// Whether there is room for a new broker. If the fleet is full, removes the broker that has been silent
-    /// for the longest time, but only if that time is at least [`SILENT`].
-    fn make_room(&mut self, now: Instant, events: &mut Vec<Event>) -> bool {
+    /// for the longest time, but only if that time is at least [`EVICTABLE_AFTER`].
+    fn ensure_capacity(&mut self, now: Instant, events: &mut Vec<Event>) -> bool {
         if self.endpoints.len() < self.config.max_servers {
             return true;
         }
@@ -317,12 +319,12 @@ impl Fleet {
         let Some(server) = servers.min_by_key(|server| server.last_heard()).cloned() else {
             return false;
         };
-        let replaceable_at = server.last_heard() + SILENT;
+        let replaceable_at = server.last_heard() + EVICTABLE_AFTER;
         if now < replaceable_at {
             self.full_until = Some(replaceable_at);
             return false;
         }
-        let reason = reason_of_silence(&server, &self.keys);
+        let reason = timeout_reason(&server, &self.keys);
         self.remove(server, reason, events);
         true
     }
@@ -330,7 +332,7 @@ impl Fleet {
 
 /// Why a broker whose announcements stopped is removed. One that is not trusted must not be used, even if
 /// it answers.
-fn reason_of_silence(server: &Server, keys: &Keys) -> RemovalReason {
+fn timeout_reason(server: &Server, keys: &Keys) -> RemovalReason {
     match is_trusted(server, keys) {
         true => RemovalReason::Lapsed,
         false => RemovalReason::Unauthenticated,
@@ -339,5 +341,5 @@ fn reason_of_silence(server: &Server, keys: &Keys) -> RemovalReason {
 
 /// Whether the fleet still has the key that a broker signs with. Always true if signatures are not required.
 fn is_trusted(server: &Server, keys: &Keys) -> bool {
-    server.key().is_none_or(|key| keys.have(key))
+    server.key().is_none_or(|key| keys.contains(key))
 }

@@ -9,10 +9,10 @@ use sha2::{Digest, Sha256};
 use thiserror::Error;
 
 /// How many characters a key may have.
-const LENGTH: RangeInclusive<usize> = 16..=256;
+const KEY_LEN: RangeInclusive<usize> = 16..=256;
 
 /// How many bytes of the HMAC are sent.
-const MAC: usize = 16;
+const MAC_LEN: usize = 16;
 
 /// The keys of a fleet, as its key file lists them: the first one signs, and all of them verify.
 #[derive(Clone, Default)]
@@ -42,19 +42,19 @@ pub(crate) struct Signature<'a> {
     pub(crate) key: KeyId,
     /// When it was signed, in ms since 1970.
     pub(crate) time: u64,
-    mac: [u8; MAC],
+    mac: [u8; MAC_LEN],
 }
 
 impl Keys {
-    /// Reads a key file, which has one key a line. Skips blank lines and lines that start with `#`. Also
+    /// Parses a key file, which has one key a line. Skips blank lines and lines that start with `#`. Also
     /// skips lines that cannot be a key, and returns an error for the first of them.
-    pub fn read(text: &str) -> (Self, Option<KeyError>) {
+    pub fn parse(text: &str) -> (Self, Option<KeyError>) {
         let (mut keys, mut error) = (Vec::new(), None);
         for (number, line) in text.lines().map(str::trim).enumerate() {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            if !LENGTH.contains(&line.chars().count()) {
+            if !KEY_LEN.contains(&line.chars().count()) {
                 error.get_or_insert(KeyError::Length(number + 1));
                 continue;
             }
@@ -67,7 +67,7 @@ impl Keys {
         (Self(keys), error)
     }
 
-    pub(crate) fn have(&self, id: KeyId) -> bool {
+    pub(crate) fn contains(&self, id: KeyId) -> bool {
         self.ids().any(|other| other == id)
     }
 
@@ -81,8 +81,8 @@ impl Keys {
         if let Some((id, hmac)) = self.0.first() {
             datagram.extend(format!("\t{id}:{time}:").into_bytes());
             let mac = hmac.clone().chain_update(&datagram).finalize().into_bytes();
-            let mut text = [0; 2 * MAC];
-            let mac = Base64UrlUnpadded::encode(&mac[..MAC], &mut text);
+            let mut text = [0; 2 * MAC_LEN];
+            let mac = Base64UrlUnpadded::encode(&mac[..MAC_LEN], &mut text);
             datagram.extend(mac.expect("there is room for it").as_bytes());
         }
     }
@@ -120,7 +120,7 @@ impl KeyId {
         Self(u16::from_be_bytes([hash[0], hash[1]]))
     }
 
-    fn read(text: &str) -> Option<Self> {
+    fn parse(text: &str) -> Option<Self> {
         let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         let is_id = text.len() == 4 && text.bytes().all(is_digit);
         is_id.then(|| u16::from_str_radix(text, 16).ok().map(Self))?
@@ -135,19 +135,19 @@ impl fmt::Display for KeyId {
 
 impl<'a> Signature<'a> {
     /// `None` if the datagram has no signature.
-    pub(crate) fn read(datagram: &'a [u8]) -> Option<Self> {
+    pub(crate) fn parse(datagram: &'a [u8]) -> Option<Self> {
         let field = datagram.split(|byte| *byte == b'\t').nth(6)?;
         let mut parts = str::from_utf8(field).ok()?.split(':');
         let (key, time, mac) = (parts.next()?, parts.next()?, parts.next()?);
-        let mut bytes = [0; MAC];
-        if Base64UrlUnpadded::decode(mac, &mut bytes).ok()?.len() != MAC {
+        let mut bytes = [0; MAC_LEN];
+        if Base64UrlUnpadded::decode(mac, &mut bytes).ok()?.len() != MAC_LEN {
             return None;
         }
         let before = datagram.split(|byte| *byte == b'\t').take(6);
         let start: usize = before.map(|field| field.len() + 1).sum();
         Some(Self {
             text: &datagram[..start + field.len() - mac.len()],
-            key: KeyId::read(key)?,
+            key: KeyId::parse(key)?,
             time: time.parse().ok()?,
             mac: bytes,
         })
@@ -162,21 +162,21 @@ mod tests {
 
     #[test]
     fn reads_a_key_file() {
-        let (keys, error) = Keys::read(KEYS);
+        let (keys, error) = Keys::parse(KEYS);
         assert_eq!(error, None);
         let ids: Vec<_> = keys.ids().collect();
         let expected = ["a key with spaces in it", "the old key of 2025"];
         assert_eq!(ids, expected.map(KeyId::of));
-        assert_eq!(Keys::read("# none\n").1, Some(KeyError::Empty));
-        let (keys, error) = Keys::read(&format!("{}\n{}", "é".repeat(15), "é".repeat(16)));
+        assert_eq!(Keys::parse("# none\n").1, Some(KeyError::Empty));
+        let (keys, error) = Keys::parse(&format!("{}\n{}", "é".repeat(15), "é".repeat(16)));
         assert_eq!((keys.ids().count(), error), (1, Some(KeyError::Length(1))));
-        let (keys, error) = Keys::read(&"x".repeat(257));
+        let (keys, error) = Keys::parse(&"x".repeat(257));
         assert_eq!((keys.ids().count(), error), (0, Some(KeyError::Length(1))));
     }
 
     #[test]
     fn shows_no_key() {
-        let shown = format!("{:?}", Keys::read(KEYS).0);
+        let shown = format!("{:?}", Keys::parse(KEYS).0);
         assert!(
             !shown.contains("key with") && shown.contains("KeyId"),
             "{shown}"
@@ -185,24 +185,24 @@ mod tests {
 
     #[test]
     fn the_first_key_signs_and_all_verify() {
-        let keys = Keys::read(KEYS).0;
+        let keys = Keys::parse(KEYS).0;
         let turned: String = KEYS.lines().rev().map(|line| format!("{line}\n")).collect();
-        let turned = Keys::read(&turned).0;
+        let turned = Keys::parse(&turned).0;
         let mut datagram = b"imq\tid\tdown\tredis:1\t0\tplain".to_vec();
         keys.sign(&mut datagram, 1_700_000_000_000);
 
-        let signature = Signature::read(&datagram).unwrap();
+        let signature = Signature::parse(&datagram).unwrap();
         assert_eq!(
             (signature.key, signature.time),
             (keys.0[0].0, 1_700_000_000_000)
         );
         assert_eq!(turned.verify(&signature), Some(true));
-        let other = Keys::read("another key altogether").0;
+        let other = Keys::parse("another key altogether").0;
         assert_eq!(other.verify(&signature), None);
         for place in 0..signature.text.len() {
             let mut changed = datagram.clone();
             changed[place] ^= 1;
-            let verdict = Signature::read(&changed).and_then(|it| keys.verify(&it));
+            let verdict = Signature::parse(&changed).and_then(|it| keys.verify(&it));
             assert_ne!(verdict, Some(true), "{place}");
         }
     }
@@ -222,10 +222,10 @@ mod tests {
             "\t1a2b:1:AAAAAAAAAAAAAAAAAAAAA\u{e9}",
         ] {
             let datagram = format!("{start}{field}");
-            assert_eq!(Signature::read(datagram.as_bytes()), None, "{field:?}");
+            assert_eq!(Signature::parse(datagram.as_bytes()), None, "{field:?}");
         }
         let datagram = format!("{start}\t1a2b:1:AAAAAAAAAAAAAAAAAAAAAA\tlater field");
-        let signature = Signature::read(datagram.as_bytes()).unwrap();
+        let signature = Signature::parse(datagram.as_bytes()).unwrap();
         assert!(signature.text.ends_with(b"plain\t1a2b:1:"));
     }
 }

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::error::ReadError;
+use crate::error::ParseError;
 use crate::keys::KeyId;
 
 /// What [`Fleet::handle_datagram`](crate::Fleet::handle_datagram) did with a datagram.
@@ -19,7 +19,7 @@ pub enum Outcome {
     /// It could be read, but its signature is missing or not accepted.
     Unauthenticated,
     /// It is no announcement, or a malformed one.
-    Rejected(ReadError),
+    Rejected(ParseError),
 }
 
 /// Why an announcement is not trusted.

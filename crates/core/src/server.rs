@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::keys::KeyId;
-use crate::wire::{Address, Datagram, Transport};
+use crate::wire::{Datagram, HostPort, Transport};
 
 /// A broker at an endpoint, with what it announced when it was first heard there.
 ///
@@ -50,7 +50,7 @@ impl Server {
         }
     }
 
-    pub(crate) fn address(&self) -> Address {
+    pub(crate) fn address(&self) -> HostPort {
         (Arc::clone(&self.host), self.port)
     }
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 /// The time between two lines for the same cause.
-const PAUSE: Duration = Duration::from_secs(60);
+const WINDOW: Duration = Duration::from_secs(60);
 
 /// Allows one log line for each cause and minute, and counts the others.
 ///
@@ -22,14 +22,14 @@ const PAUSE: Duration = Duration::from_secs(60);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Throttle<C> {
-    causes: Vec<Cause<C>>,
+    causes: Vec<Entry<C>>,
 }
 
 #[derive(Clone, Debug)]
-struct Cause<C> {
+struct Entry<C> {
     cause: C,
     admitted: Instant,
-    held_back: u64,
+    suppressed: u64,
 }
 
 impl<C: PartialEq> Throttle<C> {
@@ -42,19 +42,19 @@ impl<C: PartialEq> Throttle<C> {
     /// allowed since the last one. Otherwise `None`.
     pub fn admit(&mut self, now: Instant, cause: C) -> Option<u64> {
         let Some(known) = self.causes.iter_mut().find(|known| known.cause == cause) else {
-            self.causes.push(Cause {
+            self.causes.push(Entry {
                 cause,
                 admitted: now,
-                held_back: 0,
+                suppressed: 0,
             });
             return Some(0);
         };
-        if now.saturating_duration_since(known.admitted) < PAUSE {
-            known.held_back += 1;
+        if now.saturating_duration_since(known.admitted) < WINDOW {
+            known.suppressed += 1;
             return None;
         }
         known.admitted = now;
-        Some(std::mem::take(&mut known.held_back))
+        Some(std::mem::take(&mut known.suppressed))
     }
 }
 
@@ -75,8 +75,8 @@ mod tests {
         assert_eq!(throttle.admit(now, 'a'), Some(0));
         assert_eq!(throttle.admit(now, 'b'), Some(0));
         assert_eq!(throttle.admit(now, 'a'), None);
-        assert_eq!(throttle.admit(now + PAUSE, 'b'), Some(0));
-        assert_eq!(throttle.admit(now + PAUSE, 'a'), Some(1));
+        assert_eq!(throttle.admit(now + WINDOW, 'b'), Some(0));
+        assert_eq!(throttle.admit(now + WINDOW, 'a'), Some(1));
     }
 
     #[test]

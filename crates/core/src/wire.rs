@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::error::ReadError;
+use crate::error::ParseError;
 
 pub(crate) mod host;
 
@@ -21,10 +21,10 @@ pub(crate) const MAX_NAME: usize = 255;
 pub(crate) const MAX_ID: usize = 128;
 
 /// Old Redis modules write into 256 bytes with a NUL at the end, and so cut off what is longer.
-const CUT: usize = 255;
+const TRUNCATED_LEN: usize = 255;
 
 /// The key of an endpoint in tables.
-pub(crate) type Address = (Arc<str>, u16);
+pub(crate) type HostPort = (Arc<str>, u16);
 
 /// One announcement as it travels: tab-separated UTF-8, fields by position.
 ///
@@ -33,7 +33,7 @@ pub(crate) type Address = (Arc<str>, u16);
 /// name  guid  down  host:port
 /// ```
 ///
-/// [`read`](Self::read) borrows from the received bytes; [`Display`](fmt::Display) writes the same
+/// [`parse`](Self::parse) borrows from the received bytes; [`Display`](fmt::Display) writes the same
 /// line. Fields after the sixth are ignored here. The seventh is the signature (docs/protocol.md, "Wire
 /// format").
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -43,7 +43,7 @@ pub struct Datagram<'a> {
     /// The broker's guid, 1 to 128 bytes, usually a UUID.
     pub id: Cow<'a, str>,
     /// Whether the broker is there or leaves.
-    pub kind: Kind,
+    pub kind: DatagramKind,
     /// The host name or address to connect to. An IPv6 address has no brackets, and is the same text
     /// however it was written.
     pub host: Cow<'a, str>,
@@ -57,37 +57,37 @@ pub struct Datagram<'a> {
 
 impl<'a> Datagram<'a> {
     /// Where the broker is.
-    pub(crate) fn address(&self) -> Address {
+    pub(crate) fn address(&self) -> HostPort {
         (Arc::from(&*self.host), self.port)
     }
 
-    /// Reads a datagram. Allocates only to replace undecodable bytes in `name` or `id` by U+FFFD, and
+    /// Parses a datagram. Allocates only to replace undecodable bytes in `name` or `id` by U+FFFD, and
     /// for an IPv6 address that is not written in its usual form.
     ///
     /// # Errors
     ///
     /// The first field that cannot be read. Other programs may send to this port, so count errors instead of
     /// logging each of them.
-    pub fn read(bytes: &'a [u8]) -> Result<Self, ReadError> {
+    pub fn parse(bytes: &'a [u8]) -> Result<Self, ParseError> {
         let bytes = trim_end(bytes);
         let mut fields = bytes.split(|&byte| byte == b'\t');
-        let mut required = || fields.next().ok_or(ReadError::Fields);
+        let mut required = || fields.next().ok_or(ParseError::Fields);
         let (name, id, kind, address) = (required()?, required()?, required()?, required()?);
 
-        let name = read_label(name, MAX_NAME).ok_or(ReadError::Name)?;
-        let id = read_label(id, MAX_ID).ok_or(ReadError::Id)?;
-        let kind = Kind::read(kind).ok_or(ReadError::Kind)?;
-        let (host, port) = read_address(address).ok_or(ReadError::Address)?;
+        let name = parse_label(name, MAX_NAME).ok_or(ParseError::Name)?;
+        let id = parse_label(id, MAX_ID).ok_or(ParseError::Id)?;
+        let kind = DatagramKind::parse(kind).ok_or(ParseError::Kind)?;
+        let (host, port) = parse_address(address).ok_or(ParseError::Address)?;
         let interval = match fields.next() {
-            Some(field) => read_interval(field),
+            Some(field) => parse_interval(field),
             // An old module has cut the datagram, perhaps within the port.
-            None if bytes.len() == CUT => None,
+            None if bytes.len() == TRUNCATED_LEN => None,
             None => Some(Duration::ZERO),
         };
         let interval = match kind {
             // A `down` needs no interval, and is never rejected for it.
-            Kind::Down => interval.unwrap_or_default(),
-            Kind::Up => interval.ok_or(ReadError::Interval)?,
+            DatagramKind::Down => interval.unwrap_or_default(),
+            DatagramKind::Up => interval.ok_or(ParseError::Interval)?,
         };
         let transport = fields.next().and_then(text).and_then(Transport::parse);
 
@@ -118,7 +118,7 @@ impl fmt::Display for Datagram<'_> {
         } else {
             write!(f, "{host}:{port}")?;
         }
-        if self.kind == Kind::Down {
+        if self.kind == DatagramKind::Down {
             // Old listeners read a fifth field of a `down` as an interval.
             return Ok(());
         }
@@ -132,14 +132,14 @@ impl fmt::Display for Datagram<'_> {
 
 /// What a datagram announces.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub enum Kind {
+pub enum DatagramKind {
     /// The broker leaves: send it nothing more.
     Down,
     /// The broker is there, and will announce itself again after its interval.
     Up,
 }
 
-impl Kind {
+impl DatagramKind {
     /// The word on the wire: `down` or `up`.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -148,7 +148,7 @@ impl Kind {
         }
     }
 
-    fn read(field: &[u8]) -> Option<Self> {
+    fn parse(field: &[u8]) -> Option<Self> {
         [Self::Down, Self::Up]
             .into_iter()
             .find(|kind| field.eq_ignore_ascii_case(kind.as_str().as_bytes()))
@@ -173,7 +173,7 @@ impl Transport {
         }
     }
 
-    /// Reads `plain` or `tls`. Capital letters and spaces around the word are fine.
+    /// Parses `plain` or `tls`. Capital letters and spaces around the word are fine.
     pub fn parse(name: &str) -> Option<Self> {
         [Self::Plain, Self::Tls]
             .into_iter()
@@ -199,7 +199,7 @@ pub(crate) fn trim_end(mut bytes: &[u8]) -> &[u8] {
 }
 
 /// The limit is for the bytes as sent: each undecodable one becomes three.
-fn read_label(field: &[u8], max_len: usize) -> Option<Cow<'_, str>> {
+fn parse_label(field: &[u8], max_len: usize) -> Option<Cow<'_, str>> {
     if field.len() > max_len {
         return None;
     }
@@ -207,25 +207,25 @@ fn read_label(field: &[u8], max_len: usize) -> Option<Cow<'_, str>> {
     is_label(&label, usize::MAX).then_some(label)
 }
 
-fn read_address(field: &[u8]) -> Option<(Cow<'_, str>, u16)> {
+fn parse_address(field: &[u8]) -> Option<(Cow<'_, str>, u16)> {
     let (host, port) = text(field)?.rsplit_once(':')?;
     let (host, port) = (host.trim(), port.trim());
     let host = match host.strip_prefix('[') {
-        Some(rest) => host::read_ipv6(rest.strip_suffix(']')?),
+        Some(rest) => host::parse_ipv6(rest.strip_suffix(']')?),
         None => host::is_name(host).then_some(Cow::Borrowed(host)),
     }?;
-    Some((host, read_port(port)?))
+    Some((host, parse_port(port)?))
 }
 
 /// Accepts digits only. `parse` alone would also accept a plus sign.
-fn read_port(port: &str) -> Option<u16> {
+fn parse_port(port: &str) -> Option<u16> {
     if !port.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     port.parse().ok().filter(|&port| port != 0)
 }
 
-fn read_interval(field: &[u8]) -> Option<Duration> {
+fn parse_interval(field: &[u8]) -> Option<Duration> {
     let text = field.utf8_chunks().next()?.valid();
     let seconds: f64 = leading_number(text.trim_start()).parse().ok()?;
     if !seconds.is_finite() || seconds < 0.0 {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use imqueue_udp_core::{Announcement, Datagram, Kind, Transport};
+use imqueue_udp_core::{Announcement, Datagram, DatagramKind, Transport};
 use serde::Deserialize;
 
 const TABLE: &str = concat!(
@@ -40,9 +40,9 @@ impl Expected {
             name: self.name.as_str().into(),
             id: self.id.as_str().into(),
             kind: if self.r#type == "up" {
-                Kind::Up
+                DatagramKind::Up
             } else {
-                Kind::Down
+                DatagramKind::Down
             },
             host: self.host.as_str().into(),
             port: self.port,
@@ -59,7 +59,7 @@ fn every_row_reads_as_expected() {
         if let Some(text) = &row.text {
             assert_eq!(text.as_bytes(), bytes, "{}: text and hex differ", row.title);
         }
-        let read = Datagram::read(&bytes);
+        let read = Datagram::parse(&bytes);
         let expected = row.expected.as_ref().map(Expected::datagram);
         assert_eq!(
             read.as_ref().ok(),
@@ -76,22 +76,22 @@ fn every_expected_datagram_is_read_back_as_it_was_written() {
         let Some(mut expected) = row.expected.as_ref().map(Expected::datagram) else {
             continue;
         };
-        if expected.kind == Kind::Down {
+        if expected.kind == DatagramKind::Down {
             // A `down` is written with four fields.
             expected.transport = None;
         }
         let line = expected.to_string();
         let fields = line.split('\t').count();
         assert_eq!(
-            Datagram::read(line.as_bytes()),
+            Datagram::parse(line.as_bytes()),
             Ok(expected.clone()),
             "{}",
             row.title
         );
         match (expected.kind, expected.transport) {
-            (Kind::Down, _) => assert_eq!(fields, 4, "{}", row.title),
-            (Kind::Up, None) => assert_eq!(fields, 5, "{}", row.title),
-            (Kind::Up, Some(_)) => assert_eq!(fields, 6, "{}", row.title),
+            (DatagramKind::Down, _) => assert_eq!(fields, 4, "{}", row.title),
+            (DatagramKind::Up, None) => assert_eq!(fields, 5, "{}", row.title),
+            (DatagramKind::Up, Some(_)) => assert_eq!(fields, 6, "{}", row.title),
         }
     }
 }
@@ -103,7 +103,7 @@ fn every_expected_up_can_be_announced() {
         let Some(expected) = row.expected.as_ref().map(Expected::datagram) else {
             continue;
         };
-        if expected.kind == Kind::Down || expected.interval.is_zero() {
+        if expected.kind == DatagramKind::Down || expected.interval.is_zero() {
             continue;
         }
         let Datagram {
@@ -118,7 +118,7 @@ fn every_expected_up_can_be_announced() {
         let announcement = Announcement::new(name, id, host, *port, *interval, *transport);
         let announcement = announcement.unwrap_or_else(|error| panic!("{}: {error}", row.title));
         assert_eq!(
-            Datagram::read(announcement.up()).as_ref(),
+            Datagram::parse(announcement.up()).as_ref(),
             Ok(&expected),
             "{}",
             row.title

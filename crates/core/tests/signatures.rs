@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use imqueue_udp_core::{
-    Announcement, AuthError, Event, Fleet, FleetConfig, IgnoreReason, Keys, Kind, Outcome,
+    Announcement, AuthError, DatagramKind, Event, Fleet, FleetConfig, IgnoreReason, Keys, Outcome,
     Signatures, Transport,
 };
 use serde::Deserialize;
@@ -22,11 +22,11 @@ const OLD: &str = "the old key of this fleet";
 const NEW: &str = "the new key of this fleet";
 
 fn keys(list: &[&str]) -> Keys {
-    Keys::read(&list.join("\n")).0
+    Keys::parse(&list.join("\n")).0
 }
 
 /// An `up` or `down` of the broker `id` at `host:1`, once a second.
-fn announce(id: &str, kind: Kind, key: &str, time: u64) -> Vec<u8> {
+fn announce(id: &str, kind: DatagramKind, key: &str, time: u64) -> Vec<u8> {
     let second = Duration::from_secs(1);
     let announcement = Announcement::new("imq", id, "host", 1, second, None);
     let announcement = announcement.expect("all of it can be announced");
@@ -34,11 +34,11 @@ fn announce(id: &str, kind: Kind, key: &str, time: u64) -> Vec<u8> {
 }
 
 fn up(id: &str, time: u64) -> Vec<u8> {
-    announce(id, Kind::Up, OLD, time)
+    announce(id, DatagramKind::Up, OLD, time)
 }
 
 fn down(id: &str, time: u64) -> Vec<u8> {
-    announce(id, Kind::Down, OLD, time)
+    announce(id, DatagramKind::Down, OLD, time)
 }
 
 /// A fleet that knows the key `OLD`, and the time that the test sets.
@@ -58,7 +58,7 @@ impl World {
         });
         let start = Instant::now();
         fleet.set_keys(start, keys(&[OLD]));
-        fleet.set_date(start, START);
+        fleet.set_unix_millis(start, START);
         Self {
             fleet,
             start,
@@ -134,9 +134,9 @@ fn signs_as_other_programs_do() {
         } = &row;
         let announcement = Announcement::new(name, id, host, *port, interval, transport).unwrap();
         let kind = if row.kind == "up" {
-            Kind::Up
+            DatagramKind::Up
         } else {
-            Kind::Down
+            DatagramKind::Down
         };
         let signed = announcement.signed(kind, &keys(&[&row.key]), row.time);
         assert_eq!(String::from_utf8(signed).unwrap(), row.datagram);
@@ -151,7 +151,7 @@ fn each_reason_is_counted() {
         world.auth_error(b"imq\tbob\tup\thost:1\t1"),
         AuthError::Unsigned
     );
-    let other = world.auth_error(&announce("ann", Kind::Up, NEW, START));
+    let other = world.auth_error(&announce("ann", DatagramKind::Up, NEW, START));
     assert!(matches!(other, AuthError::UnknownKey(id) if id == keys(&[NEW]).ids().next().unwrap()));
 
     let text = String::from_utf8(up("ann", START + 1)).unwrap();
@@ -248,12 +248,12 @@ fn a_key_is_changed_without_losing_a_broker() {
     world.set_keys(&[OLD, NEW]);
     assert_eq!(world.hear(&up("ann", START)), Outcome::Refreshed);
     assert_eq!(
-        world.hear(&announce("ann", Kind::Up, NEW, START + 1)),
+        world.hear(&announce("ann", DatagramKind::Up, NEW, START + 1)),
         Outcome::Refreshed
     );
     world.set_keys(&[NEW]);
     assert_eq!(
-        world.hear(&announce("ann", Kind::Up, NEW, START + 1)),
+        world.hear(&announce("ann", DatagramKind::Up, NEW, START + 1)),
         Outcome::Refreshed
     );
     assert_eq!(world.events(), ["+ann"]);
@@ -283,18 +283,18 @@ fn a_thief_cannot_outlive_his_key_by_a_long_interval() {
             signatures: Signatures::Require,
             ..FleetConfig::default()
         });
-        world.fleet.set_date(world.start, START);
+        world.fleet.set_unix_millis(world.start, START);
         world.set_keys(&[OLD]);
         let day = Duration::from_secs(86_400);
         let announcement = Announcement::new("imq", "thief", "host", 1, day, None).unwrap();
         let time = START + 9 * MINUTE;
-        world.hear(&announcement.signed(Kind::Up, &keys(&[OLD]), time));
+        world.hear(&announcement.signed(DatagramKind::Up, &keys(&[OLD]), time));
         world.set_keys(&[NEW]);
         world.fleet.grant_grace(world.now());
         world.wait(MINUTE + 1);
         assert_eq!(world.events(), ["+thief", "-thief unauthenticated"]);
         // The thief signed with a later time, which does not keep other brokers from this address.
-        let up = announce("ann", Kind::Up, NEW, START + MINUTE);
+        let up = announce("ann", DatagramKind::Up, NEW, START + MINUTE);
         assert_eq!(world.hear(&up), Outcome::Changed);
     }
 }
@@ -345,14 +345,14 @@ fn a_thief_who_loses_his_place_is_not_kept_either() {
         signatures: Signatures::Require,
         ..FleetConfig::default()
     });
-    world.fleet.set_date(world.start, START);
+    world.fleet.set_unix_millis(world.start, START);
     world.set_keys(&[OLD, NEW]);
     let minute = Duration::from_secs(60);
     let announcement = Announcement::new("imq", "thief", "evil", 1, minute, None).unwrap();
-    world.hear(&announcement.signed(Kind::Up, &keys(&[OLD]), START));
+    world.hear(&announcement.signed(DatagramKind::Up, &keys(&[OLD]), START));
     world.set_keys(&[NEW]);
     world.wait(10 * SECOND);
-    world.hear(&announce("ann", Kind::Up, NEW, START));
+    world.hear(&announce("ann", DatagramKind::Up, NEW, START));
     assert_eq!(world.events(), ["+thief", "-thief unauthenticated", "+ann"]);
 }
 

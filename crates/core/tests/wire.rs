@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use imqueue_udp_core::{Announcement, Datagram, Kind, MAX_INTERVAL, Transport};
+use imqueue_udp_core::{Announcement, Datagram, DatagramKind, MAX_INTERVAL, Transport};
 use proptest::option;
 use proptest::prelude::*;
 
@@ -34,12 +34,12 @@ fn announced_host() -> impl Strategy<Value = String> {
 proptest! {
     #[test]
     fn no_bytes_make_the_reader_panic(bytes in prop::collection::vec(any::<u8>(), 0..2_048)) {
-        let _ = Datagram::read(&bytes);
+        let _ = Datagram::parse(&bytes);
     }
 
     #[test]
     fn what_is_read_is_within_the_limits(bytes in almost_a_datagram()) {
-        if let Ok(datagram) = Datagram::read(&bytes) {
+        if let Ok(datagram) = Datagram::parse(&bytes) {
             prop_assert!(!datagram.name.is_empty() && !datagram.name.contains(char::is_control));
             prop_assert!(!datagram.id.is_empty() && !datagram.id.contains(char::is_control));
             prop_assert!((1..=253).contains(&datagram.host.len()));
@@ -48,11 +48,11 @@ proptest! {
 
             // Written and read again, it is the same. But a `down` has no interval and no transport.
             let mut expected = datagram.clone();
-            if expected.kind == Kind::Down {
+            if expected.kind == DatagramKind::Down {
                 (expected.interval, expected.transport) = (Duration::ZERO, None);
             }
             let line = datagram.to_string();
-            prop_assert_eq!(Datagram::read(line.as_bytes()), Ok(expected));
+            prop_assert_eq!(Datagram::parse(line.as_bytes()), Ok(expected));
         }
     }
 
@@ -74,15 +74,15 @@ proptest! {
         let up = Datagram {
             name: name.as_str().into(),
             id: id.as_str().into(),
-            kind: Kind::Up,
+            kind: DatagramKind::Up,
             host: host.as_str().into(),
             port,
             interval,
             transport,
         };
         let down =
-            Datagram { kind: Kind::Down, interval: Duration::ZERO, transport: None, ..up.clone() };
-        prop_assert_eq!(Datagram::read(announced.up()), Ok(up));
-        prop_assert_eq!(Datagram::read(announced.down()), Ok(down));
+            Datagram { kind: DatagramKind::Down, interval: Duration::ZERO, transport: None, ..up.clone() };
+        prop_assert_eq!(Datagram::parse(announced.up()), Ok(up));
+        prop_assert_eq!(Datagram::parse(announced.down()), Ok(down));
     }
 }

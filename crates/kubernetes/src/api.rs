@@ -10,26 +10,26 @@ use kube::{Client, Config};
 use tokio::time::timeout;
 
 use crate::failure::{Failure, Verb};
-use crate::follow::{Events, Source};
 use crate::options::{ApiServer, PodsOptions, is_label};
-use crate::pod::{Event, Item, Listing, PodList};
+use crate::pod::{Listing, PodList, RawPod, WatchUpdate};
+use crate::watcher::{Events, Source};
 
 /// The pods of a namespace, asked for over the network.
 pub(crate) struct Api {
     options: PodsOptions,
     /// `None` after a failure: the next attempt reads all files again, and connects again.
-    connection: Option<Connection>,
+    session: Option<Session>,
 }
 
 #[derive(Clone)]
-struct Connection {
+struct Session {
     client: Client,
     namespace: String,
     timeout: Duration,
 }
 
 /// How many pods to ask for at a time. Each can have 50 KB.
-const PAGE: u32 = 100;
+const PAGE_SIZE: u32 = 100;
 
 /// Give up a list after this many pages. A cluster has at most 150,000 pods.
 const MAX_PAGES: usize = 5000;
@@ -41,31 +41,31 @@ impl Api {
     pub(crate) const fn new(options: PodsOptions) -> Self {
         Self {
             options,
-            connection: None,
+            session: None,
         }
     }
 
-    fn connection(&mut self) -> Result<Connection, Failure> {
-        if self.connection.is_none() {
-            self.connection = Some(Connection::open(&self.options)?);
+    fn session(&mut self) -> Result<Session, Failure> {
+        if self.session.is_none() {
+            self.session = Some(Session::open(&self.options)?);
         }
-        Ok(self.connection.clone().expect("it was just opened"))
+        Ok(self.session.clone().expect("it was just opened"))
     }
 
     async fn pages(&mut self) -> Result<Listing, Failure> {
-        let connection = self.connection()?;
+        let session = self.session()?;
         let mut parameters = ListParams {
             label_selector: self.options.selector.clone(),
             field_selector: Some(NOT_FINISHED.into()),
-            limit: Some(PAGE),
+            limit: Some(PAGE_SIZE),
             ..ListParams::default()
         };
         let mut pods = Vec::new();
         for _ in 0..MAX_PAGES {
-            let request = connection.pods().list(&parameters);
+            let request = session.pods().list(&parameters);
             let request = request.map_err(|error| Failure::Unreachable(error.to_string()))?;
-            let page = connection.client.request::<PodList>(request);
-            let page = connection.answer(Verb::List, page).await?.check()?;
+            let page = session.client.request::<PodList>(request);
+            let page = session.send(Verb::List, page).await?.check()?;
             pods.extend(page.pods);
             parameters.continue_token = page.next;
             if parameters.continue_token.is_none() {
@@ -73,7 +73,7 @@ impl Api {
                 return Ok(Listing { pods, version });
             }
         }
-        Err(Failure::Nonsense(format!(
+        Err(Failure::Protocol(format!(
             "a list of over {MAX_PAGES} pages"
         )))
     }
@@ -85,27 +85,27 @@ impl Api {
             timeout: Some(self.options.watch_seconds()),
             ..WatchParams::default()
         };
-        let connection = self.connection()?;
-        let request = connection.pods().watch(&parameters, version);
+        let session = self.session()?;
+        let request = session.pods().watch(&parameters, version);
         let request = request.map_err(|error| Failure::Unreachable(error.to_string()))?;
-        let events = connection.client.request_events(request);
-        let events = connection.answer(Verb::Watch, events).await?;
+        let events = session.client.request_events(request);
+        let events = session.send(Verb::Watch, events).await?;
         Ok(Watch {
             events: Box::pin(events),
-            connection,
+            session,
         })
     }
 
     /// Drops the connection after a failure.
     fn drop_if_failed<T>(&mut self, result: Result<T, Failure>) -> Result<T, Failure> {
         if result.is_err() {
-            self.connection = None;
+            self.session = None;
         }
         result
     }
 }
 
-impl Connection {
+impl Session {
     /// Reads the files of the service account. Nothing is sent.
     fn open(options: &PodsOptions) -> Result<Self, Failure> {
         let mut config = match &options.server {
@@ -118,7 +118,7 @@ impl Connection {
             let named = format!("its namespace {namespace:?} is not valid");
             return Err(Failure::Account(named));
         }
-        // Otherwise kube tries again for up to an hour if the API asks for a pause, and reports nothing.
+        // Otherwise kube tries again for up to an hour if the API asks for a delay, and reports nothing.
         config.default_retry = false;
         config.connect_timeout = Some(options.timeout);
         Ok(Self {
@@ -132,13 +132,13 @@ impl Connection {
         core::Request::new(format!("/api/v1/namespaces/{}/pods", self.namespace))
     }
 
-    async fn answer<T>(
+    async fn send<T>(
         &self,
         verb: Verb,
         request: impl Future<Output = kube::Result<T>>,
     ) -> Result<T, Failure> {
         match timeout(self.timeout, request).await {
-            Ok(answer) => answer.map_err(|error| Failure::of(error, verb, &self.namespace)),
+            Ok(answer) => answer.map_err(|error| Failure::from_kube(error, verb, &self.namespace)),
             Err(_) => Err(Failure::TimedOut(self.timeout)),
         }
     }
@@ -166,30 +166,34 @@ impl Source for Api {
         self.drop_if_failed(result)
     }
 
-    fn place(&self) -> String {
-        let namespace = self.connection.as_ref().map(|it| it.namespace.as_str());
+    fn scope(&self) -> String {
+        let namespace = self.session.as_ref().map(|it| it.namespace.as_str());
         let namespace = namespace.or(self.options.namespace.as_deref());
-        let place = format!("namespace {}", namespace.unwrap_or("of this pod"));
+        let scope = format!("namespace {}", namespace.unwrap_or("of this pod"));
         match &self.options.selector {
-            Some(selector) => format!("{place} with labels {selector}"),
-            None => place,
+            Some(selector) => format!("{scope} with labels {selector}"),
+            None => scope,
         }
     }
 }
 
 /// A watch request, which returns events until it ends.
 pub(crate) struct Watch {
-    events: Pin<Box<dyn Stream<Item = kube::Result<WatchEvent<Item>>>>>,
-    connection: Connection,
+    events: Pin<Box<dyn Stream<Item = kube::Result<WatchEvent<RawPod>>>>>,
+    session: Session,
 }
 
 impl Events for Watch {
-    async fn next(&mut self) -> Result<Option<Event>, Failure> {
+    async fn next(&mut self) -> Result<Option<WatchUpdate>, Failure> {
         match self.events.try_next().await {
-            Ok(Some(event)) => Event::read(event, &self.connection.namespace).map(Some),
+            Ok(Some(event)) => WatchUpdate::parse(event, &self.session.namespace).map(Some),
             // Watch requests often break. If something is wrong, the next one fails.
             Ok(None) | Err(kube::Error::ReadEvents(_)) => Ok(None),
-            Err(error) => Err(Failure::of(error, Verb::Watch, &self.connection.namespace)),
+            Err(error) => Err(Failure::from_kube(
+                error,
+                Verb::Watch,
+                &self.session.namespace,
+            )),
         }
     }
 }

@@ -22,7 +22,7 @@ pub(crate) enum Failure {
     TimedOut(Duration),
     /// The API did not end a watch request in time.
     #[error("the connection to the Kubernetes API hangs")]
-    Hanging,
+    Stalled,
     #[error("the Kubernetes API does not accept the token of the service account: {0}")]
     Unauthorized(String),
     #[error(
@@ -41,11 +41,11 @@ pub(crate) enum Failure {
     Status {
         code: u16,
         message: String,
-        /// The pause that the API asks for.
+        /// The delay that the API asks for.
         retry_after: Option<Duration>,
     },
     #[error("the Kubernetes API sent an unexpected answer: {0}")]
-    Nonsense(String),
+    Protocol(String),
     /// The API works. The namespace or the selector may be wrong.
     #[error("there is no pod with an address in {0}")]
     Empty(String),
@@ -59,9 +59,9 @@ pub(crate) enum Verb {
 }
 
 /// The kind of a failure. Each kind is logged at most once a minute.
-pub(crate) type Cause = (Discriminant<Failure>, u16);
+pub(crate) type FailureKind = (Discriminant<Failure>, u16);
 
-/// The API is asked again after this time even if it asks for a longer pause.
+/// The API is asked again after this time even if it asks for a longer delay.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// How many characters of an answer are logged.
@@ -69,11 +69,11 @@ const MAX_MESSAGE: usize = 300;
 
 impl Failure {
     /// Converts an error of `kube`.
-    pub(crate) fn of(error: kube::Error, verb: Verb, namespace: &str) -> Self {
+    pub(crate) fn from_kube(error: kube::Error, verb: Verb, namespace: &str) -> Self {
         match error {
-            kube::Error::Api(status) => Self::answer(*status, verb, namespace),
-            kube::Error::SerdeError(error) => Self::Nonsense(error.to_string()),
-            kube::Error::FromUtf8(error) => Self::Nonsense(error.to_string()),
+            kube::Error::Api(status) => Self::from_status(*status, verb, namespace),
+            kube::Error::SerdeError(error) => Self::Protocol(error.to_string()),
+            kube::Error::FromUtf8(error) => Self::Protocol(error.to_string()),
             // The text that kube adds has no information.
             kube::Error::Service(cause) => Self::Unreachable(chain(&*cause)),
             other => Self::Unreachable(chain(&other)),
@@ -81,7 +81,7 @@ impl Failure {
     }
 
     /// Converts an error that the API has answered.
-    pub(crate) fn answer(status: Status, verb: Verb, namespace: &str) -> Self {
+    pub(crate) fn from_status(status: Status, verb: Verb, namespace: &str) -> Self {
         let message = excerpt(&status.message, MAX_MESSAGE);
         match status.code {
             401 => Self::Unauthorized(message),
@@ -94,8 +94,8 @@ impl Failure {
                 let seconds = status.details.map_or(0, |it| it.retry_after_seconds);
                 // With 429 it usually asks for a second, in a header that kube does not return.
                 let seconds = if code == 429 { seconds.max(1) } else { seconds };
-                let pause = Duration::from_secs(seconds.into()).min(MAX_RETRY_AFTER);
-                Self::status(code, message, (!pause.is_zero()).then_some(pause))
+                let delay = Duration::from_secs(seconds.into()).min(MAX_RETRY_AFTER);
+                Self::status(code, message, (!delay.is_zero()).then_some(delay))
             }
         }
     }
@@ -117,7 +117,7 @@ impl Failure {
         }
     }
 
-    pub(crate) fn cause(&self) -> Cause {
+    pub(crate) fn kind(&self) -> FailureKind {
         let code = match self {
             Self::Status { code, .. } => *code,
             _ => 0,
@@ -132,7 +132,7 @@ impl Failure {
         }
     }
 
-    /// The pause that the API asks for.
+    /// The delay that the API asks for.
     pub(crate) const fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Status { retry_after, .. } => *retry_after,
@@ -146,13 +146,13 @@ impl Failure {
             Self::Account(_)
             | Self::Unreachable(_)
             | Self::TimedOut(_)
-            | Self::Hanging
+            | Self::Stalled
             | Self::Unauthorized(_)
             | Self::Status { code: 429, .. } => true,
             Self::Forbidden { .. }
             | Self::Expired(_)
             | Self::Status { .. }
-            | Self::Nonsense(_)
+            | Self::Protocol(_)
             | Self::Empty(_) => false,
         }
     }
@@ -182,9 +182,9 @@ fn chain(error: &(dyn StdError + 'static)) -> String {
 }
 
 /// The beginning of a text, on one line.
-pub(crate) fn excerpt(text: &str, most: usize) -> String {
+pub(crate) fn excerpt(text: &str, max_chars: usize) -> String {
     let words: Vec<_> = text.split_whitespace().collect();
-    words.join(" ").chars().take(most).collect()
+    words.join(" ").chars().take(max_chars).collect()
 }
 
 #[cfg(test)]

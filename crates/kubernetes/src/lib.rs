@@ -29,21 +29,21 @@
 //!
 //! # Inside
 //!
-//! `follow.rs` lists and watches pods, with the requests of `api.rs`. `state.rs` decides what to ask next,
-//! `roster.rs` which addresses to report, and `report.rs` what to log. All of this runs in one thread, which
+//! `watcher.rs` lists and watches pods, with the requests of `api.rs`. `state.rs` decides what to ask next,
+//! `store.rs` which addresses to report, and `reporter.rs` what to log. All of this runs in one thread, which
 //! ends when [`Pods`] is dropped.
 
 mod api;
 mod error;
 mod event;
 mod failure;
-mod follow;
 mod options;
 mod pod;
 mod pods;
-mod report;
-mod roster;
+mod reporter;
 mod state;
+mod store;
+mod watcher;
 
 pub use error::StartError;
 pub use event::{Mode, PodsEvent, PodsStatus};

@@ -14,7 +14,7 @@ pub struct PodsOptions {
     /// A label selector, as in `kubectl get pods -l`. `None`: all pods. Pods that it does not match get no
     /// announcements.
     pub selector: Option<String>,
-    /// The pause between two lists if the service account may not `watch`. Default: 5 s, and at least 0.1 s.
+    /// The delay between two lists if the service account may not `watch`. Default: 5 s, and at least 0.1 s.
     /// A new pod can wait this long for its first announcement.
     pub refresh: Duration,
     /// How long the API may take to answer a request. Default: 5 s. A large list needs several requests.

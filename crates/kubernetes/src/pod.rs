@@ -9,11 +9,11 @@ use crate::failure::{Failure, Verb};
 
 /// A change of the pods.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Change {
+pub(crate) enum PodChange {
     /// This pod is new, or has changed.
-    Is(Pod),
+    Applied(Pod),
     /// The pod with that name is gone.
-    Gone(Box<str>),
+    Deleted(Box<str>),
 }
 
 /// A pod, and where it can be reached.
@@ -42,36 +42,36 @@ pub(crate) struct Page {
 
 /// An event of a watch.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Event {
+pub(crate) struct WatchUpdate {
     /// The next watch can continue from here.
     pub(crate) version: String,
-    pub(crate) change: Option<Change>,
+    pub(crate) change: Option<PodChange>,
 }
 
-impl Event {
-    pub(crate) fn read(event: WatchEvent<Item>, namespace: &str) -> Result<Self, Failure> {
+impl WatchUpdate {
+    pub(crate) fn parse(event: WatchEvent<RawPod>, namespace: &str) -> Result<Self, Failure> {
         match event {
-            WatchEvent::Added(pod) | WatchEvent::Modified(pod) => changed(pod, Change::Is),
-            WatchEvent::Deleted(pod) => changed(pod, |pod| Change::Gone(pod.name)),
+            WatchEvent::Added(pod) | WatchEvent::Modified(pod) => changed(pod, PodChange::Applied),
+            WatchEvent::Deleted(pod) => changed(pod, |pod| PodChange::Deleted(pod.name)),
             WatchEvent::Bookmark(bookmark) => Ok(Self {
                 version: bookmark.metadata.resource_version,
                 change: None,
             }),
-            WatchEvent::Error(status) => Err(Failure::answer(*status, Verb::Watch, namespace)),
+            WatchEvent::Error(status) => Err(Failure::from_status(*status, Verb::Watch, namespace)),
         }
     }
 }
 
-fn changed(item: Item, change: impl FnOnce(Pod) -> Change) -> Result<Event, Failure> {
+fn changed(item: RawPod, change: impl FnOnce(Pod) -> PodChange) -> Result<WatchUpdate, Failure> {
     match (&item.kind, &item.metadata.resource_version) {
         (Some(kind), _) if kind != "Pod" => {
-            Err(Failure::Nonsense(format!("expected a Pod, got a {kind}")))
+            Err(Failure::Protocol(format!("expected a Pod, got a {kind}")))
         }
-        (_, Some(version)) => Ok(Event {
+        (_, Some(version)) => Ok(WatchUpdate {
             version: version.clone(),
             change: Some(change(item.into())),
         }),
-        (_, None) => Err(Failure::Nonsense("a pod without a version".into())),
+        (_, None) => Err(Failure::Protocol("a pod without a version".into())),
     }
 }
 
@@ -80,7 +80,7 @@ fn changed(item: Item, change: impl FnOnce(Pod) -> Change) -> Result<Event, Fail
 pub(crate) struct PodList {
     kind: String,
     metadata: ListMetadata,
-    items: Option<Vec<Item>>,
+    items: Option<Vec<RawPod>>,
 }
 
 impl PodList {
@@ -88,7 +88,7 @@ impl PodList {
         if self.kind != "PodList" {
             let kind = self.kind;
             let problem = format!("expected a PodList, got a {kind}");
-            return Err(Failure::Nonsense(problem));
+            return Err(Failure::Protocol(problem));
         }
         let items = self.items.unwrap_or_default();
         Ok(Page {
@@ -109,11 +109,11 @@ struct ListMetadata {
 
 /// A pod, as the API sends it.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Item {
+pub(crate) struct RawPod {
     kind: Option<String>,
     metadata: Metadata,
     #[serde(default)]
-    status: Status,
+    status: RawPodStatus,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -125,7 +125,7 @@ struct Metadata {
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-struct Status {
+struct RawPodStatus {
     phase: Option<String>,
     #[serde(rename = "podIP")]
     pod_ip: Option<String>,
@@ -138,8 +138,8 @@ struct PodIp {
     ip: Option<String>,
 }
 
-impl From<Item> for Pod {
-    fn from(item: Item) -> Self {
+impl From<RawPod> for Pod {
+    fn from(item: RawPod) -> Self {
         // Another pod may have the address of a finished one. A pod that is shutting down keeps its
         // address and still works.
         let has_finished = matches!(item.status.phase.as_deref(), Some("Succeeded" | "Failed"));
@@ -154,7 +154,7 @@ impl From<Item> for Pod {
     }
 }
 
-impl Status {
+impl RawPodStatus {
     fn addresses(self) -> Vec<IpAddr> {
         let further = self.pod_ips.unwrap_or_default().into_iter();
         let texts = self
@@ -164,7 +164,7 @@ impl Status {
         let mut addresses: Vec<_> = texts
             .filter_map(|text| text.parse::<IpAddr>().ok())
             .map(|address| address.to_canonical())
-            .filter(is_of_one_host)
+            .filter(is_unicast)
             .collect();
         addresses.sort_unstable();
         addresses.dedup();
@@ -173,7 +173,7 @@ impl Status {
 }
 
 /// Whether it is the address of a single host. A wrong answer of the API must not cause broadcasts.
-fn is_of_one_host(address: &IpAddr) -> bool {
+fn is_unicast(address: &IpAddr) -> bool {
     let broadcast = *address == Ipv4Addr::BROADCAST;
     !(address.is_unspecified() || address.is_multicast() || broadcast)
 }
@@ -187,16 +187,16 @@ mod tests {
     fn pod(status: Value) -> Pod {
         let metadata = json!({ "name": "web-1", "resourceVersion": "7" });
         let pod = json!({ "metadata": metadata, "status": status });
-        serde_json::from_value::<Item>(pod).unwrap().into()
+        serde_json::from_value::<RawPod>(pod).unwrap().into()
     }
 
     fn page(list: Value) -> Result<Page, Failure> {
         serde_json::from_value::<PodList>(list).unwrap().check()
     }
 
-    fn event(kind: &str, object: Value) -> Result<Event, Failure> {
+    fn event(kind: &str, object: Value) -> Result<WatchUpdate, Failure> {
         let event = json!({ "type": kind, "object": object });
-        Event::read(serde_json::from_value(event).unwrap(), "prod")
+        WatchUpdate::parse(serde_json::from_value(event).unwrap(), "prod")
     }
 
     fn addresses(status: Value) -> Vec<String> {
@@ -279,9 +279,9 @@ mod tests {
             assert_eq!(event.version, "8");
             event.change.unwrap()
         });
-        assert!(matches!(&changes[0], Change::Is(pod) if pod.addresses.len() == 1));
+        assert!(matches!(&changes[0], PodChange::Applied(pod) if pod.addresses.len() == 1));
         assert_eq!(changes[0], changes[1]);
-        assert_eq!(changes[2], Change::Gone("web-1".into()));
+        assert_eq!(changes[2], PodChange::Deleted("web-1".into()));
 
         let bookmark = json!({
             "apiVersion": "v1",
@@ -298,12 +298,12 @@ mod tests {
     #[test]
     fn answers_without_pods_are_errors() {
         let services = json!({ "kind": "ServiceList", "metadata": { "resourceVersion": "1" } });
-        assert!(matches!(page(services), Err(Failure::Nonsense(_))));
+        assert!(matches!(page(services), Err(Failure::Protocol(_))));
         let metadata = json!({ "name": "a", "resourceVersion": "1" });
         let service = json!({ "kind": "Service", "metadata": metadata });
         let no_version = json!({ "kind": "Pod", "metadata": { "name": "a" } });
         for object in [service, no_version] {
-            assert!(matches!(event("ADDED", object), Err(Failure::Nonsense(_))));
+            assert!(matches!(event("ADDED", object), Err(Failure::Protocol(_))));
         }
     }
 }

@@ -11,9 +11,9 @@ use tokio::sync::oneshot;
 use crate::api::Api;
 use crate::error::StartError;
 use crate::event::{Mode, PodsEvent, PodsStatus};
-use crate::follow::Follower;
 use crate::options::PodsOptions;
-use crate::state::{Snapshot, State};
+use crate::state::{Snapshot, WatchState};
+use crate::watcher::Watcher;
 
 /// Follows the pods of a namespace, in a thread of its own.
 ///
@@ -44,12 +44,12 @@ impl Pods {
             confirmed: None,
             mode: Mode::Waiting,
         }));
-        let state = State::new(&options, Box::new(on_event), Arc::clone(&snapshot));
-        let follower = Follower::new(Api::new(options), state);
+        let state = WatchState::new(&options, Box::new(on_event), Arc::clone(&snapshot));
+        let watcher = Watcher::new(Api::new(options), state);
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(StartError::Runtime)?;
         let (running, stopped) = oneshot::channel();
-        let work = move || run(runtime, follower, stopped);
+        let work = move || run(runtime, watcher, stopped);
         let thread = spawn_without_signals("imq-kubernetes", work).map_err(StartError::Thread)?;
         Ok(Self {
             snapshot,
@@ -81,14 +81,14 @@ impl Drop for Pods {
 }
 
 /// Runs in the thread until [`Pods`] is dropped.
-fn run(runtime: Runtime, mut follower: Follower<Api>, mut stopped: oneshot::Receiver<()>) {
+fn run(runtime: Runtime, mut watcher: Watcher<Api>, mut stopped: oneshot::Receiver<()>) {
     let mut panicked: Option<String> = None;
     loop {
         let follow = async {
             if let Some(panic) = &panicked {
-                follower.recover(panic).await;
+                watcher.recover(panic).await;
             }
-            follower.run().await
+            watcher.run().await
         };
         let work = async {
             tokio::select! {
@@ -102,7 +102,7 @@ fn run(runtime: Runtime, mut follower: Follower<Api>, mut stopped: oneshot::Rece
             Err(panic) => panicked = Some(panic_text(&*panic).into()),
         }
     }
-    drop(follower);
+    drop(watcher);
     // Do not wait for a DNS lookup.
     runtime.shutdown_background();
 }

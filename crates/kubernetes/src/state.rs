@@ -11,17 +11,17 @@ use tokio::time::{self, Instant};
 use crate::event::{Mode, PodsEvent};
 use crate::failure::{Failure, excerpt};
 use crate::options::PodsOptions;
-use crate::pod::{Event, Listing};
-use crate::report::{self, LASTING, Report};
-use crate::roster::Roster;
+use crate::pod::{Listing, WatchUpdate};
+use crate::reporter::{self, FORBIDDEN_GRACE_PERIOD, Reporter};
+use crate::store::Store;
 
 /// What is known from one request to the next.
-pub(crate) struct State {
+pub(crate) struct WatchState {
     refresh: Duration,
     /// How long a watch request may last. If it lasts longer, its connection hangs.
-    pub(crate) watch_limit: Duration,
+    pub(crate) watch_timeout: Duration,
     /// The namespace and labels of the pods, for the log.
-    pub(crate) place: String,
+    pub(crate) scope: String,
     /// Where the next watch begins. `None`: list all pods first.
     pub(crate) position: Option<Position>,
     /// Until when not to try to watch pods, and why.
@@ -30,8 +30,8 @@ pub(crate) struct State {
     refusals: Option<(Instant, u32)>,
     /// How many requests have failed in a row.
     failures: u32,
-    roster: Roster,
-    report: Report,
+    store: Store,
+    reporter: Reporter,
     on_event: Box<dyn Fn(PodsEvent) + Send>,
     snapshot: Arc<Mutex<Snapshot>>,
 }
@@ -52,49 +52,49 @@ pub(crate) struct Snapshot {
     pub(crate) mode: Mode,
 }
 
-/// After a watch that ends sooner, there is a pause: a server may end each watch at once.
-const GOOD_WATCH: Duration = Duration::from_secs(1);
+/// After a watch that ends sooner, there is a delay: a server may end each watch at once.
+const MIN_HEALTHY_WATCH: Duration = Duration::from_secs(1);
 
-/// The pause before it tries to watch pods again after the API has refused that. It doubles each time. An
+/// The delay before it tries to watch pods again after the API has refused that. It doubles each time. An
 /// API server that has just started refuses requests that it allows a moment later.
-const WATCH_AGAIN: Duration = Duration::from_secs(1);
-const LONGEST_WATCH_AGAIN: Duration = Duration::from_secs(60);
+const MIN_WATCH_RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_WATCH_RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// The shortest pause between two lists.
-const SHORTEST_REFRESH: Duration = Duration::from_millis(100);
+/// The shortest delay between two lists.
+const MIN_REFRESH: Duration = Duration::from_millis(100);
 
 /// How many characters of a panic are logged.
 const MAX_PANIC: usize = 500;
 
-/// The pause after the first failure. It doubles with each.
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
+/// The delay after the first failure. It doubles with each.
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Services drop a broker after some seconds, so the API must be asked again soon.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-impl State {
+impl WatchState {
     pub(crate) fn new(
         options: &PodsOptions,
         on_event: Box<dyn Fn(PodsEvent) + Send>,
         snapshot: Arc<Mutex<Snapshot>>,
     ) -> Self {
         Self {
-            refresh: options.refresh.max(SHORTEST_REFRESH),
-            watch_limit: Duration::from_secs(options.watch_seconds().into()) + options.timeout,
-            place: String::new(),
+            refresh: options.refresh.max(MIN_REFRESH),
+            watch_timeout: Duration::from_secs(options.watch_seconds().into()) + options.timeout,
+            scope: String::new(),
             position: None,
             lists_only: None,
             refusals: None,
             failures: 0,
-            roster: Roster::new(options.max_age),
-            report: Report::default(),
+            store: Store::new(options.max_age),
+            reporter: Reporter::default(),
             on_event,
             snapshot,
         }
     }
 
     /// Waits for `work`. Meanwhile, reports changes of the addresses when they are due.
-    pub(crate) async fn meanwhile<T>(&mut self, work: impl Future<Output = T>) -> T {
+    pub(crate) async fn drive<T>(&mut self, work: impl Future<Output = T>) -> T {
         tokio::select! {
             // Report them even if `work` is always ready.
             biased;
@@ -105,18 +105,20 @@ impl State {
 
     async fn report_changes(&mut self) -> Infallible {
         loop {
-            match self.roster.due(Instant::now(), self.api_works()) {
+            match self.store.due(Instant::now(), self.api_works()) {
                 Some(due) => time::sleep_until(due).await,
                 None => future::pending().await,
             }
             let now = Instant::now();
-            let Some(addresses) = self.roster.report(now, self.api_works()) else {
+            let Some(addresses) = self.store.report(now, self.api_works()) else {
                 continue;
             };
             if addresses.is_empty() {
                 let line = match self.api_works() {
-                    true => report::notice(Level::Warn, "stopped announcing: no pods left".into()),
-                    false => Report::expired(now, &self.roster),
+                    true => {
+                        reporter::notice(Level::Warn, "stopped announcing: no pods left".into())
+                    }
+                    false => Reporter::expired(now, &self.store),
                 };
                 self.log(Some(line));
             }
@@ -125,15 +127,15 @@ impl State {
         }
     }
 
-    /// Takes the result of a list. Returns the pause after it.
+    /// Takes the result of a list. Returns the delay after it.
     pub(crate) fn listed(
         &mut self,
         listing: Result<Listing, Failure>,
     ) -> Result<Duration, Failure> {
         // After a failure, try again whether pods may be watched.
         let listing = listing.inspect_err(|_| self.lists_only = None)?;
-        self.roster.replace(listing.pods);
-        self.roster.confirm(Instant::now());
+        self.store.replace(listing.pods);
+        self.store.confirm(Instant::now());
         match &self.lists_only {
             Some((until, _)) if Instant::now() < *until => Ok(self.poll()),
             _ => {
@@ -151,30 +153,30 @@ impl State {
     pub(crate) fn opened(&mut self) {
         self.set_mode(Mode::Watching);
         self.refusals = None;
-        let line = self.report.watches(&self.place);
+        let line = self.reporter.watches(&self.scope);
         self.log(line);
         self.confirm();
     }
 
     /// Takes an event of a watch.
-    pub(crate) fn take(&mut self, event: Event) {
+    pub(crate) fn take(&mut self, event: WatchUpdate) {
         self.position = Some(Position {
             version: event.version,
             fresh: false,
         });
         if let Some(change) = event.change {
-            self.roster.apply(change);
+            self.store.apply(change);
         }
         self.confirm();
     }
 
-    /// A watch has ended, or could not begin. Returns the pause after it.
+    /// A watch has ended, or could not begin. Returns the delay after it.
     pub(crate) fn closed(
         &mut self,
         lasted: Duration,
         end: Result<(), Failure>,
     ) -> Result<Duration, Failure> {
-        let good = lasted >= GOOD_WATCH;
+        let good = lasted >= MIN_HEALTHY_WATCH;
         if good {
             self.failures = 0;
         }
@@ -184,19 +186,19 @@ impl State {
         }
         match end {
             Ok(()) if good => Ok(Duration::ZERO),
-            Ok(()) => Ok(self.pause()),
+            Ok(()) => Ok(self.delay()),
             // This is normal if no pod has changed for long. List the pods again, unless that was just done.
             Err(Failure::Expired(_)) if !fresh => {
                 self.position = None;
-                Ok(self.pause())
+                Ok(self.delay())
             }
             Err(refusal @ Failure::Forbidden { .. }) => {
                 self.position = None;
                 let now = Instant::now();
                 let (_, count) = self.refusals.get_or_insert((now, 0));
-                let pause = WATCH_AGAIN * 2_u32.saturating_pow((*count).min(6));
+                let delay = MIN_WATCH_RETRY_DELAY * 2_u32.saturating_pow((*count).min(6));
                 *count += 1;
-                self.lists_only = Some((now + pause.min(LONGEST_WATCH_AGAIN), refusal));
+                self.lists_only = Some((now + delay.min(MAX_WATCH_RETRY_DELAY), refusal));
                 // If the pods were not just listed, do that at once: it may still be allowed.
                 Ok(if fresh { self.poll() } else { Duration::ZERO })
             }
@@ -204,45 +206,45 @@ impl State {
         }
     }
 
-    /// Logs a failure. Returns the pause after it.
+    /// Logs a failure. Returns the delay after it.
     pub(crate) fn fail(&mut self, failure: &Failure) -> Duration {
         if !failure.keeps_version() {
             self.position = None;
         }
-        self.roster.api_failed();
+        self.store.api_failed();
         self.set_mode(Mode::Waiting);
-        let line = self.report.failed(Instant::now(), failure, &self.roster);
+        let line = self.reporter.failed(Instant::now(), failure, &self.store);
         self.log(line);
-        // There is a pause even after the first failure.
+        // There is a delay even after the first failure.
         self.failures = self.failures.max(1);
-        let pause = self.pause();
+        let delay = self.delay();
         failure
             .retry_after()
-            .map_or(pause, |asked| asked.max(pause))
+            .map_or(delay, |asked| asked.max(delay))
     }
 
     /// Starts again after a panic. It may have happened in `on_event`, so all addresses are reported again.
     pub(crate) async fn recover(&mut self, panic: &str) {
         self.position = None;
-        self.roster.repeat();
+        self.store.repeat();
         self.set_mode(Mode::Waiting);
         self.failures = self.failures.max(1);
-        time::sleep(self.pause()).await;
+        time::sleep(self.delay()).await;
         let panic = excerpt(panic, MAX_PANIC);
         let text =
             format!("the Kubernetes thread crashed and starts again. Please report this: {panic}");
-        self.log(Some(report::notice(Level::Error, text)));
+        self.log(Some(reporter::notice(Level::Error, text)));
     }
 
-    /// The pods were listed, and watching them is not allowed. Returns the pause before the next list.
+    /// The pods were listed, and watching them is not allowed. Returns the delay before the next list.
     fn poll(&mut self) -> Duration {
         self.failures = 0;
         self.set_mode(Mode::Polling);
-        let is_lasting = |(since, _): (Instant, u32)| since.elapsed() >= LASTING;
+        let is_lasting = |(since, _): (Instant, u32)| since.elapsed() >= FORBIDDEN_GRACE_PERIOD;
         if let Some((_, refusal)) = &self.lists_only
             && self.refusals.is_some_and(is_lasting)
         {
-            let line = self.report.polls(refusal, self.refresh);
+            let line = self.reporter.polls(refusal, self.refresh);
             self.log(line);
         }
         self.confirm();
@@ -256,26 +258,26 @@ impl State {
     /// The API has confirmed the known pods.
     fn confirm(&mut self) {
         let now = Instant::now();
-        self.roster.confirm(now);
-        let line = match self.roster.len() {
+        self.store.confirm(now);
+        let line = match self.store.len() {
             0 => {
-                let failure = Failure::Empty(self.place.clone());
-                self.report.failed(now, &failure, &self.roster)
+                let failure = Failure::Empty(self.scope.clone());
+                self.reporter.failed(now, &failure, &self.store)
             }
-            pods => self.report.works(now, &self.place, pods),
+            pods => self.reporter.works(now, &self.scope, pods),
         };
         self.log(line);
         self.publish();
     }
 
-    /// The pause after a request: none at first, then longer after each failure.
-    fn pause(&mut self) -> Duration {
+    /// The delay after a request: none at first, then longer after each failure.
+    fn delay(&mut self) -> Duration {
         const DOUBLINGS: u32 = 5;
         let failures = self.failures;
         self.failures = failures.saturating_add(1);
         match failures {
             0 => Duration::ZERO,
-            _ => (FIRST_PAUSE * (1 << (failures - 1).min(DOUBLINGS))).min(LONGEST_PAUSE),
+            _ => (MIN_RETRY_DELAY * (1 << (failures - 1).min(DOUBLINGS))).min(MAX_RETRY_DELAY),
         }
     }
 
@@ -290,8 +292,8 @@ impl State {
 
     fn publish(&self) {
         let mut snapshot = self.locked();
-        snapshot.pods = self.roster.reported();
-        snapshot.confirmed = self.roster.confirmed();
+        snapshot.pods = self.store.reported();
+        snapshot.confirmed = self.store.confirmed();
     }
 
     fn log(&self, notice: Option<PodsEvent>) {

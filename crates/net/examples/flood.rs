@@ -88,7 +88,7 @@ fn flood(
 }
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum Attack {
     /// `down` of a broker at an address that is not its own.
     ElsewhereDown,
     /// Datagrams that are not announcements.
@@ -107,7 +107,7 @@ enum Kind {
 
 /// Creates the datagrams.
 struct Datagrams<'a> {
-    kind: Kind,
+    kind: Attack,
     brokers: Vec<(&'a str, &'a str)>,
     count: usize,
     noise: Vec<u8>,
@@ -117,18 +117,18 @@ struct Datagrams<'a> {
 impl<'a> Datagrams<'a> {
     fn new(kind: &str, brokers: Vec<(&'a str, &'a str)>) -> Result<Self, Box<dyn Error>> {
         let kind = match kind {
-            "elsewhere-down" => Kind::ElsewhereDown,
-            "garbage" => Kind::Garbage,
-            "invented" => Kind::Invented,
-            "pairs-of-one" => Kind::PairsOfOne,
-            "pairs-of-many" => Kind::PairsOfMany,
-            "unknown-down" => Kind::UnknownDown,
-            "usurped" => Kind::Usurped,
+            "elsewhere-down" => Attack::ElsewhereDown,
+            "garbage" => Attack::Garbage,
+            "invented" => Attack::Invented,
+            "pairs-of-one" => Attack::PairsOfOne,
+            "pairs-of-many" => Attack::PairsOfMany,
+            "unknown-down" => Attack::UnknownDown,
+            "usurped" => Attack::Usurped,
             other => return Err(format!("unknown kind {other}").into()),
         };
         let needs_brokers = matches!(
             kind,
-            Kind::ElsewhereDown | Kind::UnknownDown | Kind::Usurped
+            Attack::ElsewhereDown | Attack::UnknownDown | Attack::Usurped
         );
         if needs_brokers && brokers.is_empty() {
             return Err("this kind needs brokers".into());
@@ -147,11 +147,11 @@ impl<'a> Datagrams<'a> {
         self.count += 1;
         self.bytes.clear();
         match self.kind {
-            Kind::Garbage => self.garbage(number),
-            Kind::Invented => self.invented(number),
-            Kind::PairsOfOne => self.pair(number, 0),
-            Kind::PairsOfMany => self.pair(number, number / 2),
-            Kind::ElsewhereDown | Kind::UnknownDown | Kind::Usurped => self.forged(number),
+            Attack::Garbage => self.garbage(number),
+            Attack::Invented => self.invented(number),
+            Attack::PairsOfOne => self.pair(number, 0),
+            Attack::PairsOfMany => self.pair(number, number / 2),
+            Attack::ElsewhereDown | Attack::UnknownDown | Attack::Usurped => self.forged(number),
         }
         &self.bytes
     }
@@ -174,13 +174,13 @@ impl<'a> Datagrams<'a> {
     fn forged(&mut self, number: usize) {
         let (id, address) = self.brokers[number % self.brokers.len()];
         match self.kind {
-            Kind::ElsewhereDown => {
+            Attack::ElsewhereDown => {
                 self.write(format_args!(
                     "imq-broker\t{id}\tdown\t10.0.0.2:{}",
                     1 + number % 65_535
                 ));
             }
-            Kind::Usurped => {
+            Attack::Usurped => {
                 self.write(format_args!(
                     "imq-broker\tforged-{number}\tup\t{address}\t1"
                 ));

@@ -1,8 +1,8 @@
-//! Pauses between attempts.
+//! Exponential backoff for local retries. They need no jitter, and the addon needs no crate for them.
 
 use std::time::Duration;
 
-/// A pause that doubles with every failure, up to a limit.
+/// A delay that doubles with every failure, up to a limit.
 #[derive(Clone, Debug)]
 pub(crate) struct Backoff {
     first: Duration,
@@ -20,13 +20,13 @@ impl Backoff {
     }
 
     /// How long to wait after one more failure.
-    pub(crate) fn pause(&mut self) -> Duration {
-        let pause = self.next;
-        self.next = (pause * 2).min(self.limit);
-        pause
+    pub(crate) fn next_delay(&mut self) -> Duration {
+        let delay = self.next;
+        self.next = (delay * 2).min(self.limit);
+        delay
     }
 
-    /// Call this after a success. The next pause is the first one again.
+    /// Call this after a success. The next delay is the first one again.
     pub(crate) fn reset(&mut self) {
         self.next = self.first;
     }
@@ -39,10 +39,10 @@ mod tests {
     #[test]
     fn doubles_to_the_limit_until_it_is_reset() {
         let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_millis(900));
-        let pauses = [(); 4].map(|()| backoff.pause().as_millis());
+        let pauses = [(); 4].map(|()| backoff.next_delay().as_millis());
         assert_eq!(pauses, [250, 500, 900, 900]);
 
         backoff.reset();
-        assert_eq!(backoff.pause().as_millis(), 250);
+        assert_eq!(backoff.next_delay().as_millis(), 250);
     }
 }

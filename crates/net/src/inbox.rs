@@ -18,25 +18,25 @@ pub type Waker = Arc<dyn Fn() + Send + Sync>;
 
 /// News for one user. The task adds it, and the user takes it.
 pub(crate) struct Inbox<M> {
-    mail: Mutex<Mail<M>>,
+    slot: Mutex<Slot<M>>,
     /// `None` once the user is gone. Locked during a call, so that [`close`](Self::close) waits for it.
     waker: Mutex<Option<Waker>>,
 }
 
-struct Mail<M> {
-    news: M,
+struct Slot<M> {
+    pending: M,
     /// The user was called, and has not taken the news yet.
     called: bool,
 }
 
 impl<M: Default> Inbox<M> {
     pub(crate) fn new(waker: Waker) -> Self {
-        let mail = Mail {
-            news: M::default(),
+        let slot = Slot {
+            pending: M::default(),
             called: false,
         };
         Self {
-            mail: Mutex::new(mail),
+            slot: Mutex::new(slot),
             waker: Mutex::new(Some(waker)),
         }
     }
@@ -44,22 +44,22 @@ impl<M: Default> Inbox<M> {
     /// Lets `write` add news. Calls the user if `write` returns true.
     pub(crate) fn post(&self, write: impl FnOnce(&mut M) -> bool) {
         let call = {
-            let mut mail = lock(&self.mail);
-            write(&mut mail.news) && !std::mem::replace(&mut mail.called, true)
+            let mut slot = lock(&self.slot);
+            write(&mut slot.pending) && !std::mem::replace(&mut slot.called, true)
         };
         if call && let Some(waker) = &*lock(&self.waker) {
             // The panic is on stderr already. Catch it, so that other users of the thread are not affected.
             if panic::catch_unwind(AssertUnwindSafe(|| waker())).is_err() {
-                lock(&self.mail).called = false;
+                lock(&self.slot).called = false;
             }
         }
     }
 
     /// Takes the news. The user is called again when there is more.
     pub(crate) fn take<T>(&self, read: impl FnOnce(&mut M) -> T) -> T {
-        let mut mail = lock(&self.mail);
-        mail.called = false;
-        read(&mut mail.news)
+        let mut slot = lock(&self.slot);
+        slot.called = false;
+        read(&mut slot.pending)
     }
 
     /// The user is gone: after this the waker is neither called nor kept.
@@ -130,9 +130,9 @@ mod tests {
         (Inbox::new(waker), calls)
     }
 
-    fn post(inbox: &Inbox<Vec<u8>>, news: u8) {
-        inbox.post(|mail| {
-            mail.push(news);
+    fn post(inbox: &Inbox<Vec<u8>>, pending: u8) {
+        inbox.post(|slot| {
+            slot.push(pending);
             true
         });
     }
@@ -166,7 +166,7 @@ mod tests {
             let before = counter.fetch_add(1, Ordering::Relaxed);
             assert!(before > 0, "on purpose");
         }));
-        (1..=3).for_each(|news| post(&inbox, news));
+        (1..=3).for_each(|pending| post(&inbox, pending));
         assert_eq!(calls.load(Ordering::Relaxed), 2);
         assert_eq!(inbox.take(std::mem::take), [1, 2, 3]);
     }

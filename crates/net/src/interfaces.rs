@@ -17,7 +17,7 @@ mod imp;
 // The code for other systems works on Linux, too. A test compares the two.
 #[cfg(all(test, target_os = "linux"))]
 #[path = "imp/interfaces.rs"]
-mod elsewhere;
+mod portable;
 
 /// One IPv4 address of this host.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -150,7 +150,7 @@ impl Network {
     /// A datagram that this host sent to its own address there counts, too, although it arrives on the
     /// loopback interface. So does a copy from another process of this host: nobody knows where the
     /// original arrived. If the system does not report the interface, the sender has to be in the network.
-    pub(crate) fn hears(&self, arrival: &Arrival) -> bool {
+    pub(crate) fn accepts(&self, arrival: &Arrival) -> bool {
         let is_local = arrival.interface.is_none() || arrival.interface == self.loopback;
         if is_local && arrival.destination == Some(LOOPBACK_BROADCAST) {
             return true;
@@ -229,37 +229,37 @@ mod tests {
         network
     }
 
-    fn hears(destination: [u8; 4], interface: Option<u32>) -> bool {
-        network(DIRECTED).hears(&arrival(destination, interface))
+    fn accepts(destination: [u8; 4], interface: Option<u32>) -> bool {
+        network(DIRECTED).accepts(&arrival(destination, interface))
     }
 
     #[test]
     fn hears_its_own_network_only() {
-        assert!(hears([255, 255, 255, 255], Some(2)));
-        assert!(hears([10, 0, 1, 255], Some(2)));
-        assert!(hears([10, 0, 1, 7], Some(2)));
-        assert!(!hears([255, 255, 255, 255], Some(3)));
-        assert!(!hears([10, 0, 1, 255], Some(9)));
+        assert!(accepts([255, 255, 255, 255], Some(2)));
+        assert!(accepts([10, 0, 1, 255], Some(2)));
+        assert!(accepts([10, 0, 1, 7], Some(2)));
+        assert!(!accepts([255, 255, 255, 255], Some(3)));
+        assert!(!accepts([10, 0, 1, 255], Some(9)));
     }
 
     #[test]
     fn hears_what_this_host_sends_to_its_address_there() {
-        assert!(hears([10, 0, 1, 7], Some(1)));
-        assert!(!hears([10, 9, 0, 7], Some(1)));
-        assert!(!hears([10, 0, 1, 7], Some(3)));
+        assert!(accepts([10, 0, 1, 7], Some(1)));
+        assert!(!accepts([10, 9, 0, 7], Some(1)));
+        assert!(!accepts([10, 0, 1, 7], Some(3)));
     }
 
     #[test]
     fn hears_copies_from_this_host_only() {
-        assert!(hears([127, 255, 255, 255], Some(1)));
+        assert!(accepts([127, 255, 255, 255], Some(1)));
         // Some systems accept datagrams to this address from the network.
-        assert!(!hears([127, 255, 255, 255], Some(3)));
+        assert!(!accepts([127, 255, 255, 255], Some(3)));
     }
 
     #[test]
     fn judges_by_the_sender_if_the_interface_is_unknown() {
-        assert!(hears([255, 255, 255, 255], None));
-        let foreign = |address| network(address).hears(&arrival([255, 255, 255, 255], None));
+        assert!(accepts([255, 255, 255, 255], None));
+        let foreign = |address| network(address).accepts(&arrival([255, 255, 255, 255], None));
         assert!(foreign(Ipv4Addr::new(10, 77, 0, 255)));
         assert!(!foreign(Ipv4Addr::new(172, 16, 0, 255)));
     }
@@ -297,15 +297,15 @@ mod tests {
         let mut network = Network::new(DIRECTED);
         assert!(network.missing().is_none());
         let (none, some) = (Interfaces::default(), Interfaces::example());
-        let mut look = |interfaces| {
+        let mut refresh = |interfaces| {
             network
                 .find_interfaces(interfaces)
                 .map(|it| it.code().as_str())
         };
-        assert_eq!(look(&some), None);
-        assert_eq!(look(&none), Some("interfaceMissing"));
-        assert_eq!(look(&none), None);
-        assert_eq!(look(&some), Some("interfaceFound"));
+        assert_eq!(refresh(&some), None);
+        assert_eq!(refresh(&none), Some("interfaceMissing"));
+        assert_eq!(refresh(&none), None);
+        assert_eq!(refresh(&some), Some("interfaceFound"));
         assert!(network.missing().is_none());
     }
 

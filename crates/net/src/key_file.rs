@@ -71,7 +71,7 @@ impl KeyFile {
                     self.is_shorter = false;
                     return false;
                 }
-                let (keys, error) = Keys::read(text.as_deref().unwrap_or_default());
+                let (keys, error) = Keys::parse(text.as_deref().unwrap_or_default());
                 if let (0, Some(error)) = (keys.ids().count(), error) {
                     report(problem(&error));
                     return false;

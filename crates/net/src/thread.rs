@@ -24,15 +24,15 @@ pub(crate) trait Task: Send + 'static {
     /// the same state as before.
     fn run(&mut self) -> impl Future<Output = ()> + Send;
 
-    /// Tells the users of the task that it panicked. The task continues after a pause.
+    /// Tells the users of the task that it panicked. The task continues after a delay.
     fn report_panic(&mut self, now: Instant, message: &Arc<str>);
 }
 
 /// Keeps the network thread running, and starts tasks on it.
 #[derive(Debug)]
-pub(crate) struct Lease {
+pub(crate) struct RuntimeGuard {
     runtime: Handle,
-    /// The last lease drops this before it waits for the thread.
+    /// The last guard drops this before it waits for the thread.
     alive: Option<Alive>,
 }
 
@@ -41,7 +41,7 @@ type Alive = mpsc::Sender<()>;
 
 #[derive(Debug)]
 struct Running {
-    leases: usize,
+    guards: usize,
     runtime: Handle,
     alive: Alive,
     thread: JoinHandle<()>,
@@ -52,15 +52,15 @@ static THREAD: Mutex<Option<Running>> = Mutex::new(None);
 /// How many host names are looked up at the same time.
 const MAX_LOOKUPS: usize = 4;
 
-impl Lease {
+impl RuntimeGuard {
     /// Starts the thread if it does not run. If the previous thread is still ending, waits for that.
-    pub(crate) fn take() -> Result<Self, StartError> {
+    pub(crate) fn acquire() -> Result<Self, StartError> {
         let mut thread = THREAD.lock().unwrap_or_else(PoisonError::into_inner);
         let running = match &mut *thread {
             Some(running) => running,
             None => thread.insert(Running::start()?),
         };
-        running.leases += 1;
+        running.guards += 1;
         Ok(Self {
             runtime: running.runtime.clone(),
             alive: Some(running.alive.clone()),
@@ -77,13 +77,13 @@ impl Lease {
     }
 }
 
-impl Drop for Lease {
-    /// The last lease waits until all tasks have ended, so that their ports are free afterwards.
+impl Drop for RuntimeGuard {
+    /// The last guard waits until all tasks have ended, so that their ports are free afterwards.
     fn drop(&mut self) {
         let mut thread = THREAD.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(running) = &mut *thread {
-            running.leases -= 1;
-            if running.leases == 0 {
+            running.guards -= 1;
+            if running.guards == 0 {
                 self.alive = None;
                 if let Some(Running { alive, thread, .. }) = thread.take() {
                     drop(alive);
@@ -111,7 +111,7 @@ impl Running {
             runtime.shutdown_background();
         });
         Ok(Self {
-            leases: 0,
+            guards: 0,
             runtime: handle,
             alive,
             thread: thread.map_err(StartError::Thread)?,
@@ -119,9 +119,9 @@ impl Running {
     }
 }
 
-/// Runs a task until it ends. After each panic, runs it again, after a pause that grows.
+/// Runs a task until it ends. After each panic, runs it again, after a delay that grows.
 async fn run_until_done(task: &mut impl Task) {
-    /// If a task has run for this long without a panic, the next pause is short again.
+    /// If a task has run for this long without a panic, the next delay is short again.
     const RESET_AFTER: Duration = Duration::from_secs(60);
 
     let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
@@ -135,7 +135,7 @@ async fn run_until_done(task: &mut impl Task) {
             backoff.reset();
         }
         task.report_panic(now, &panic_text(&*panic).into());
-        tokio::time::sleep(backoff.pause()).await;
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 
@@ -223,8 +223,8 @@ mod tests {
     #[test]
     fn a_task_goes_on_with_its_state_after_a_panic() {
         let (reports, events) = events::channel();
-        let lease = Lease::take().unwrap();
-        lease.spawn(Clumsy { panics: 2, reports });
+        let guard = RuntimeGuard::acquire().unwrap();
+        guard.spawn(Clumsy { panics: 2, reports });
         let events: Vec<_> = events.iter().collect();
         assert_eq!(events, ["1 left", "0 left", "done"]);
     }
@@ -232,9 +232,9 @@ mod tests {
     #[test]
     fn the_last_user_waits_for_every_task() {
         let (reports, events) = events::channel();
-        let lease = Lease::take().unwrap();
-        lease.spawn(Clumsy { panics: 0, reports });
-        drop(lease);
+        let guard = RuntimeGuard::acquire().unwrap();
+        guard.spawn(Clumsy { panics: 0, reports });
+        drop(guard);
         // Other tests may keep the thread running.
         assert_eq!(events.recv().unwrap(), "done");
     }

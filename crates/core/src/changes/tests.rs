@@ -8,7 +8,7 @@ use crate::wire::Datagram;
 /// The server `id` at a host; its address is `host:6379`.
 fn server(id: &str, host: &str) -> Arc<Server> {
     let line = format!("imq-broker\t{id}\tup\t{host}:6379\t1");
-    let up = Datagram::read(line.as_bytes()).unwrap();
+    let up = Datagram::parse(line.as_bytes()).unwrap();
     let source = (Ipv4Addr::LOCALHOST, 1).into();
     let last_up = LastUp {
         at: Instant::now(),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use slab::Slab;
 
 use crate::server::Server;
-use crate::wire::Address;
+use crate::wire::HostPort;
 
 /// Added to every deadline, so that a heartbeat which arrives just on time is not too late.
 const SLACK: Duration = Duration::from_millis(1);
@@ -17,14 +17,14 @@ const SLACK: Duration = Duration::from_millis(1);
 const MAX_HEARTBEAT: usize = 256;
 
 /// How long a broker may stay after its key was removed.
-const WITHOUT_KEY: Duration = Duration::from_secs(60);
+const REVOCATION_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(super) struct Endpoints {
     alive_check: Option<Duration>,
     /// The other tables refer to an endpoint by its key in this one.
     endpoints: Slab<Endpoint>,
-    by_address: HashMap<Address, usize>,
+    by_address: HashMap<HostPort, usize>,
     by_heartbeat: HashMap<Arc<[u8]>, usize>,
     /// The endpoints that each guid owns.
     owned: HashMap<Arc<str>, Vec<usize>>,
@@ -73,7 +73,7 @@ impl Endpoints {
         self.endpoints.iter().map(|(_, endpoint)| &endpoint.owner)
     }
 
-    pub(super) fn owner(&self, address: &Address) -> Option<&Arc<Server>> {
+    pub(super) fn owner(&self, address: &HostPort) -> Option<&Arc<Server>> {
         let key = *self.by_address.get(address)?;
         Some(&self.endpoints[key].owner)
     }
@@ -117,8 +117,11 @@ impl Endpoints {
         self.by_heartbeat.clear();
         for (_, endpoint) in &mut self.endpoints {
             if !is_trusted(&endpoint.owner) {
-                endpoint.interval = endpoint.interval.min(WITHOUT_KEY);
-                let deadline = endpoint.deadline.into_iter().chain([now + WITHOUT_KEY]);
+                endpoint.interval = endpoint.interval.min(REVOCATION_GRACE_PERIOD);
+                let deadline = endpoint
+                    .deadline
+                    .into_iter()
+                    .chain([now + REVOCATION_GRACE_PERIOD]);
                 endpoint.deadline = deadline.min();
             }
         }
@@ -197,7 +200,7 @@ fn deadline(
     alive_check: Option<Duration>,
     expires_at: Option<Instant>,
 ) -> Option<Instant> {
-    let patience = interval.checked_add(alive_check?)?.checked_add(SLACK)?;
-    let silent_at = heard.checked_add(patience);
+    let timeout = interval.checked_add(alive_check?)?.checked_add(SLACK)?;
+    let silent_at = heard.checked_add(timeout);
     silent_at.into_iter().chain(expires_at).min()
 }

@@ -5,31 +5,31 @@ use std::time::{Duration, Instant};
 
 use crate::keys::{KeyId, Signature};
 use crate::outcome::AuthError;
-use crate::wire::{Address, Datagram, MAX_INTERVAL};
+use crate::wire::{Datagram, HostPort, MAX_INTERVAL};
 
 /// How far the clock of a broker may be off. An endpoint is forgotten this time after its last announcement
 /// has expired.
-const MAX_CLOCK_ERROR: Duration = Duration::from_secs(10 * 60);
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(10 * 60);
 
 /// No announcement expires earlier than this.
 const MIN_LIFETIME: Duration = Duration::from_secs(2 * 60);
 
 /// How long a broker repeats an `up` before it signs the next one.
-const REPEATED: Duration = Duration::from_secs(60);
+const SIGNATURE_REUSE: Duration = Duration::from_secs(60);
 
 /// How many endpoints are remembered. Only a sender with a key can add one.
 const MAX_ENDPOINTS: usize = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct ReplayGuard {
-    last: HashMap<Address, Last>,
-    /// A moment, and its date in ms since 1970.
-    date: Option<(Instant, u64)>,
+    last: HashMap<HostPort, LastSigned>,
+    /// A moment, and its Unix time in ms.
+    unix_millis: Option<(Instant, u64)>,
 }
 
 /// The last signed announcement of an endpoint.
 #[derive(Debug)]
-struct Last {
+struct LastSigned {
     key: KeyId,
     /// When it was signed, by the sender's clock.
     time: u64,
@@ -37,8 +37,8 @@ struct Last {
 }
 
 impl ReplayGuard {
-    pub(super) fn set_date(&mut self, now: Instant, date: u64) {
-        self.date = Some((now, date));
+    pub(super) fn set_unix_millis(&mut self, now: Instant, unix_millis: u64) {
+        self.unix_millis = Some((now, unix_millis));
     }
 
     /// Forgets announcements whose keys were removed.
@@ -47,18 +47,18 @@ impl ReplayGuard {
     }
 
     /// Remembers an announcement with a valid signature, and returns when it expires. Its broker may repeat
-    /// it for a minute, and then be silent for `patience`: it does not expire before that.
+    /// it for a minute, and then be silent for `timeout`: it does not expire before that.
     pub(super) fn check(
         &mut self,
         now: Instant,
         datagram: &Datagram<'_>,
         signature: &Signature<'_>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Instant, AuthError> {
         let address = datagram.address();
         let Signature { key, time, .. } = *signature;
         if let Some(last) = self.last.get(&address)
-            && now < last.expires_at + MAX_CLOCK_ERROR
+            && now < last.expires_at + MAX_CLOCK_SKEW
             && time <= last.time
         {
             let is_valid = time == last.time && now <= last.expires_at;
@@ -67,13 +67,13 @@ impl ReplayGuard {
         self.check_clock(now, time)?;
         if self.last.len() >= MAX_ENDPOINTS {
             self.last
-                .retain(|_, last| now < last.expires_at + MAX_CLOCK_ERROR);
+                .retain(|_, last| now < last.expires_at + MAX_CLOCK_SKEW);
         }
         let lifetime = MIN_LIFETIME.max(2 * datagram.interval);
-        let lifetime = lifetime.max(patience.saturating_add(REPEATED));
+        let lifetime = lifetime.max(timeout.saturating_add(SIGNATURE_REUSE));
         let expires_at = now + lifetime.min(2 * MAX_INTERVAL);
         if self.last.len() < MAX_ENDPOINTS || self.last.contains_key(&address) {
-            let last = Last {
+            let last = LastSigned {
                 key,
                 time,
                 expires_at,
@@ -84,12 +84,12 @@ impl ReplayGuard {
     }
 
     fn check_clock(&self, now: Instant, time: u64) -> Result<(), AuthError> {
-        let date = self.date.map_or(0, |(at, date)| {
-            u128::from(date) + now.saturating_duration_since(at).as_millis()
+        let unix_millis = self.unix_millis.map_or(0, |(at, unix_millis)| {
+            u128::from(unix_millis) + now.saturating_duration_since(at).as_millis()
         });
-        let ahead = u128::from(time) > date;
-        let off = u128::from(time).abs_diff(date);
-        if off <= MAX_CLOCK_ERROR.as_millis() {
+        let ahead = u128::from(time) > unix_millis;
+        let off = u128::from(time).abs_diff(unix_millis);
+        if off <= MAX_CLOCK_SKEW.as_millis() {
             return Ok(());
         }
         let seconds = u64::try_from(off / 1000).unwrap_or(u64::MAX);

@@ -10,12 +10,12 @@ const MAX_LEN: usize = 253;
 /// The longest IPv6 address in bytes.
 const MAX_IPV6_LEN: usize = 39;
 
-/// Reads a host name, an IPv4 address or an IPv6 address without brackets.
-pub(crate) fn read(host: &str) -> Option<Cow<'_, str>> {
+/// Parses a host name, an IPv4 address or an IPv6 address without brackets.
+pub(crate) fn parse(host: &str) -> Option<Cow<'_, str>> {
     if is_name(host) {
         return Some(Cow::Borrowed(host));
     }
-    read_ipv6(host)
+    parse_ipv6(host)
 }
 
 /// A host name, internationalised ones included, or an IPv4 address.
@@ -30,9 +30,9 @@ pub(crate) fn is_name(host: &str) -> bool {
         }
 }
 
-/// Reads an IPv6 address without brackets. All spellings of an address give the same text, and an
+/// Parses an IPv6 address without brackets. All spellings of an address give the same text, and an
 /// IPv4-mapped address gives the IPv4 address. Allocates only if the result differs from `host`.
-pub(crate) fn read_ipv6(host: &str) -> Option<Cow<'_, str>> {
+pub(crate) fn parse_ipv6(host: &str) -> Option<Cow<'_, str>> {
     let address = host.parse::<Ipv6Addr>().ok()?.to_canonical();
     if !is_connectable(address) {
         return None;

@@ -1,12 +1,12 @@
 use super::*;
 
-/// Reads an `up` with this address. `None` if the address is rejected.
+/// Parses an `up` with this address. `None` if the address is rejected.
 fn address(address: &str) -> Option<(String, u16)> {
     let line = format!("imq-broker\tid-1\tup\t{address}\t1");
-    match Datagram::read(line.as_bytes()) {
+    match Datagram::parse(line.as_bytes()) {
         Ok(datagram) => Some((datagram.host.into_owned(), datagram.port)),
         Err(error) => {
-            assert_eq!(error, ReadError::Address, "{address:?}");
+            assert_eq!(error, ParseError::Address, "{address:?}");
             None
         }
     }
@@ -14,10 +14,10 @@ fn address(address: &str) -> Option<(String, u16)> {
 
 fn interval(interval: &str) -> Option<Duration> {
     let line = format!("imq-broker\tid-1\tup\t10.0.4.12:6379\t{interval}");
-    match Datagram::read(line.as_bytes()) {
+    match Datagram::parse(line.as_bytes()) {
         Ok(datagram) => Some(datagram.interval),
         Err(error) => {
-            assert_eq!(error, ReadError::Interval, "{interval:?}");
+            assert_eq!(error, ParseError::Interval, "{interval:?}");
             None
         }
     }
@@ -25,13 +25,13 @@ fn interval(interval: &str) -> Option<Duration> {
 
 fn transport(transport: &str) -> Option<Transport> {
     let line = format!("imq-broker\tid-1\tup\t10.0.4.12:6379\t1\t{transport}");
-    Datagram::read(line.as_bytes()).unwrap().transport
+    Datagram::parse(line.as_bytes()).unwrap().transport
 }
 
 #[test]
 fn reading_borrows_what_it_can() {
     let line = "брокер\tid-1\tup\tredis-1.internal:6379\t1".as_bytes();
-    let datagram = Datagram::read(line).unwrap();
+    let datagram = Datagram::parse(line).unwrap();
     assert!(matches!(datagram.name, Cow::Borrowed("брокер")));
     assert!(matches!(datagram.id, Cow::Borrowed("id-1")));
     assert!(matches!(datagram.host, Cow::Borrowed("redis-1.internal")));
@@ -39,15 +39,15 @@ fn reading_borrows_what_it_can() {
 
 #[test]
 fn undecodable_bytes_are_replaced_in_name_and_guid_and_reject_an_address() {
-    let datagram = Datagram::read(b"br\xf6ker\t\xff\tup\t10.0.4.12:6379\t1").unwrap();
+    let datagram = Datagram::parse(b"br\xf6ker\t\xff\tup\t10.0.4.12:6379\t1").unwrap();
     assert_eq!(
         (&*datagram.name, &*datagram.id),
         ("br\u{fffd}ker", "\u{fffd}")
     );
 
-    let host = Datagram::read(b"imq-broker\tid-1\tup\tbr\xf6ker:6379\t1");
-    assert_eq!(host, Err(ReadError::Address));
-    let interval = Datagram::read(b"imq-broker\tid-1\tup\t10.0.4.12:6379\t1\xff").unwrap();
+    let host = Datagram::parse(b"imq-broker\tid-1\tup\tbr\xf6ker:6379\t1");
+    assert_eq!(host, Err(ParseError::Address));
+    let interval = Datagram::parse(b"imq-broker\tid-1\tup\t10.0.4.12:6379\t1\xff").unwrap();
     assert_eq!(interval.interval, Duration::from_secs(1));
 }
 
@@ -58,15 +58,15 @@ fn lengths_are_those_of_the_bytes_sent() {
         line.push(b'\t');
         line.extend(vec![0xff; id]);
         line.extend(format!("\tup\t{}:6379\t1", "h".repeat(host)).into_bytes());
-        Datagram::read(&line).map(drop)
+        Datagram::parse(&line).map(drop)
     };
     assert_eq!(line(255, 128, 253), Ok(()));
-    assert_eq!(line(256, 128, 253), Err(ReadError::Name));
-    assert_eq!(line(0, 128, 253), Err(ReadError::Name));
-    assert_eq!(line(255, 129, 253), Err(ReadError::Id));
-    assert_eq!(line(255, 0, 253), Err(ReadError::Id));
-    assert_eq!(line(255, 128, 254), Err(ReadError::Address));
-    assert_eq!(line(255, 128, 0), Err(ReadError::Address));
+    assert_eq!(line(256, 128, 253), Err(ParseError::Name));
+    assert_eq!(line(0, 128, 253), Err(ParseError::Name));
+    assert_eq!(line(255, 129, 253), Err(ParseError::Id));
+    assert_eq!(line(255, 0, 253), Err(ParseError::Id));
+    assert_eq!(line(255, 128, 254), Err(ParseError::Address));
+    assert_eq!(line(255, 128, 0), Err(ParseError::Address));
 }
 
 #[test]
@@ -76,27 +76,27 @@ fn characters_that_could_forge_a_log_line_reject() {
         '\u{2066}', '\u{2069}',
     ] {
         let name = format!("imq{control}\tid-1\tup\t10.0.4.12:6379\t1");
-        assert_eq!(Datagram::read(name.as_bytes()), Err(ReadError::Name));
+        assert_eq!(Datagram::parse(name.as_bytes()), Err(ParseError::Name));
         let id = format!("imq-broker\tid{control}\tup\t10.0.4.12:6379\t1");
-        assert_eq!(Datagram::read(id.as_bytes()), Err(ReadError::Id));
+        assert_eq!(Datagram::parse(id.as_bytes()), Err(ParseError::Id));
     }
 }
 
 #[test]
 fn the_first_field_at_fault_is_reported() {
-    assert_eq!(Datagram::read(b"\t\tbye\t"), Err(ReadError::Name));
-    assert_eq!(Datagram::read(b"imq-broker\t\tbye\t"), Err(ReadError::Id));
+    assert_eq!(Datagram::parse(b"\t\tbye\t"), Err(ParseError::Name));
+    assert_eq!(Datagram::parse(b"imq-broker\t\tbye\t"), Err(ParseError::Id));
     assert_eq!(
-        Datagram::read(b"imq-broker\tid-1\tbye\t"),
-        Err(ReadError::Kind)
+        Datagram::parse(b"imq-broker\tid-1\tbye\t"),
+        Err(ParseError::Kind)
     );
     assert_eq!(
-        Datagram::read(b"imq-broker\tid-1\tup\t\t"),
-        Err(ReadError::Address)
+        Datagram::parse(b"imq-broker\tid-1\tup\t\t"),
+        Err(ParseError::Address)
     );
     assert_eq!(
-        Datagram::read(b"imq-broker\tid-1\tup"),
-        Err(ReadError::Fields)
+        Datagram::parse(b"imq-broker\tid-1\tup"),
+        Err(ParseError::Fields)
     );
 }
 
@@ -108,11 +108,11 @@ fn nuls_and_line_ends_at_the_end_change_no_field() {
         "imq-broker\tid-1\tup\t10.0.4.12:6379\t1\ttls",
         "imq-broker\tid-1\tdown\t10.0.4.12:6379",
     ] {
-        let expected = Datagram::read(line.as_bytes()).unwrap();
+        let expected = Datagram::parse(line.as_bytes()).unwrap();
         for end in ["\0", "\n", "\r\n", "\n\0", "\0\0\0\0"] {
             let line = format!("{line}{end}");
             assert_eq!(
-                Datagram::read(line.as_bytes()).as_ref(),
+                Datagram::parse(line.as_bytes()).as_ref(),
                 Ok(&expected),
                 "{line:?}"
             );
@@ -276,10 +276,10 @@ fn an_up_that_its_sender_has_cut_is_rejected() {
     let read = |kind: &str, len: usize| {
         let rest = format!("\tid-1\t{kind}\t10.0.4.12:637");
         let line = format!("{:n>1$}{rest}", "", len - rest.len());
-        Datagram::read(line.as_bytes()).map(drop)
+        Datagram::parse(line.as_bytes()).map(drop)
     };
     assert_eq!(read("up", 254), Ok(()));
-    assert_eq!(read("up", 255), Err(ReadError::Interval));
+    assert_eq!(read("up", 255), Err(ParseError::Interval));
     assert_eq!(read("up", 256), Ok(()));
     assert_eq!(read("down", 255), Ok(()));
 }
@@ -288,7 +288,7 @@ fn an_up_that_its_sender_has_cut_is_rejected() {
 fn a_down_needs_no_interval_but_reads_a_good_one() {
     let down = |rest: &str| {
         let line = format!("imq-broker\tid-1\tdown\t10.0.4.12:6379{rest}");
-        Datagram::read(line.as_bytes()).unwrap().interval
+        Datagram::parse(line.as_bytes()).unwrap().interval
     };
     assert_eq!(down(""), Duration::ZERO);
     assert_eq!(down("\tsoon"), Duration::ZERO);
@@ -309,7 +309,7 @@ fn writing_an_up_gives_five_fields_or_six_and_a_down_four() {
     let mut datagram = Datagram {
         name: "imq-broker".into(),
         id: "id-1".into(),
-        kind: Kind::Up,
+        kind: DatagramKind::Up,
         host: "10.0.4.12".into(),
         port: 6379,
         interval: Duration::from_millis(500),
@@ -326,7 +326,7 @@ fn writing_an_up_gives_five_fields_or_six_and_a_down_four() {
         datagram.to_string(),
         "imq-broker\tid-1\tup\t[fd00::1]:6379\t1\ttls"
     );
-    datagram.kind = Kind::Down;
+    datagram.kind = DatagramKind::Down;
     assert_eq!(
         datagram.to_string(),
         "imq-broker\tid-1\tdown\t[fd00::1]:6379"

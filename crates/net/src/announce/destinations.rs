@@ -9,7 +9,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use imqueue_udp_core::Kind;
+use imqueue_udp_core::DatagramKind;
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -52,7 +52,7 @@ impl FromStr for Destination {
                 .parse()
                 .map_err(|_| DestinationError::Host(text.into()))?;
             let port = match rest.strip_prefix(':') {
-                Some(port) => read_port(text, port)?,
+                Some(port) => parse_port(text, port)?,
                 None if rest.is_empty() => DEFAULT_PORT,
                 None => return Err(DestinationError::Port(text.into())),
             };
@@ -60,7 +60,7 @@ impl FromStr for Destination {
         }
 
         let (host, port) = match text.split_once(':') {
-            Some((host, port)) => (host, read_port(text, port)?),
+            Some((host, port)) => (host, parse_port(text, port)?),
             None => (text, DEFAULT_PORT),
         };
         match host.parse::<IpAddr>() {
@@ -86,7 +86,7 @@ impl From<SocketAddr> for Destination {
     }
 }
 
-fn read_port(text: &str, port: &str) -> Result<u16, DestinationError> {
+fn parse_port(text: &str, port: &str) -> Result<u16, DestinationError> {
     let digits = port.bytes().all(|byte| byte.is_ascii_digit());
     match port.parse() {
         Ok(port) if digits && port != 0 => Ok(port),
@@ -125,7 +125,7 @@ pub(super) struct Route {
 
 impl Destinations {
     /// How often names are looked up. A new service gets announcements after this time at the latest.
-    const PERIOD: Duration = Duration::from_secs(5);
+    const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
 
     pub(super) fn new(list: Vec<Destination>, interface: Option<Ipv4Addr>) -> Self {
         Self {
@@ -151,14 +151,15 @@ impl Destinations {
             for destination in &self.list {
                 if let Destination::Name(..) = destination {
                     self.lookups
-                        .spawn(look_up(destination.clone(), Duration::ZERO));
+                        .spawn(resolve(destination.clone(), Duration::ZERO));
                 }
             }
         }
         let Some(Ok((name, result))) = self.lookups.join_next().await else {
             return future::pending().await;
         };
-        self.lookups.spawn(look_up(name.clone(), Self::PERIOD));
+        self.lookups
+            .spawn(resolve(name.clone(), Self::RESOLVE_INTERVAL));
         // After a failure, the previous addresses stay in use.
         if result.is_ok() || !matches!(self.names.get(&name), Some(Ok(_))) {
             self.names.insert(name, result.map_err(Arc::new));
@@ -172,7 +173,7 @@ impl Destinations {
     }
 
     /// Where a datagram of that kind goes: each route once, in order.
-    pub(super) fn routes(&mut self, kind: Kind) -> Vec<Route> {
+    pub(super) fn routes(&mut self, kind: DatagramKind) -> Vec<Route> {
         let is_broadcast = |it: &Destination| matches!(it, Destination::Address(to) if to.ip() == Ipv4Addr::BROADCAST);
         let networks = if self.list.iter().any(is_broadcast) {
             self.networks(kind)
@@ -198,8 +199,8 @@ impl Destinations {
     }
 
     /// The addresses of the interfaces that a broadcast leaves through.
-    fn networks(&mut self, kind: Kind) -> Vec<Ipv4Addr> {
-        if let (Some(chosen), Kind::Up) = (self.interface, kind) {
+    fn networks(&mut self, kind: DatagramKind) -> Vec<Ipv4Addr> {
+        if let (Some(chosen), DatagramKind::Up) = (self.interface, kind) {
             return vec![chosen];
         }
         // If the interfaces cannot be listed, the previous list stays in use.
@@ -269,8 +270,8 @@ fn networks(interfaces: &[InterfaceAddress], chosen: Option<Ipv4Addr>) -> Vec<Ip
 }
 
 /// After a pause, looks up the addresses of a name.
-async fn look_up(name: Destination, pause: Duration) -> (Destination, io::Result<Vec<SocketAddr>>) {
-    sleep(pause).await;
+async fn resolve(name: Destination, delay: Duration) -> (Destination, io::Result<Vec<SocketAddr>>) {
+    sleep(delay).await;
     // Tokio panics if the system refuses a thread.
     let result = catch(lookup_host(name.to_string())).await;
     let result = result.unwrap_or_else(|_| Err(io::Error::other("no thread for the lookup")));
@@ -351,12 +352,12 @@ mod tests {
             Destination::Name(host.into(), port.parse().unwrap())
         });
         let mut destinations = Destinations::new(names.to_vec(), None);
-        assert_eq!(destinations.routes(Kind::Up), []);
+        assert_eq!(destinations.routes(DatagramKind::Up), []);
         let start = Instant::now();
         for _ in 0..2 {
             destinations.resolved().await;
         }
-        let routes = destinations.routes(Kind::Up);
+        let routes = destinations.routes(DatagramKind::Up);
         assert_eq!(routes, [Route::host("127.0.0.1:1".parse().unwrap())]);
         let unresolved: Vec<_> = destinations.unresolved().map(|(name, _)| name).collect();
         assert_eq!(unresolved, [&names[1]]);
@@ -369,7 +370,7 @@ mod tests {
 
         // A name that stays keeps its addresses until the next lookup.
         destinations.replace(vec![names[0].clone()]);
-        assert_eq!(destinations.routes(Kind::Up), routes);
+        assert_eq!(destinations.routes(DatagramKind::Up), routes);
         assert_eq!(destinations.unresolved().count(), 0);
     }
 

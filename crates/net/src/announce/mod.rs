@@ -6,17 +6,17 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use imqueue_udp_core::{Announcement, Kind};
+use imqueue_udp_core::{Announcement, DatagramKind};
 use tokio::select;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use self::destinations::Destinations;
-use self::rounds::{Report, Rounds};
+use self::rounds::{Rounds, SendReport};
 use self::signer::Signer;
 use crate::clock::{now, unix_millis};
 use crate::inbox::{Inbox, Notices, Waker};
 use crate::key_file::KeyFile;
-use crate::thread::{Lease, Task};
+use crate::thread::{RuntimeGuard, Task};
 use crate::{Level, Notice, NoticeCode, StartError};
 
 pub use self::destinations::{DEFAULT_PORT, Destination};
@@ -49,14 +49,14 @@ pub struct AnnouncerOptions {
 /// Announces one broker, from when it starts until it is stopped or dropped.
 #[derive(Debug)]
 pub struct Announcer {
-    /// Declared, and so dropped, before the lease: that may wait for the task, which ends when this is gone.
-    commands: UnboundedSender<Command>,
-    user: Arc<User>,
-    _lease: Lease,
+    /// Declared, and so dropped, before the guard: that may wait for the task, which ends when this is gone.
+    commands: UnboundedSender<AnnouncerCommand>,
+    shared: Arc<Shared>,
+    _guard: RuntimeGuard,
 }
 
 #[derive(Debug)]
-enum Command {
+enum AnnouncerCommand {
     SetDestinations(Vec<Destination>),
     /// Send `down` in each round from now on.
     Leave,
@@ -66,13 +66,13 @@ enum Command {
 
 /// What an announcer and its task share.
 #[derive(Debug)]
-struct User {
+struct Shared {
     notices: Inbox<Notices>,
-    status: Mutex<Status>,
+    status: Mutex<AnnouncerStatus>,
 }
 
 #[derive(Debug, Default)]
-struct Status {
+struct AnnouncerStatus {
     stats: AnnouncerStats,
     /// Why the last round reached nobody.
     not_ready_reason: Option<String>,
@@ -88,57 +88,57 @@ impl Announcer {
         if let Some(path) = &options.key_file {
             KeyFile::check(path)?;
         }
-        let lease = Lease::take()?;
+        let guard = RuntimeGuard::acquire()?;
         let (commands, task) = AnnouncerTask::new(options, waker);
-        let user = Arc::clone(&task.user);
-        lease.spawn(task);
+        let shared = Arc::clone(&task.shared);
+        guard.spawn(task);
         Ok(Self {
             commands,
-            user,
-            _lease: lease,
+            shared,
+            _guard: guard,
         })
     }
 
     /// Sends `down` instead of `up` from now on: at once, and in each round.
     pub fn leave(&self) {
-        self.command(Command::Leave);
+        self.command(AnnouncerCommand::Leave);
     }
 
     /// Ends the heartbeats, then sends `down` to all destinations, three times.
     /// The notice `stopped` follows. The `down` is sent even if the announcer is dropped
     /// right after this.
     pub fn stop(&self) {
-        self.command(Command::Stop(None));
+        self.command(AnnouncerCommand::Stop(None));
     }
 
     /// Like [`stop`](Self::stop), but repeats the `down` only if that is likely to end by `end`. The first
     /// `down` always goes to all destinations.
     pub fn stop_by(&self, end: Instant) {
-        self.command(Command::Stop(Some(end)));
+        self.command(AnnouncerCommand::Stop(Some(end)));
     }
 
     /// Replaces the destinations. New ones get an announcement at once. Those that are removed get no
     /// `down`.
     pub fn set_destinations(&self, destinations: Vec<Destination>) {
-        self.command(Command::SetDestinations(destinations));
+        self.command(AnnouncerCommand::SetDestinations(destinations));
     }
 
     /// The counters.
     pub fn stats(&self) -> AnnouncerStats {
-        self.user.status().stats
+        self.shared.status().stats
     }
 
     /// Why the last round reached nobody. `None` if it reached somebody, or if there are no destinations.
     pub fn not_ready_reason(&self) -> Option<String> {
-        self.user.status().not_ready_reason.clone()
+        self.shared.status().not_ready_reason.clone()
     }
 
     /// Takes all notices since the last call. The waker is called again when there are more.
     pub fn take(&self) -> Vec<Notice> {
-        self.user.notices.take(Notices::take)
+        self.shared.notices.take(Notices::take)
     }
 
-    fn command(&self, command: Command) {
+    fn command(&self, command: AnnouncerCommand) {
         // Fails only if the announcer has stopped already.
         self.commands.send(command).ok();
     }
@@ -148,12 +148,12 @@ impl Drop for Announcer {
     /// Ends the heartbeats. Without a [`stop`](Self::stop) before, no `down` is sent, and services remove
     /// the broker at its deadline. When this returns, the waker is not called any more.
     fn drop(&mut self) {
-        self.user.notices.close();
+        self.shared.notices.close();
     }
 }
 
-impl User {
-    fn status(&self) -> MutexGuard<'_, Status> {
+impl Shared {
+    fn status(&self) -> MutexGuard<'_, AnnouncerStatus> {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -162,50 +162,50 @@ impl User {
 #[derive(Debug)]
 struct AnnouncerTask {
     signer: Signer,
-    commands: UnboundedReceiver<Command>,
+    commands: UnboundedReceiver<AnnouncerCommand>,
     destinations: Destinations,
     rounds: Rounds,
-    user: Arc<User>,
+    shared: Arc<Shared>,
     /// What each round sends.
-    kind: Kind,
+    kind: DatagramKind,
     /// At least one `up` was sent.
     announced: bool,
     /// Something could not be sent in the last round.
     failing: bool,
-    /// Set by [`Command::Stop`], with its time.
+    /// Set by [`AnnouncerCommand::Stop`], with its time.
     stop: Option<Option<Instant>>,
 }
 
 /// How often to read the key file.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How many times `down` is sent. If all get lost, services remove the broker at its deadline.
-const DOWNS: usize = 3;
+const DOWN_REPEATS: usize = 3;
 
 impl Task for AnnouncerTask {
     async fn run(&mut self) {
-        self.look_for_keys();
-        let mut next_look = rounds::every(LOOK_INTERVAL);
-        next_look.reset();
+        self.refresh_keys();
+        let mut next_refresh = rounds::every(REFRESH_INTERVAL);
+        next_refresh.reset();
         let mut next_round = rounds::every(self.signer.interval());
         while self.stop.is_none() {
             select! {
                 biased;
                 command = self.commands.recv() => match command {
-                    Some(Command::SetDestinations(destinations)) => {
+                    Some(AnnouncerCommand::SetDestinations(destinations)) => {
                         self.destinations.replace(destinations);
                         self.send_to_new();
                     }
-                    Some(Command::Leave) => {
-                        self.kind = Kind::Down;
-                        self.send_to_all(Kind::Down);
+                    Some(AnnouncerCommand::Leave) => {
+                        self.kind = DatagramKind::Down;
+                        self.send_to_all(DatagramKind::Down);
                     }
-                    Some(Command::Stop(end)) => self.stop = Some(end),
+                    Some(AnnouncerCommand::Stop(end)) => self.stop = Some(end),
                     None => return,
                 },
                 () = self.destinations.resolved() => self.send_to_new(),
-                _ = next_look.tick(), if self.signer.has_keys() => {
-                    if self.look_for_keys() {
+                _ = next_refresh.tick(), if self.signer.has_keys() => {
+                    if self.refresh_keys() {
                         self.send_to_all(self.kind);
                     }
                 }
@@ -224,14 +224,16 @@ impl Task for AnnouncerTask {
 
     fn report_panic(&mut self, now: Instant, message: &Arc<str>) {
         let notice = Notice::panicked(message);
-        self.user.notices.post(|notices| notices.push(now, notice));
+        self.shared
+            .notices
+            .post(|notices| notices.push(now, notice));
     }
 }
 
 impl AnnouncerTask {
-    fn new(options: AnnouncerOptions, waker: Waker) -> (UnboundedSender<Command>, Self) {
+    fn new(options: AnnouncerOptions, waker: Waker) -> (UnboundedSender<AnnouncerCommand>, Self) {
         let (sender, commands) = mpsc::unbounded_channel();
-        let user = Arc::new(User {
+        let shared = Arc::new(Shared {
             notices: Inbox::new(waker),
             status: Mutex::default(),
         });
@@ -240,8 +242,8 @@ impl AnnouncerTask {
             commands,
             destinations: Destinations::new(options.destinations, options.interface),
             rounds: Rounds::default(),
-            user,
-            kind: Kind::Up,
+            shared,
+            kind: DatagramKind::Up,
             announced: false,
             failing: false,
             stop: None,
@@ -249,12 +251,12 @@ impl AnnouncerTask {
         (sender, task)
     }
 
-    fn send_to_all(&mut self, kind: Kind) {
+    fn send_to_all(&mut self, kind: DatagramKind) {
         let datagram = self.signer.datagram(now(), unix_millis(), kind);
         self.send_round(kind, &datagram);
     }
 
-    fn send_round(&mut self, kind: Kind, datagram: &[u8]) {
+    fn send_round(&mut self, kind: DatagramKind, datagram: &[u8]) {
         let routes = self.destinations.routes(kind);
         let report = self.rounds.send_to_all(datagram, routes);
         let reaches_nobody = report.stats.sent == 0;
@@ -264,7 +266,7 @@ impl AnnouncerTask {
             self.notify(Notice::new(Level::Info, NoticeCode::Recovered, text));
         }
         self.failing = failure.is_some();
-        self.user.status().not_ready_reason = failure.filter(|_| reaches_nobody);
+        self.shared.status().not_ready_reason = failure.filter(|_| reaches_nobody);
     }
 
     /// Sends to the destinations that were not in the last round.
@@ -276,7 +278,7 @@ impl AnnouncerTask {
     }
 
     /// Reads the key file. Returns whether another key signs now.
-    fn look_for_keys(&mut self) -> bool {
+    fn refresh_keys(&mut self) -> bool {
         let (mut problem, previous) = (None, self.signer.key());
         self.signer.refresh(|error| problem = Some(error));
         if let Some(error) = problem {
@@ -292,10 +294,12 @@ impl AnnouncerTask {
 
     fn send_downs(&mut self) {
         let end = self.stop.flatten();
-        let datagram = self.signer.datagram(now(), unix_millis(), Kind::Down);
-        for _ in 0..DOWNS {
+        let datagram = self
+            .signer
+            .datagram(now(), unix_millis(), DatagramKind::Down);
+        for _ in 0..DOWN_REPEATS {
             let began = now();
-            self.send_round(Kind::Down, &datagram);
+            self.send_round(DatagramKind::Down, &datagram);
             let ended = now();
             // The next round probably takes as long as this one.
             if end.is_some_and(|end| ended + (ended - began) >= end) {
@@ -305,13 +309,13 @@ impl AnnouncerTask {
     }
 
     /// Adds to the counters, and sends notices to the user. Returns the first failure.
-    fn report(&mut self, mut report: Report) -> Option<String> {
+    fn report(&mut self, mut report: SendReport) -> Option<String> {
         for (name, error) in self.destinations.unresolved() {
             report.stats.failed += 1;
             let failure = || (name.to_string(), Arc::clone(error));
             report.failure.get_or_insert_with(failure);
         }
-        self.user.status().stats += report.stats;
+        self.shared.status().stats += report.stats;
         if report.stats.sent > 0 && !mem::replace(&mut self.announced, true) {
             self.notify(Notice::new(Level::Info, NoticeCode::Announced, "announced"));
         }
@@ -323,6 +327,6 @@ impl AnnouncerTask {
 
     fn notify(&self, notice: Notice) {
         let post = |notices: &mut Notices| notices.push(now(), notice);
-        self.user.notices.post(post);
+        self.shared.notices.post(post);
     }
 }

@@ -57,7 +57,7 @@ impl AddAssign for AnnouncerStats {
 
 /// The result of sending.
 #[derive(Debug, Default)]
-pub(super) struct Report {
+pub(super) struct SendReport {
     pub(super) stats: AnnouncerStats,
     /// The first failure: where to, and why.
     pub(super) failure: Option<(String, Arc<io::Error>)>,
@@ -65,7 +65,7 @@ pub(super) struct Report {
 
 impl Rounds {
     /// Sends a round to `routes`, which are in order.
-    pub(super) fn send_to_all(&mut self, bytes: &[u8], routes: Vec<Route>) -> Report {
+    pub(super) fn send_to_all(&mut self, bytes: &[u8], routes: Vec<Route>) -> SendReport {
         self.turn = (self.turn + 1) % SOURCE_PORTS;
         // Close the sockets of interfaces that are gone.
         self.sockets.retain(|(from, _), _| {
@@ -77,15 +77,15 @@ impl Rounds {
     }
 
     /// Sends to those of `routes` that the last round did not go to.
-    pub(super) fn send_to_new(&mut self, bytes: &[u8], routes: Vec<Route>) -> Report {
+    pub(super) fn send_to_new(&mut self, bytes: &[u8], routes: Vec<Route>) -> SendReport {
         let is_new = |route: &&Route| self.last.binary_search(route).is_err();
         let new: Vec<_> = routes.iter().filter(is_new).copied().collect();
         self.last = routes;
         self.send(bytes, &new)
     }
 
-    fn send(&mut self, bytes: &[u8], routes: &[Route]) -> Report {
-        let mut report = Report::default();
+    fn send(&mut self, bytes: &[u8], routes: &[Route]) -> SendReport {
+        let mut report = SendReport::default();
         for route in routes {
             match self.send_to(bytes, route) {
                 Ok(()) => report.stats.sent += 1,

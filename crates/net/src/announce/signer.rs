@@ -4,15 +4,15 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use imqueue_udp_core::{Announcement, KeyId, Kind};
+use imqueue_udp_core::{Announcement, DatagramKind, KeyId};
 
 use crate::key_file::{KeyFile, KeyFileError};
 
 /// Announcers that start within this time can share a signature.
-const TOGETHER: Duration = Duration::from_secs(1);
+const STARTUP_WINDOW: Duration = Duration::from_secs(1);
 
 /// How long the same signature is repeated: listeners need not verify it again.
-const REPEATED: Duration = Duration::from_secs(60);
+const SIGNATURE_REUSE: Duration = Duration::from_secs(60);
 
 /// Makes the datagrams of one announcer.
 #[derive(Debug)]
@@ -55,30 +55,35 @@ impl Signer {
         }
     }
 
-    /// The datagram to send. `date` is the date of `now`, in ms since 1970.
-    pub(super) fn datagram(&mut self, now: Instant, date: u64, kind: Kind) -> Vec<u8> {
+    /// The datagram to send. `unix_millis` is the wall clock at `now`.
+    pub(super) fn datagram(
+        &mut self,
+        now: Instant,
+        unix_millis: u64,
+        kind: DatagramKind,
+    ) -> Vec<u8> {
         let Some(file) = &self.key_file else {
             return self.announcement.datagram(kind).to_vec();
         };
         let repeated = match (kind, self.has_begun) {
-            (Kind::Down, _) => None,
-            (Kind::Up, false) => Some(TOGETHER),
-            (Kind::Up, true) => Some(REPEATED),
+            (DatagramKind::Down, _) => None,
+            (DatagramKind::Up, false) => Some(STARTUP_WINDOW),
+            (DatagramKind::Up, true) => Some(SIGNATURE_REUSE),
         };
-        self.has_begun |= kind == Kind::Up;
-        let time = signing_time(now, date, repeated);
+        self.has_begun |= kind == DatagramKind::Up;
+        let time = signing_time(now, unix_millis, repeated);
         self.announcement.signed(kind, file.keys(), time)
     }
 }
 
-/// The time to sign with. `date` is the date of `now`, in ms since 1970. Each time is later than the one
+/// The time to sign with. `unix_millis` is the wall clock at `now`. Each time is later than the one
 /// before, even if the clock is set back: listeners ignore announcements that are not newer.
 ///
 /// Only an `up` can have the same time as the `up` before it, if that was signed less than `repeated` ago.
 /// So the announcements of one broker are the same in all its networks. For a `down`, `repeated` is `None`.
-fn signing_time(now: Instant, date: u64, repeated: Option<Duration>) -> u64 {
+fn signing_time(now: Instant, unix_millis: u64, repeated: Option<Duration>) -> u64 {
     /// If the last time is further ahead than this, the clock was wrong, and listeners ignored that time.
-    const FAR: u64 = 10 * 60 * 1000;
+    const MAX_CLOCK_SKEW_MS: u64 = 10 * 60 * 1000;
     /// The last time that was returned, and when that was if it was for an `up`.
     static LAST: Mutex<(u64, Option<Instant>)> = Mutex::new((0, None));
 
@@ -86,15 +91,15 @@ fn signing_time(now: Instant, date: u64, repeated: Option<Duration>) -> u64 {
     let (time, signed_at) = *last;
     let is_recent = |at: Instant, limit| now.saturating_duration_since(at) < limit;
     // While a host sleeps, `Instant` may stand still. The date goes on.
-    let has_recent_date = date < time + REPEATED.as_millis() as u64;
+    let has_recent_date = unix_millis < time + SIGNATURE_REUSE.as_millis() as u64;
     let can_repeat = signed_at
         .zip(repeated)
         .is_some_and(|(at, limit)| is_recent(at, limit));
     if !(can_repeat && has_recent_date) {
-        let next = if time > date + FAR {
-            date
+        let next = if time > unix_millis + MAX_CLOCK_SKEW_MS {
+            unix_millis
         } else {
-            date.max(time + 1)
+            unix_millis.max(time + 1)
         };
         *last = (next, repeated.map(|_| now));
     }
@@ -117,7 +122,7 @@ mod tests {
         let mut say = |keys: &str| {
             fs::write(&path, keys).unwrap();
             signer.refresh(|error| panic!("{error}"));
-            let datagram = signer.datagram(Instant::now(), 1_800_000_000_000, Kind::Down);
+            let datagram = signer.datagram(Instant::now(), 1_800_000_000_000, DatagramKind::Down);
             String::from_utf8(datagram).unwrap()
         };
         let (one, other) = ("0123456789abcdef\n", "fedcba9876543210\n");
@@ -135,11 +140,11 @@ mod tests {
     fn each_down_is_signed_later_and_so_is_the_next_up() {
         const DAY: u64 = 86_400_000;
         let (start, first) = (unix_millis() + DAY, Instant::now());
-        let say = |repeated, seconds, date| {
+        let say = |repeated, seconds, unix_millis| {
             let now = first + Duration::from_secs(seconds);
-            signing_time(now, start + date, repeated) - start
+            signing_time(now, start + unix_millis, repeated) - start
         };
-        let (down, up) = (None, Some(REPEATED));
+        let (down, up) = (None, Some(SIGNATURE_REUSE));
         assert_eq!([say(down, 0, 0), say(down, 0, 0)], [0, 1]);
         assert_eq!(
             [say(up, 0, 0), say(up, 1, 1000), say(up, 59, 59_000)],

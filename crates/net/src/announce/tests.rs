@@ -32,11 +32,11 @@ fn options(interval: Duration, destinations: Vec<Destination>) -> AnnouncerOptio
 }
 
 /// Starts an announcer that sends once a second in virtual time.
-fn start(destinations: Vec<Destination>) -> (UnboundedSender<Command>, Arc<User>) {
+fn start(destinations: Vec<Destination>) -> (UnboundedSender<AnnouncerCommand>, Arc<Shared>) {
     let (commands, mut task) = AnnouncerTask::new(options(SECOND, destinations), Arc::new(|| ()));
-    let user = Arc::clone(&task.user);
+    let shared = Arc::clone(&task.shared);
     tokio::spawn(async move { task.run().await });
-    (commands, user)
+    (commands, shared)
 }
 
 /// The datagrams since the last call: `up` or `down`, and the port each came from.
@@ -57,8 +57,8 @@ fn kinds(listener: &UdpSocket) -> Vec<String> {
         .collect()
 }
 
-fn notices(user: &User) -> Vec<&'static str> {
-    let notices = user.notices.take(Notices::take);
+fn notices(shared: &Shared) -> Vec<&'static str> {
+    let notices = shared.notices.take(Notices::take);
     notices.iter().map(|it| it.code().as_str()).collect()
 }
 
@@ -70,18 +70,18 @@ async fn do_due_work() {
 #[tokio::test(start_paused = true)]
 async fn sends_up_at_once_and_every_interval_and_down_three_times() {
     let (listener, destination) = listener();
-    let (commands, user) = start(vec![destination]);
+    let (commands, shared) = start(vec![destination]);
     do_due_work().await;
     assert_eq!(kinds(&listener), ["up"]);
-    assert_eq!(notices(&user), ["announced"]);
+    assert_eq!(notices(&shared), ["announced"]);
 
     time::sleep(3 * SECOND).await;
     assert_eq!(kinds(&listener), ["up"; 3]);
 
-    commands.send(Command::Stop(None)).unwrap();
+    commands.send(AnnouncerCommand::Stop(None)).unwrap();
     commands.closed().await;
     assert_eq!(kinds(&listener), ["down"; 3]);
-    assert_eq!(notices(&user), ["stopped"]);
+    assert_eq!(notices(&shared), ["stopped"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -89,7 +89,7 @@ async fn sends_one_down_if_there_is_no_time_for_more() {
     let (listener, destination) = listener();
     let (commands, _) = start(vec![destination]);
     do_due_work().await;
-    commands.send(Command::Stop(Some(now()))).unwrap();
+    commands.send(AnnouncerCommand::Stop(Some(now()))).unwrap();
     commands.closed().await;
     assert_eq!(kinds(&listener), ["up", "down"]);
 }
@@ -97,11 +97,11 @@ async fn sends_one_down_if_there_is_no_time_for_more() {
 #[tokio::test(start_paused = true)]
 async fn sends_nothing_if_it_is_stopped_before_the_first_up() {
     let (listener, destination) = listener();
-    let (commands, user) = start(vec![destination]);
-    commands.send(Command::Stop(None)).unwrap();
+    let (commands, shared) = start(vec![destination]);
+    commands.send(AnnouncerCommand::Stop(None)).unwrap();
     commands.closed().await;
     assert_eq!(kinds(&listener), [""; 0]);
-    assert_eq!(notices(&user), ["stopped"]);
+    assert_eq!(notices(&shared), ["stopped"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -110,14 +110,16 @@ async fn new_destinations_are_sent_to_at_once() {
     let (commands, _) = start(vec![one.clone()]);
     do_due_work().await;
     commands
-        .send(Command::SetDestinations(vec![one, two.clone()]))
+        .send(AnnouncerCommand::SetDestinations(vec![one, two.clone()]))
         .unwrap();
     do_due_work().await;
     assert_eq!([kinds(&old), kinds(&new)], [["up"], ["up"]]);
 
-    commands.send(Command::SetDestinations(vec![two])).unwrap();
+    commands
+        .send(AnnouncerCommand::SetDestinations(vec![two]))
+        .unwrap();
     time::sleep(SECOND).await;
-    commands.send(Command::Stop(None)).unwrap();
+    commands.send(AnnouncerCommand::Stop(None)).unwrap();
     commands.closed().await;
     assert_eq!(kinds(&old), [""; 0]);
     assert_eq!(kinds(&new), ["up", "down", "down", "down"]);
@@ -141,33 +143,33 @@ async fn hosts_are_sent_to_from_eight_ports_at_most() {
 #[tokio::test(start_paused = true)]
 async fn failures_are_reported_once_a_minute_until_nothing_fails() {
     let (_listener, destination) = listener();
-    let (commands, user) = start(vec![destination.clone(), REFUSED]);
+    let (commands, shared) = start(vec![destination.clone(), REFUSED]);
     do_due_work().await;
-    assert_eq!(notices(&user), ["announced", "failed"]);
+    assert_eq!(notices(&shared), ["announced", "failed"]);
     time::sleep(MINUTE - SECOND).await;
-    assert_eq!(notices(&user), [""; 0]);
+    assert_eq!(notices(&shared), [""; 0]);
     time::sleep(SECOND).await;
-    assert_eq!(notices(&user), ["failed"]);
-    let stats = user.status().stats;
+    assert_eq!(notices(&shared), ["failed"]);
+    let stats = shared.status().stats;
     assert_eq!((stats.sent, stats.failed), (61, 61));
-    assert!(user.status().not_ready_reason.is_none());
+    assert!(shared.status().not_ready_reason.is_none());
 
     commands
-        .send(Command::SetDestinations(vec![destination]))
+        .send(AnnouncerCommand::SetDestinations(vec![destination]))
         .unwrap();
     time::sleep(SECOND).await;
-    assert_eq!(notices(&user), ["recovered"]);
+    assert_eq!(notices(&shared), ["recovered"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_name_without_an_address_is_a_failure() {
     // The resolver rejects this name by itself.
     let name = Destination::Name("a..b".into(), 1);
-    let (_commands, user) = start(vec![name]);
+    let (_commands, shared) = start(vec![name]);
     time::sleep(2 * SECOND).await;
-    assert_eq!(notices(&user), ["failed"]);
-    assert!(user.status().stats.failed > 0);
-    let not_ready_reason = user.status().not_ready_reason.clone().unwrap();
+    assert_eq!(notices(&shared), ["failed"]);
+    assert!(shared.status().stats.failed > 0);
+    let not_ready_reason = shared.status().not_ready_reason.clone().unwrap();
     assert!(
         not_ready_reason.starts_with("a..b:1: "),
         "{not_ready_reason}"
@@ -183,6 +185,6 @@ async fn a_stop_that_a_panic_interrupts_is_finished() {
     task.stop = Some(None);
     task.report_panic(now(), &"on purpose".into());
     task.run().await;
-    assert_eq!(notices(&task.user), ["panicked", "stopped"]);
+    assert_eq!(notices(&task.shared), ["panicked", "stopped"]);
     assert_eq!(kinds(&listener), ["down"; 3]);
 }

@@ -27,27 +27,27 @@ pub(super) fn list() -> io::Result<Vec<InterfaceAddress>> {
 /// A request for each address, with the name of its interface.
 fn addresses(socket: &Socket) -> io::Result<Vec<libc::ifreq>> {
     /// How many addresses there is room for at first.
-    const FIRST_ROOM: usize = 64;
+    const INITIAL_CAPACITY: usize = 64;
 
-    let mut room = FIRST_ROOM;
+    let mut capacity = INITIAL_CAPACITY;
     loop {
         // SAFETY: zeros make a valid request.
-        let mut requests: Vec<libc::ifreq> = vec![unsafe { mem::zeroed() }; room];
-        let size = room * size_of::<libc::ifreq>();
+        let mut requests: Vec<libc::ifreq> = vec![unsafe { mem::zeroed() }; capacity];
+        let size = capacity * size_of::<libc::ifreq>();
         // SAFETY: zeros make a valid one, with room for nothing.
         let mut all: libc::ifconf = unsafe { mem::zeroed() };
         all.ifc_len = size as libc::c_int;
         all.ifc_ifcu.ifcu_req = requests.as_mut_ptr();
         // SAFETY: it takes an `ifconf`, which says how much room there is for requests.
-        unsafe { control(socket, libc::SIOCGIFCONF, &mut all) }?;
+        unsafe { ioctl(socket, libc::SIOCGIFCONF, &mut all) }?;
 
         let count = all.ifc_len as usize / size_of::<libc::ifreq>();
         // There may be more than there was room for.
-        if count < room {
+        if count < capacity {
             requests.truncate(count);
             return Ok(requests);
         }
-        room *= 2;
+        capacity *= 2;
     }
 }
 
@@ -56,17 +56,17 @@ fn read(socket: &Socket, mut request: libc::ifreq) -> io::Result<InterfaceAddres
     // Each answer replaces the address in the request. So each question starts with a copy that has the
     // address, since an interface can have several.
     let named = request;
-    ask(socket, libc::SIOCGIFNETMASK, &mut request)?;
+    query(socket, libc::SIOCGIFNETMASK, &mut request)?;
     let netmask = self::address(&request);
 
     request = named;
-    ask(socket, libc::SIOCGIFFLAGS, &mut request)?;
+    query(socket, libc::SIOCGIFFLAGS, &mut request)?;
     // SAFETY: the kernel has just written the flags.
     let flags = libc::c_int::from(unsafe { request.ifr_ifru.ifru_flags });
     let running = flags & libc::IFF_RUNNING != 0;
 
     request = named;
-    ask(socket, libc::SIOCGIFINDEX, &mut request)?;
+    query(socket, libc::SIOCGIFINDEX, &mut request)?;
     // SAFETY: the kernel has just written the index.
     let index = unsafe { request.ifr_ifru.ifru_ifindex };
 
@@ -94,19 +94,15 @@ fn address(request: &libc::ifreq) -> Ipv4Addr {
 }
 
 /// Asks the kernel for one value of an interface. The kernel writes it into `request`.
-fn ask(socket: &Socket, value: libc::c_ulong, request: &mut libc::ifreq) -> io::Result<()> {
+fn query(socket: &Socket, value: libc::c_ulong, request: &mut libc::ifreq) -> io::Result<()> {
     // SAFETY: for all these values, the kernel reads and writes an `ifreq`.
-    unsafe { control(socket, value, request) }
+    unsafe { ioctl(socket, value, request) }
 }
 
 /// # Safety
 ///
 /// `argument` is what this operation reads and writes.
-unsafe fn control<T>(
-    socket: &Socket,
-    operation: libc::c_ulong,
-    argument: &mut T,
-) -> io::Result<()> {
+unsafe fn ioctl<T>(socket: &Socket, operation: libc::c_ulong, argument: &mut T) -> io::Result<()> {
     // SAFETY: as the caller says.
     let result = unsafe { libc::ioctl(socket.as_raw_fd(), operation as _, &raw mut *argument) };
     if result < 0 {
@@ -120,7 +116,7 @@ unsafe fn control<T>(
 mod tests {
     use std::thread;
 
-    use super::super::elsewhere;
+    use super::super::portable;
     use super::*;
     use crate::seccomp;
 
@@ -129,11 +125,11 @@ mod tests {
     fn lists_the_same_as_elsewhere_without_netlink() {
         let without = thread::spawn(|| {
             seccomp::refuse(libc::SYS_socket, Some(libc::AF_NETLINK), libc::EAFNOSUPPORT);
-            assert!(elsewhere::list().is_err());
+            assert!(portable::list().is_err());
             list().unwrap()
         });
         let without = without.join().unwrap();
-        let with = elsewhere::list().unwrap();
+        let with = portable::list().unwrap();
         assert_eq!(format!("{without:?}"), format!("{with:?}"));
     }
 }

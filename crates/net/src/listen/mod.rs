@@ -12,16 +12,16 @@ use tokio::sync::mpsc::{self, UnboundedSender, WeakUnboundedSender};
 
 use crate::inbox::{Inbox, Waker};
 use crate::key_file::KeyFile;
-use crate::thread::Lease;
+use crate::thread::RuntimeGuard;
 use crate::{Notice, StartError};
 
-use self::port::{Command, Port};
+use self::port::{Port, PortCommand};
 use self::subscriber::Subscriber;
 
 pub use self::options::ListenerOptions;
 pub use self::subscriber::ListenerStats;
 
-mod health;
+mod diagnostics;
 mod neighbors;
 mod options;
 mod port;
@@ -37,9 +37,9 @@ mod tracker;
 #[derive(Debug)]
 pub struct Listener {
     subscriber: Arc<Subscriber>,
-    port: UnboundedSender<Command>,
+    port: UnboundedSender<PortCommand>,
     // Dropped last, since it may wait for the port's task to end.
-    _lease: Lease,
+    _guard: RuntimeGuard,
 }
 
 impl Listener {
@@ -55,24 +55,24 @@ impl Listener {
         if let Some(path) = &options.key_file {
             KeyFile::check(path)?;
         }
-        let lease = Lease::take()?;
+        let guard = RuntimeGuard::acquire()?;
         let subscriber = Arc::new(Subscriber {
             inbox: Inbox::new(waker),
             status: Mutex::default(),
         });
-        let port = subscribe(options, Arc::clone(&subscriber), &lease);
+        let port = subscribe(options, Arc::clone(&subscriber), &guard);
         Ok(Self {
             subscriber,
             port,
-            _lease: lease,
+            _guard: guard,
         })
     }
 
     /// Takes everything since the last call. The waker is called again when there is more.
     pub fn take(&self) -> Batch {
-        self.subscriber.inbox.take(|news| Batch {
-            changes: news.changes.take(),
-            notices: news.notices.take(),
+        self.subscriber.inbox.take(|pending| Batch {
+            changes: pending.changes.take(),
+            notices: pending.notices.take(),
         })
     }
 
@@ -94,7 +94,7 @@ impl Drop for Listener {
     fn drop(&mut self) {
         self.subscriber.inbox.close();
         let subscriber = Arc::clone(&self.subscriber);
-        self.port.send(Command::Unsubscribe(subscriber)).ok();
+        self.port.send(PortCommand::Unsubscribe(subscriber)).ok();
     }
 }
 
@@ -109,7 +109,7 @@ pub struct Batch {
 }
 
 /// The task of each port. Passive listeners of a port have a task of their own (`true`).
-static PORTS: Mutex<BTreeMap<(u16, bool), WeakUnboundedSender<Command>>> =
+static PORTS: Mutex<BTreeMap<(u16, bool), WeakUnboundedSender<PortCommand>>> =
     Mutex::new(BTreeMap::new());
 
 /// Subscribes to the port's task. Starts the task if there is none. The task runs until all
@@ -117,11 +117,11 @@ static PORTS: Mutex<BTreeMap<(u16, bool), WeakUnboundedSender<Command>>> =
 fn subscribe(
     options: ListenerOptions,
     subscriber: Arc<Subscriber>,
-    lease: &Lease,
-) -> UnboundedSender<Command> {
+    guard: &RuntimeGuard,
+) -> UnboundedSender<PortCommand> {
     let is_passive = options.passive && cfg!(target_os = "linux");
     let key = (options.port, is_passive);
-    let command = Command::Subscribe(options, subscriber);
+    let command = PortCommand::Subscribe(options, subscriber);
     let mut ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(port) = ports.get(&key).and_then(WeakUnboundedSender::upgrade) {
         port.send(command).ok();
@@ -130,7 +130,7 @@ fn subscribe(
     let (port, commands) = mpsc::unbounded_channel();
     // Sent before the task starts, since its first step depends on the options.
     port.send(command).ok();
-    lease.spawn(Port::new(key.0, is_passive, commands));
+    guard.spawn(Port::new(key.0, is_passive, commands));
     ports.insert(key, port.downgrade());
     port
 }

@@ -9,12 +9,12 @@ pub(super) fn others_listen(_port: u16, _own: usize) -> Option<bool> {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(super) fn others_hear_everything(_port: u16, _own: usize) -> Option<bool> {
+pub(super) fn others_bind_wildcard(_port: u16, _own: usize) -> Option<bool> {
     None
 }
 
 #[cfg(target_os = "linux")]
-pub(super) use self::linux::{others_hear_everything, others_listen};
+pub(super) use self::linux::{others_bind_wildcard, others_listen};
 
 #[cfg(target_os = "linux")]
 mod linux {
@@ -23,21 +23,21 @@ mod linux {
 
     /// Sockets that are bound to no address. Most IPv6 sockets hear IPv4, too. The list does not say which,
     /// so all of them count.
-    const EVERYTHING: [&str; 2] = ["00000000", "00000000000000000000000000000000"];
+    const WILDCARD: [&str; 2] = ["00000000", "00000000000000000000000000000000"];
 
     /// 127.255.255.255.
     const COPIES: &str = "FFFFFF7F";
 
     /// Whether other sockets than our `own` ones hear everything that is sent to `port`, as those of services
     /// do. `None` if the lists cannot be read.
-    pub(in crate::listen) fn others_hear_everything(port: u16, own: usize) -> Option<bool> {
-        count(port, &EVERYTHING).ok().map(|count| count > own)
+    pub(in crate::listen) fn others_bind_wildcard(port: u16, own: usize) -> Option<bool> {
+        count(port, &WILDCARD).ok().map(|count| count > own)
     }
 
     /// Whether other sockets than our `own` ones hear what is sent to 127.255.255.255 on `port`. `None` if
     /// that is unknown now.
     pub(in crate::listen) fn others_listen(port: u16, own: usize) -> Option<bool> {
-        match count(port, &[EVERYTHING[0], EVERYTHING[1], COPIES]) {
+        match count(port, &[WILDCARD[0], WILDCARD[1], COPIES]) {
             Ok(count) => Some(count > own),
             // This process has no file descriptor left to read the lists with. The next try may succeed.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) => None,
@@ -68,13 +68,13 @@ mod linux {
             .iter()
             .map(|address| format!("{address}:{port:04X}"));
         let bound: Vec<_> = bound.collect();
-        let hears = |line: &&str| {
+        let accepts = |line: &&str| {
             let mut fields = line.split_ascii_whitespace().skip(1);
             let local = fields.next().unwrap_or_default();
             let remote = fields.next().unwrap_or_default();
             bound.iter().any(|it| it == local) && remote.ends_with(":0000")
         };
-        list.lines().filter(hears).count()
+        list.lines().filter(accepts).count()
     }
 
     #[cfg(test)]
@@ -99,8 +99,8 @@ mod linux {
         fn others_are_sockets_that_hear_copies() {
             let ours = bind("0.0.0.0", 0);
             let port = ours.local_addr().unwrap().as_socket().unwrap().port();
-            assert_eq!(others_hear_everything(port, 0), Some(true));
-            assert_eq!(others_hear_everything(port, 1), Some(false));
+            assert_eq!(others_bind_wildcard(port, 0), Some(true));
+            assert_eq!(others_bind_wildcard(port, 1), Some(false));
             let beside = |address: &str| {
                 let _other = bind(address, port);
                 others_listen(port, 1)
@@ -115,7 +115,7 @@ mod linux {
         #[test]
         fn a_connected_socket_is_no_listener() {
             let line = "156: 00000000:F618 0100007F:0035 01 00000000:00000000";
-            let count = |line: &str, port| count_in(line, port, &EVERYTHING);
+            let count = |line: &str, port| count_in(line, port, &WILDCARD);
             assert_eq!(count(line, 63_000), 0);
             assert_eq!(count(&line.replace("0035", "0000"), 63_000), 1);
             assert_eq!(count(&line.replace("0035", "0000"), 63_001), 0);

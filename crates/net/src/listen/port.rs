@@ -17,14 +17,14 @@ use crate::{Level, Notice, NoticeCode};
 
 use super::neighbors;
 use super::options::ListenerOptions;
-use super::reader::{LONGEST_PAUSE, Reader, Reading, Received};
-use super::relay::{Class, Relay, Situation};
-use super::subscriber::{Status, Subscriber};
+use super::reader::{ReadSummary, Reader, Received, STALL_THRESHOLD};
+use super::relay::{Class, Conditions, Relay};
+use super::subscriber::{PortStatus, Subscriber};
 use super::tracker::Tracker;
 
 /// What listeners send to a port's task.
 #[derive(Debug)]
-pub(super) enum Command {
+pub(super) enum PortCommand {
     Subscribe(ListenerOptions, Arc<Subscriber>),
     Unsubscribe(Arc<Subscriber>),
 }
@@ -35,7 +35,7 @@ pub(super) struct Port {
     number: u16,
     /// Leaves unicasts to the other processes on the port.
     is_passive: bool,
-    commands: UnboundedReceiver<Command>,
+    commands: UnboundedReceiver<PortCommand>,
     /// `None` while the port is not bound.
     reader: Option<Reader>,
     /// When to bind the port again, if it is not bound.
@@ -43,23 +43,27 @@ pub(super) struct Port {
     backoff: Backoff,
     /// The last notice about the port itself, for listeners that join.
     state: Option<Notice>,
-    status: Status,
+    status: PortStatus,
     trackers: Vec<Tracker>,
     relay: Relay,
     /// Another process listens on the port, and gets copies of unicasts.
     has_neighbors: bool,
     /// When to look for neighbors, interfaces and keys again.
-    next_look: Instant,
+    next_refresh: Instant,
     interfaces: Interfaces,
 }
 
 /// How often to look for other processes on the port. A process that starts later may get all unicasts.
 /// So this plus an announce interval must be shorter than the time until a broker is removed (6 s by
 /// default).
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Port {
-    pub(super) fn new(number: u16, is_passive: bool, commands: UnboundedReceiver<Command>) -> Self {
+    pub(super) fn new(
+        number: u16,
+        is_passive: bool,
+        commands: UnboundedReceiver<PortCommand>,
+    ) -> Self {
         let now = now();
         Self {
             number,
@@ -69,19 +73,19 @@ impl Port {
             retry_at: now,
             backoff: Backoff::new(Duration::from_millis(250), Duration::from_secs(30)),
             state: None,
-            status: Status::default(),
+            status: PortStatus::default(),
             trackers: Vec::new(),
             relay: Relay::default(),
             has_neighbors: false,
-            next_look: now,
+            next_refresh: now,
             interfaces: Interfaces::default(),
         }
     }
 
-    fn handle_command(&mut self, command: Command) {
+    fn handle_command(&mut self, command: PortCommand) {
         match command {
-            Command::Subscribe(options, subscriber) => self.subscribe(options, &subscriber),
-            Command::Unsubscribe(subscriber) => self
+            PortCommand::Subscribe(options, subscriber) => self.subscribe(options, &subscriber),
+            PortCommand::Unsubscribe(subscriber) => self
                 .trackers
                 .retain_mut(|tracker| tracker.unsubscribe(&subscriber)),
         }
@@ -90,13 +94,13 @@ impl Port {
     fn subscribe(&mut self, options: ListenerOptions, subscriber: &Arc<Subscriber>) {
         let now = now();
         let same = |tracker: &Tracker| *tracker.options() == options;
-        let place = self.trackers.iter().position(same).unwrap_or_else(|| {
+        let index = self.trackers.iter().position(same).unwrap_or_else(|| {
             // The new tracker may need the interfaces.
-            self.next_look = now;
+            self.next_refresh = now;
             self.trackers.push(Tracker::new(options));
             self.trackers.len() - 1
         });
-        self.trackers[place].subscribe(now, subscriber, &self.status, self.state.as_ref());
+        self.trackers[index].subscribe(now, subscriber, &self.status, self.state.as_ref());
     }
 
     /// Binds the port if it is not bound. Reads everything that has arrived, then removes the brokers that
@@ -121,7 +125,7 @@ impl Port {
             // No broker can be heard, so none is removed.
             return;
         };
-        let addresses = (self.next_look <= now()).then(|| self.look(address.port()));
+        let addresses = (self.next_refresh <= now()).then(|| self.refresh(address.port()));
         let reading = match self.read(address.port()).await {
             Ok(reading) => reading,
             Err(error) => return self.close(error),
@@ -157,7 +161,7 @@ impl Port {
     }
 
     /// Gives everything that has arrived to the trackers and to the relay.
-    async fn read(&mut self, port: u16) -> io::Result<Reading> {
+    async fn read(&mut self, port: u16) -> io::Result<ReadSummary> {
         let Some(reader) = &mut self.reader else {
             return Err(io::ErrorKind::NotConnected.into());
         };
@@ -173,14 +177,14 @@ impl Port {
             let outcomes = outcomes.map(|tracker| tracker.handle_datagram(&datagram));
             let class = outcomes.map(Class::of).max().flatten();
             let destination = datagram.arrival.destination;
-            let situation = Situation {
+            let conditions = Conditions {
                 has_neighbors: self.has_neighbors,
                 is_unicast: destination.is_some_and(|to| self.interfaces.is_own(to)),
                 is_late: datagram.is_late,
                 class,
             };
             let Received { now, bytes, .. } = datagram;
-            if let Some(sent) = self.relay.handle(now, situation, bytes, port) {
+            if let Some(sent) = self.relay.handle(now, conditions, bytes, port) {
                 stats.relayed += 1;
                 stats.relay_errors += u64::from(sent.is_err());
                 relay_error = sent.err().or(relay_error.take());
@@ -206,9 +210,9 @@ impl Port {
 
     /// Looks for other processes on the port, and for changed interfaces and keys. Returns the addresses
     /// that need a socket of their own.
-    fn look(&mut self, port: u16) -> Vec<Ipv4Addr> {
+    fn refresh(&mut self, port: u16) -> Vec<Ipv4Addr> {
         let now = now();
-        self.next_look = now + LOOK_INTERVAL;
+        self.next_refresh = now + REFRESH_INTERVAL;
         let relays = self.trackers.iter().any(|it| it.options().relay);
         let reader = self.reader.as_ref();
         let own = reader.map_or(0, |it| it.count(Ipv4Addr::UNSPECIFIED));
@@ -219,13 +223,13 @@ impl Port {
             self.interfaces.refresh();
         }
         for tracker in &mut self.trackers {
-            tracker.look_for_network(now, &self.interfaces);
-            tracker.look_for_keys(now);
+            tracker.refresh_network(now, &self.interfaces);
+            tracker.refresh_keys(now);
         }
         if self.is_passive {
             // While no service listens, nobody copies unicasts to us. So we listen like a service. One that
             // starts later gets them, even if we are paused then: see `bind_addresses`.
-            return match neighbors::others_hear_everything(port, own) {
+            return match neighbors::others_bind_wildcard(port, own) {
                 Some(false) => vec![Ipv4Addr::UNSPECIFIED],
                 _ => self.interfaces.broadcasts(),
             };
@@ -241,23 +245,23 @@ impl Port {
 
     /// Closes the port after an error, and sets when to open it again. The pause grows each time.
     fn close(&mut self, error: io::Error) {
-        let (now, pause) = (now(), self.backoff.pause());
+        let (now, delay) = (now(), self.backoff.next_delay());
         let port = self.number;
         let notice = match self.reader.take() {
             None => {
                 let text = format!(
-                    "cannot listen on UDP port {port}: {error}. Next try in {pause:?}{}",
+                    "cannot listen on UDP port {port}: {error}. Next try in {delay:?}{}",
                     owner_hint(port, &error)
                 );
                 Notice::throttled(Level::Error, NoticeCode::BindFailed, text)
             }
             Some(_) => {
                 let text =
-                    format!("cannot receive on UDP port {port}: {error}. Next try in {pause:?}");
+                    format!("cannot receive on UDP port {port}: {error}. Next try in {delay:?}");
                 Notice::throttled(Level::Warn, NoticeCode::ReceiveFailed, text)
             }
         };
-        self.retry_at = now + pause;
+        self.retry_at = now + delay;
         self.status.address = None;
         self.state = Some(notice.clone());
         self.notify(now, notice);
@@ -274,10 +278,10 @@ impl Port {
             return self.retry_at;
         }
         let deadlines = self.trackers.iter().filter_map(Tracker::poll_timeout);
-        let next = deadlines.fold(self.next_look, Instant::min);
+        let next = deadlines.fold(self.next_refresh, Instant::min);
         if self.has_neighbors || self.trackers.iter().any(Tracker::has_brokers) {
             // Often enough to notice when the thread was paused.
-            next.min(now() + LONGEST_PAUSE / 2)
+            next.min(now() + STALL_THRESHOLD / 2)
         } else {
             next
         }
@@ -313,7 +317,9 @@ impl Task for Port {
         }
         for subscriber in self.trackers.iter().flat_map(Tracker::subscribers) {
             let notice = Notice::panicked(message);
-            subscriber.inbox.post(|news| news.notices.push(now, notice));
+            subscriber
+                .inbox
+                .post(|pending| pending.notices.push(now, notice));
         }
     }
 }
@@ -344,13 +350,13 @@ mod tests {
     use crate::inbox::Inbox;
 
     /// A port with one listener, in virtual time.
-    struct Scene {
+    struct Fixture {
         port: Port,
         follower: Arc<Subscriber>,
-        _commands: UnboundedSender<Command>,
+        _commands: UnboundedSender<PortCommand>,
     }
 
-    impl Scene {
+    impl Fixture {
         async fn new() -> Self {
             let (sender, commands) = mpsc::unbounded_channel();
             let mut port = Port::new(0, false, commands);
@@ -384,73 +390,73 @@ mod tests {
         }
 
         fn codes(&self) -> Vec<&'static str> {
-            let notices = self.follower.inbox.take(|news| news.notices.take());
+            let notices = self.follower.inbox.take(|pending| pending.notices.take());
             notices.iter().map(|it| it.code().as_str()).collect()
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn nobody_is_removed_while_the_port_is_closed() {
-        let mut scene = Scene::new().await;
-        scene.send("n a up h:1 1");
-        assert_eq!(scene.fleet_after(0).await, 1);
+        let mut fixture = Fixture::new().await;
+        fixture.send("n a up h:1 1");
+        assert_eq!(fixture.fleet_after(0).await, 1);
 
-        scene.port.close(io::ErrorKind::NetworkDown.into());
-        assert_eq!(scene.follower.status().address, None);
-        scene.port.retry_at += Duration::from_secs(60);
-        assert_eq!(scene.fleet_after(50_000).await, 1);
+        fixture.port.close(io::ErrorKind::NetworkDown.into());
+        assert_eq!(fixture.follower.status().address, None);
+        fixture.port.retry_at += Duration::from_secs(60);
+        assert_eq!(fixture.fleet_after(50_000).await, 1);
         // When the port is open again, the broker has one more interval to announce itself.
-        assert_eq!(scene.fleet_after(11_000).await, 1);
-        assert_eq!(scene.fleet_after(1_000).await, 1);
-        assert_eq!(scene.fleet_after(2).await, 0);
+        assert_eq!(fixture.fleet_after(11_000).await, 1);
+        assert_eq!(fixture.fleet_after(1_000).await, 1);
+        assert_eq!(fixture.fleet_after(2).await, 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_panic_is_reported_and_removes_nobody() {
-        let mut scene = Scene::new().await;
-        scene.send("n a up h:1 1");
+        let mut fixture = Fixture::new().await;
+        fixture.send("n a up h:1 1");
         for _ in 0..10 {
-            assert_eq!(scene.fleet_after(600).await, 1);
+            assert_eq!(fixture.fleet_after(600).await, 1);
         }
         // The panic may have lost the last heartbeats.
-        scene.port.report_panic(now(), &"on purpose".into());
-        assert_eq!(scene.fleet_after(600).await, 1);
-        assert!(scene.codes().contains(&"panicked"));
+        fixture.port.report_panic(now(), &"on purpose".into());
+        assert_eq!(fixture.fleet_after(600).await, 1);
+        assert!(fixture.codes().contains(&"panicked"));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_port_that_the_system_chose_is_opened_again() {
-        let mut scene = Scene::new().await;
-        let address = scene.follower.status().address;
-        scene.port.close(io::ErrorKind::NetworkDown.into());
-        scene.fleet_after(1000).await;
-        assert_eq!(scene.follower.status().address, address);
+        let mut fixture = Fixture::new().await;
+        let address = fixture.follower.status().address;
+        fixture.port.close(io::ErrorKind::NetworkDown.into());
+        fixture.fleet_after(1000).await;
+        assert_eq!(fixture.follower.status().address, address);
     }
 
     #[tokio::test(start_paused = true)]
     async fn pauses_grow_until_the_port_can_be_read() {
-        let mut scene = Scene::new().await;
-        let mut pause = || {
-            scene.port.close(io::ErrorKind::NetworkDown.into());
-            (scene.port.poll_timeout() - now()).as_millis()
+        let mut fixture = Fixture::new().await;
+        let mut delay = || {
+            fixture.port.close(io::ErrorKind::NetworkDown.into());
+            (fixture.port.poll_timeout() - now()).as_millis()
         };
-        assert_eq!([pause(), pause(), pause()], [250, 500, 1000]);
-        scene.fleet_after(1000).await;
-        scene.port.close(io::ErrorKind::NetworkDown.into());
-        assert_eq!((scene.port.poll_timeout() - now()).as_millis(), 250);
+        assert_eq!([delay(), delay(), delay()], [250, 500, 1000]);
+        fixture.fleet_after(1000).await;
+        fixture.port.close(io::ErrorKind::NetworkDown.into());
+        assert_eq!((fixture.port.poll_timeout() - now()).as_millis(), 250);
     }
 
     /// Also after the process was paused.
     #[tokio::test(start_paused = true)]
     #[cfg(target_os = "linux")]
     async fn sees_other_processes_on_the_port_within_two_seconds() {
-        let mut scene = Scene::new().await;
-        assert!(!scene.port.has_neighbors);
-        let port = scene.follower.status().address.unwrap().port();
+        let mut fixture = Fixture::new().await;
+        assert!(!fixture.port.has_neighbors);
+        let port = fixture.follower.status().address.unwrap().port();
         let _other = Reader::open(Ipv4Addr::UNSPECIFIED, port).unwrap();
-        scene.fleet_after(20_000).await;
-        assert!(scene.port.has_neighbors);
-        assert!(scene.port.poll_timeout() - now() <= LOOK_INTERVAL);
+        fixture.fleet_after(20_000).await;
+        assert!(fixture.port.has_neighbors);
+        assert!(fixture.port.poll_timeout() - now() <= REFRESH_INTERVAL);
     }
 
     #[test]
@@ -462,7 +468,7 @@ mod tests {
         };
         let codes = |call, errno| {
             crate::seccomp::with_refused(call, errno, || {
-                runtime().block_on(async { Scene::new().await.codes() })
+                runtime().block_on(async { Fixture::new().await.codes() })
             })
         };
         let codes_without_batches = codes(libc::SYS_recvmmsg, libc::EPERM);

@@ -21,14 +21,14 @@ pub(super) struct Reader {
     sockets: Vec<(Ipv4Addr, Socket)>,
     address: SocketAddrV4,
     /// How many bytes fit into the receive buffer of a socket.
-    room: usize,
+    capacity: usize,
     buffers: Buffers,
     /// When a socket was last asked for datagrams.
-    asked_at: Option<Instant>,
+    polled_at: Option<Instant>,
     /// When datagrams were last received.
     received_at: Option<Instant>,
-    /// Until when the next datagrams gather in the socket.
-    gather_until: Option<Instant>,
+    /// Until when the next datagrams coalesce in the socket.
+    coalesce_until: Option<Instant>,
 }
 
 /// One datagram.
@@ -43,7 +43,7 @@ pub(super) struct Received<'a> {
 
 /// The result of reading everything.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) struct Reading {
+pub(super) struct ReadSummary {
     /// Everything that had arrived by then has been read.
     pub(super) up_to: Instant,
     /// Heartbeats may have been missed: the socket was closed, or was not read for over a second.
@@ -53,7 +53,7 @@ pub(super) struct Reading {
 }
 
 /// After a longer pause between two reads, heartbeats may have been missed.
-pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// How many addresses get a socket of their own. A host can have thousands of addresses: kube-proxy gives
 /// it one for each service.
@@ -67,12 +67,12 @@ impl Reader {
         let socket = Socket::bind(address, port)?;
         Ok(Self {
             address: socket.address()?,
-            room: socket.room()?,
+            capacity: socket.capacity()?,
             sockets: vec![(address, socket)],
             buffers: Buffers::new(),
-            asked_at: None,
+            polled_at: None,
             received_at: None,
-            gather_until: None,
+            coalesce_until: None,
         })
     }
 
@@ -115,7 +115,7 @@ impl Reader {
     /// Waits until there is something to [`read`](Self::read).
     pub(super) async fn readable(&self) {
         // Do not watch the sockets meanwhile: each datagram would wake the thread.
-        if let Some(until) = self.gather_until {
+        if let Some(until) = self.coalesce_until {
             return time::sleep_until(until.into()).await;
         }
         // A socket that cannot be watched, for lack of memory, is read when the port's timer ends.
@@ -138,25 +138,25 @@ impl Reader {
     pub(super) async fn read(
         &mut self,
         mut handle: impl FnMut(Received<'_>),
-    ) -> io::Result<Reading> {
+    ) -> io::Result<ReadSummary> {
         let started = now();
         // `None` after the port was opened, and after `mark_as_missed`.
-        let mut has_missed = self.asked_at.is_none();
+        let mut has_missed = self.polled_at.is_none();
         let (mut drops, mut total) = (0, 0);
         for (_, socket) in &mut self.sockets {
             let (mut is_empty, mut read) = (false, 0);
-            while !is_empty && read < self.room {
+            while !is_empty && read < self.capacity {
                 let result = socket.receive(&mut self.buffers);
                 let now = now();
-                let asked_at = self.asked_at.replace(now);
-                has_missed |= asked_at.is_some_and(|at| now - at > LONGEST_PAUSE);
+                let polled_at = self.polled_at.replace(now);
+                has_missed |= polled_at.is_some_and(|at| now - at > STALL_THRESHOLD);
                 match result {
                     Ok(is_all) => is_empty = is_all,
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                     Err(error) => return Err(error),
                 }
                 for (arrival, bytes) in self.buffers.datagrams() {
-                    read += space(bytes);
+                    read += footprint(bytes);
                     handle(Received {
                         now,
                         arrival,
@@ -170,58 +170,62 @@ impl Reader {
             total += read;
             drops += socket.drops();
         }
-        self.gather(now(), total);
-        Ok(Reading {
+        self.coalesce(now(), total);
+        Ok(ReadSummary {
             up_to: started,
             has_missed,
             drops,
         })
     }
 
-    /// Call this if datagrams were read but not handled. The next [`Reading`] says that some were missed.
+    /// Call this if datagrams were read but not handled. The next [`ReadSummary`] says that some were missed.
     pub(super) fn mark_as_missed(&mut self) {
-        self.asked_at = None;
+        self.polled_at = None;
     }
 
-    /// Does not let the next datagrams gather.
+    /// Does not let the next datagrams coalesce.
     pub(super) fn read_at_once(&mut self) {
-        self.gather_until = None;
+        self.coalesce_until = None;
     }
 
-    /// Decides whether the next datagrams gather before they are read.
-    fn gather(&mut self, now: Instant, read: usize) {
-        self.gather_until = None;
+    /// Decides whether the next datagrams coalesce before they are read.
+    fn coalesce(&mut self, now: Instant, read: usize) {
+        self.coalesce_until = None;
         if read > 0 {
             let before = self.received_at.replace(now);
-            let pause = before.and_then(|before| gathering_time(read, now - before, self.room));
-            self.gather_until = pause.map(|pause| now + pause);
+            let delay =
+                before.and_then(|before| coalescing_delay(read, now - before, self.capacity));
+            self.coalesce_until = delay.map(|delay| now + delay);
         }
     }
 }
 
 /// How many bytes even the shortest datagram takes in the receive buffer.
-const LEAST_SPACE: usize = 512;
+const MIN_FOOTPRINT: usize = 512;
 
-fn space(datagram: &[u8]) -> usize {
-    datagram.len().max(LEAST_SPACE)
+fn footprint(datagram: &[u8]) -> usize {
+    datagram.len().max(MIN_FOOTPRINT)
 }
 
-/// How long to let datagrams gather, if `read` bytes came in the time `elapsed`, and `room` bytes fit into
+/// How long to let datagrams coalesce, if `read` bytes came in the time `elapsed`, and `capacity` bytes fit into
 /// the receive buffer. Waking the thread costs far more than reading a heartbeat, so it wakes once for
 /// several of them.
-fn gathering_time(read: usize, elapsed: Duration, room: usize) -> Option<Duration> {
+fn coalescing_delay(read: usize, elapsed: Duration, capacity: usize) -> Option<Duration> {
     /// The longest delay for a new broker, if many brokers announce themselves.
-    const LONGEST: Duration = Duration::from_millis(20);
+    const MAX_DELAY: Duration = Duration::from_millis(20);
 
     /// How late the timer can be: it counts whole milliseconds.
-    const TIMER: Duration = Duration::from_millis(1);
+    const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
 
     // Whether at least one more is likely to come in that time.
-    let comes_fast = LONGEST.as_nanos() * read as u128 > elapsed.as_nanos() * LEAST_SPACE as u128;
+    let comes_fast =
+        MAX_DELAY.as_nanos() * read as u128 > elapsed.as_nanos() * MIN_FOOTPRINT as u128;
     // Only a quarter, since more may come than before.
-    let until_quarter_full = elapsed.mul_f64(room as f64 / 4.0 / read as f64);
-    let pause = until_quarter_full.min(LONGEST).checked_sub(TIMER)?;
-    comes_fast.then_some(pause)
+    let until_quarter_full = elapsed.mul_f64(capacity as f64 / 4.0 / read as f64);
+    let delay = until_quarter_full
+        .min(MAX_DELAY)
+        .checked_sub(TIMER_RESOLUTION)?;
+    comes_fast.then_some(delay)
 }
 
 #[cfg(test)]
@@ -244,7 +248,7 @@ mod tests {
     }
 
     /// Reads everything. Returns each datagram with whether it is late.
-    async fn read(reader: &mut Reader) -> (Vec<(String, bool)>, Reading) {
+    async fn read(reader: &mut Reader) -> (Vec<(String, bool)>, ReadSummary) {
         let mut texts = Vec::new();
         let reading = reader.read(|datagram| {
             let text = String::from_utf8_lossy(datagram.bytes).into_owned();
@@ -263,13 +267,13 @@ mod tests {
         assert_eq!(texts, [("before".into(), true)]);
         assert!(reading.has_missed);
 
-        time::advance(LONGEST_PAUSE).await;
+        time::advance(STALL_THRESHOLD).await;
         send(&reader, ONE, b"in time");
         let (texts, reading) = read(&mut reader).await;
         assert_eq!(texts, [("in time".into(), false)]);
         assert_eq!((reading.has_missed, reading.up_to), (false, now()));
 
-        time::advance(LONGEST_PAUSE + MS).await;
+        time::advance(STALL_THRESHOLD + MS).await;
         send(&reader, ONE, b"late");
         let (texts, reading) = read(&mut reader).await;
         assert_eq!(texts, [("late".into(), true)]);
@@ -307,24 +311,24 @@ mod tests {
                 late += usize::from(datagram.is_late);
             });
             assert_eq!(flood.await.unwrap().has_missed, is_first);
-            assert!(count >= reader.room / 512);
+            assert!(count >= reader.capacity / 512);
             assert_eq!(late, if is_first { count } else { 0 });
         }
     }
 
     #[test]
     fn datagrams_gather_as_long_as_there_is_room_for_them() {
-        let room = 4 * 128 * 512;
-        let gather = |count: usize, elapsed| gathering_time(count * 512, elapsed, room);
+        let capacity = 4 * 128 * 512;
+        let coalesce = |count: usize, elapsed| coalescing_delay(count * 512, elapsed, capacity);
         // A few heartbeats a second are read one by one.
-        assert_eq!(gather(1, 1000 * MS), None);
-        assert_eq!(gather(1, 20 * MS), None);
-        assert_eq!(gather(1, 19 * MS), Some(19 * MS));
-        assert_eq!(gather(20, 20 * MS), Some(19 * MS));
+        assert_eq!(coalesce(1, 1000 * MS), None);
+        assert_eq!(coalesce(1, 20 * MS), None);
+        assert_eq!(coalesce(1, 19 * MS), Some(19 * MS));
+        assert_eq!(coalesce(20, 20 * MS), Some(19 * MS));
         // 100,000 a second.
-        assert_eq!(gather(200, 2 * MS), Some(MS * 28 / 100));
-        assert_eq!(gather(400, 2 * MS), None);
-        assert_eq!(gathering_time(10 * 65_507, 2 * MS, room), None);
+        assert_eq!(coalesce(200, 2 * MS), Some(MS * 28 / 100));
+        assert_eq!(coalesce(400, 2 * MS), None);
+        assert_eq!(coalescing_delay(10 * 65_507, 2 * MS, capacity), None);
     }
 
     #[tokio::test(start_paused = true)]

@@ -16,7 +16,7 @@ use crate::loopback::{LOOPBACK_BROADCAST, RELAY};
 
 /// What decides whether a datagram is relayed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Situation {
+pub(super) struct Conditions {
     /// Another process listens on the port.
     pub(super) has_neighbors: bool,
     /// It was sent to an address of this host. Other processes do not hear it.
@@ -56,13 +56,13 @@ impl Class {
 }
 
 /// The class to relay a datagram in. `None`: do not relay it.
-fn decide(situation: Situation) -> Option<Class> {
-    let Situation {
+fn decide(conditions: Conditions) -> Option<Class> {
+    let Conditions {
         has_neighbors,
         is_unicast,
         is_late,
         class,
-    } = situation;
+    } = conditions;
     class.filter(|_| has_neighbors && is_unicast && !is_late)
 }
 
@@ -70,7 +70,7 @@ fn decide(situation: Situation) -> Option<Class> {
 #[derive(Debug, Default)]
 pub(super) struct Relay {
     sender: Option<(UdpSocket, SocketAddr)>,
-    limits: Limits,
+    limits: RateLimiter,
 }
 
 impl Relay {
@@ -84,11 +84,11 @@ impl Relay {
     pub(super) fn handle(
         &mut self,
         now: Instant,
-        situation: Situation,
+        conditions: Conditions,
         datagram: &[u8],
         port: u16,
     ) -> Option<io::Result<()>> {
-        let class = decide(situation)?;
+        let class = decide(conditions)?;
         self.limits
             .admit(now, class, datagram)
             .then(|| self.send(datagram, port))
@@ -113,7 +113,7 @@ impl Relay {
 
 /// Sending takes much more time than reading. Without limits, a flood would keep the thread from reading.
 #[derive(Debug, Default)]
-struct Limits {
+struct RateLimiter {
     /// When the last datagram of the same kind, guid and endpoint passed, by their hash. The hash has a
     /// random key, so that nobody can find two datagrams with the same hash.
     passed: HashMap<u64, Instant>,
@@ -123,12 +123,12 @@ struct Limits {
     counts: [usize; 4],
 }
 
-impl Limits {
+impl RateLimiter {
     /// An `up` or `down` of the same guid and endpoint passes at most once in this time.
-    const REPEAT: Duration = Duration::from_millis(100);
+    const DEDUP_WINDOW: Duration = Duration::from_millis(100);
 
     /// How many of each class may pass in a second, except heartbeats.
-    const PER_SECOND: usize = 5000;
+    const MAX_PER_SECOND: usize = 5000;
 
     fn admit(&mut self, now: Instant, class: Class, datagram: &[u8]) -> bool {
         let Ok(Datagram {
@@ -137,11 +137,11 @@ impl Limits {
             host,
             port,
             ..
-        }) = Datagram::read(datagram)
+        }) = Datagram::parse(datagram)
         else {
             return false;
         };
-        let is_recent = |at: Instant| now.saturating_duration_since(at) < Self::REPEAT;
+        let is_recent = |at: Instant| now.saturating_duration_since(at) < Self::DEDUP_WINDOW;
         if self
             .second
             .is_none_or(|at| now.saturating_duration_since(at).as_secs() > 0)
@@ -156,7 +156,7 @@ impl Limits {
             return false;
         }
         let count = &mut self.counts[class as usize];
-        if class != Class::Heartbeat && *count == Self::PER_SECOND {
+        if class != Class::Heartbeat && *count == Self::MAX_PER_SECOND {
             return false;
         }
         *count += 1;
@@ -167,33 +167,33 @@ impl Limits {
 
 #[cfg(test)]
 mod tests {
-    use imqueue_udp_core::{IgnoreReason, ReadError};
+    use imqueue_udp_core::{IgnoreReason, ParseError};
 
     use super::*;
 
     #[test]
     fn decides_what_is_relayed() {
-        let usual = Situation {
+        let usual = Conditions {
             has_neighbors: true,
             is_unicast: true,
             is_late: false,
             class: None,
         };
-        let alone = Situation {
+        let alone = Conditions {
             has_neighbors: false,
             ..usual
         };
-        let broadcast = Situation {
+        let broadcast = Conditions {
             is_unicast: false,
             ..usual
         };
-        let late = Situation {
+        let late = Conditions {
             is_late: true,
             ..usual
         };
         let ignored = Outcome::Ignored(IgnoreReason::Name);
-        let rejected = Outcome::Rejected(ReadError::Fields);
-        for (situation, outcome, expected) in [
+        let rejected = Outcome::Rejected(ParseError::Fields);
+        for (conditions, outcome, expected) in [
             (usual, Some(Outcome::Refreshed), Some(Class::Heartbeat)),
             (usual, Some(Outcome::Repeated), Some(Class::Heartbeat)),
             (usual, Some(Outcome::Changed), Some(Class::Change)),
@@ -210,13 +210,16 @@ mod tests {
             (late, Some(Outcome::Refreshed), None),
         ] {
             let class = Class::of(outcome);
-            let situation = Situation { class, ..situation };
-            assert_eq!(decide(situation), expected, "{outcome:?} {situation:?}");
+            let conditions = Conditions {
+                class,
+                ..conditions
+            };
+            assert_eq!(decide(conditions), expected, "{outcome:?} {conditions:?}");
         }
     }
 
     /// How many of these datagrams pass.
-    fn passed(limits: &mut Limits, at: Instant, class: Class, datagrams: &[String]) -> usize {
+    fn passed(limits: &mut RateLimiter, at: Instant, class: Class, datagrams: &[String]) -> usize {
         let datagrams = datagrams.iter().map(String::as_bytes);
         datagrams.filter(|it| limits.admit(at, class, it)).count()
     }
@@ -228,10 +231,13 @@ mod tests {
 
     #[test]
     fn a_flood_leaves_room_for_heartbeats() {
-        let (mut limits, now) = (Limits::default(), Instant::now());
+        let (mut limits, now) = (RateLimiter::default(), Instant::now());
         for class in [Class::Change, Class::Other, Class::Unauthenticated] {
             let flood = ups(20_000);
-            assert_eq!(passed(&mut limits, now, class, &flood), Limits::PER_SECOND);
+            assert_eq!(
+                passed(&mut limits, now, class, &flood),
+                RateLimiter::MAX_PER_SECOND
+            );
         }
         let heartbeats = &ups(30_000)[20_000..];
         assert_eq!(
@@ -246,7 +252,7 @@ mod tests {
 
     #[test]
     fn a_broker_cannot_pass_more_often_by_varying_other_fields() {
-        let (mut limits, now) = (Limits::default(), Instant::now());
+        let (mut limits, now) = (RateLimiter::default(), Instant::now());
         let varied: Vec<_> = (0..100)
             .map(|number| format!("imq\ta\tup\th:1\t1\tplain\t{number}"))
             .collect();

@@ -21,7 +21,7 @@ mod receive;
 #[cfg(all(test, target_os = "linux"))]
 #[expect(dead_code, reason = "only receiving is tested")]
 #[path = "../imp/receive.rs"]
-mod receive_elsewhere;
+mod receive_portable;
 
 /// In bytes. Has room for the heartbeats of thousands of brokers while the network thread does not run.
 const RECEIVE_BUFFER: usize = 4 * 1024 * 1024;
@@ -74,7 +74,7 @@ impl Socket {
     }
 
     /// How many bytes fit into the receive buffer, with what the system stores beside each datagram.
-    pub(super) fn room(&self) -> io::Result<usize> {
+    pub(super) fn capacity(&self) -> io::Result<usize> {
         socket2::SockRef::from(&self.socket).recv_buffer_size()
     }
 
@@ -147,7 +147,7 @@ mod tests {
     receives_everything!(receives_everything, receive);
 
     #[cfg(target_os = "linux")]
-    receives_everything!(receives_everything_as_elsewhere, receive_elsewhere);
+    receives_everything!(receives_everything_as_elsewhere, receive_portable);
 
     #[test]
     #[cfg(target_os = "linux")]

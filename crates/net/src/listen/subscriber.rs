@@ -32,24 +32,24 @@ pub struct ListenerStats {
 /// What a listener and its port's task share.
 #[derive(Debug)]
 pub(super) struct Subscriber {
-    pub(super) inbox: Inbox<News>,
-    pub(super) status: Mutex<Status>,
+    pub(super) inbox: Inbox<Pending>,
+    pub(super) status: Mutex<PortStatus>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct News {
+pub(super) struct Pending {
     pub(super) changes: Changes,
     pub(super) notices: Notices,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Status {
+pub(super) struct PortStatus {
     pub(super) address: Option<SocketAddrV4>,
     pub(super) stats: ListenerStats,
 }
 
 impl Subscriber {
-    pub(super) fn status(&self) -> MutexGuard<'_, Status> {
+    pub(super) fn status(&self) -> MutexGuard<'_, PortStatus> {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

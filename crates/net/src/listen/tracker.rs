@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use imqueue_udp_core::{
-    AuthError, Datagram, Event, Fleet, IgnoreReason, KeyId, Keys, Kind, Outcome, Signatures,
-    Throttle,
+    AuthError, Datagram, DatagramKind, Event, Fleet, IgnoreReason, KeyId, Keys, Outcome,
+    Signatures, Throttle,
 };
 
 use crate::clock::unix_millis;
@@ -15,10 +15,10 @@ use crate::key_file::KeyFile;
 use crate::notice::sender;
 use crate::{Level, Notice, NoticeCode};
 
-use super::health::Health;
+use super::diagnostics::Diagnostics;
 use super::options::ListenerOptions;
 use super::reader::Received;
-use super::subscriber::{ListenerStats, Status, Subscriber};
+use super::subscriber::{ListenerStats, PortStatus, Subscriber};
 
 /// Keeps the fleet for all listeners with the same options.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(super) struct Tracker {
     fleet: Fleet,
     /// Events that the listeners do not know yet. `report` passes them on when everything is read.
     events: Vec<Event>,
-    health: Health,
+    diagnostics: Diagnostics,
     /// The network of the option `address`. `None`: all networks.
     network: Option<Network>,
     subscribers: Vec<Arc<Subscriber>>,
@@ -50,7 +50,7 @@ impl Tracker {
             key_file: options.key_file.as_deref().map(KeyFile::new),
             options,
             events: Vec::new(),
-            health: Health::default(),
+            diagnostics: Diagnostics::default(),
             network: (!is_every).then(|| Network::new(address)),
             subscribers: Vec::new(),
             rejected_from: None,
@@ -79,23 +79,26 @@ impl Tracker {
         &mut self,
         now: Instant,
         subscriber: &Arc<Subscriber>,
-        status: &Status,
+        status: &PortStatus,
         port: Option<&Notice>,
     ) {
         // The other listeners get the pending events first. The new one gets the whole fleet.
         self.report(now, status, None);
         self.subscribers.push(Arc::clone(subscriber));
         *subscriber.status() = self.status(status);
-        subscriber.inbox.post(|news| {
+        subscriber.inbox.post(|pending| {
             let known = self.fleet.servers().cloned().map(Event::Added);
-            known.for_each(|event| news.changes.record(&event));
+            known.for_each(|event| pending.changes.record(&event));
             let network = self.network.as_ref().and_then(Network::missing);
-            let notices = port.into_iter().chain(self.health.last_notice()).cloned();
+            let notices = port
+                .into_iter()
+                .chain(self.diagnostics.last_notice())
+                .cloned();
             let added = notices
                 .chain(network)
-                .filter(|notice| news.notices.push(now, notice.clone()))
+                .filter(|notice| pending.notices.push(now, notice.clone()))
                 .count();
-            added > 0 || !news.changes.is_empty()
+            added > 0 || !pending.changes.is_empty()
         });
     }
 
@@ -114,16 +117,20 @@ impl Tracker {
             bytes,
             ..
         } = *datagram;
-        if self.network.as_ref().is_some_and(|it| !it.hears(&arrival)) {
+        if self
+            .network
+            .as_ref()
+            .is_some_and(|it| !it.accepts(&arrival))
+        {
             return None;
         }
         let known = self.events.len();
         let outcome = self
             .fleet
             .handle_datagram(now, bytes, arrival.source, &mut self.events);
-        for place in known..self.events.len() {
-            let event = &self.events[place];
-            if let Some(notice) = self.health.record(now, event, Some(arrival.source)) {
+        for index in known..self.events.len() {
+            let event = &self.events[index];
+            if let Some(notice) = self.diagnostics.record(now, event, Some(arrival.source)) {
                 self.notify(now, &notice);
             }
         }
@@ -176,8 +183,8 @@ impl Tracker {
     /// Warns also if the interval of a known broker changes: somebody may forge a long one, to keep the
     /// broker in the fleet after its end.
     fn warn_of_long_interval(&mut self, datagram: &Received<'_>) {
-        if let Ok(up) = Datagram::read(datagram.bytes)
-            && up.kind == Kind::Up
+        if let Ok(up) = Datagram::parse(datagram.bytes)
+            && up.kind == DatagramKind::Up
             && up.interval > LONG_INTERVAL
         {
             self.warn(datagram.now, NoticeCode::LongInterval, || {
@@ -200,7 +207,12 @@ impl Tracker {
 
     /// Call this when everything that had arrived by `up_to` was handled. Reports what has changed, then
     /// removes the brokers whose deadline has passed. Returns whether the fleet has changed.
-    pub(super) fn finish_reading(&mut self, now: Instant, up_to: Instant, status: &Status) -> bool {
+    pub(super) fn finish_reading(
+        &mut self,
+        now: Instant,
+        up_to: Instant,
+        status: &PortStatus,
+    ) -> bool {
         let mut has_changed = !self.events.is_empty();
         // Listeners get a new broker before others are removed.
         let notice = self.check(now, status);
@@ -208,7 +220,7 @@ impl Tracker {
         self.fleet.handle_timeout(up_to, &mut self.events);
         if !self.events.is_empty() {
             for event in &self.events {
-                self.health.record(now, event, None);
+                self.diagnostics.record(now, event, None);
             }
             let notice = self.check(now, status);
             self.report(now, status, notice);
@@ -218,18 +230,18 @@ impl Tracker {
     }
 
     /// Gives the events to the listeners, with a notice if there is one.
-    pub(super) fn report(&mut self, now: Instant, status: &Status, notice: Option<Notice>) {
+    pub(super) fn report(&mut self, now: Instant, status: &PortStatus, notice: Option<Notice>) {
         let status = self.status(status);
         for subscriber in &self.subscribers {
             // Before the listener is called, so that it finds the new counters.
             *subscriber.status() = status;
-            subscriber.inbox.post(|news| {
+            subscriber.inbox.post(|pending| {
                 for event in &self.events {
-                    news.changes.record(event);
+                    pending.changes.record(event);
                 }
                 let notice = notice.clone();
-                let is_added = notice.is_some_and(|notice| news.notices.push(now, notice));
-                is_added || !news.changes.is_empty()
+                let is_added = notice.is_some_and(|notice| pending.notices.push(now, notice));
+                is_added || !pending.changes.is_empty()
             });
         }
         self.events.clear();
@@ -240,12 +252,12 @@ impl Tracker {
         self.fleet.grant_grace(now);
     }
 
-    /// Gives the fleet the current date, and the keys if the key file has changed.
-    pub(super) fn look_for_keys(&mut self, now: Instant) {
+    /// Gives the fleet the wall clock, and the keys if the key file has changed.
+    pub(super) fn refresh_keys(&mut self, now: Instant) {
         let Some(file) = &mut self.key_file else {
             return;
         };
-        self.fleet.set_date(now, unix_millis());
+        self.fleet.set_unix_millis(now, unix_millis());
         let mut problem = None;
         let old: Vec<_> = file.keys().ids().collect();
         let has_changed = file.refresh(|error| problem = Some(error));
@@ -276,7 +288,7 @@ impl Tracker {
     }
 
     /// Looks for interfaces with the network of the option `address`.
-    pub(super) fn look_for_network(&mut self, now: Instant, interfaces: &Interfaces) {
+    pub(super) fn refresh_network(&mut self, now: Instant, interfaces: &Interfaces) {
         let network = self.network.as_mut();
         if let Some(notice) = network.and_then(|it| it.find_interfaces(interfaces)) {
             self.notify(now, &notice);
@@ -285,37 +297,38 @@ impl Tracker {
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let fleet = self.fleet.poll_timeout();
-        let health = self.health.poll_timeout(&self.fleet);
-        fleet.into_iter().chain(health).min()
+        let diagnostics = self.diagnostics.poll_timeout(&self.fleet);
+        fleet.into_iter().chain(diagnostics).min()
     }
 
     fn notify(&self, now: Instant, notice: &Notice) {
         for subscriber in &self.subscribers {
             subscriber
                 .inbox
-                .post(|news| news.notices.push(now, notice.clone()));
+                .post(|pending| pending.notices.push(now, notice.clone()));
         }
     }
 
-    fn check(&mut self, now: Instant, status: &Status) -> Option<Notice> {
+    fn check(&mut self, now: Instant, status: &PortStatus) -> Option<Notice> {
         let port = status.address.map_or(0, |address| address.port());
-        self.health.check(now, &self.fleet, port, &status.stats)
+        self.diagnostics
+            .check(now, &self.fleet, port, &status.stats)
     }
 
-    fn status(&self, port: &Status) -> Status {
+    fn status(&self, port: &PortStatus) -> PortStatus {
         let stats = ListenerStats {
             fleet: *self.fleet.counters(),
             rejected_from: self.rejected_from,
             ..port.stats
         };
-        Status { stats, ..*port }
+        PortStatus { stats, ..*port }
     }
 }
 
 /// The broker that a datagram announces, and who sent it.
 fn name(datagram: &Received<'_>) -> String {
     let sender = sender(datagram.arrival.source);
-    match Datagram::read(datagram.bytes) {
+    match Datagram::parse(datagram.bytes) {
         Ok(Datagram {
             name, host, port, ..
         }) => format!("{host}:{port} ({name}), sent by {sender}"),
@@ -355,7 +368,7 @@ mod tests {
     }
 
     fn codes(subscriber: &Subscriber) -> Vec<&'static str> {
-        let notices = subscriber.inbox.take(|news| news.notices.take());
+        let notices = subscriber.inbox.take(|pending| pending.notices.take());
         notices.iter().map(|it| it.code().as_str()).collect()
     }
 
@@ -374,7 +387,7 @@ mod tests {
                 seen.lock().unwrap().extend(hosts);
             }))
         });
-        let (mut now, status) = (Instant::now(), Status::default());
+        let (mut now, status) = (Instant::now(), PortStatus::default());
         let mut tracker = Tracker::new(ListenerOptions::default());
         tracker.subscribe(now, &follower, &status, None);
         for up in ["n a up old:1 1", "n b up new:1 1"] {
@@ -388,7 +401,7 @@ mod tests {
 
     #[test]
     fn a_new_listener_gets_the_whole_fleet() {
-        let (now, status) = (Instant::now(), Status::default());
+        let (now, status) = (Instant::now(), PortStatus::default());
         let mut tracker = Tracker::new(ListenerOptions::default());
         let followers = [(); 2].map(|()| Arc::new(subscriber(Arc::new(|| ()))));
         tracker.subscribe(now, &followers[0], &status, None);
@@ -397,7 +410,7 @@ mod tests {
         tracker.subscribe(now, &followers[1], &status, None);
         tracker.finish_reading(now, now, &status);
         for follower in &followers {
-            let changes = follower.inbox.take(|news| news.changes.take());
+            let changes = follower.inbox.take(|pending| pending.changes.take());
             assert!(matches!(changes[..], [Change::Added(_)]));
             assert_eq!(codes(follower), ["fleetFound"]);
         }
@@ -409,7 +422,7 @@ mod tests {
     #[test]
     fn warns_of_a_long_interval_of_any_broker() {
         let warned = |datagrams: &[&str]| {
-            let (now, status) = (Instant::now(), Status::default());
+            let (now, status) = (Instant::now(), PortStatus::default());
             let mut tracker = Tracker::new(ListenerOptions::default());
             let follower = Arc::new(subscriber(Arc::new(|| ())));
             tracker.subscribe(now, &follower, &status, None);

@@ -7,13 +7,15 @@ use std::time::Duration;
 use imqueue_udp_core::Announcement;
 use imqueue_udp_net::{AnnouncerOptions, Destination, NoticeCode};
 
-use crate::common::{EVERYONE, Follower, ONE, Port, QUIET, Speaker, hear, sender, up};
+use crate::common::{
+    BROADCAST, QUIET, TestAnnouncer, TestListener, TestPort, UNICAST, receive, sender, up,
+};
 
 #[test]
 fn hears_an_announcer_until_it_is_stopped() {
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
-    let speaker = Speaker::start("a", &[format!("127.255.255.255:{}", port.number)]);
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
+    let speaker = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
     speaker.notice(NoticeCode::Announced);
     follower.expect(&["+a"]);
     speaker.stop();
@@ -22,11 +24,11 @@ fn hears_an_announcer_until_it_is_stopped() {
 
 #[test]
 fn sends_three_downs_and_then_nothing() {
-    let port = Port::reserve();
-    let eavesdropper = port.eavesdrop();
-    let speaker = Speaker::start("a", &[format!("127.255.255.255:{}", port.number)]);
+    let port = TestPort::reserve();
+    let sniffer = port.sniff();
+    let speaker = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
     for _ in 0..3 {
-        assert!(hear(&eavesdropper).contains("\tup\t"));
+        assert!(receive(&sniffer).contains("\tup\t"));
     }
     speaker.announcer.stop();
     speaker.announcer.stop();
@@ -34,10 +36,10 @@ fn sends_three_downs_and_then_nothing() {
 
     // The notice `stopped` comes after the last `down`, so all datagrams are in the buffer by now. The
     // timeout shows that nothing follows.
-    eavesdropper.set_read_timeout(Some(QUIET)).unwrap();
+    sniffer.set_read_timeout(Some(QUIET)).unwrap();
     let mut datagrams = Vec::new();
     let mut buffer = [0; 2048];
-    while let Ok(length) = eavesdropper.recv(&mut buffer) {
+    while let Ok(length) = sniffer.recv(&mut buffer) {
         datagrams.push(String::from_utf8_lossy(&buffer[..length]).into_owned());
     }
     let is_down = |datagram: &String| datagram.contains("\tdown\t");
@@ -50,9 +52,9 @@ fn sends_three_downs_and_then_nothing() {
 
 #[test]
 fn a_stop_is_heard_even_if_the_announcer_is_dropped_right_away() {
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
-    let speaker = Speaker::start("a", &[format!("127.255.255.255:{}", port.number)]);
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
+    let speaker = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
     follower.expect(&["+a"]);
     speaker.announcer.stop();
     drop(speaker);
@@ -61,16 +63,16 @@ fn a_stop_is_heard_even_if_the_announcer_is_dropped_right_away() {
 
 #[test]
 fn a_dropped_announcer_sends_no_down() {
-    let port = Port::reserve();
-    let eavesdropper = port.eavesdrop();
-    let speaker = Speaker::start("a", &[format!("127.255.255.255:{}", port.number)]);
-    assert!(hear(&eavesdropper).contains("\tup\t"));
+    let port = TestPort::reserve();
+    let sniffer = port.sniff();
+    let speaker = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
+    assert!(receive(&sniffer).contains("\tup\t"));
     drop(speaker);
 
     // Ends when nothing has come for a while.
-    eavesdropper.set_read_timeout(Some(QUIET)).unwrap();
+    sniffer.set_read_timeout(Some(QUIET)).unwrap();
     let mut buffer = [0; 2048];
-    while let Ok(length) = eavesdropper.recv(&mut buffer) {
+    while let Ok(length) = sniffer.recv(&mut buffer) {
         let datagram = String::from_utf8_lossy(&buffer[..length]);
         assert!(datagram.contains("\tup\t"), "{datagram:?}");
     }
@@ -78,9 +80,9 @@ fn a_dropped_announcer_sends_no_down() {
 
 #[test]
 fn announces_to_host_names() {
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
-    let speaker = Speaker::start("a", &[format!("localhost:{}", port.number)]);
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
+    let speaker = TestAnnouncer::start("a", &[format!("localhost:{}", port.number)]);
     follower.expect(&["+a"]);
     speaker.notice(NoticeCode::Announced);
     speaker.stop();
@@ -89,9 +91,9 @@ fn announces_to_host_names() {
 
 #[test]
 fn announces_to_host_names_beside_a_busy_listener() {
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
-    port.send(ONE, up("busy", 1));
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
+    port.send(UNICAST, up("busy", 1));
     follower.expect(&["+busy"]);
 
     let done = AtomicBool::new(false);
@@ -101,7 +103,7 @@ fn announces_to_host_names_beside_a_busy_listener() {
             let (socket, heartbeat) = (sender(), up("busy", 1));
             while !done.load(Ordering::Relaxed) {
                 socket
-                    .send_to(heartbeat.as_bytes(), (ONE, port.number))
+                    .send_to(heartbeat.as_bytes(), (UNICAST, port.number))
                     .unwrap();
                 thread::sleep(Duration::from_micros(200));
             }
@@ -112,7 +114,7 @@ fn announces_to_host_names_beside_a_busy_listener() {
         }
         let receiver = sender();
         let destination = format!("localhost:{}", receiver.local_addr().unwrap().port());
-        Speaker::start("a", &[destination]).notice(NoticeCode::Announced);
+        TestAnnouncer::start("a", &[destination]).notice(NoticeCode::Announced);
     });
 }
 
@@ -127,15 +129,15 @@ impl Drop for OnDrop<'_> {
 
 #[test]
 fn a_destination_that_fails_does_not_affect_others() {
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
     let interval = Duration::from_millis(20);
     let announcement = Announcement::new("imq", "a", "10.0.0.1", 6379, interval, None).unwrap();
     // The system refuses port 0, which a destination that is read from a text cannot have.
-    let refused = Destination::Address((ONE, 0).into());
-    let heard = Destination::Address((EVERYONE, port.number).into());
+    let refused = Destination::Address((UNICAST, 0).into());
+    let heard = Destination::Address((BROADCAST, port.number).into());
     let destinations = vec![refused, heard];
-    let speaker = Speaker::with(AnnouncerOptions {
+    let speaker = TestAnnouncer::with(AnnouncerOptions {
         announcement,
         destinations,
         interface: None,

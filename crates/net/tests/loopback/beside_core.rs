@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 use imqueue_udp_net::ListenerOptions;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::common::{Follower, ONE, PATIENCE, Port, hear, up};
+use crate::common::{TIMEOUT, TestListener, TestPort, UNICAST, receive, up};
 
 #[test]
 fn both_hear_everything() {
-    let port = Port::reserve();
+    let port = TestPort::reserve();
     let core = core(&port, 22);
-    let mut follower = Follower::listening(port.options());
+    let mut follower = TestListener::listening(port.options());
     for number in 1..=50 {
         let datagram = up(&format!("{number}"), number);
-        port.send(ONE, &datagram);
+        port.send(UNICAST, &datagram);
         follower.expect(&[&format!("+{number}")]);
-        assert_eq!(hear(&core), datagram);
+        assert_eq!(receive(&core), datagram);
     }
     let stats = follower.listener.stats();
     assert_eq!((stats.datagrams, stats.relayed), (50, 50));
@@ -26,43 +26,43 @@ fn both_hear_everything() {
 
 #[test]
 fn both_hear_everything_soon_after_core_has_started_last() {
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
     let core = core(&port, 20);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while follower.listener.stats().datagrams == 0 {
         assert!(Instant::now() < deadline, "core should have been seen");
-        port.send(ONE, up("a", 1));
-        assert_eq!(hear(&core), up("a", 1));
+        port.send(UNICAST, up("a", 1));
+        assert_eq!(receive(&core), up("a", 1));
         thread::sleep(Duration::from_millis(20));
     }
     follower.expect(&["+a"]);
-    port.send(ONE, up("b", 2));
+    port.send(UNICAST, up("b", 2));
     follower.expect(&["+b"]);
-    assert_eq!(hear(&core), up("b", 2));
+    assert_eq!(receive(&core), up("b", 2));
 }
 
 #[test]
 fn without_the_relay_core_keeps_its_share() {
-    let port = Port::reserve();
+    let port = TestPort::reserve();
     let core = core(&port, 22);
-    let _follower = Follower::listening(ListenerOptions {
+    let _follower = TestListener::listening(ListenerOptions {
         relay: false,
         ..port.options()
     });
     // The chance that core gets none of them is one in 2^50.
-    (1..=50).for_each(|number| port.send(ONE, up("a", number)));
-    assert!(hear(&core).starts_with("imq\ta\tup"));
+    (1..=50).for_each(|number| port.send(UNICAST, up("a", number)));
+    assert!(receive(&core).starts_with("imq\ta\tup"));
 }
 
 /// A socket like that of core. On Node.js 20, it has only `SO_REUSEADDR`: the latest such socket gets all
 /// unicasts.
-fn core(port: &Port, node: u32) -> UdpSocket {
+fn core(port: &TestPort, node: u32) -> UdpSocket {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP)).unwrap();
     socket.set_reuse_address(true).unwrap();
     socket.set_reuse_port(node > 20).unwrap();
     let address = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port.number);
     socket.bind(&address.into()).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket.into()
 }

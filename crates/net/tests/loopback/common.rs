@@ -15,21 +15,21 @@ use imqueue_udp_net::{
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 /// How long to wait for what must happen. A busy machine may need long.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long to wait for what must not happen.
 pub(crate) const QUIET: Duration = Duration::from_millis(300);
 
-pub(crate) const EVERYONE: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 255);
-pub(crate) const ONE: Ipv4Addr = Ipv4Addr::LOCALHOST;
+pub(crate) const BROADCAST: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 255);
+pub(crate) const UNICAST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
 /// A port that no other test gets until this is dropped.
-pub(crate) struct Port {
+pub(crate) struct TestPort {
     pub(crate) number: u16,
     _reserved: UdpSocket,
 }
 
-impl Port {
+impl TestPort {
     pub(crate) fn reserve() -> Self {
         // Bound without reuse, so that no other program has the port. Then shared with this test's
         // sockets. Nothing is sent to this address.
@@ -49,13 +49,13 @@ impl Port {
     }
 
     /// A plain socket beside the listeners' that hears broadcasts only.
-    pub(crate) fn eavesdrop(&self) -> UdpSocket {
+    pub(crate) fn sniff(&self) -> UdpSocket {
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP)).unwrap();
         share(&SockRef::from(&socket));
         socket
-            .bind(&SocketAddrV4::new(EVERYONE, self.number).into())
+            .bind(&SocketAddrV4::new(BROADCAST, self.number).into())
             .unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket.into()
     }
 
@@ -73,7 +73,7 @@ fn share(socket: &SockRef<'_>) {
 }
 
 pub(crate) fn sender() -> UdpSocket {
-    let socket = UdpSocket::bind((ONE, 0)).unwrap();
+    let socket = UdpSocket::bind((UNICAST, 0)).unwrap();
     socket.set_broadcast(true).unwrap();
     socket
 }
@@ -87,20 +87,20 @@ pub(crate) fn down(id: &str, port: u16) -> String {
 }
 
 /// What is received next, as text.
-pub(crate) fn hear(socket: &UdpSocket) -> String {
+pub(crate) fn receive(socket: &UdpSocket) -> String {
     let mut buffer = [0; 2048];
     let length = socket.recv(&mut buffer).unwrap();
     String::from_utf8_lossy(&buffer[..length]).into_owned()
 }
 
 /// A listener, and its changes as text.
-pub(crate) struct Follower {
+pub(crate) struct TestListener {
     pub(crate) listener: Listener,
     pub(crate) wakes: Wakes,
     news: Vec<String>,
 }
 
-impl Follower {
+impl TestListener {
     pub(crate) fn start(options: ListenerOptions) -> Self {
         let wakes = Wakes::default();
         let listener = Listener::start(options, wakes.waker()).unwrap();
@@ -172,12 +172,12 @@ pub(crate) fn describe(change: &Change) -> String {
 }
 
 /// An announcer, and the calls of its waker.
-pub(crate) struct Speaker {
+pub(crate) struct TestAnnouncer {
     pub(crate) announcer: Announcer,
     pub(crate) wakes: Wakes,
 }
 
-impl Speaker {
+impl TestAnnouncer {
     /// Announces a broker every 20 ms.
     pub(crate) fn start(id: &str, destinations: &[String]) -> Self {
         let interval = Duration::from_millis(20);
@@ -234,10 +234,10 @@ impl Stall {
             // Later calls pass: the other end is gone then.
             released.lock().unwrap().recv().ok();
         };
-        let port = Port::reserve();
+        let port = TestPort::reserve();
         let listener = Listener::start(port.options(), Arc::new(waker)).unwrap();
         enter
-            .recv_timeout(PATIENCE)
+            .recv_timeout(TIMEOUT)
             .expect("the waker should have been called");
         Self {
             release,
@@ -281,7 +281,7 @@ impl Wakes {
 
     pub(crate) fn wait(&self) {
         self.calls
-            .recv_timeout(PATIENCE)
+            .recv_timeout(TIMEOUT)
             .expect("the waker should have been called");
     }
 

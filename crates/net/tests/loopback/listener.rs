@@ -8,34 +8,34 @@ use imqueue_udp_core::FleetConfig;
 use imqueue_udp_net::{ListenerOptions, NoticeCode};
 use quinn_udp::{Transmit, UdpSockRef, UdpSocketState};
 
-use crate::common::{EVERYONE, Follower, ONE, Port, Stall, down, sender, up};
+use crate::common::{BROADCAST, Stall, TestListener, TestPort, UNICAST, down, sender, up};
 
 #[test]
 fn follows_a_broker_through_its_life() {
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
-    port.send(EVERYONE, up("a", 1));
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
+    port.send(BROADCAST, up("a", 1));
     follower.expect(&["+a"]);
-    port.send(EVERYONE, up("b", 1));
+    port.send(BROADCAST, up("b", 1));
     follower.expect(&["~b a"]);
-    port.send(EVERYONE, down("b", 1));
+    port.send(BROADCAST, down("b", 1));
     follower.expect(&["-b leaving"]);
 }
 
 #[test]
 fn removes_a_broker_that_falls_silent() {
-    let port = Port::reserve();
+    let port = TestPort::reserve();
     let correction = Duration::from_millis(50);
     let fleet = FleetConfig {
         alive_check: Some(correction),
         ..Default::default()
     };
-    let mut follower = Follower::listening(ListenerOptions {
+    let mut follower = TestListener::listening(ListenerOptions {
         fleet,
         ..port.options()
     });
     let announced = Instant::now();
-    port.send(EVERYONE, "imq\ta\tup\t10.0.0.1:1\t0.1");
+    port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t0.1");
     follower.expect(&["+a"]);
     follower.expect(&["-a lapsed"]);
     assert!(announced.elapsed() > Duration::from_millis(150));
@@ -43,23 +43,23 @@ fn removes_a_broker_that_falls_silent() {
 
 #[test]
 fn a_heartbeat_that_waits_to_be_read_has_arrived_in_time() {
-    let port = Port::reserve();
+    let port = TestPort::reserve();
     let fleet = FleetConfig {
         alive_check: Some(Duration::ZERO),
         ..Default::default()
     };
-    let mut follower = Follower::listening(ListenerOptions {
+    let mut follower = TestListener::listening(ListenerOptions {
         fleet,
         ..port.options()
     });
-    port.send(EVERYONE, "imq\ta\tup\t10.0.0.1:1\t0.4");
+    port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t0.4");
     follower.expect(&["+a"]);
 
     // Keeps the network thread from running, as a busy machine would, until the deadline has passed.
     let stall = Stall::begin();
     thread::sleep(Duration::from_millis(600));
-    port.send(EVERYONE, "imq\ta\tup\t10.0.0.1:1\t60");
-    port.send(EVERYONE, up("b", 2));
+    port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t60");
+    port.send(BROADCAST, up("b", 2));
     stall.end();
     follower.expect(&["+b"]);
 }
@@ -67,20 +67,20 @@ fn a_heartbeat_that_waits_to_be_read_has_arrived_in_time() {
 /// With this many trackers, reading takes so long that the port's task has to pause in between.
 #[test]
 fn a_heartbeat_that_waits_behind_many_others_has_arrived_in_time() {
-    let port = Port::reserve();
+    let port = TestPort::reserve();
     let mut followers: Vec<_> = (0..200)
         .map(|ms| {
             let fleet = FleetConfig {
                 alive_check: Some(Duration::from_millis(ms)),
                 ..Default::default()
             };
-            Follower::listening(ListenerOptions {
+            TestListener::listening(ListenerOptions {
                 fleet,
                 ..port.options()
             })
         })
         .collect();
-    port.send(EVERYONE, "imq\ta\tup\t10.0.0.1:1\t0.2");
+    port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t0.2");
     for follower in &mut followers {
         follower.expect(&["+a"]);
     }
@@ -88,10 +88,10 @@ fn a_heartbeat_that_waits_behind_many_others_has_arrived_in_time() {
     let stall = Stall::begin();
     // The smallest receive buffer that is usual has room for them.
     for stranger in 0..400 {
-        port.send(EVERYONE, down(&format!("stranger-{stranger}"), stranger));
+        port.send(BROADCAST, down(&format!("stranger-{stranger}"), stranger));
     }
-    port.send(EVERYONE, "imq\ta\tup\t10.0.0.1:1\t60");
-    port.send(EVERYONE, up("b", 2));
+    port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t60");
+    port.send(BROADCAST, up("b", 2));
     thread::sleep(Duration::from_millis(500));
     stall.end();
     for follower in &mut followers {
@@ -101,47 +101,47 @@ fn a_heartbeat_that_waits_behind_many_others_has_arrived_in_time() {
 
 #[test]
 fn says_where_it_listens() {
-    let port = Port::reserve();
-    let follower = Follower::listening(port.options());
+    let port = TestPort::reserve();
+    let follower = TestListener::listening(port.options());
     let address = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port.number);
     assert_eq!(follower.listener.local_addr(), Some(address));
 }
 
 #[test]
 fn equal_options_share_a_fleet_and_its_brokers() {
-    let port = Port::reserve();
-    let mut first = Follower::listening(port.options());
-    port.send(EVERYONE, up("a", 1));
+    let port = TestPort::reserve();
+    let mut first = TestListener::listening(port.options());
+    port.send(BROADCAST, up("a", 1));
     first.expect(&["+a"]);
 
-    let mut second = Follower::listening(port.options());
+    let mut second = TestListener::listening(port.options());
     second.expect_known(&["+a"]);
     assert_eq!(second.listener.stats().fleet.ups, 1);
 
     drop(first);
-    port.send(EVERYONE, down("a", 1));
+    port.send(BROADCAST, down("a", 1));
     second.expect(&["-a leaving"]);
 }
 
 #[test]
 fn different_options_share_the_socket() {
-    let port = Port::reserve();
-    let mut first = Follower::listening(port.options());
+    let port = TestPort::reserve();
+    let mut first = TestListener::listening(port.options());
     let fleet = FleetConfig {
         max_servers: 1,
         ..Default::default()
     };
-    let mut second = Follower::listening(ListenerOptions {
+    let mut second = TestListener::listening(ListenerOptions {
         fleet,
         ..port.options()
     });
 
     // A unicast datagram reaches one socket only.
-    port.send(ONE, up("a", 1));
+    port.send(UNICAST, up("a", 1));
     first.expect(&["+a"]);
     second.expect(&["+a"]);
 
-    port.send(ONE, up("b", 2));
+    port.send(UNICAST, up("b", 2));
     first.expect(&["+b"]);
     let notice = second.notice(NoticeCode::FleetFull);
     assert!(notice.to_string().contains("maxServers"));
@@ -149,27 +149,27 @@ fn different_options_share_the_socket() {
 
 #[test]
 fn a_directed_address_hears_its_network_only() {
-    let port = Port::reserve();
-    let mut everywhere = Follower::listening(port.options());
+    let port = TestPort::reserve();
+    let mut everywhere = TestListener::listening(port.options());
     let directed = |address| ListenerOptions {
         address,
         ..port.options()
     };
-    let mut loopback = Follower::listening(directed(EVERYONE));
-    let mut foreign = Follower::start(directed(Ipv4Addr::new(198, 51, 100, 255)));
+    let mut loopback = TestListener::listening(directed(BROADCAST));
+    let mut foreign = TestListener::start(directed(Ipv4Addr::new(198, 51, 100, 255)));
     let notice = foreign.notice(NoticeCode::InterfaceMissing);
     assert!(
         notice.to_string().contains("127.255.255.255 (lo)"),
         "{notice}"
     );
 
-    port.send(ONE, up("a", 1));
+    port.send(UNICAST, up("a", 1));
     everywhere.expect(&["+a"]);
     loopback.expect(&["+a"]);
 
     // A datagram to the loopback broadcast address can be a copy from another process, so every listener
     // hears it. The last listener hears only this one, so it has ignored the first.
-    port.send(EVERYONE, up("b", 2));
+    port.send(BROADCAST, up("b", 2));
     everywhere.expect(&["+b"]);
     loopback.expect(&["+b"]);
     foreign.expect(&["+b"]);
@@ -183,7 +183,7 @@ fn waits_for_a_port_that_another_program_does_not_share() {
         port,
         ..Default::default()
     };
-    let mut follower = Follower::start(options.clone());
+    let mut follower = TestListener::start(options.clone());
     let notice = follower.notice(NoticeCode::BindFailed);
     assert!(
         notice
@@ -198,30 +198,30 @@ fn waits_for_a_port_that_another_program_does_not_share() {
     assert_eq!(follower.listener.local_addr(), None);
 
     // A later listener gets the notice, too.
-    let mut second = Follower::start(options);
+    let mut second = TestListener::start(options);
     second.notice(NoticeCode::BindFailed);
 
     drop(exclusive);
     follower.notice(NoticeCode::Listening);
     second.notice(NoticeCode::Listening);
     sender()
-        .send_to(up("a", 1).as_bytes(), (EVERYONE, port))
+        .send_to(up("a", 1).as_bytes(), (BROADCAST, port))
         .unwrap();
     follower.expect(&["+a"]);
 }
 
 #[test]
 fn heartbeats_do_not_call_the_waker() {
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
-    port.send(EVERYONE, up("a", 1));
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
+    port.send(BROADCAST, up("a", 1));
     follower.expect(&["+a"]);
 
     let before = follower.wakes.count();
     for _ in 0..1000 {
-        port.send(EVERYONE, up("a", 1));
+        port.send(BROADCAST, up("a", 1));
     }
-    port.send(EVERYONE, down("a", 1));
+    port.send(BROADCAST, down("a", 1));
     follower.expect(&["-a leaving"]);
     assert_eq!(follower.wakes.count(), before + 1);
 
@@ -235,35 +235,35 @@ fn heartbeats_do_not_call_the_waker() {
 
 #[test]
 fn names_the_sender_of_other_datagrams_once() {
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
     let before = follower.wakes.count();
     for junk in ["", "junk", "a\tb\tup\tc:1\t"] {
-        port.send(EVERYONE, junk);
+        port.send(BROADCAST, junk);
     }
     let notice = follower.notice(NoticeCode::Unreadable);
-    port.send(EVERYONE, up("a", 1));
+    port.send(BROADCAST, up("a", 1));
     follower.expect(&["+a"]);
     assert!(follower.wakes.count() <= before + 2);
 
     let stats = follower.listener.stats();
     assert_eq!(stats.fleet.rejected.iter().sum::<u64>(), 3);
-    assert_eq!(stats.rejected_from.unwrap().ip(), ONE);
+    assert_eq!(stats.rejected_from.unwrap().ip(), UNICAST);
     assert!(notice.to_string().contains("127.0.0.1:"), "{notice}");
 }
 
 #[test]
 fn one_wake_stands_for_many_changes() {
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
-    let mut other = Follower::listening(port.options());
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
+    let mut other = TestListener::listening(port.options());
     let before = follower.wakes.count();
-    port.send(EVERYONE, up("first", 1));
+    port.send(BROADCAST, up("first", 1));
     for number in 2..=100 {
-        port.send(EVERYONE, up("passing", number));
-        port.send(EVERYONE, down("passing", number));
+        port.send(BROADCAST, up("passing", number));
+        port.send(BROADCAST, down("passing", number));
     }
-    port.send(EVERYONE, up("last", 101));
+    port.send(BROADCAST, up("last", 101));
     other.until("+last");
     assert_eq!(follower.wakes.count(), before + 1);
     follower.expect(&["+first", "+last"]);
@@ -271,20 +271,20 @@ fn one_wake_stands_for_many_changes() {
 
 #[test]
 fn the_longest_datagram_is_read_whole() {
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
     let mut datagram = up("a", 1) + "\tplain\t";
     datagram.extend(std::iter::repeat_n('x', 65_507 - datagram.len()));
-    port.send(ONE, &datagram);
+    port.send(UNICAST, &datagram);
     follower.expect(&["+a"]);
 }
 
 #[test]
 fn joined_datagrams_are_separated() {
     const COUNT: u16 = 40;
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
-    let socket = UdpSocket::bind((ONE, 0)).unwrap();
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
+    let socket = UdpSocket::bind((UNICAST, 0)).unwrap();
     let state = UdpSocketState::new(UdpSockRef::from(&socket)).unwrap();
     assert!(
         state.max_gso_segments() >= usize::from(COUNT),
@@ -297,7 +297,7 @@ fn joined_datagrams_are_separated() {
         .collect();
     let bytes = datagrams.concat();
     let transmit = Transmit {
-        destination: (ONE, port.number).into(),
+        destination: (UNICAST, port.number).into(),
         ecn: None,
         contents: bytes.as_bytes(),
         segment_size: Some(datagrams[0].len()),
@@ -314,14 +314,14 @@ fn joined_datagrams_are_separated() {
 
 #[test]
 fn a_dropped_listener_is_not_called() {
-    let port = Port::reserve();
-    let Follower {
+    let port = TestPort::reserve();
+    let TestListener {
         listener, wakes, ..
-    } = Follower::listening(port.options());
-    let mut other = Follower::listening(port.options());
+    } = TestListener::listening(port.options());
+    let mut other = TestListener::listening(port.options());
     drop(listener);
     let before = wakes.count();
-    port.send(EVERYONE, up("a", 1));
+    port.send(BROADCAST, up("a", 1));
     other.until("+a");
     assert_eq!(wakes.count(), before);
 }

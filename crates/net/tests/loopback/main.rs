@@ -1,5 +1,5 @@
 //! The crate on real sockets. All traffic stays on the loopback interface. Tests wait for events, and fail
-//! if an event does not come within `PATIENCE`.
+//! if an event does not come within `TIMEOUT`.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 

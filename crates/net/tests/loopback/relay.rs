@@ -9,18 +9,18 @@ use std::time::{Duration, Instant};
 use imqueue_udp_net::{Listener, ListenerOptions, NoticeCode};
 
 use crate::common::{
-    EVERYONE, Follower, ONE, PATIENCE, Port, QUIET, Speaker, Wakes, describe, down, hear, process,
-    up,
+    BROADCAST, QUIET, TIMEOUT, TestAnnouncer, TestListener, TestPort, UNICAST, Wakes, describe,
+    down, process, receive, up,
 };
 
 #[test]
 fn a_unicast_announcer_is_heard_by_every_process() {
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
     let mut processes = [(); 3].map(|()| OtherProcess::start(&port));
 
     // The system gives each of these datagrams to one of the four.
-    let speaker = Speaker::start("a", &[format!("127.0.0.1:{}", port.number)]);
+    let speaker = TestAnnouncer::start("a", &[format!("127.0.0.1:{}", port.number)]);
     follower.expect(&["+a"]);
     processes
         .iter_mut()
@@ -35,20 +35,20 @@ fn a_unicast_announcer_is_heard_by_every_process() {
 
 #[test]
 fn each_unicast_datagram_is_relayed_once() {
-    let port = Port::reserve();
-    let eavesdropper = port.eavesdrop();
-    let mut follower = Follower::listening(port.options());
+    let port = TestPort::reserve();
+    let sniffer = port.sniff();
+    let mut follower = TestListener::listening(port.options());
     for number in 1..=50 {
         let datagram = up(&format!("{number}"), number);
-        port.send(ONE, &datagram);
-        assert_eq!(hear(&eavesdropper), datagram);
+        port.send(UNICAST, &datagram);
+        assert_eq!(receive(&sniffer), datagram);
     }
-    port.send(ONE, down("50", 50));
-    assert_eq!(hear(&eavesdropper), down("50", 50));
+    port.send(UNICAST, down("50", 50));
+    assert_eq!(receive(&sniffer), down("50", 50));
 
     // All copies have come back by now. None of them was relayed again: the next datagram is `last`.
-    port.send(EVERYONE, up("last", 51));
-    assert_eq!(hear(&eavesdropper), up("last", 51));
+    port.send(BROADCAST, up("last", 51));
+    assert_eq!(receive(&sniffer), up("last", 51));
     follower.until("+last");
     let stats = follower.listener.stats();
     assert_eq!(
@@ -60,54 +60,54 @@ fn each_unicast_datagram_is_relayed_once() {
 
 #[test]
 fn other_traffic_is_not_relayed() {
-    let port = Port::reserve();
-    let eavesdropper = port.eavesdrop();
-    let mut relaying = Follower::listening(port.options());
-    port.send(ONE, "no announcement");
-    port.send(EVERYONE, up("a", 1));
+    let port = TestPort::reserve();
+    let sniffer = port.sniff();
+    let mut relaying = TestListener::listening(port.options());
+    port.send(UNICAST, "no announcement");
+    port.send(BROADCAST, up("a", 1));
     relaying.expect(&["+a"]);
-    assert_eq!(hear(&eavesdropper), up("a", 1));
+    assert_eq!(receive(&sniffer), up("a", 1));
     assert_eq!(relaying.listener.stats().relayed, 0);
 
     // Waits to show that nothing comes.
-    eavesdropper.set_read_timeout(Some(QUIET)).unwrap();
-    assert!(eavesdropper.recv(&mut [0; 16]).is_err());
+    sniffer.set_read_timeout(Some(QUIET)).unwrap();
+    assert!(sniffer.recv(&mut [0; 16]).is_err());
 }
 
 #[test]
 #[cfg(target_os = "linux")]
 fn nothing_is_relayed_until_another_socket_listens() {
-    let port = Port::reserve();
-    let mut follower = Follower::listening(port.options());
+    let port = TestPort::reserve();
+    let mut follower = TestListener::listening(port.options());
     for number in 1..=50 {
-        port.send(ONE, up(&format!("{number}"), number));
+        port.send(UNICAST, up(&format!("{number}"), number));
         follower.expect(&[&format!("+{number}")]);
     }
     assert_eq!(follower.listener.stats().relayed, 0);
 
-    let eavesdropper = port.eavesdrop();
-    let deadline = Instant::now() + PATIENCE;
+    let sniffer = port.sniff();
+    let deadline = Instant::now() + TIMEOUT;
     while follower.listener.stats().relayed == 0 {
         assert!(Instant::now() < deadline, "another socket listens now");
-        port.send(ONE, up("1", 1));
+        port.send(UNICAST, up("1", 1));
         thread::sleep(Duration::from_millis(20));
     }
-    assert_eq!(hear(&eavesdropper), up("1", 1));
+    assert_eq!(receive(&sniffer), up("1", 1));
 }
 
 #[test]
 fn the_relay_can_be_turned_off() {
-    let port = Port::reserve();
-    let eavesdropper = port.eavesdrop();
-    let mut follower = Follower::listening(ListenerOptions {
+    let port = TestPort::reserve();
+    let sniffer = port.sniff();
+    let mut follower = TestListener::listening(ListenerOptions {
         relay: false,
         ..port.options()
     });
-    port.send(ONE, up("a", 1));
+    port.send(UNICAST, up("a", 1));
     follower.expect(&["+a"]);
-    port.send(EVERYONE, up("b", 2));
+    port.send(BROADCAST, up("b", 2));
     follower.expect(&["+b"]);
-    assert_eq!(hear(&eavesdropper), up("b", 2));
+    assert_eq!(receive(&sniffer), up("b", 2));
     assert_eq!(follower.listener.stats().relayed, 0);
 }
 
@@ -122,7 +122,7 @@ struct OtherProcess {
 const VARIABLE: &str = "IMQ_NET_TEST_PORT";
 
 impl OtherProcess {
-    fn start(port: &Port) -> Self {
+    fn start(port: &TestPort) -> Self {
         let mut child = process("relay::other_process")
             .env(VARIABLE, port.number.to_string())
             .stdin(Stdio::piped())

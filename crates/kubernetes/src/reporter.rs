@@ -8,15 +8,15 @@ use imqueue_udp_net::Level;
 use tokio::time::Instant;
 
 use crate::event::PodsEvent;
-use crate::failure::{Cause, Failure, excerpt};
-use crate::roster::Roster;
+use crate::failure::{Failure, FailureKind, excerpt};
+use crate::store::Store;
 
 /// Remembers what was logged.
 #[derive(Debug, Default)]
-pub(crate) struct Report {
+pub(crate) struct Reporter {
     /// When each cause was logged in the last minute.
-    logged: HashMap<Cause, Instant>,
-    trouble: Option<Trouble>,
+    logged: HashMap<FailureKind, Instant>,
+    outage: Option<Outage>,
     /// Since when the API answers that the request is not allowed.
     refused_since: Option<Instant>,
     /// Whether pods were ever found.
@@ -27,7 +27,7 @@ pub(crate) struct Report {
 
 /// A time without known pods, or without the API.
 #[derive(Debug)]
-struct Trouble {
+struct Outage {
     since: Instant,
     is_logged: bool,
     /// Whether the API has failed. Otherwise it has answered that there are no pods.
@@ -35,24 +35,24 @@ struct Trouble {
 }
 
 /// How long there is no other line for a cause.
-const REMINDER: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long a refusal lasts before it is logged. An API server that has just started refuses requests that
 /// it allows a moment later.
-pub(crate) const LASTING: Duration = Duration::from_secs(10);
+pub(crate) const FORBIDDEN_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// How many characters of a reason are logged. It can contain any text of the API.
 const MAX_REASON: usize = 500;
 
-impl Report {
+impl Reporter {
     /// The API has failed, or has no pods.
     pub(crate) fn failed(
         &mut self,
         now: Instant,
         failure: &Failure,
-        roster: &Roster,
+        store: &Store,
     ) -> Option<PodsEvent> {
-        let trouble = self.trouble.get_or_insert(Trouble {
+        let outage = self.outage.get_or_insert(Outage {
             since: now,
             is_logged: false,
             api_failed: false,
@@ -61,24 +61,28 @@ impl Report {
             Failure::Forbidden { .. } => self.refused_since.or(Some(now)),
             _ => None,
         };
-        if self.has_worked && self.refused_since.is_some_and(|at| now < at + LASTING) {
+        if self.has_worked
+            && self
+                .refused_since
+                .is_some_and(|at| now < at + FORBIDDEN_GRACE_PERIOD)
+        {
             return None;
         }
-        self.logged.retain(|_, at| now < *at + REMINDER);
-        if self.logged.contains_key(&failure.cause()) {
+        self.logged.retain(|_, at| now < *at + LOG_INTERVAL);
+        if self.logged.contains_key(&failure.kind()) {
             return None;
         }
-        self.logged.insert(failure.cause(), now);
+        self.logged.insert(failure.kind(), now);
         let has_no_pods = matches!(failure, Failure::Empty(_));
-        trouble.is_logged = true;
-        trouble.api_failed |= !has_no_pods;
+        outage.is_logged = true;
+        outage.api_failed |= !has_no_pods;
         let reason = excerpt(&failure.to_string(), MAX_REASON);
         let reason = reason.trim_end_matches('.');
-        let lasts = match whole_seconds(now - trouble.since) {
+        let lasts = match whole_seconds(now - outage.since) {
             0 => String::new(),
             seconds => format!(" (for {seconds} s)"),
         };
-        let rest = match roster.reported() {
+        let rest = match store.reported() {
             0 if has_no_pods => String::new(),
             0 => ". There is no pod to announce to".into(),
             count if has_no_pods => {
@@ -86,28 +90,28 @@ impl Report {
             }
             count => format!(
                 ". Still announcing to the last known addresses: {count}, confirmed {} s ago",
-                age(now, roster)
+                age(now, store)
             ),
         };
         Some(notice(failure.level(), format!("{reason}{lasts}{rest}")))
     }
 
     /// The API has returned pods, for the first time or again.
-    pub(crate) fn works(&mut self, now: Instant, place: &str, pods: usize) -> Option<PodsEvent> {
-        let trouble = self.trouble.take().filter(|it| it.is_logged);
+    pub(crate) fn works(&mut self, now: Instant, scope: &str, pods: usize) -> Option<PodsEvent> {
+        let outage = self.outage.take().filter(|it| it.is_logged);
         self.refused_since = None;
         let is_first = !mem::replace(&mut self.has_worked, true);
         let pods = match pods {
             1 => "1 pod".to_owned(),
             count => format!("{count} pods"),
         };
-        let text = match trouble {
+        let text = match outage {
             None if !is_first => return None,
-            Some(trouble) if !is_first && trouble.api_failed => {
-                let seconds = whole_seconds(now - trouble.since);
-                format!("Kubernetes API works again after {seconds} s: {pods} in {place}")
+            Some(outage) if !is_first && outage.api_failed => {
+                let seconds = whole_seconds(now - outage.since);
+                format!("Kubernetes API works again after {seconds} s: {pods} in {scope}")
             }
-            _ => format!("found {pods} in {place}"),
+            _ => format!("found {pods} in {scope}"),
         };
         Some(notice(Level::Info, text))
     }
@@ -127,28 +131,28 @@ impl Report {
     }
 
     /// Pods may be watched.
-    pub(crate) fn watches(&mut self, place: &str) -> Option<PodsEvent> {
+    pub(crate) fn watches(&mut self, scope: &str) -> Option<PodsEvent> {
         if !self.polls {
             return None;
         }
         self.polls = false;
-        let text = format!("the pods in {place} may be watched now");
+        let text = format!("the pods in {scope} may be watched now");
         Some(notice(Level::Info, text))
     }
 
     /// The addresses are older than `max_age`.
-    pub(crate) fn expired(now: Instant, roster: &Roster) -> PodsEvent {
+    pub(crate) fn expired(now: Instant, store: &Store) -> PodsEvent {
         let text = format!(
             "stopped announcing to all pods: the Kubernetes API has not confirmed any for {} s",
-            age(now, roster)
+            age(now, store)
         );
         notice(Level::Warn, text)
     }
 }
 
 /// How many seconds ago the API last confirmed the pods.
-fn age(now: Instant, roster: &Roster) -> u64 {
-    whole_seconds(roster.confirmed().map_or(Duration::ZERO, |at| now - at))
+fn age(now: Instant, store: &Store) -> u64 {
+    whole_seconds(store.confirmed().map_or(Duration::ZERO, |at| now - at))
 }
 
 fn whole_seconds(duration: Duration) -> u64 {
@@ -175,15 +179,15 @@ mod tests {
         Failure::status(code, "so it is".into(), None)
     }
 
-    fn roster(now: Instant) -> Roster {
-        let mut roster = Roster::new(None);
-        roster.replace(vec![Pod {
+    fn store(now: Instant) -> Store {
+        let mut store = Store::new(None);
+        store.replace(vec![Pod {
             name: "a".into(),
             addresses: vec!["10.0.0.1".parse().unwrap()],
         }]);
-        roster.confirm(now);
-        roster.report(now, true);
-        roster
+        store.confirm(now);
+        store.report(now, true);
+        store
     }
 
     fn text(event: Option<PodsEvent>) -> String {
@@ -196,8 +200,8 @@ mod tests {
     #[test]
     fn a_cause_is_logged_once_a_minute() {
         let now = Instant::now();
-        let (mut report, roster) = (Report::default(), roster(now));
-        let line = text(report.failed(now + SECOND * 3, &unreachable(), &roster));
+        let (mut reporter, store) = (Reporter::default(), store(now));
+        let line = text(reporter.failed(now + SECOND * 3, &unreachable(), &store));
         assert!(
             line.starts_with("the Kubernetes API cannot be reached: refused. "),
             "{line}"
@@ -206,11 +210,11 @@ mod tests {
 
         for after in 4..63 {
             assert_eq!(
-                report.failed(now + SECOND * after, &unreachable(), &roster),
+                reporter.failed(now + SECOND * after, &unreachable(), &store),
                 None
             );
         }
-        let line = text(report.failed(now + SECOND * 63, &unreachable(), &roster));
+        let line = text(reporter.failed(now + SECOND * 63, &unreachable(), &store));
         assert!(line.contains("refused (for 60 s). "), "{line}");
     }
 
@@ -218,7 +222,7 @@ mod tests {
     fn a_long_answer_of_the_api_is_one_short_line() {
         let now = Instant::now();
         let failure = Failure::status(500, "no\nway\n".repeat(1000), None);
-        let line = text(Report::default().failed(now, &failure, &Roster::new(None)));
+        let line = text(Reporter::default().failed(now, &failure, &Store::new(None)));
         assert!(
             line.starts_with("the Kubernetes API answers 500: no way no way"),
             "{line}"
@@ -232,34 +236,34 @@ mod tests {
     #[test]
     fn each_cause_has_a_line_of_its_own() {
         let now = Instant::now();
-        let (mut report, roster) = (Report::default(), Roster::new(None));
+        let (mut reporter, store) = (Reporter::default(), Store::new(None));
         for failure in [unreachable(), status(500), status(503), status(410)] {
-            let line = text(report.failed(now, &failure, &roster));
+            let line = text(reporter.failed(now, &failure, &store));
             assert!(line.ends_with(". There is no pod to announce to"), "{line}");
-            assert_eq!(report.failed(now, &failure, &roster), None);
+            assert_eq!(reporter.failed(now, &failure, &store), None);
         }
     }
 
     #[test]
     fn only_the_end_of_a_logged_failure_is_logged() {
         let now = Instant::now();
-        let (mut report, roster) = (Report::default(), roster(now));
-        let first = text(report.works(now, "namespace prod", 2));
+        let (mut reporter, store) = (Reporter::default(), store(now));
+        let first = text(reporter.works(now, "namespace prod", 2));
         assert_eq!(first, "found 2 pods in namespace prod");
-        assert_eq!(report.works(now, "namespace prod", 3), None);
+        assert_eq!(reporter.works(now, "namespace prod", 3), None);
 
-        assert!(report.failed(now, &unreachable(), &roster).is_some());
-        let again = text(report.works(now + SECOND * 9, "namespace prod", 3));
+        assert!(reporter.failed(now, &unreachable(), &store).is_some());
+        let again = text(reporter.works(now + SECOND * 9, "namespace prod", 3));
         assert_eq!(
             again,
             "Kubernetes API works again after 9 s: 3 pods in namespace prod"
         );
         // This failure is not logged, and so its end is not logged, either.
         assert_eq!(
-            report.failed(now + SECOND * 10, &unreachable(), &roster),
+            reporter.failed(now + SECOND * 10, &unreachable(), &store),
             None
         );
-        assert_eq!(report.works(now + SECOND * 11, "namespace prod", 3), None);
+        assert_eq!(reporter.works(now + SECOND * 11, "namespace prod", 3), None);
     }
 
     #[test]
@@ -269,15 +273,15 @@ mod tests {
             namespace: "prod".into(),
             message: "no".into(),
         };
-        let mut report = Report::default();
-        assert_eq!(report.watches("namespace prod"), None);
-        let line = text(report.polls(&refusal, SECOND * 5));
+        let mut reporter = Reporter::default();
+        assert_eq!(reporter.watches("namespace prod"), None);
+        let line = text(reporter.polls(&refusal, SECOND * 5));
         let start = "the service account may not watch pods in namespace prod";
         assert!(line.starts_with(start), "{line}");
         assert!(line.contains("listed every 5s"), "{line}");
-        assert_eq!(report.polls(&refusal, SECOND * 5), None);
-        assert!(report.watches("namespace prod").is_some());
-        assert_eq!(report.watches("namespace prod"), None);
+        assert_eq!(reporter.polls(&refusal, SECOND * 5), None);
+        assert!(reporter.watches("namespace prod").is_some());
+        assert_eq!(reporter.watches("namespace prod"), None);
     }
 
     #[test]
@@ -288,7 +292,7 @@ mod tests {
             message: "pods is forbidden".into(),
         };
         let now = Instant::now();
-        let event = Report::default().failed(now, &refusal, &Roster::new(None));
+        let event = Reporter::default().failed(now, &refusal, &Store::new(None));
         let Some(PodsEvent::Notice { level, message }) = event else {
             panic!("nothing was logged");
         };

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::pod::{Change, Pod};
+use crate::pod::{Pod, PodChange};
 
 /// The pods as the API last described them, and the addresses that were reported.
 #[derive(Debug)]
-pub(crate) struct Roster {
+pub(crate) struct Store {
     /// The addresses of each pod that has any, by its name.
     pods: BTreeMap<Box<str>, Vec<IpAddr>>,
     reported: Vec<IpAddr>,
@@ -29,12 +29,12 @@ pub(crate) struct Roster {
 
 /// How long to keep the last addresses when the API says that there are no pods. This may be a mistake. But
 /// later, other pods can get the addresses of deleted ones.
-const KEPT_WHEN_EMPTY: Duration = Duration::from_secs(60);
+const EMPTY_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// The shortest time between two reports: a rollout changes hundreds of pods at a time.
-const GATHER: Duration = Duration::from_millis(50);
+const COALESCE_WINDOW: Duration = Duration::from_millis(50);
 
-impl Roster {
+impl Store {
     pub(crate) const fn new(max_age: Option<Duration>) -> Self {
         Self {
             pods: BTreeMap::new(),
@@ -51,17 +51,17 @@ impl Roster {
     pub(crate) fn replace(&mut self, pods: Vec<Pod>) {
         self.pods.clear();
         for pod in pods {
-            self.apply(Change::Is(pod));
+            self.apply(PodChange::Applied(pod));
         }
         self.changed = true;
     }
 
-    pub(crate) fn apply(&mut self, change: Change) {
+    pub(crate) fn apply(&mut self, change: PodChange) {
         match change {
-            Change::Is(pod) if !pod.addresses.is_empty() => {
+            PodChange::Applied(pod) if !pod.addresses.is_empty() => {
                 self.pods.insert(pod.name, pod.addresses);
             }
-            Change::Is(Pod { name, .. }) | Change::Gone(name) => {
+            PodChange::Applied(Pod { name, .. }) | PodChange::Deleted(name) => {
                 self.pods.remove(&name);
             }
         }
@@ -89,7 +89,7 @@ impl Roster {
     /// Whether the API has said for long enough that there are no pods.
     fn is_empty(&self, now: Instant) -> bool {
         self.empty_since
-            .is_some_and(|since| now - since >= KEPT_WHEN_EMPTY)
+            .is_some_and(|since| now - since >= EMPTY_GRACE_PERIOD)
     }
 
     /// Reports all addresses again after the next list.
@@ -126,7 +126,7 @@ impl Roster {
             let is_sure = !addresses.is_empty() || self.is_empty(now);
             if is_sure && (addresses != self.reported || self.must_repeat) {
                 self.must_repeat = false;
-                self.next_report = Some(now + GATHER);
+                self.next_report = Some(now + COALESCE_WINDOW);
                 self.reported.clone_from(&addresses);
                 return Some(addresses);
             }
@@ -179,114 +179,116 @@ mod tests {
 
     #[test]
     fn addresses_are_reported_sorted_and_once() {
-        let (mut roster, now) = (Roster::new(None), Instant::now());
-        roster.replace(vec![
+        let (mut store, now) = (Store::new(None), Instant::now());
+        store.replace(vec![
             pod("c", &["fd00::1", "10.0.0.3"]),
             pod("b", &["10.0.0.2"]),
             pod("a", &["10.0.0.2"]),
             pod("pending", &[]),
         ]);
-        let reported = texts(roster.report(now, true));
+        let reported = texts(store.report(now, true));
         assert_eq!(reported, addresses(["10.0.0.2", "10.0.0.3", "fd00::1"]));
 
         // The address is still that of the other pod.
-        roster.apply(Change::Gone("a".into()));
-        assert_eq!(roster.report(now + SECOND, true), None);
-        roster.apply(Change::Is(pod("b", &[])));
-        let reported = texts(roster.report(now + SECOND, true));
+        store.apply(PodChange::Deleted("a".into()));
+        assert_eq!(store.report(now + SECOND, true), None);
+        store.apply(PodChange::Applied(pod("b", &[])));
+        let reported = texts(store.report(now + SECOND, true));
         assert_eq!(reported, addresses(["10.0.0.3", "fd00::1"]));
-        assert_eq!(roster.reported(), 2);
+        assert_eq!(store.reported(), 2);
     }
 
     #[test]
     fn the_last_addresses_stay_for_a_minute_when_there_are_no_pods() {
-        let (mut roster, now) = (Roster::new(None), Instant::now());
-        roster.replace(vec![pod("a", &["10.0.0.1"])]);
-        assert!(roster.report(now, true).is_some());
+        let (mut store, now) = (Store::new(None), Instant::now());
+        store.replace(vec![pod("a", &["10.0.0.1"])]);
+        assert!(store.report(now, true).is_some());
 
-        roster.replace(vec![]);
-        assert_eq!(roster.report(now + SECOND, true), None);
-        assert_eq!((roster.reported(), roster.len()), (1, 0));
+        store.replace(vec![]);
+        assert_eq!(store.report(now + SECOND, true), None);
+        assert_eq!((store.reported(), store.len()), (1, 0));
         // A new pod replaces the deleted one at once.
-        roster.apply(Change::Is(pod("b", &["10.0.0.2"])));
+        store.apply(PodChange::Applied(pod("b", &["10.0.0.2"])));
         assert_eq!(
-            texts(roster.report(now + SECOND, true)),
+            texts(store.report(now + SECOND, true)),
             addresses(["10.0.0.2"])
         );
 
-        roster.apply(Change::Gone("b".into()));
+        store.apply(PodChange::Deleted("b".into()));
         let mut report = |seconds| {
             let now = now + SECOND * seconds;
-            roster.confirm(now);
-            texts(roster.report(now, true))
+            store.confirm(now);
+            texts(store.report(now, true))
         };
         assert_eq!([report(10), report(69)], [None, None]);
         assert_eq!(report(70), addresses([]));
         assert_eq!(report(80), None);
 
         // The minute begins again after the API has failed.
-        roster.replace(vec![pod("a", &["10.0.0.1"])]);
-        assert!(roster.report(now + SECOND * 90, true).is_some());
-        roster.replace(vec![]);
-        roster.confirm(now + SECOND * 100);
-        roster.api_failed();
-        roster.confirm(now + SECOND * 200);
-        assert_eq!(roster.report(now + SECOND * 200, true), None);
+        store.replace(vec![pod("a", &["10.0.0.1"])]);
+        assert!(store.report(now + SECOND * 90, true).is_some());
+        store.replace(vec![]);
+        store.confirm(now + SECOND * 100);
+        store.api_failed();
+        store.confirm(now + SECOND * 200);
+        assert_eq!(store.report(now + SECOND * 200, true), None);
     }
 
     #[test]
     fn changes_are_gathered_after_the_first() {
-        let (mut roster, now) = (Roster::new(None), Instant::now());
-        assert_eq!(roster.due(now, true), None);
-        roster.apply(Change::Is(pod("a", &["10.0.0.1"])));
-        assert_eq!(roster.due(now, true), Some(now));
-        assert!(roster.report(now, true).is_some());
-        assert_eq!(roster.due(now, true), None);
+        let (mut store, now) = (Store::new(None), Instant::now());
+        assert_eq!(store.due(now, true), None);
+        store.apply(PodChange::Applied(pod("a", &["10.0.0.1"])));
+        assert_eq!(store.due(now, true), Some(now));
+        assert!(store.report(now, true).is_some());
+        assert_eq!(store.due(now, true), None);
 
-        roster.apply(Change::Is(pod("b", &["10.0.0.2"])));
-        roster.apply(Change::Is(pod("c", &["10.0.0.3"])));
-        assert_eq!(roster.due(now, true), Some(now + GATHER));
-        assert_eq!(roster.report(now + GATHER / 2, true), None);
+        store.apply(PodChange::Applied(pod("b", &["10.0.0.2"])));
+        store.apply(PodChange::Applied(pod("c", &["10.0.0.3"])));
+        assert_eq!(store.due(now, true), Some(now + COALESCE_WINDOW));
+        assert_eq!(store.report(now + COALESCE_WINDOW / 2, true), None);
         assert_eq!(
-            roster.report(now + GATHER, true).map(|all| all.len()),
+            store
+                .report(now + COALESCE_WINDOW, true)
+                .map(|all| all.len()),
             Some(3)
         );
     }
 
     #[test]
     fn addresses_are_repeated_if_a_report_may_be_lost() {
-        let (mut roster, now) = (Roster::new(None), Instant::now());
-        roster.replace(vec![pod("a", &["10.0.0.1"])]);
-        assert!(roster.report(now, true).is_some());
-        roster.repeat();
-        assert_eq!(roster.report(now + SECOND, true), None);
-        roster.replace(vec![pod("a", &["10.0.0.1"])]);
+        let (mut store, now) = (Store::new(None), Instant::now());
+        store.replace(vec![pod("a", &["10.0.0.1"])]);
+        assert!(store.report(now, true).is_some());
+        store.repeat();
+        assert_eq!(store.report(now + SECOND, true), None);
+        store.replace(vec![pod("a", &["10.0.0.1"])]);
         assert_eq!(
-            texts(roster.report(now + SECOND, true)),
+            texts(store.report(now + SECOND, true)),
             addresses(["10.0.0.1"])
         );
-        roster.replace(vec![pod("a", &["10.0.0.1"])]);
-        assert_eq!(roster.report(now + SECOND * 2, true), None);
+        store.replace(vec![pod("a", &["10.0.0.1"])]);
+        assert_eq!(store.report(now + SECOND * 2, true), None);
     }
 
     #[test]
     fn old_addresses_are_dropped_and_reported_again() {
-        let (mut roster, now) = (Roster::new(Some(SECOND * 10)), Instant::now());
-        roster.replace(vec![pod("a", &["10.0.0.1"])]);
-        roster.confirm(now);
-        assert!(roster.report(now, true).is_some());
+        let (mut store, now) = (Store::new(Some(SECOND * 10)), Instant::now());
+        store.replace(vec![pod("a", &["10.0.0.1"])]);
+        store.confirm(now);
+        assert!(store.report(now, true).is_some());
 
         // Not while the API works.
-        assert_eq!(roster.due(now, true), None);
-        assert_eq!(roster.report(now + SECOND * 60, true), None);
-        assert_eq!(roster.due(now, false), Some(now + SECOND * 10));
-        assert_eq!(roster.report(now + SECOND * 9, false), None);
-        assert_eq!(roster.report(now + SECOND * 10, false), Some(vec![]));
-        assert_eq!((roster.due(now, false), roster.reported()), (None, 0));
+        assert_eq!(store.due(now, true), None);
+        assert_eq!(store.report(now + SECOND * 60, true), None);
+        assert_eq!(store.due(now, false), Some(now + SECOND * 10));
+        assert_eq!(store.report(now + SECOND * 9, false), None);
+        assert_eq!(store.report(now + SECOND * 10, false), Some(vec![]));
+        assert_eq!((store.due(now, false), store.reported()), (None, 0));
 
-        roster.confirm(now + SECOND * 60);
+        store.confirm(now + SECOND * 60);
         assert_eq!(
-            texts(roster.report(now + SECOND * 60, true)),
+            texts(store.report(now + SECOND * 60, true)),
             addresses(["10.0.0.1"])
         );
     }

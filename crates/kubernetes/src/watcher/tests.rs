@@ -8,7 +8,7 @@ use self::script::*;
 use super::*;
 use crate::failure::Verb;
 use crate::options::PodsOptions;
-use crate::pod::Change;
+use crate::pod::PodChange;
 
 #[tokio::test(start_paused = true)]
 async fn lists_then_watches_then_goes_on_where_it_was() {
@@ -18,7 +18,7 @@ async fn lists_then_watches_then_goes_on_where_it_was() {
         Step::Watch(vec![], End::Never),
     ];
     assert_eq!(
-        story(34, PodsOptions::default(), steps).await,
+        scenario(34, PodsOptions::default(), steps).await,
         [
             "0 list",
             "0 [1 2]",
@@ -36,7 +36,7 @@ async fn an_outage_is_followed_by_ever_longer_pauses() {
     steps.push_back(Step::List(Ok(&["1"])));
     steps.push_back(Step::Watch(vec![], End::Never));
     assert_eq!(
-        story(30, PodsOptions::default(), steps).await,
+        scenario(30, PodsOptions::default(), steps).await,
         [
             "0 list",
             "0 the Kubernetes API cannot",
@@ -60,7 +60,7 @@ async fn a_short_retry_after_does_not_shorten_the_pauses() {
     let steps: VecDeque<_> = (0..5)
         .map(|_| Step::List(Err(status(503, Some(1)))))
         .collect();
-    let mut lines = story(8, PodsOptions::default(), steps).await;
+    let mut lines = scenario(8, PodsOptions::default(), steps).await;
     lines.retain(|line| line.ends_with("list"));
     let times = ["0", "1000", "2000", "3000", "5000"];
     assert_eq!(lines, times.map(|time| format!("{time} list")));
@@ -76,7 +76,7 @@ async fn after_an_outage_a_watch_continues_from_its_version() {
         Step::Watch(vec![], End::Never),
     ];
     assert_eq!(
-        story(20, PodsOptions::default(), steps).await,
+        scenario(20, PodsOptions::default(), steps).await,
         [
             "0 list",
             "0 [1]",
@@ -112,7 +112,7 @@ async fn after_an_expired_version_it_lists_at_once_and_logs_nothing() {
         Step::Watch(vec![], End::Never),
     ];
     assert_eq!(
-        story(20, PodsOptions::default(), steps).await,
+        scenario(20, PodsOptions::default(), steps).await,
         [
             "0 list",
             "0 [1]",
@@ -143,7 +143,7 @@ async fn a_version_can_also_expire_during_a_watch() {
         Step::Watch(vec![], End::Never),
     ];
     assert_eq!(
-        story(20, PodsOptions::default(), steps).await,
+        scenario(20, PodsOptions::default(), steps).await,
         [
             "0 list",
             "0 [1]",
@@ -164,7 +164,7 @@ async fn an_api_where_each_version_expires_gets_few_requests() {
         steps.push_back(Step::Refuse(status(410, None)));
     }
     assert_eq!(
-        story(3, PodsOptions::default(), steps).await,
+        scenario(3, PodsOptions::default(), steps).await,
         [
             "0 list",
             "0 [1]",
@@ -182,16 +182,16 @@ async fn an_api_where_each_version_expires_gets_few_requests() {
 
 #[tokio::test(start_paused = true)]
 async fn after_an_unexpected_answer_it_lists_again() {
-    let nonsense = || Failure::Nonsense("<html>".into());
+    let malformed = || Failure::Protocol("<html>".into());
     let steps = [
-        Step::List(Err(nonsense())),
+        Step::List(Err(malformed())),
         Step::List(Ok(&["1"])),
-        Step::Watch(vec![comes(2000, "2", "7")], End::FailsAfter(0, nonsense())),
+        Step::Watch(vec![comes(2000, "2", "7")], End::FailsAfter(0, malformed())),
         Step::List(Ok(&["2"])),
         Step::Watch(vec![], End::Never),
     ];
     assert_eq!(
-        story(20, PodsOptions::default(), steps).await,
+        scenario(20, PodsOptions::default(), steps).await,
         [
             "0 list",
             "0 the Kubernetes API sent",
@@ -212,7 +212,7 @@ async fn watches_that_end_at_once_are_not_begun_at_once() {
     let mut steps = VecDeque::from([Step::List(Ok(&["1"]))]);
     steps.extend((0..5).map(|_| Step::Watch(vec![], End::After(0))));
     assert_eq!(
-        story(3, PodsOptions::default(), steps).await,
+        scenario(3, PodsOptions::default(), steps).await,
         [
             "0 list",
             "0 [1]",
@@ -234,7 +234,7 @@ async fn a_watch_that_hangs_is_replaced() {
         Step::Watch(vec![], End::After(1000)),
     ];
     assert_eq!(
-        story(36, PodsOptions::default(), steps).await,
+        scenario(36, PodsOptions::default(), steps).await,
         [
             "0 list",
             "0 [1]",
@@ -252,13 +252,13 @@ async fn a_watch_that_hangs_is_replaced() {
 async fn if_watching_is_not_allowed_it_lists_and_rarely_tries_again() {
     let list = || Step::List(Ok(&["1"]));
     let mut steps = VecDeque::new();
-    // The pauses are 1, 2, 4 and 8 s, and pods are listed at least every 5 s.
+    // The delays are 1, 2, 4 and 8 s, and pods are listed at least every 5 s.
     for _ in 0..4 {
         steps.extend([list(), Step::Refuse(forbidden(Verb::Watch))]);
     }
     steps.extend([list(), list(), Step::Watch(vec![], End::Never)]);
     assert_eq!(
-        story(30, PodsOptions::default(), steps).await,
+        scenario(30, PodsOptions::default(), steps).await,
         [
             "0 list",
             "0 [1]",
@@ -291,7 +291,7 @@ async fn after_an_outage_it_tries_to_watch_first() {
         Step::Watch(vec![], End::Never),
     ];
     assert_eq!(
-        story(20, PodsOptions::default(), steps).await,
+        scenario(20, PodsOptions::default(), steps).await,
         [
             "0 list",
             "0 [1]",
@@ -315,7 +315,7 @@ async fn a_refusal_is_logged_once_it_lasts() {
         Step::Refuse(forbidden(Verb::Watch)),
     ]);
     steps.extend((0..7).map(|_| Step::List(Err(forbidden(Verb::List)))));
-    let lines = story(15, PodsOptions::default(), steps).await;
+    let lines = scenario(15, PodsOptions::default(), steps).await;
     assert_eq!(lines.last().unwrap(), "14750 the service account may");
     let refusals = lines.iter().filter(|line| line.contains("may"));
     assert_eq!(refusals.count(), 1);
@@ -323,9 +323,9 @@ async fn a_refusal_is_logged_once_it_lasts() {
 
 #[tokio::test(start_paused = true)]
 async fn an_empty_list_keeps_the_last_addresses() {
-    let gone = Event {
+    let gone = WatchUpdate {
         version: "5".into(),
-        change: Some(Change::Gone("1".into())),
+        change: Some(PodChange::Deleted("1".into())),
     };
     let steps = [
         Step::List(Ok(&["1"])),
@@ -334,7 +334,7 @@ async fn an_empty_list_keeps_the_last_addresses() {
         Step::Watch(vec![comes(3000, "2", "9")], End::Never),
     ];
     assert_eq!(
-        story(20, PodsOptions::default(), steps).await,
+        scenario(20, PodsOptions::default(), steps).await,
         [
             "0 list",
             "0 [1]",
@@ -362,7 +362,7 @@ async fn old_addresses_are_dropped_and_reported_again() {
         ..PodsOptions::default()
     };
     assert_eq!(
-        story(25, options, steps).await,
+        scenario(25, options, steps).await,
         [
             "0 list",
             "0 [1]",
@@ -389,8 +389,8 @@ async fn a_rollout_is_reported_in_few_steps() {
     let mut events = vec![comes(1000, "2", "2")];
     events.extend((3..=80).map(|name| comes(1, &name.to_string(), "3")));
     let steps = [Step::List(Ok(&["1"])), Step::Watch(events, End::Never)];
-    let story = story(20, PodsOptions::default(), steps).await;
-    let reports: Vec<_> = story.iter().filter(|line| line.contains('[')).collect();
+    let scenario = scenario(20, PodsOptions::default(), steps).await;
+    let reports: Vec<_> = scenario.iter().filter(|line| line.contains('[')).collect();
     let sizes = reports.iter().map(|line| line.split(' ').count() - 1);
     assert_eq!(sizes.collect::<Vec<_>>(), [1, 2, 51, 80], "{reports:?}");
     assert!(reports[3].starts_with("1100 "), "{reports:?}");
@@ -404,10 +404,10 @@ async fn after_a_panic_all_addresses_are_reported_again() {
         Step::List(Ok(&["1"])),
         Step::Watch(vec![], End::Never),
     ];
-    let (mut follower, log) = follower(&PodsOptions::default(), steps);
-    run_for(2, &mut follower).await;
-    follower.recover("on purpose").await;
-    run_for(2, &mut follower).await;
+    let (mut watcher, log) = watcher(&PodsOptions::default(), steps);
+    run_for(2, &mut watcher).await;
+    watcher.recover("on purpose").await;
+    run_for(2, &mut watcher).await;
     assert_eq!(
         log.lines(),
         [

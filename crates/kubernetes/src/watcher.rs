@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::time::{self, Instant};
 
 use crate::failure::Failure;
-use crate::pod::{Event, Listing};
-use crate::state::{Position, State};
+use crate::pod::{Listing, WatchUpdate};
+use crate::state::{Position, WatchState};
 
 /// Lists and watches pods: the API, or a script in tests.
 pub(crate) trait Source {
@@ -21,23 +21,23 @@ pub(crate) trait Source {
     fn watch(&mut self, version: &str) -> impl Future<Output = Result<Self::Watch, Failure>>;
 
     /// The namespace and labels of the pods, for the log.
-    fn place(&self) -> String;
+    fn scope(&self) -> String;
 }
 
 /// The events of a watch.
 pub(crate) trait Events {
     /// The next event, or `None` at the end of the watch. A canceled call loses no event.
-    fn next(&mut self) -> impl Future<Output = Result<Option<Event>, Failure>>;
+    fn next(&mut self) -> impl Future<Output = Result<Option<WatchUpdate>, Failure>>;
 }
 
 /// Follows the pods of a source.
-pub(crate) struct Follower<S> {
+pub(crate) struct Watcher<S> {
     source: S,
-    state: State,
+    state: WatchState,
 }
 
-impl<S: Source> Follower<S> {
-    pub(crate) const fn new(source: S, state: State) -> Self {
+impl<S: Source> Watcher<S> {
+    pub(crate) const fn new(source: S, state: WatchState) -> Self {
         Self { source, state }
     }
 
@@ -48,8 +48,8 @@ impl<S: Source> Follower<S> {
                 None => self.list().await,
                 Some(position) => self.watch(position).await,
             };
-            let pause = result.unwrap_or_else(|failure| self.state.fail(&failure));
-            self.state.meanwhile(time::sleep(pause)).await;
+            let delay = result.unwrap_or_else(|failure| self.state.fail(&failure));
+            self.state.drive(time::sleep(delay)).await;
         }
     }
 
@@ -58,18 +58,18 @@ impl<S: Source> Follower<S> {
         self.state.recover(panic).await;
     }
 
-    /// Lists all pods. Returns the pause after that.
+    /// Lists all pods. Returns the delay after that.
     async fn list(&mut self) -> Result<Duration, Failure> {
-        let listing = self.state.meanwhile(self.source.list()).await;
-        self.state.place = self.source.place();
+        let listing = self.state.drive(self.source.list()).await;
+        self.state.scope = self.source.scope();
         self.state.listed(listing)
     }
 
-    /// Watches the pods until the watch ends. Returns the pause after that.
+    /// Watches the pods until the watch ends. Returns the delay after that.
     async fn watch(&mut self, position: Position) -> Result<Duration, Failure> {
         let opened = Instant::now();
         let watch = self.source.watch(&position.version);
-        let watch = self.state.meanwhile(watch).await;
+        let watch = self.state.drive(watch).await;
         self.state.position = Some(position);
         let end = match watch {
             Ok(events) => self.read(events, opened).await,
@@ -81,15 +81,15 @@ impl<S: Source> Follower<S> {
     /// Reads all events of a watch.
     async fn read(&mut self, mut events: S::Watch, opened: Instant) -> Result<(), Failure> {
         self.state.opened();
-        let deadline = opened + self.state.watch_limit;
+        let deadline = opened + self.state.watch_timeout;
         loop {
             let next = time::timeout_at(deadline, events.next());
-            match self.state.meanwhile(next).await {
+            match self.state.drive(next).await {
                 Ok(event) => match event? {
                     Some(event) => self.state.take(event),
                     None => return Ok(()),
                 },
-                Err(_) => return Err(Failure::Hanging),
+                Err(_) => return Err(Failure::Stalled),
             }
         }
     }

@@ -15,7 +15,7 @@ use super::subscriber::ListenerStats;
 /// Makes a notice when the first broker is found, when no broker is left, when none is found at all, and
 /// when a broker keeps leaving and returning.
 #[derive(Debug, Default)]
-pub(super) struct Health {
+pub(super) struct Diagnostics {
     /// When the port was bound for the first time.
     listening_since: Option<Instant>,
     /// The last notice about the fleet as a whole.
@@ -25,11 +25,11 @@ pub(super) struct Health {
     empty_at: Option<Instant>,
     last_removed: Option<(Arc<Server>, RemovalReason)>,
     /// Endpoints that a datagram has removed, the latest first.
-    left: VecDeque<Left>,
+    left: VecDeque<Departure>,
 }
 
 #[derive(Debug)]
-struct Left {
+struct Departure {
     host: Arc<str>,
     port: u16,
     /// Who sent the last datagram that removed it.
@@ -39,18 +39,18 @@ struct Left {
 
 /// How long to wait for the first broker before the log says what to check. Brokers announce themselves
 /// once a second.
-const SILENCE: Duration = Duration::from_secs(15);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// `fleetFound` and `fleetEmpty` each come at most once in this time.
-const QUIET: Duration = Duration::from_secs(60);
+const NOTICE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A broker that returns twice in this time causes a warning.
-const FLAPPING: Duration = Duration::from_secs(60);
+const FLAPPING_WINDOW: Duration = Duration::from_secs(60);
 
 /// How many endpoints are remembered. Forged announcements must not fill the memory.
-const MAX_LEFT: usize = 64;
+const MAX_DEPARTURES: usize = 64;
 
-impl Health {
+impl Diagnostics {
     /// The last notice about the fleet as a whole, for a listener that joins.
     pub(super) fn last_notice(&self) -> Option<&Notice> {
         self.last_notice.as_ref()
@@ -69,7 +69,7 @@ impl Health {
                 let left = self.left(server)?;
                 let before = left.returned_at.replace(now)?;
                 let removed_by = left.removed_by;
-                (now.saturating_duration_since(before) < FLAPPING).then(|| {
+                (now.saturating_duration_since(before) < FLAPPING_WINDOW).then(|| {
                     let text = format!(
                         "{} keeps leaving and returning. The announcement that last removed it came from \
                          {}. If that is not the host of the broker, somebody forges announcements: use a \
@@ -87,8 +87,8 @@ impl Health {
                     left.removed_by = removed_by;
                     return None;
                 }
-                self.left.truncate(MAX_LEFT - 1);
-                self.left.push_front(Left {
+                self.left.truncate(MAX_DEPARTURES - 1);
+                self.left.push_front(Departure {
                     host: Arc::clone(&server.host),
                     port: server.port,
                     removed_by,
@@ -115,7 +115,7 @@ impl Health {
     }
 
     /// Finds a broker by its endpoint, since a forged `down` can have any guid.
-    fn left(&mut self, server: &Server) -> Option<&mut Left> {
+    fn left(&mut self, server: &Server) -> Option<&mut Departure> {
         let mut left = self.left.iter_mut();
         left.find(|left| (&left.host, left.port) == (&server.host, server.port))
     }
@@ -123,15 +123,15 @@ impl Health {
     /// When to [`check`](Self::check), if nothing happens before.
     pub(super) fn poll_timeout(&self, fleet: &Fleet) -> Option<Instant> {
         match (self.last_was_found(), fleet.is_empty()) {
-            (None, true) => self.listening_since.map(|since| since + SILENCE),
-            (Some(true), true) => self.empty_at.map(|at| at + QUIET),
-            (None | Some(false), false) => self.found_at.map(|at| at + QUIET),
+            (None, true) => self.listening_since.map(|since| since + DISCOVERY_TIMEOUT),
+            (Some(true), true) => self.empty_at.map(|at| at + NOTICE_INTERVAL),
+            (None | Some(false), false) => self.found_at.map(|at| at + NOTICE_INTERVAL),
             (Some(true), false) | (Some(false), true) => None,
         }
     }
 
     /// Returns a notice if the first broker was found, if no broker is left, or if none was found for
-    /// [`SILENCE`].
+    /// [`DISCOVERY_TIMEOUT`].
     pub(super) fn check(
         &mut self,
         now: Instant,
@@ -195,7 +195,7 @@ fn nothing_heard(port: u16, stats: &ListenerStats, fleet: &FleetCounters) -> Not
         "The options name or maxServers exclude these brokers. See stats().ignored."
     };
     let text = format!(
-        "no broker found on UDP port {port} within {SILENCE:?}. {cause} To find out more, run: npx \
+        "no broker found on UDP port {port} within {DISCOVERY_TIMEOUT:?}. {cause} To find out more, run: npx \
          imqueue-udp-cluster doctor"
     );
     Notice::new(Level::Warn, NoticeCode::NothingHeard, text)
@@ -213,7 +213,7 @@ mod tests {
     struct World {
         start: Instant,
         fleet: Fleet,
-        health: Health,
+        diagnostics: Diagnostics,
     }
 
     impl World {
@@ -221,7 +221,7 @@ mod tests {
             let mut world = Self {
                 start: Instant::now(),
                 fleet: Fleet::new(FleetConfig::default()),
-                health: Health::default(),
+                diagnostics: Diagnostics::default(),
             };
             assert_eq!(world.wait(0), "");
             world
@@ -235,7 +235,7 @@ mod tests {
             let mut events = Vec::new();
             self.fleet
                 .handle_datagram(now, bytes.as_bytes(), source, &mut events);
-            let record = |event| self.health.record(now, event, Some(source));
+            let record = |event| self.diagnostics.record(now, event, Some(source));
             let mut notices: Vec<_> = events.iter().filter_map(record).collect();
             notices.extend(self.check(now));
             let codes: Vec<_> = notices.iter().map(|it| it.code().as_str()).collect();
@@ -250,12 +250,12 @@ mod tests {
 
         fn check(&mut self, now: Instant) -> Option<Notice> {
             let stats = ListenerStats::default();
-            self.health.check(now, &self.fleet, 63_000, &stats)
+            self.diagnostics.check(now, &self.fleet, 63_000, &stats)
         }
 
         /// When the next check is due, in seconds.
         fn timeout(&self) -> Option<u64> {
-            let at = self.health.poll_timeout(&self.fleet)?;
+            let at = self.diagnostics.poll_timeout(&self.fleet)?;
             Some((at - self.start).as_secs())
         }
     }
@@ -337,9 +337,9 @@ mod tests {
         let (now, mut notice) = (world.start, None);
         for _ in 0..2 {
             let removed = Event::Removed(Arc::clone(&server), RemovalReason::Leaving);
-            world.health.record(now, &removed, Some(forger));
+            world.diagnostics.record(now, &removed, Some(forger));
             let added = Event::Added(Arc::clone(&server));
-            notice = world.health.record(now, &added, None);
+            notice = world.diagnostics.record(now, &added, None);
         }
         let text = notice.unwrap().to_string();
         assert!(text.contains("127.0.0.1:9."), "{text}");
@@ -377,16 +377,16 @@ mod tests {
             (server, RemovalReason::Lapsed)
         };
         for _ in 0..3 {
-            let (now, health) = (world.start, &mut world.health);
+            let (now, diagnostics) = (world.start, &mut world.diagnostics);
             let removed = Event::Removed(Arc::clone(&server), reason);
-            assert!(health.record(now, &removed, None).is_none());
+            assert!(diagnostics.record(now, &removed, None).is_none());
             let added = Event::Added(Arc::clone(&server));
-            assert!(health.record(now, &added, None).is_none());
+            assert!(diagnostics.record(now, &added, None).is_none());
         }
         for port in 1..1000 {
             world.hear(1, &format!("n {port} up h:{port} 9"));
             world.hear(1, &format!("n {port} down h:{port}"));
         }
-        assert_eq!(world.health.left.len(), MAX_LEFT);
+        assert_eq!(world.diagnostics.left.len(), MAX_DEPARTURES);
     }
 }

@@ -13,7 +13,7 @@ use crate::state::Snapshot;
 pub(super) enum Step {
     List(Result<&'static [&'static str], Failure>),
     /// Each event comes this many ms after the one before. Then the watch ends or fails.
-    Watch(Vec<(u64, Event)>, End),
+    Watch(Vec<(u64, WatchUpdate)>, End),
     Refuse(Failure),
 }
 
@@ -56,7 +56,7 @@ impl Log {
     }
 }
 
-pub(super) struct ScriptedEvents(VecDeque<(u64, Event)>, End);
+pub(super) struct ScriptedEvents(VecDeque<(u64, WatchUpdate)>, End);
 
 impl Script {
     /// The next step. After the last one, the API does not answer.
@@ -90,13 +90,13 @@ impl Source for Script {
         }
     }
 
-    fn place(&self) -> String {
+    fn scope(&self) -> String {
         "namespace prod".into()
     }
 }
 
 impl Events for ScriptedEvents {
-    async fn next(&mut self) -> Result<Option<Event>, Failure> {
+    async fn next(&mut self) -> Result<Option<WatchUpdate>, Failure> {
         if let Some((after, _)) = self.0.front() {
             time::sleep(Duration::from_millis(*after)).await;
             return Ok(self.0.pop_front().map(|(_, event)| event));
@@ -122,11 +122,11 @@ pub(super) fn pod(name: &str) -> Pod {
     }
 }
 
-pub(super) fn comes(after: u64, name: &str, version: &str) -> (u64, Event) {
-    let change = Some(Change::Is(pod(name)));
+pub(super) fn comes(after: u64, name: &str, version: &str) -> (u64, WatchUpdate) {
+    let change = Some(PodChange::Applied(pod(name)));
     (
         after,
-        Event {
+        WatchUpdate {
             version: version.into(),
             change,
         },
@@ -150,10 +150,10 @@ pub(super) fn status(code: u16, retry_after: Option<u64>) -> Failure {
 }
 
 /// Follows a script. The log has all requests and events.
-pub(super) fn follower(
+pub(super) fn watcher(
     options: &PodsOptions,
     steps: impl Into<VecDeque<Step>>,
-) -> (Follower<Script>, Log) {
+) -> (Watcher<Script>, Log) {
     let log = Log::new();
     let events = log.clone();
     let on_event = move |event| match event {
@@ -171,27 +171,27 @@ pub(super) fn follower(
         confirmed: None,
         mode: Mode::Waiting,
     }));
-    let state = State::new(options, Box::new(on_event), snapshot);
+    let state = WatchState::new(options, Box::new(on_event), snapshot);
     let steps = steps.into();
     let script = Script {
         steps,
         log: log.clone(),
     };
-    (Follower::new(script, state), log)
+    (Watcher::new(script, state), log)
 }
 
-pub(super) async fn run_for(seconds: u64, follower: &mut Follower<Script>) {
+pub(super) async fn run_for(seconds: u64, watcher: &mut Watcher<Script>) {
     let end = Duration::from_secs(seconds);
-    assert!(time::timeout(end, follower.run()).await.is_err());
+    assert!(time::timeout(end, watcher.run()).await.is_err());
 }
 
 /// All requests and events within some seconds, each after its time in ms.
-pub(super) async fn story(
+pub(super) async fn scenario(
     seconds: u64,
     options: PodsOptions,
     steps: impl Into<VecDeque<Step>>,
 ) -> Vec<String> {
-    let (mut follower, log) = follower(&options, steps);
-    run_for(seconds, &mut follower).await;
+    let (mut watcher, log) = watcher(&options, steps);
+    run_for(seconds, &mut watcher).await;
     log.lines()
 }
