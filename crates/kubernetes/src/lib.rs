@@ -34,6 +34,7 @@
 //! ends when [`Pods`] is dropped.
 
 mod api;
+mod backoff;
 mod error;
 mod event;
 mod failure;

@@ -9,6 +9,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
 use crate::api::Api;
+use crate::backoff;
 use crate::error::StartError;
 use crate::event::{Mode, PodsEvent, PodsStatus};
 use crate::options::PodsOptions;
@@ -44,7 +45,12 @@ impl Pods {
             confirmed: None,
             mode: Mode::Waiting,
         }));
-        let state = WatchState::new(&options, Box::new(on_event), Arc::clone(&snapshot));
+        let state = WatchState::new(
+            &options,
+            backoff::jittered,
+            Box::new(on_event),
+            Arc::clone(&snapshot),
+        );
         let watcher = Watcher::new(Api::new(options), state);
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(StartError::Runtime)?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use imqueue_udp_net::Level;
 use tokio::time::{self, Instant};
 
+use crate::backoff::{Backoff, Policy};
 use crate::event::{Mode, PodsEvent};
 use crate::failure::{Failure, excerpt};
 use crate::options::PodsOptions;
@@ -26,10 +27,12 @@ pub(crate) struct WatchState {
     pub(crate) position: Option<Position>,
     /// Until when not to try to watch pods, and why.
     lists_only: Option<(Instant, Failure)>,
-    /// Since when watches are refused, and how many were.
-    refusals: Option<(Instant, u32)>,
-    /// How many requests have failed in a row.
-    failures: u32,
+    /// Since when watches are refused.
+    refused_since: Option<Instant>,
+    /// Between watches that are refused.
+    watch_backoff: Backoff,
+    /// Between requests that fail.
+    backoff: Backoff,
     store: Store,
     reporter: Reporter,
     on_event: Box<dyn Fn(PodsEvent) + Send>,
@@ -75,6 +78,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 impl WatchState {
     pub(crate) fn new(
         options: &PodsOptions,
+        policy: Policy,
         on_event: Box<dyn Fn(PodsEvent) + Send>,
         snapshot: Arc<Mutex<Snapshot>>,
     ) -> Self {
@@ -84,8 +88,9 @@ impl WatchState {
             scope: String::new(),
             position: None,
             lists_only: None,
-            refusals: None,
-            failures: 0,
+            refused_since: None,
+            watch_backoff: Backoff::new(policy(MIN_WATCH_RETRY_DELAY, MAX_WATCH_RETRY_DELAY)),
+            backoff: Backoff::new(policy(MIN_RETRY_DELAY, MAX_RETRY_DELAY)),
             store: Store::new(options.max_age),
             reporter: Reporter::default(),
             on_event,
@@ -152,7 +157,8 @@ impl WatchState {
     /// A watch has begun.
     pub(crate) fn opened(&mut self) {
         self.set_mode(Mode::Watching);
-        self.refusals = None;
+        self.refused_since = None;
+        self.watch_backoff.reset();
         let line = self.reporter.watches(&self.scope);
         self.log(line);
         self.confirm();
@@ -178,7 +184,7 @@ impl WatchState {
     ) -> Result<Duration, Failure> {
         let good = lasted >= MIN_HEALTHY_WATCH;
         if good {
-            self.failures = 0;
+            self.backoff.reset();
         }
         let fresh = !good && self.position.as_ref().is_some_and(|it| it.fresh);
         if let Some(position) = &mut self.position {
@@ -186,19 +192,17 @@ impl WatchState {
         }
         match end {
             Ok(()) if good => Ok(Duration::ZERO),
-            Ok(()) => Ok(self.delay()),
+            Ok(()) => Ok(self.backoff.next_delay_from_zero()),
             // This is normal if no pod has changed for long. List the pods again, unless that was just done.
             Err(Failure::Expired(_)) if !fresh => {
                 self.position = None;
-                Ok(self.delay())
+                Ok(self.backoff.next_delay_from_zero())
             }
             Err(refusal @ Failure::Forbidden { .. }) => {
                 self.position = None;
                 let now = Instant::now();
-                let (_, count) = self.refusals.get_or_insert((now, 0));
-                let delay = MIN_WATCH_RETRY_DELAY * 2_u32.saturating_pow((*count).min(6));
-                *count += 1;
-                self.lists_only = Some((now + delay.min(MAX_WATCH_RETRY_DELAY), refusal));
+                self.refused_since.get_or_insert(now);
+                self.lists_only = Some((now + self.watch_backoff.next_delay(), refusal));
                 // If the pods were not just listed, do that at once: it may still be allowed.
                 Ok(if fresh { self.poll() } else { Duration::ZERO })
             }
@@ -215,9 +219,7 @@ impl WatchState {
         self.set_mode(Mode::Waiting);
         let line = self.reporter.failed(Instant::now(), failure, &self.store);
         self.log(line);
-        // There is a delay even after the first failure.
-        self.failures = self.failures.max(1);
-        let delay = self.delay();
+        let delay = self.backoff.next_delay();
         failure
             .retry_after()
             .map_or(delay, |asked| asked.max(delay))
@@ -228,8 +230,7 @@ impl WatchState {
         self.position = None;
         self.store.repeat();
         self.set_mode(Mode::Waiting);
-        self.failures = self.failures.max(1);
-        time::sleep(self.delay()).await;
+        time::sleep(self.backoff.next_delay()).await;
         let panic = excerpt(panic, MAX_PANIC);
         let text =
             format!("the Kubernetes thread crashed and starts again. Please report this: {panic}");
@@ -238,11 +239,11 @@ impl WatchState {
 
     /// The pods were listed, and watching them is not allowed. Returns the delay before the next list.
     fn poll(&mut self) -> Duration {
-        self.failures = 0;
+        self.backoff.reset();
         self.set_mode(Mode::Polling);
-        let is_lasting = |(since, _): (Instant, u32)| since.elapsed() >= FORBIDDEN_GRACE_PERIOD;
+        let is_lasting = |since: Instant| since.elapsed() >= FORBIDDEN_GRACE_PERIOD;
         if let Some((_, refusal)) = &self.lists_only
-            && self.refusals.is_some_and(is_lasting)
+            && self.refused_since.is_some_and(is_lasting)
         {
             let line = self.reporter.polls(refusal, self.refresh);
             self.log(line);
@@ -268,17 +269,6 @@ impl WatchState {
         };
         self.log(line);
         self.publish();
-    }
-
-    /// The delay after a request: none at first, then longer after each failure.
-    fn delay(&mut self) -> Duration {
-        const DOUBLINGS: u32 = 5;
-        let failures = self.failures;
-        self.failures = failures.saturating_add(1);
-        match failures {
-            0 => Duration::ZERO,
-            _ => (MIN_RETRY_DELAY * (1 << (failures - 1).min(DOUBLINGS))).min(MAX_RETRY_DELAY),
-        }
     }
 
     /// Whether the API reports changes now.

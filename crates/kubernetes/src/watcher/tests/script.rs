@@ -5,6 +5,7 @@ use std::future;
 use std::sync::{Arc, Mutex};
 
 use super::*;
+use crate::backoff;
 use crate::event::{Mode, PodsEvent};
 use crate::pod::Pod;
 use crate::state::Snapshot;
@@ -171,7 +172,7 @@ pub(super) fn watcher(
         confirmed: None,
         mode: Mode::Waiting,
     }));
-    let state = WatchState::new(options, Box::new(on_event), snapshot);
+    let state = WatchState::new(options, backoff::exact, Box::new(on_event), snapshot);
     let steps = steps.into();
     let script = Script {
         steps,
