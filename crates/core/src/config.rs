@@ -7,7 +7,8 @@ use std::time::Duration;
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
 pub struct FleetConfig {
     /// How much longer than its own interval a broker may be silent, 5 s by default. A smaller value
-    /// finds a crashed broker sooner, but takes lost datagrams for a crash.
+    /// finds a crashed broker sooner, but takes lost datagrams for a crash. In `@imqueue/core`, this is
+    /// the option `aliveTimeoutCorrection`.
     ///
     /// With `None` brokers have no deadlines (docs/protocol.md, rule 11).
     pub alive_check: Option<Duration>,

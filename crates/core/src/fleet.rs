@@ -33,6 +33,9 @@ const EVICTABLE_AFTER: Duration = Duration::from_secs(10);
 /// Give it each datagram with [`handle_datagram`](Self::handle_datagram), and call
 /// [`handle_timeout`](Self::handle_timeout) when [`poll_timeout`](Self::poll_timeout) says so. Both
 /// append what has changed to `events`. All times come from one clock of the caller.
+///
+/// This is the sans-I/O interface of `quinn-proto`. Deadlines mirror `UDPWorker.serverAliveWait` of
+/// `@imqueue/core`.
 #[derive(Debug)]
 pub struct Fleet {
     config: FleetConfig,

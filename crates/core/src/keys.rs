@@ -15,6 +15,12 @@ const KEY_LEN: RangeInclusive<usize> = 16..=256;
 const MAC_LEN: usize = 16;
 
 /// The keys of a fleet, as its key file lists them: the first one signs, and all of them verify.
+///
+/// A signature is HMAC-SHA-256 ([RFC 2104]), truncated to 128 bits as in its section 5, and encoded as
+/// base64url without padding ([RFC 4648], section 5). It is compared in constant time.
+///
+/// [RFC 2104]: https://www.rfc-editor.org/rfc/rfc2104
+/// [RFC 4648]: https://www.rfc-editor.org/rfc/rfc4648
 #[derive(Clone, Default)]
 pub struct Keys(Vec<(KeyId, Hmac<Sha256>)>);
 

@@ -14,7 +14,7 @@ pub(crate) mod host;
 /// It bounds how long a single datagram can keep a silent broker in the fleet.
 pub const MAX_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The longest announcement name in bytes, as long as a DNS name on the wire.
+/// The longest announcement name in bytes, as long as a DNS name on the wire (RFC 1035, section 2.3.4).
 pub(crate) const MAX_NAME: usize = 255;
 
 /// The longest guid in bytes; a UUID has 36.
@@ -26,7 +26,8 @@ const TRUNCATED_LEN: usize = 255;
 /// The key of an endpoint in tables.
 pub(crate) type HostPort = (Arc<str>, u16);
 
-/// One announcement as it travels: tab-separated UTF-8, fields by position.
+/// One announcement as it travels: tab-separated UTF-8, fields by position. It mirrors
+/// `UDPWorker.parseMessage` of `@imqueue/core`.
 ///
 /// ```text
 /// name  guid  up    host:port  interval  [transport]
@@ -45,7 +46,7 @@ pub struct Datagram<'a> {
     /// Whether the broker is there or leaves.
     pub kind: DatagramKind,
     /// The host name or address to connect to. An IPv6 address has no brackets, and is the same text
-    /// however it was written.
+    /// however it was written (RFC 5952).
     pub host: Cow<'a, str>,
     /// The port to connect to, never 0.
     pub port: u16,

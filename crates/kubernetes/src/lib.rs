@@ -1,7 +1,9 @@
 //! Follows the addresses of Kubernetes pods, so that brokers can announce to each pod.
 //!
 //! [`Pods::watch`] lists the pods of a namespace, watches them, and reports each change of their addresses
-//! at once. If the service account may only `list` pods, it lists them every few seconds instead.
+//! at once. If the service account may only `list` pods, it lists them every few seconds instead. That is why it
+//! does not use the watcher of `kube-runtime`. The protocol is that of
+//! [Efficient detection of changes](https://kubernetes.io/docs/reference/using-api/api-concepts/#efficient-detection-of-changes).
 //!
 //! ```no_run
 //! use imqueue_kubernetes::{Pods, PodsEvent, PodsOptions};
@@ -32,6 +34,9 @@
 //! `watcher.rs` lists and watches pods, with the requests of `api.rs`. `state.rs` decides what to ask next,
 //! `store.rs` which addresses to report, and `reporter.rs` what to log. All of this runs in one thread, which
 //! ends when [`Pods`] is dropped.
+
+#![forbid(unsafe_code)]
+#![warn(clippy::missing_errors_doc)]
 
 mod api;
 mod backoff;

@@ -60,7 +60,7 @@ impl PodsOptions {
     ///
     /// # Errors
     ///
-    /// An option can never work.
+    /// [`StartError::Namespace`] or [`StartError::Url`], if that option is malformed.
     pub fn check(&self) -> Result<(), StartError> {
         if let Some(namespace) = &self.namespace
             && !is_label(namespace)

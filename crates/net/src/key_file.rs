@@ -44,7 +44,7 @@ impl KeyFile {
     ///
     /// # Errors
     ///
-    /// What is wrong.
+    /// The file is unreadable, is not a regular file, has 64 KiB or more, has no key, or has an invalid line.
     pub fn check(path: &Path) -> Result<(), KeyFileError> {
         let mut result = Ok(());
         Self::new(path).refresh(|error| result = Err(error));

@@ -39,6 +39,9 @@
 //! announcer, and one for each port. If a task panics, its users get a notice, and it continues with
 //! its state.
 
+#![deny(unsafe_code)]
+#![warn(clippy::missing_errors_doc)]
+
 mod announce;
 mod arrival;
 mod backoff;

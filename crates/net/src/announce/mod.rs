@@ -35,7 +35,7 @@ pub struct AnnouncerOptions {
     pub announcement: Announcement,
     /// Where it is sent to. Can be empty until [`Announcer::set_destinations`].
     ///
-    /// Broadcasts to 255.255.255.255 leave through every interface that is up, except loopback and
+    /// Limited broadcasts (255.255.255.255, RFC 919) leave through every interface that is up, except loopback and
     /// point-to-point ones. The list of interfaces is updated in each round. On a host without such an
     /// interface, they reach only the host itself.
     pub destinations: Vec<Destination>,

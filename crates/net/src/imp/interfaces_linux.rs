@@ -3,6 +3,8 @@
 //! The usual way is netlink. But Debian's systemd unit for Redis forbids it, and it takes several times as
 //! many system calls, which would delay the start of a manager.
 
+#![expect(unsafe_code, reason = "the ioctls of netdevice(7)")]
+
 use std::ffi::CStr;
 use std::io;
 use std::mem;

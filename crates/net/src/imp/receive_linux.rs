@@ -101,6 +101,7 @@ fn read(message: RecvMsg<'_, '_, SockaddrIn>) -> (Arrival, usize) {
 }
 
 /// How many datagrams the kernel dropped because the socket's buffer was full. The count wraps.
+#[expect(unsafe_code, reason = "nix has no SO_MEMINFO")]
 pub(crate) fn dropped(socket: &UdpSocket) -> u32 {
     /// The last of these values is the number of drops. Linux has it since 4.8.
     const VALUES: usize = libc::SK_MEMINFO_DROPS as usize + 1;

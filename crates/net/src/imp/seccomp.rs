@@ -1,5 +1,7 @@
 //! Refuses system calls in tests, as security profiles of containers do.
 
+#![expect(unsafe_code, reason = "prctl(2)")]
+
 use std::io;
 use std::thread;
 

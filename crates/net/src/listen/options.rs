@@ -15,7 +15,7 @@ pub struct ListenerOptions {
     /// of the process that ask for 0.
     pub port: u16,
     /// With 255.255.255.255 (the default) or 0.0.0.0, announcements from all networks count. With a
-    /// directed broadcast address, such as 10.0.1.255, only those from that network count. The host need
+    /// directed broadcast address (RFC 922), such as 10.0.1.255, only those from that network count. The host need
     /// not have that network yet.
     pub address: Ipv4Addr,
     /// Whether to copy unicast announcements to the other processes of this host, since the system gives

@@ -88,6 +88,7 @@ impl Socket {
     /// datagram wakes the thread.
     pub(super) fn watch(&self) -> io::Result<impl Fn(&mut Context<'_>) -> bool> {
         #[cfg(unix)]
+        #[expect(unsafe_code, reason = "registers a borrowed descriptor")]
         let is_readable = {
             let socket = std::os::fd::AsFd::as_fd(&self.socket);
             // SAFETY: the socket is borrowed, and so stays open, as long as this is registered.
