@@ -6,8 +6,8 @@ const { join } = require('node:path');
 /** What tests and demo download. Git ignores it. */
 const CACHE = join(__dirname, '..', '.cache');
 
-/** Installs a package of conda-forge, such as `redis-server=6.2`, into a new folder. */
-function installFromConda(spec, prefix) {
+/** Installs packages of conda-forge, such as `redis-server=6.2`, into a new folder. */
+function installFromConda(specs, prefix) {
     const tool = ['micromamba', 'mamba', 'conda'].find(
         name => spawnSync(name, ['--version']).status === 0,
     );
@@ -15,8 +15,9 @@ function installFromConda(spec, prefix) {
         throw new Error('there is no micromamba, mamba or conda on the PATH');
     }
     const channel = ['--override-channels', '--channel', 'conda-forge'];
+    const args = ['create', '--yes', '--quiet', '--prefix', prefix, ...channel].concat(specs);
 
-    execFileSync(tool, ['create', '--yes', '--quiet', '--prefix', prefix, ...channel, spec], {
+    execFileSync(tool, args, {
         env: {
             ...process.env,
             CONDA_PKGS_DIRS: join(CACHE, 'conda'),

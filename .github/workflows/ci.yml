@@ -50,6 +50,16 @@ jobs:
       # How core's manager shares its UDP port depends on the version of Node.js.
       - run: sudo env "PATH=$PATH" npx jest network/mixed
 
+  advisories:
+    name: RustSec advisories
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+      - uses: EmbarkStudios/cargo-deny-action@v2
+        with:
+          arguments: --workspace
+          command: check advisories
+
   musl:
     name: Alpine
     runs-on: ubuntu-24.04
