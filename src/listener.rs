@@ -24,7 +24,7 @@ use crate::error::{failed, invalid};
 use crate::stats;
 
 /// `(kind, id, name, host, port, timeout in ms, transport, detail)`. For a `remove`, the detail is the
-/// reason: `distrusted`, `lapsed`, `leaving` or `replaced`. For an `update`, it is the previous id.
+/// reason: `unauthenticated`, `lapsed`, `leaving` or `replaced`. For an `update`, it is the previous id.
 type ChangeArgs<'a> = (
     &'a str,
     &'a str,
@@ -129,7 +129,8 @@ impl Listener {
             self.backlog.borrow_mut().extend(batch.changes);
             for notice in batch.notices {
                 let message = notice.to_string();
-                on_notice.call((notice.level().as_str(), notice.code(), &*message).into())?;
+                let (level, code) = (notice.level().as_str(), notice.code().as_str());
+                on_notice.call((level, code, &*message).into())?;
             }
         }
         for _ in 0..limit {

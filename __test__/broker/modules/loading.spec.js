@@ -21,7 +21,7 @@ async function startMaster(keys, options) {
 }
 
 describeServers('an announced replica that loads all data again', server => {
-    it('should be announced as `down` while it loads, and as `up` after that', async () => {
+    it('should have no heartbeats while it loads, and no `down`', async () => {
         const master = await startMaster(1500, { server });
         const config = [...SLOW, '--replica-lazy-flush', 'no'];
         const replica = await fixture.redis({ config, server });
@@ -30,14 +30,11 @@ describeServers('an announced replica that loads all data again', server => {
         await replica.call('REPLICAOF', '127.0.0.1', String(master.port));
 
         const { at: loaded } = await replica.logged('Finished with success');
-        const down = await fixture.recorder.down();
-        expect(loaded - down.at).toBeGreaterThan(1000);
-
-        const up = await fixture.recorder.up({}, down.at);
-        // The test may read the line of the log a little late.
-        expect(up.at - loaded).toBeGreaterThan(-20);
-        expect(up.at - loaded).toBeLessThan(1000);
-        expect(up.id).not.toBe(id);
+        await fixture.recorder.up({ id }, loaded);
+        await replica.logged('not announced: it is loading');
+        const isWrong = ({ at, type }) =>
+            type === 'down' || (at > loaded - 1000 && at < loaded - 500);
+        expect(fixture.recorder.heard.filter(isWrong)).toEqual([]);
     });
 });
 

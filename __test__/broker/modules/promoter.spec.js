@@ -133,52 +133,21 @@ describeServers('the module promoter', server => {
         ]);
     });
 
-    it('should announce `down` and end its threads when it is unloaded', async () => {
+    it('should end its threads when it is unloaded, keep its id, and announce no `down`', async () => {
         const broker = await fixture.redis({ allowed: true, module: null });
         for (let times = 0; times < 2; times += 1) {
             const since = monotonicNow();
             await broker.call('MODULE', 'LOAD', modulePath('promoter.so'));
-            const { id } = await fixture.recorder.up({ address: broker.address }, since);
+            await fixture.recorder.up({ address: broker.address }, since);
             expect(broker.threads).toEqual(expect.arrayContaining(OUR_THREADS));
 
-            const unloaded = monotonicNow();
             await broker.unload('promoter');
-            const down = await fixture.recorder.down({ id });
-            expect(down.at - unloaded).toBeLessThan(AT_ONCE_MS);
         }
         const end = fixture.recorder.heard.length;
         // A sleep to prove that nothing is announced.
         await sleep(300);
         expect(fixture.recorder.heard).toHaveLength(end);
-    });
-
-    it('should not announce `down` when FLUSHALL makes Redis save', async () => {
-        const broker = await fixture.redis({
-            config: ['--save', '900', '1'],
-            env: { REDIS_BROADCAST_INTERVAL: '0.2' },
-        });
-        await fixture.recorder.up({ address: broker.address });
-        await broker.call('FLUSHALL');
-        await fixture.recorder.up({ address: broker.address }, monotonicNow() + 500);
-        expect(fixture.recorder.heard.every(({ type }) => type === 'up')).toBe(true);
-    });
-
-    it('should announce `down` before the final save, also right after FLUSHALL', async () => {
-        const broker = await fixture.redis({
-            allowed: true,
-            config: ['--save', '900', '1'],
-            env: { REDIS_BROADCAST_INTERVAL: '0.2' },
-        });
-        await fixture.recorder.up({ address: broker.address });
-        await broker.call('SELECT', '1');
-        // Redis gets no time to call modules between these commands.
-        broker.call('FLUSHALL').catch(() => {});
-        broker.call('DEBUG', 'POPULATE', '1000000').catch(() => {});
-        broker.call('SET', 'changed', '1').catch(() => {});
-        broker.call('SHUTDOWN').catch(() => {});
-
-        const down = await fixture.recorder.down({ address: broker.address });
-        expect(down.at).toBeLessThan(await broker.halfSaved());
+        expect(new Set(fixture.recorder.heard.map(({ text }) => text)).size).toBe(1);
     });
 
     it('should log why Redis does not start if it loads the module twice', async () => {

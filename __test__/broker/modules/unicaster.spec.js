@@ -136,18 +136,17 @@ skipIf(noNamespaces('mount'), describe)('the module unicaster', () => {
         await recorders[0].up({ address: broker.address });
     });
 
-    it('should announce `down` and end its threads when it is unloaded', async () => {
+    it('should end its threads when it is unloaded', async () => {
         api.setPod('web-0', { ip: PODS[0] });
         await start({ module: null });
         const before = broker.threads;
         for (let times = 0; times < 3; times += 1) {
             const since = monotonicNow();
             await broker.call('MODULE', 'LOAD', modulePath('unicaster.so'));
-            const { id } = await recorders[0].up({ address: broker.address }, since);
+            await recorders[0].up({ address: broker.address }, since);
             const modules = await broker.call('MODULE', 'LIST');
             expect(modules.map(([, name]) => name)).toContain('unicaster');
             await broker.unload('unicaster');
-            await recorders[0].down({ id });
         }
         expect(before).toEqual(expect.not.arrayContaining(['imq-watch']));
     });

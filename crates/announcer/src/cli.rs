@@ -1,6 +1,7 @@
 //! The commands, with their flags and environment variables.
 
 use std::env;
+use std::ffi::OsString;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -297,20 +298,22 @@ impl Cli {
         let mut parser = Self::command()
             .mut_args(without_empty_variable)
             .mut_subcommands(|command| command.mut_args(without_empty_variable));
-        if let Some(command) = env::var_os("IMQ_ANNOUNCER_COMMAND").filter(|it| !it.is_empty()) {
-            if command == "unicast" {
-                // The drain shares the environment of its sidecar, where this variable names services.
-                parser = parser.mut_subcommand("drain", |it| it.mut_arg("to", |to| to.env(None)));
-            }
-            let is_command = |arg| {
-                parser.find_subcommand(arg).is_some()
-                    || ["help", "-h", "--help", "-V", "--version"]
-                        .iter()
-                        .any(|it| arg == it)
-            };
-            if !args.iter().skip(1).any(is_command) {
-                args.insert(1, command);
-            }
+        let default = env::var_os("IMQ_ANNOUNCER_COMMAND").filter(|it| !it.is_empty());
+        if default.as_ref().is_some_and(|it| it == "unicast") {
+            // The drain shares the environment of its sidecar, where this variable names services.
+            parser = parser.mut_subcommand("drain", |it| it.mut_arg("to", |to| to.env(None)));
+        }
+        // Flags may stand before the command, as in the entrypoint of an image.
+        let is_command = |arg: &OsString| parser.find_subcommand(arg).is_some();
+        let position = (1..args.len())
+            .find(|at| is_command(&args[*at]) && !takes_value(&parser, &args[at - 1]));
+        let asks = args.get(1).is_some_and(|arg| {
+            ["help", "-h", "--help", "-V", "--version"]
+                .iter()
+                .any(|it| arg == it)
+        });
+        if !asks && let Some(command) = position.map(|at| args.remove(at)).or(default) {
+            args.insert(1, command);
         }
         let parsed = parser.try_get_matches_from_mut(args).and_then(|matches| {
             Ok((
@@ -320,6 +323,20 @@ impl Cli {
         });
         parsed.unwrap_or_else(|error| with_variable(error, &parser).exit())
     }
+}
+
+fn takes_value(parser: &clap::Command, flag: &OsString) -> bool {
+    let arg = flag
+        .to_str()
+        .and_then(|it| find_flag(parser, it.strip_prefix("--")?));
+    arg.is_some_and(|it| it.get_action().takes_values() && !it.is_require_equals_set())
+}
+
+fn find_flag<'a>(parser: &'a clap::Command, long: &str) -> Option<&'a Arg> {
+    let mut args = parser
+        .get_subcommands()
+        .flat_map(clap::Command::get_arguments);
+    args.find(|arg| arg.get_long() == Some(long))
 }
 
 /// Templates often leave a variable empty. That counts as not set.
@@ -338,12 +355,7 @@ fn with_variable(mut error: clap::Error, parser: &clap::Command) -> clap::Error 
         text(ContextKind::InvalidValue),
     );
     let long = flag.trim_start_matches('-').split([' ', '[']).next();
-    let mut args = parser
-        .get_subcommands()
-        .flat_map(clap::Command::get_arguments);
-    if let Some(variable) = args
-        .find(|arg| arg.get_long() == long)
-        .and_then(Arg::get_env)
+    if let Some(variable) = long.and_then(|it| find_flag(parser, it)?.get_env())
         && env::var(variable).is_ok_and(|it| it == value)
     {
         error.insert(

@@ -6,9 +6,8 @@ use std::net::Ipv6Addr;
 use imqueue_broker::RESPONSE_TIMEOUT;
 use imqueue_broker::settings::{DEFAULT_INTERVAL, port};
 use imqueue_kubernetes::{ApiServer, PodsOptions};
-use imqueue_signing::KeyFile;
 use imqueue_udp_core::{Announcement, FleetConfig, Signatures, Transport};
-use imqueue_udp_net::{Destination, ListenerOptions};
+use imqueue_udp_net::{Destination, KeyFile, ListenerOptions};
 use thiserror::Error;
 
 use crate::cli::{Command, DrainArgs, FleetArgs, PodArgs, RedisArgs, SidecarArgs};

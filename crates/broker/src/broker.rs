@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use imqueue_udp_core::{Announcement, IGNORED_AFTER_DOWN, Kind, Transport};
+use imqueue_udp_core::{Announcement, DatagramKind, IGNORED_AFTER_DOWN, Transport};
 use imqueue_udp_net::{
-    Announcer, AnnouncerOptions, AnnouncerStats, Destination, Level, Notice, Waker,
+    Announcer, AnnouncerOptions, AnnouncerStats, Destination, Level, Notice, NoticeCode, Waker,
 };
 use uuid::Uuid;
 
@@ -114,8 +114,8 @@ impl Broker {
     fn set_heartbeat(&mut self, heartbeat: Heartbeat) {
         if heartbeat != mem::replace(&mut self.heartbeat, heartbeat) {
             let kind = match heartbeat {
-                Heartbeat::Up => Some(Kind::Up),
-                Heartbeat::RepeatedDown => Some(Kind::Down),
+                Heartbeat::Up => Some(DatagramKind::Up),
+                Heartbeat::RepeatedDown => Some(DatagramKind::Down),
                 Heartbeat::Paused => None,
                 Heartbeat::Down => return self.stop(None),
             };
@@ -223,8 +223,8 @@ fn take_notices(announcer: &Announcer, notices: &mut Vec<Notice>) -> bool {
     let mut has_stopped = false;
     for notice in announcer.take() {
         match notice.code() {
-            "stopped" => has_stopped = true,
-            "announced" => {}
+            NoticeCode::Stopped => has_stopped = true,
+            NoticeCode::Announced => {}
             _ => notices.push(notice),
         }
     }

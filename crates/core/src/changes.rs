@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::event::{Event, RemovalReason};
-use crate::server::{Address, Server};
+use crate::server::Server;
+use crate::wire::HostPort;
 
 /// The difference between what a subscriber knows and what is true now.
 ///
@@ -14,7 +15,7 @@ use crate::server::{Address, Server};
 #[derive(Debug, Default)]
 pub struct Changes {
     /// Only endpoints where the two differ.
-    pending: HashMap<Address, Pending>,
+    pending: HashMap<HostPort, Pending>,
     /// How many events were recorded. It numbers them.
     recorded: u64,
 }

@@ -1,8 +1,8 @@
 //! The statistics of a fleet.
 
-use crate::error::ReadError;
-use crate::outcome::{Distrust, IgnoreReason, Outcome};
-use crate::wire::Kind;
+use crate::error::ParseError;
+use crate::outcome::{AuthError, IgnoreReason, Outcome};
+use crate::wire::DatagramKind;
 
 /// Totals since the fleet was created.
 ///
@@ -13,13 +13,13 @@ pub struct FleetCounters {
     pub ups: u64,
     /// Readable `down` datagrams, ignored ones included.
     pub downs: u64,
-    /// Unreadable datagrams, by `ReadError as usize`.
-    pub rejected: [u64; ReadError::COUNT],
+    /// Unreadable datagrams, by `ParseError as usize`.
+    pub rejected: [u64; ParseError::COUNT],
     /// Ignored datagrams, by `IgnoreReason as usize`.
     pub ignored: [u64; IgnoreReason::COUNT],
-    /// Datagrams whose signature is missing or not accepted, by [`Distrust::place`]. With
+    /// Datagrams whose signature is missing or not accepted, by [`AuthError::index`]. With
     /// [`Signatures::Warn`](crate::Signatures::Warn), the fleet uses them anyway.
-    pub distrusted: [u64; Distrust::COUNT],
+    pub unauthenticated: [u64; AuthError::COUNT],
     /// Brokers that were added.
     pub added: u64,
     /// Brokers that were removed, for any reason.
@@ -27,20 +27,23 @@ pub struct FleetCounters {
     /// Brokers that restarted under another guid.
     pub updated: u64,
     /// Brokers that were removed as [`Lapsed`](crate::RemovalReason::Lapsed). `removed` counts them, too.
-    pub evicted: u64,
+    pub lapsed: u64,
 }
 
 impl FleetCounters {
-    pub(crate) fn count_kind(&mut self, kind: Kind) {
+    pub(crate) fn count_kind(&mut self, kind: DatagramKind) {
         match kind {
-            Kind::Down => self.downs += 1,
-            Kind::Up => self.ups += 1,
+            DatagramKind::Down => self.downs += 1,
+            DatagramKind::Up => self.ups += 1,
         }
     }
 
     pub(crate) fn count(&mut self, outcome: Outcome) {
         match outcome {
-            Outcome::Changed | Outcome::Distrusted | Outcome::Refreshed | Outcome::Repeated => {}
+            Outcome::Changed
+            | Outcome::Unauthenticated
+            | Outcome::Refreshed
+            | Outcome::Repeated => {}
             Outcome::Ignored(reason) => self.ignored[reason as usize] += 1,
             Outcome::Rejected(error) => self.rejected[error as usize] += 1,
         }

@@ -28,6 +28,7 @@
 //! ```
 
 #![forbid(unsafe_code)]
+#![warn(clippy::missing_errors_doc)]
 
 mod announcement;
 mod changes;
@@ -46,11 +47,11 @@ pub use announcement::Announcement;
 pub use changes::{Change, Changes};
 pub use config::{FleetConfig, Signatures};
 pub use counters::FleetCounters;
-pub use error::{AnnouncementError, ReadError};
+pub use error::{AnnouncementError, ParseError};
 pub use event::{Event, RemovalReason};
 pub use fleet::{Fleet, IGNORED_AFTER_DOWN};
 pub use keys::{KeyError, KeyId, Keys};
-pub use outcome::{Distrust, IgnoreReason, Outcome};
+pub use outcome::{AuthError, IgnoreReason, Outcome};
 pub use server::Server;
 pub use throttle::Throttle;
-pub use wire::{Datagram, Kind, MAX_INTERVAL, Transport};
+pub use wire::{Datagram, DatagramKind, MAX_INTERVAL, Transport};

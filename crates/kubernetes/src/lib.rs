@@ -1,7 +1,9 @@
 //! Follows the addresses of Kubernetes pods, so that brokers can announce to each pod.
 //!
 //! [`Pods::watch`] lists the pods of a namespace, watches them, and reports each change of their addresses
-//! at once. If the service account may only `list` pods, it lists them every few seconds instead.
+//! at once. If the service account may only `list` pods, it lists them every few seconds instead. That is why it
+//! does not use the watcher of `kube-runtime`. The protocol is that of
+//! [Efficient detection of changes](https://kubernetes.io/docs/reference/using-api/api-concepts/#efficient-detection-of-changes).
 //!
 //! ```no_run
 //! use imqueue_kubernetes::{Pods, PodsEvent, PodsOptions};
@@ -29,23 +31,29 @@
 //!
 //! # Inside
 //!
-//! `follow.rs` lists and watches pods, with the requests of `api.rs`. `state.rs` decides what to ask next,
-//! `roster.rs` which addresses to report, and `report.rs` what to log. All of this runs in one thread, which
+//! `watcher.rs` lists and watches pods, with the requests of `api.rs`. `state.rs` decides what to ask next,
+//! `store.rs` which addresses to report, and `reporter.rs` what to log. All of this runs in one thread, which
 //! ends when [`Pods`] is dropped.
 
+#![forbid(unsafe_code)]
+#![warn(clippy::missing_errors_doc)]
+
 mod api;
+mod backoff;
 mod error;
+mod event;
 mod failure;
-mod follow;
 mod options;
 mod pod;
 mod pods;
-mod report;
-mod roster;
+mod reporter;
 mod state;
+mod store;
+mod watcher;
 
 pub use error::StartError;
+pub use event::{Mode, PodsEvent, PodsStatus};
 pub use options::{ApiServer, PodsOptions, is_label};
-pub use pods::{Mode, Pods, PodsEvent, PodsStatus};
+pub use pods::Pods;
 
 pub use imqueue_udp_net::Level;

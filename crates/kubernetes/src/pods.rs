@@ -1,20 +1,20 @@
-//! The thread that follows pods, and the events that it reports.
+//! The thread that follows pods.
 
-use std::net::IpAddr;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
-use imqueue_udp_net::{Level, panic_text, spawn_without_signals};
+use imqueue_udp_net::{panic_text, spawn_without_signals};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
 use crate::api::Api;
+use crate::backoff;
 use crate::error::StartError;
-use crate::follow::Follower;
+use crate::event::{Mode, PodsEvent, PodsStatus};
 use crate::options::PodsOptions;
-use crate::state::{Snapshot, State};
+use crate::state::{Snapshot, WatchState};
+use crate::watcher::Watcher;
 
 /// Follows the pods of a namespace, in a thread of its own.
 ///
@@ -26,44 +26,6 @@ pub struct Pods {
     /// Dropping it ends the thread.
     running: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
-}
-
-/// An event for the user of [`Pods`].
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub enum PodsEvent {
-    /// From now on, announce to these addresses: sorted, each once. There are none if the API has said for a
-    /// minute that there are no pods, or after [`PodsOptions::max_age`].
-    Changed(Vec<IpAddr>),
-    /// A line for the log.
-    Notice {
-        /// Its level.
-        level: Level,
-        /// Its text.
-        message: String,
-    },
-}
-
-/// The state of [`Pods`].
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct PodsStatus {
-    /// How many addresses were reported last.
-    pub pods: usize,
-    /// How long ago the API last confirmed the pods. While nothing changes, each new watch request confirms
-    /// them. `None`: never.
-    pub age: Option<Duration>,
-    /// How pods are followed now.
-    pub mode: Mode,
-}
-
-/// How pods are followed.
-#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub enum Mode {
-    /// Not now: the API has not answered yet, or fails.
-    Waiting,
-    /// The API reports each change at once.
-    Watching,
-    /// They are listed every [`PodsOptions::refresh`].
-    Polling,
 }
 
 impl Pods {
@@ -83,12 +45,17 @@ impl Pods {
             confirmed: None,
             mode: Mode::Waiting,
         }));
-        let state = State::new(&options, Box::new(on_event), Arc::clone(&snapshot));
-        let follower = Follower::new(Api::new(options), state);
+        let state = WatchState::new(
+            &options,
+            backoff::jittered,
+            Box::new(on_event),
+            Arc::clone(&snapshot),
+        );
+        let watcher = Watcher::new(Api::new(options), state);
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(StartError::Runtime)?;
         let (running, stopped) = oneshot::channel();
-        let work = move || run(runtime, follower, stopped);
+        let work = move || run(runtime, watcher, stopped);
         let thread = spawn_without_signals("imq-kubernetes", work).map_err(StartError::Thread)?;
         Ok(Self {
             snapshot,
@@ -120,14 +87,14 @@ impl Drop for Pods {
 }
 
 /// Runs in the thread until [`Pods`] is dropped.
-fn run(runtime: Runtime, mut follower: Follower<Api>, mut stopped: oneshot::Receiver<()>) {
+fn run(runtime: Runtime, mut watcher: Watcher<Api>, mut stopped: oneshot::Receiver<()>) {
     let mut panicked: Option<String> = None;
     loop {
         let follow = async {
             if let Some(panic) = &panicked {
-                follower.recover(panic).await;
+                watcher.recover(panic).await;
             }
-            follower.run().await
+            watcher.run().await
         };
         let work = async {
             tokio::select! {
@@ -141,7 +108,7 @@ fn run(runtime: Runtime, mut follower: Follower<Api>, mut stopped: oneshot::Rece
             Err(panic) => panicked = Some(panic_text(&*panic).into()),
         }
     }
-    drop(follower);
+    drop(watcher);
     // Do not wait for a DNS lookup.
     runtime.shutdown_background();
 }
@@ -149,6 +116,9 @@ fn run(runtime: Runtime, mut follower: Follower<Api>, mut stopped: oneshot::Rece
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
+    use std::time::Duration;
+
+    use imqueue_udp_net::Level;
 
     use super::*;
     use crate::options::ApiServer;

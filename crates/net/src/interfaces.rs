@@ -3,10 +3,11 @@
 
 use std::collections::HashSet;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 
-use crate::listen::Arrival;
-use crate::{Level, Notice};
+use crate::arrival::Arrival;
+use crate::loopback::LOOPBACK_BROADCAST;
+use crate::{Level, Notice, NoticeCode};
 
 // The code that lists the interfaces.
 #[cfg_attr(target_os = "linux", path = "imp/interfaces_linux.rs")]
@@ -16,19 +17,7 @@ mod imp;
 // The code for other systems works on Linux, too. A test compares the two.
 #[cfg(all(test, target_os = "linux"))]
 #[path = "imp/interfaces.rs"]
-mod elsewhere;
-
-/// Reaches every socket on a port of this host, and nobody else.
-pub(crate) const LOOPBACK_BROADCAST: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 255);
-
-/// The relay sends copies from this address, so that they differ from what brokers of this host send.
-/// Not every system allows it.
-pub(crate) const RELAY: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 254);
-
-/// Whether a datagram from `source` is a copy that another process of this host sent.
-pub fn is_relayed(source: SocketAddr) -> bool {
-    source.ip() == RELAY
-}
+mod portable;
 
 /// One IPv4 address of this host.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -136,7 +125,7 @@ impl Network {
         match name {
             Some(interface) => was_missing.then(|| {
                 let text = format!("listening to {} on interface {interface}", self.address);
-                Notice::new(Level::Info, "interfaceFound", text)
+                Notice::new(Level::Info, NoticeCode::InterfaceFound, text)
             }),
             None if was_missing => None,
             None => self.missing(),
@@ -152,7 +141,7 @@ impl Network {
                 "the option address is {address}, but this host has no such network. It has: {present}. \
                  The manager waits until the network appears"
             );
-            Notice::new(Level::Warn, "interfaceMissing", text)
+            Notice::new(Level::Warn, NoticeCode::InterfaceMissing, text)
         })
     }
 
@@ -161,7 +150,7 @@ impl Network {
     /// A datagram that this host sent to its own address there counts, too, although it arrives on the
     /// loopback interface. So does a copy from another process of this host: nobody knows where the
     /// original arrived. If the system does not report the interface, the sender has to be in the network.
-    pub(crate) fn hears(&self, arrival: &Arrival) -> bool {
+    pub(crate) fn accepts(&self, arrival: &Arrival) -> bool {
         let is_local = arrival.interface.is_none() || arrival.interface == self.loopback;
         if is_local && arrival.destination == Some(LOOPBACK_BROADCAST) {
             return true;
@@ -240,37 +229,37 @@ mod tests {
         network
     }
 
-    fn hears(destination: [u8; 4], interface: Option<u32>) -> bool {
-        network(DIRECTED).hears(&arrival(destination, interface))
+    fn accepts(destination: [u8; 4], interface: Option<u32>) -> bool {
+        network(DIRECTED).accepts(&arrival(destination, interface))
     }
 
     #[test]
     fn hears_its_own_network_only() {
-        assert!(hears([255, 255, 255, 255], Some(2)));
-        assert!(hears([10, 0, 1, 255], Some(2)));
-        assert!(hears([10, 0, 1, 7], Some(2)));
-        assert!(!hears([255, 255, 255, 255], Some(3)));
-        assert!(!hears([10, 0, 1, 255], Some(9)));
+        assert!(accepts([255, 255, 255, 255], Some(2)));
+        assert!(accepts([10, 0, 1, 255], Some(2)));
+        assert!(accepts([10, 0, 1, 7], Some(2)));
+        assert!(!accepts([255, 255, 255, 255], Some(3)));
+        assert!(!accepts([10, 0, 1, 255], Some(9)));
     }
 
     #[test]
     fn hears_what_this_host_sends_to_its_address_there() {
-        assert!(hears([10, 0, 1, 7], Some(1)));
-        assert!(!hears([10, 9, 0, 7], Some(1)));
-        assert!(!hears([10, 0, 1, 7], Some(3)));
+        assert!(accepts([10, 0, 1, 7], Some(1)));
+        assert!(!accepts([10, 9, 0, 7], Some(1)));
+        assert!(!accepts([10, 0, 1, 7], Some(3)));
     }
 
     #[test]
     fn hears_copies_from_this_host_only() {
-        assert!(hears([127, 255, 255, 255], Some(1)));
+        assert!(accepts([127, 255, 255, 255], Some(1)));
         // Some systems accept datagrams to this address from the network.
-        assert!(!hears([127, 255, 255, 255], Some(3)));
+        assert!(!accepts([127, 255, 255, 255], Some(3)));
     }
 
     #[test]
     fn judges_by_the_sender_if_the_interface_is_unknown() {
-        assert!(hears([255, 255, 255, 255], None));
-        let foreign = |address| network(address).hears(&arrival([255, 255, 255, 255], None));
+        assert!(accepts([255, 255, 255, 255], None));
+        let foreign = |address| network(address).accepts(&arrival([255, 255, 255, 255], None));
         assert!(foreign(Ipv4Addr::new(10, 77, 0, 255)));
         assert!(!foreign(Ipv4Addr::new(172, 16, 0, 255)));
     }
@@ -308,11 +297,15 @@ mod tests {
         let mut network = Network::new(DIRECTED);
         assert!(network.missing().is_none());
         let (none, some) = (Interfaces::default(), Interfaces::example());
-        let mut look = |interfaces| network.find_interfaces(interfaces).map(|it| it.code());
-        assert_eq!(look(&some), None);
-        assert_eq!(look(&none), Some("interfaceMissing"));
-        assert_eq!(look(&none), None);
-        assert_eq!(look(&some), Some("interfaceFound"));
+        let mut refresh = |interfaces| {
+            network
+                .find_interfaces(interfaces)
+                .map(|it| it.code().as_str())
+        };
+        assert_eq!(refresh(&some), None);
+        assert_eq!(refresh(&none), Some("interfaceMissing"));
+        assert_eq!(refresh(&none), None);
+        assert_eq!(refresh(&some), Some("interfaceFound"));
         assert!(network.missing().is_none());
     }
 

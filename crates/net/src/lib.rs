@@ -39,12 +39,19 @@
 //! announcer, and one for each port. If a task panics, its users get a notice, and it continues with
 //! its state.
 
+#![deny(unsafe_code)]
+#![warn(clippy::missing_errors_doc)]
+
 mod announce;
+mod arrival;
 mod backoff;
+mod clock;
 mod error;
 mod inbox;
 mod interfaces;
+mod key_file;
 mod listen;
+mod loopback;
 mod notice;
 #[cfg(all(test, target_os = "linux"))]
 #[path = "imp/seccomp.rs"]
@@ -52,9 +59,12 @@ mod seccomp;
 mod thread;
 
 pub use announce::{Announcer, AnnouncerOptions, AnnouncerStats, DEFAULT_PORT, Destination};
+pub use clock::unix_millis;
 pub use error::{DestinationError, StartError};
 pub use inbox::Waker;
-pub use interfaces::{InterfaceAddress, interface_addresses, is_relayed};
+pub use interfaces::{InterfaceAddress, interface_addresses};
+pub use key_file::{KeyFile, KeyFileError};
 pub use listen::{Batch, Listener, ListenerOptions, ListenerStats};
-pub use notice::{Level, Notice};
+pub use loopback::is_relayed;
+pub use notice::{Level, Notice, NoticeCode};
 pub use thread::{panic_text, spawn_without_signals};

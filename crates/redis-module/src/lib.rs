@@ -19,7 +19,7 @@
 //! # Settings
 //!
 //! Each has an environment variable and an argument of `loadmodule`. The argument is the variable's name in
-//! lower case, with dashes, and without `REDIS_BROADCAST_` or `IMQ_FLEET_`: `interval`, `key-file`.
+//! lower case, with dashes, and without its prefix, such as `REDIS_BROADCAST_`: `interval`, `key-file`.
 //! Arguments win. If a value is invalid, Redis' log says so, and which default is used instead.
 //!
 //! | variable | default | |

@@ -67,7 +67,7 @@ impl Options {
         otherwise: &str,
         parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Option<T> {
-        let prefixes = ["REDIS_BROADCAST_", "IMQ_FLEET_"];
+        let prefixes = ["REDIS_BROADCAST_", "IMQ_FLEET_", "IMQ_ANNOUNCER_"];
         let short = prefixes.iter().find_map(|it| variable.strip_prefix(it));
         let argument = normalize(short.unwrap_or(variable));
         let place = self

@@ -8,6 +8,7 @@
 //! | variable | default | |
 //! | --- | --- | --- |
 //! | `DEPLOYMENT_ENV` | the pod's own | the namespace |
+//! | `IMQ_ANNOUNCER_SELECTOR` | all pods | a label selector |
 //! | `REDIS_BROADCAST_PODS_REFRESH` | 5 | seconds between lists of pods, where watching is not allowed |
 //! | `REDIS_BROADCAST_PODS_TIMEOUT` | 5 | seconds that a request may take |
 //! | `REDIS_BROADCAST_PODS_MAX_AGE` | 0 | if Kubernetes does not answer, the last list is dropped after these seconds; 0: never |
@@ -50,6 +51,7 @@ fn read(options: &mut Options) -> PodsOptions {
     let max_age = options.seconds("REDIS_BROADCAST_PODS_MAX_AGE", 0, 0);
     PodsOptions {
         namespace,
+        selector: options.read("IMQ_ANNOUNCER_SELECTOR", "all pods", str::parse),
         refresh: options.seconds("REDIS_BROADCAST_PODS_REFRESH", 1, 5),
         timeout: options.seconds("REDIS_BROADCAST_PODS_TIMEOUT", 1, 5),
         max_age: (!max_age.is_zero()).then_some(max_age),
@@ -67,7 +69,7 @@ mod tests {
 
     #[test]
     fn reads_what_the_original_reads() {
-        let mut options = Options::new(&[], |name| {
+        let mut options = Options::new(&["selector".into(), "a=b".into()], |name| {
             let value = match name {
                 "DEPLOYMENT_ENV" => "production",
                 "REDIS_BROADCAST_PODS_REFRESH" => "7",
@@ -79,6 +81,7 @@ mod tests {
         });
         let pods = read(&mut options);
         assert_eq!(pods.namespace.as_deref(), Some("production"));
+        assert_eq!(pods.selector.as_deref(), Some("a=b"));
         assert_eq!((pods.refresh.as_secs(), pods.timeout.as_secs()), (7, 2));
         assert_eq!(pods.max_age, Some(Duration::from_secs(60)));
     }

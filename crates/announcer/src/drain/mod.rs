@@ -310,7 +310,7 @@ impl Drain {
             Reclaim::All
         } else if self.last_arrival.elapsed() >= QUIET_PERIOD {
             // Not sooner: old cores set the expiry before they wait for a message.
-            Reclaim::ExpiredAt(imqueue_signing::date())
+            Reclaim::ExpiredAt(imqueue_udp_net::unix_millis())
         } else {
             Reclaim::None
         };

@@ -100,7 +100,7 @@ impl Source {
             run_id: String::new(),
             token: Uuid::new_v4().to_string(),
             published: None,
-            sequence: 1000 * imqueue_signing::date(),
+            sequence: 1000 * imqueue_udp_net::unix_millis(),
             switched_off: Vec::new(),
         };
         let keyspace: InfoDict = source.query(cmd("INFO").arg("keyspace")).await?;

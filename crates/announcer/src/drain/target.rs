@@ -97,7 +97,7 @@ impl Target {
             KeyType::SortedSet => {
                 let members: Vec<_> = batch.scores.iter().zip(&batch.messages).collect();
                 commands.cmd("ZADD").arg(key).arg(members);
-                let now = imqueue_signing::date();
+                let now = imqueue_udp_net::unix_millis();
                 for due in timers(batch.scores.iter().filter_map(|it| it.parse().ok()), now) {
                     commands
                         .cmd("SET")

@@ -192,7 +192,7 @@ impl Sidecar {
         for notice in self.broker.take_notices() {
             match notice.level() {
                 Level::Info => log::write(Level::Info, &notice.to_string()),
-                level => log::throttled(level, notice.code(), &notice.to_string()),
+                level => log::throttled(level, notice.code().as_str(), &notice.to_string()),
             }
         }
     }

@@ -4,13 +4,13 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::ops::AddAssign;
 use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use super::AnnouncerStats;
 use super::destinations::Route;
 
 /// Unicasts leave from this many ports. Each round uses the next one.
@@ -38,9 +38,26 @@ pub(super) struct Rounds {
     last: Vec<Route>,
 }
 
+/// How many datagrams an [`Announcer`](crate::Announcer) has sent. These counters only grow.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct AnnouncerStats {
+    /// Datagrams that were sent.
+    pub sent: u64,
+    /// Datagrams that could not be sent, and host names without an address.
+    pub failed: u64,
+}
+
+impl AddAssign for AnnouncerStats {
+    fn add_assign(&mut self, more: Self) {
+        self.sent += more.sent;
+        self.failed += more.failed;
+    }
+}
+
 /// The result of sending.
 #[derive(Debug, Default)]
-pub(super) struct Report {
+pub(super) struct SendReport {
     pub(super) stats: AnnouncerStats,
     /// The first failure: where to, and why.
     pub(super) failure: Option<(String, Arc<io::Error>)>,
@@ -48,7 +65,7 @@ pub(super) struct Report {
 
 impl Rounds {
     /// Sends a round to `routes`, which are in order.
-    pub(super) fn send_to_all(&mut self, bytes: &[u8], routes: Vec<Route>) -> Report {
+    pub(super) fn send_to_all(&mut self, bytes: &[u8], routes: Vec<Route>) -> SendReport {
         self.turn = (self.turn + 1) % SOURCE_PORTS;
         // Close the sockets of interfaces that are gone.
         self.sockets.retain(|(from, _), _| {
@@ -60,15 +77,15 @@ impl Rounds {
     }
 
     /// Sends to those of `routes` that the last round did not go to.
-    pub(super) fn send_to_new(&mut self, bytes: &[u8], routes: Vec<Route>) -> Report {
+    pub(super) fn send_to_new(&mut self, bytes: &[u8], routes: Vec<Route>) -> SendReport {
         let is_new = |route: &&Route| self.last.binary_search(route).is_err();
         let new: Vec<_> = routes.iter().filter(is_new).copied().collect();
         self.last = routes;
         self.send(bytes, &new)
     }
 
-    fn send(&mut self, bytes: &[u8], routes: &[Route]) -> Report {
-        let mut report = Report::default();
+    fn send(&mut self, bytes: &[u8], routes: &[Route]) -> SendReport {
+        let mut report = SendReport::default();
         for route in routes {
             match self.send_to(bytes, route) {
                 Ok(()) => report.stats.sent += 1,

@@ -21,7 +21,7 @@ mod receive;
 #[cfg(all(test, target_os = "linux"))]
 #[expect(dead_code, reason = "only receiving is tested")]
 #[path = "../imp/receive.rs"]
-mod receive_elsewhere;
+mod receive_portable;
 
 /// In bytes. Has room for the heartbeats of thousands of brokers while the network thread does not run.
 const RECEIVE_BUFFER: usize = 4 * 1024 * 1024;
@@ -32,16 +32,6 @@ pub(super) struct Socket {
     receiver: Receiver,
     /// How many datagrams the system had dropped when it was last asked.
     dropped: u32,
-}
-
-/// What is known about a datagram beside its bytes.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Arrival {
-    pub(crate) source: SocketAddr,
-    /// The address it was sent to, if the system reports it.
-    pub(crate) destination: Option<Ipv4Addr>,
-    /// The index of the interface it arrived on, if the system reports it.
-    pub(crate) interface: Option<u32>,
 }
 
 impl Socket {
@@ -84,7 +74,7 @@ impl Socket {
     }
 
     /// How many bytes fit into the receive buffer, with what the system stores beside each datagram.
-    pub(super) fn room(&self) -> io::Result<usize> {
+    pub(super) fn capacity(&self) -> io::Result<usize> {
         socket2::SockRef::from(&self.socket).recv_buffer_size()
     }
 
@@ -98,6 +88,7 @@ impl Socket {
     /// datagram wakes the thread.
     pub(super) fn watch(&self) -> io::Result<impl Fn(&mut Context<'_>) -> bool> {
         #[cfg(unix)]
+        #[expect(unsafe_code, reason = "registers a borrowed descriptor")]
         let is_readable = {
             let socket = std::os::fd::AsFd::as_fd(&self.socket);
             // SAFETY: the socket is borrowed, and so stays open, as long as this is registered.
@@ -157,7 +148,7 @@ mod tests {
     receives_everything!(receives_everything, receive);
 
     #[cfg(target_os = "linux")]
-    receives_everything!(receives_everything_as_elsewhere, receive_elsewhere);
+    receives_everything!(receives_everything_as_elsewhere, receive_portable);
 
     #[test]
     #[cfg(target_os = "linux")]

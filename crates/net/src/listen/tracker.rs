@@ -4,19 +4,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use imqueue_signing::{KeyFile, date};
 use imqueue_udp_core::{
-    Datagram, Distrust, Event, Fleet, IgnoreReason, KeyId, Keys, Kind, Outcome, Signatures,
-    Throttle,
+    AuthError, Datagram, DatagramKind, Event, Fleet, IgnoreReason, KeyId, Keys, Outcome,
+    Signatures, Throttle,
 };
 
+use crate::clock::unix_millis;
 use crate::interfaces::{Interfaces, Network};
+use crate::key_file::KeyFile;
 use crate::notice::sender;
-use crate::{Level, Notice};
+use crate::{Level, Notice, NoticeCode};
 
-use super::health::Health;
+use super::diagnostics::Diagnostics;
+use super::options::ListenerOptions;
 use super::reader::Received;
-use super::{ListenerOptions, ListenerStats, Status, Subscriber};
+use super::subscriber::{ListenerStats, PortStatus, Subscriber};
 
 /// Keeps the fleet for all listeners with the same options.
 #[derive(Debug)]
@@ -25,7 +27,7 @@ pub(super) struct Tracker {
     fleet: Fleet,
     /// Events that the listeners do not know yet. `report` passes them on when everything is read.
     events: Vec<Event>,
-    health: Health,
+    diagnostics: Diagnostics,
     /// The network of the option `address`. `None`: all networks.
     network: Option<Network>,
     subscribers: Vec<Arc<Subscriber>>,
@@ -48,7 +50,7 @@ impl Tracker {
             key_file: options.key_file.as_deref().map(KeyFile::new),
             options,
             events: Vec::new(),
-            health: Health::default(),
+            diagnostics: Diagnostics::default(),
             network: (!is_every).then(|| Network::new(address)),
             subscribers: Vec::new(),
             rejected_from: None,
@@ -77,23 +79,26 @@ impl Tracker {
         &mut self,
         now: Instant,
         subscriber: &Arc<Subscriber>,
-        status: &Status,
+        status: &PortStatus,
         port: Option<&Notice>,
     ) {
         // The other listeners get the pending events first. The new one gets the whole fleet.
         self.report(now, status, None);
         self.subscribers.push(Arc::clone(subscriber));
         *subscriber.status() = self.status(status);
-        subscriber.inbox.post(|news| {
+        subscriber.inbox.post(|pending| {
             let known = self.fleet.servers().cloned().map(Event::Added);
-            known.for_each(|event| news.changes.record(&event));
+            known.for_each(|event| pending.changes.record(&event));
             let network = self.network.as_ref().and_then(Network::missing);
-            let notices = port.into_iter().chain(self.health.last_notice()).cloned();
+            let notices = port
+                .into_iter()
+                .chain(self.diagnostics.last_notice())
+                .cloned();
             let added = notices
                 .chain(network)
-                .filter(|notice| news.notices.push(now, notice.clone()))
+                .filter(|notice| pending.notices.push(now, notice.clone()))
                 .count();
-            added > 0 || !news.changes.is_empty()
+            added > 0 || !pending.changes.is_empty()
         });
     }
 
@@ -112,23 +117,27 @@ impl Tracker {
             bytes,
             ..
         } = *datagram;
-        if self.network.as_ref().is_some_and(|it| !it.hears(&arrival)) {
+        if self
+            .network
+            .as_ref()
+            .is_some_and(|it| !it.accepts(&arrival))
+        {
             return None;
         }
         let known = self.events.len();
         let outcome = self
             .fleet
             .handle_datagram(now, bytes, arrival.source, &mut self.events);
-        for place in known..self.events.len() {
-            let event = &self.events[place];
-            if let Some(notice) = self.health.record(now, event, Some(arrival.source)) {
+        for index in known..self.events.len() {
+            let event = &self.events[index];
+            if let Some(notice) = self.diagnostics.record(now, event, Some(arrival.source)) {
                 self.notify(now, &notice);
             }
         }
         match outcome {
             Outcome::Ignored(IgnoreReason::FleetFull) => {
                 let limit = self.options.fleet.max_servers;
-                self.warn(now, "fleetFull", || {
+                self.warn(now, NoticeCode::FleetFull, || {
                     format!(
                         "new brokers are ignored: the option maxServers allows {limit}. If they are yours, \
                          raise it"
@@ -139,31 +148,31 @@ impl Tracker {
             Outcome::Rejected(error) => {
                 let source = arrival.source;
                 self.rejected_from = Some(source);
-                self.warn(now, "unreadable", || {
+                self.warn(now, NoticeCode::Unreadable, || {
                     let rest = "stats().rejected counts such datagrams";
                     format!("{source} sent something that is not an announcement: {error}. {rest}")
                 });
             }
-            Outcome::Repeated | Outcome::Ignored(_) | Outcome::Distrusted => {}
+            Outcome::Repeated | Outcome::Ignored(_) | Outcome::Unauthenticated => {}
         }
-        if let Some(distrust) = self.fleet.distrust() {
-            self.warn_of_distrust(datagram, distrust);
+        if let Some(auth_error) = self.fleet.auth_error() {
+            self.warn_of_auth_error(datagram, auth_error);
         }
         Some(outcome)
     }
 
     /// Warns of an announcement without a valid signature.
-    fn warn_of_distrust(&mut self, datagram: &Received<'_>, distrust: Distrust) {
+    fn warn_of_auth_error(&mut self, datagram: &Received<'_>, error: AuthError) {
         let verb = match self.options.fleet.signatures {
             Signatures::Require => "is ignored",
             _ => "is used, but would be ignored with the option signatures 'require'",
         };
-        let known = match (distrust, &self.key_file) {
-            (Distrust::UnknownKey(_), Some(file)) => file.keys().clone(),
+        let known = match (error, &self.key_file) {
+            (AuthError::UnknownKey(_), Some(file)) => file.keys().clone(),
             _ => Keys::default(),
         };
-        self.warn(datagram.now, Distrust::CODES[distrust.place()], || {
-            let text = format!("an announcement of {}, {verb}: {distrust}", name(datagram));
+        self.warn(datagram.now, NoticeCode::Unauthenticated(error), || {
+            let text = format!("an announcement of {}, {verb}: {error}", name(datagram));
             match known.ids().next() {
                 Some(_) => format!("{text}. Known keys: {known}"),
                 None => text,
@@ -174,11 +183,11 @@ impl Tracker {
     /// Warns also if the interval of a known broker changes: somebody may forge a long one, to keep the
     /// broker in the fleet after its end.
     fn warn_of_long_interval(&mut self, datagram: &Received<'_>) {
-        if let Ok(up) = Datagram::read(datagram.bytes)
-            && up.kind == Kind::Up
+        if let Ok(up) = Datagram::parse(datagram.bytes)
+            && up.kind == DatagramKind::Up
             && up.interval > LONG_INTERVAL
         {
-            self.warn(datagram.now, "longInterval", || {
+            self.warn(datagram.now, NoticeCode::LongInterval, || {
                 format!(
                     "{}, is announced only every {:?}. If it crashes, services may notice only after that \
                      time",
@@ -190,15 +199,20 @@ impl Tracker {
     }
 
     /// Sends a warning at most once a minute, since any sender can cause it again and again.
-    fn warn(&mut self, now: Instant, code: &'static str, text: impl FnOnce() -> String) {
-        if self.throttle.admit(now, code).is_some() {
+    fn warn(&mut self, now: Instant, code: NoticeCode, text: impl FnOnce() -> String) {
+        if self.throttle.admit(now, code.as_str()).is_some() {
             self.notify(now, &Notice::new(Level::Warn, code, text()));
         }
     }
 
     /// Call this when everything that had arrived by `up_to` was handled. Reports what has changed, then
     /// removes the brokers whose deadline has passed. Returns whether the fleet has changed.
-    pub(super) fn finish_reading(&mut self, now: Instant, up_to: Instant, status: &Status) -> bool {
+    pub(super) fn finish_reading(
+        &mut self,
+        now: Instant,
+        up_to: Instant,
+        status: &PortStatus,
+    ) -> bool {
         let mut has_changed = !self.events.is_empty();
         // Listeners get a new broker before others are removed.
         let notice = self.check(now, status);
@@ -206,7 +220,7 @@ impl Tracker {
         self.fleet.handle_timeout(up_to, &mut self.events);
         if !self.events.is_empty() {
             for event in &self.events {
-                self.health.record(now, event, None);
+                self.diagnostics.record(now, event, None);
             }
             let notice = self.check(now, status);
             self.report(now, status, notice);
@@ -216,18 +230,18 @@ impl Tracker {
     }
 
     /// Gives the events to the listeners, with a notice if there is one.
-    pub(super) fn report(&mut self, now: Instant, status: &Status, notice: Option<Notice>) {
+    pub(super) fn report(&mut self, now: Instant, status: &PortStatus, notice: Option<Notice>) {
         let status = self.status(status);
         for subscriber in &self.subscribers {
             // Before the listener is called, so that it finds the new counters.
             *subscriber.status() = status;
-            subscriber.inbox.post(|news| {
+            subscriber.inbox.post(|pending| {
                 for event in &self.events {
-                    news.changes.record(event);
+                    pending.changes.record(event);
                 }
                 let notice = notice.clone();
-                let is_added = notice.is_some_and(|notice| news.notices.push(now, notice));
-                is_added || !news.changes.is_empty()
+                let is_added = notice.is_some_and(|notice| pending.notices.push(now, notice));
+                is_added || !pending.changes.is_empty()
             });
         }
         self.events.clear();
@@ -238,12 +252,12 @@ impl Tracker {
         self.fleet.grant_grace(now);
     }
 
-    /// Gives the fleet the current date, and the keys if the key file has changed.
-    pub(super) fn look_for_keys(&mut self, now: Instant) {
+    /// Gives the fleet the wall clock, and the keys if the key file has changed.
+    pub(super) fn refresh_keys(&mut self, now: Instant) {
         let Some(file) = &mut self.key_file else {
             return;
         };
-        self.fleet.set_date(now, date());
+        self.fleet.set_unix_millis(now, unix_millis());
         let mut problem = None;
         let old: Vec<_> = file.keys().ids().collect();
         let has_changed = file.refresh(|error| problem = Some(error));
@@ -258,10 +272,14 @@ impl Tracker {
             let is_removal =
                 self.options.fleet.signatures == Signatures::Require && old.iter().any(is_gone);
             let notice = match is_removal {
-                false => Notice::new(Level::Info, "keys", text),
+                false => Notice::new(Level::Info, NoticeCode::Keys, text),
                 true => {
                     let rest = "Brokers that sign with another key are dropped within a minute";
-                    Notice::new(Level::Info, "keyRemoved", format!("{text}. {rest}"))
+                    Notice::new(
+                        Level::Info,
+                        NoticeCode::KeyRemoved,
+                        format!("{text}. {rest}"),
+                    )
                 }
             };
             self.notify(now, &notice);
@@ -270,7 +288,7 @@ impl Tracker {
     }
 
     /// Looks for interfaces with the network of the option `address`.
-    pub(super) fn look_for_network(&mut self, now: Instant, interfaces: &Interfaces) {
+    pub(super) fn refresh_network(&mut self, now: Instant, interfaces: &Interfaces) {
         let network = self.network.as_mut();
         if let Some(notice) = network.and_then(|it| it.find_interfaces(interfaces)) {
             self.notify(now, &notice);
@@ -279,37 +297,38 @@ impl Tracker {
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let fleet = self.fleet.poll_timeout();
-        let health = self.health.poll_timeout(&self.fleet);
-        fleet.into_iter().chain(health).min()
+        let diagnostics = self.diagnostics.poll_timeout(&self.fleet);
+        fleet.into_iter().chain(diagnostics).min()
     }
 
     fn notify(&self, now: Instant, notice: &Notice) {
         for subscriber in &self.subscribers {
             subscriber
                 .inbox
-                .post(|news| news.notices.push(now, notice.clone()));
+                .post(|pending| pending.notices.push(now, notice.clone()));
         }
     }
 
-    fn check(&mut self, now: Instant, status: &Status) -> Option<Notice> {
+    fn check(&mut self, now: Instant, status: &PortStatus) -> Option<Notice> {
         let port = status.address.map_or(0, |address| address.port());
-        self.health.check(now, &self.fleet, port, &status.stats)
+        self.diagnostics
+            .check(now, &self.fleet, port, &status.stats)
     }
 
-    fn status(&self, port: &Status) -> Status {
+    fn status(&self, port: &PortStatus) -> PortStatus {
         let stats = ListenerStats {
             fleet: *self.fleet.counters(),
             rejected_from: self.rejected_from,
             ..port.stats
         };
-        Status { stats, ..*port }
+        PortStatus { stats, ..*port }
     }
 }
 
 /// The broker that a datagram announces, and who sent it.
 fn name(datagram: &Received<'_>) -> String {
     let sender = sender(datagram.arrival.source);
-    match Datagram::read(datagram.bytes) {
+    match Datagram::parse(datagram.bytes) {
         Ok(Datagram {
             name, host, port, ..
         }) => format!("{host}:{port} ({name}), sent by {sender}"),
@@ -325,8 +344,8 @@ mod tests {
     use imqueue_udp_core::Change;
 
     use super::*;
+    use crate::arrival::Arrival;
     use crate::inbox::{Inbox, Waker};
-    use crate::listen::Arrival;
 
     fn subscriber(waker: Waker) -> Subscriber {
         Subscriber {
@@ -349,8 +368,8 @@ mod tests {
     }
 
     fn codes(subscriber: &Subscriber) -> Vec<&'static str> {
-        let notices = subscriber.inbox.take(|news| news.notices.take());
-        notices.iter().map(Notice::code).collect()
+        let notices = subscriber.inbox.take(|pending| pending.notices.take());
+        notices.iter().map(|it| it.code().as_str()).collect()
     }
 
     #[test]
@@ -368,7 +387,7 @@ mod tests {
                 seen.lock().unwrap().extend(hosts);
             }))
         });
-        let (mut now, status) = (Instant::now(), Status::default());
+        let (mut now, status) = (Instant::now(), PortStatus::default());
         let mut tracker = Tracker::new(ListenerOptions::default());
         tracker.subscribe(now, &follower, &status, None);
         for up in ["n a up old:1 1", "n b up new:1 1"] {
@@ -382,7 +401,7 @@ mod tests {
 
     #[test]
     fn a_new_listener_gets_the_whole_fleet() {
-        let (now, status) = (Instant::now(), Status::default());
+        let (now, status) = (Instant::now(), PortStatus::default());
         let mut tracker = Tracker::new(ListenerOptions::default());
         let followers = [(); 2].map(|()| Arc::new(subscriber(Arc::new(|| ()))));
         tracker.subscribe(now, &followers[0], &status, None);
@@ -391,7 +410,7 @@ mod tests {
         tracker.subscribe(now, &followers[1], &status, None);
         tracker.finish_reading(now, now, &status);
         for follower in &followers {
-            let changes = follower.inbox.take(|news| news.changes.take());
+            let changes = follower.inbox.take(|pending| pending.changes.take());
             assert!(matches!(changes[..], [Change::Added(_)]));
             assert_eq!(codes(follower), ["fleetFound"]);
         }
@@ -403,7 +422,7 @@ mod tests {
     #[test]
     fn warns_of_a_long_interval_of_any_broker() {
         let warned = |datagrams: &[&str]| {
-            let (now, status) = (Instant::now(), Status::default());
+            let (now, status) = (Instant::now(), PortStatus::default());
             let mut tracker = Tracker::new(ListenerOptions::default());
             let follower = Arc::new(subscriber(Arc::new(|| ())));
             tracker.subscribe(now, &follower, &status, None);

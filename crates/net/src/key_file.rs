@@ -44,7 +44,7 @@ impl KeyFile {
     ///
     /// # Errors
     ///
-    /// What is wrong.
+    /// The file is unreadable, is not a regular file, has 64 KiB or more, has no key, or has an invalid line.
     pub fn check(path: &Path) -> Result<(), KeyFileError> {
         let mut result = Ok(());
         Self::new(path).refresh(|error| result = Err(error));
@@ -71,7 +71,7 @@ impl KeyFile {
                     self.is_shorter = false;
                     return false;
                 }
-                let (keys, error) = Keys::read(text.as_deref().unwrap_or_default());
+                let (keys, error) = Keys::parse(text.as_deref().unwrap_or_default());
                 if let (0, Some(error)) = (keys.ids().count(), error) {
                     report(problem(&error));
                     return false;

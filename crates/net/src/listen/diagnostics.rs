@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 use imqueue_udp_core::{Event, Fleet, FleetCounters, RemovalReason, Server};
 
 use crate::notice::sender;
-use crate::{Level, Notice};
+use crate::{Level, Notice, NoticeCode};
 
-use super::ListenerStats;
+use super::subscriber::ListenerStats;
 
 /// Makes a notice when the first broker is found, when no broker is left, when none is found at all, and
 /// when a broker keeps leaving and returning.
 #[derive(Debug, Default)]
-pub(super) struct Health {
+pub(super) struct Diagnostics {
     /// When the port was bound for the first time.
     listening_since: Option<Instant>,
     /// The last notice about the fleet as a whole.
@@ -25,11 +25,11 @@ pub(super) struct Health {
     empty_at: Option<Instant>,
     last_removed: Option<(Arc<Server>, RemovalReason)>,
     /// Endpoints that a datagram has removed, the latest first.
-    left: VecDeque<Left>,
+    left: VecDeque<Departure>,
 }
 
 #[derive(Debug)]
-struct Left {
+struct Departure {
     host: Arc<str>,
     port: u16,
     /// Who sent the last datagram that removed it.
@@ -39,21 +39,18 @@ struct Left {
 
 /// How long to wait for the first broker before the log says what to check. Brokers announce themselves
 /// once a second.
-const SILENCE: Duration = Duration::from_secs(15);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// `fleetFound` and `fleetEmpty` each come at most once in this time.
-const QUIET: Duration = Duration::from_secs(60);
+const NOTICE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A broker that returns twice in this time causes a warning.
-const FLAPPING: Duration = Duration::from_secs(60);
-
-/// The code of the notice for the first broker.
-const FOUND: &str = "fleetFound";
+const FLAPPING_WINDOW: Duration = Duration::from_secs(60);
 
 /// How many endpoints are remembered. Forged announcements must not fill the memory.
-const MAX_LEFT: usize = 64;
+const MAX_DEPARTURES: usize = 64;
 
-impl Health {
+impl Diagnostics {
     /// The last notice about the fleet as a whole, for a listener that joins.
     pub(super) fn last_notice(&self) -> Option<&Notice> {
         self.last_notice.as_ref()
@@ -72,7 +69,7 @@ impl Health {
                 let left = self.left(server)?;
                 let before = left.returned_at.replace(now)?;
                 let removed_by = left.removed_by;
-                (now.saturating_duration_since(before) < FLAPPING).then(|| {
+                (now.saturating_duration_since(before) < FLAPPING_WINDOW).then(|| {
                     let text = format!(
                         "{} keeps leaving and returning. The announcement that last removed it came from \
                          {}. If that is not the host of the broker, somebody forges announcements: use a \
@@ -80,7 +77,7 @@ impl Health {
                         describe(server),
                         sender(removed_by)
                     );
-                    Notice::throttled(Level::Warn, "flapping", text)
+                    Notice::throttled(Level::Warn, NoticeCode::Flapping, text)
                 })
             }
             Event::Removed(server, reason) => {
@@ -90,8 +87,8 @@ impl Health {
                     left.removed_by = removed_by;
                     return None;
                 }
-                self.left.truncate(MAX_LEFT - 1);
-                self.left.push_front(Left {
+                self.left.truncate(MAX_DEPARTURES - 1);
+                self.left.push_front(Departure {
                     host: Arc::clone(&server.host),
                     port: server.port,
                     removed_by,
@@ -105,18 +102,20 @@ impl Health {
                     "{server} had the name {before} before. If two fleets share this network, set the \
                      option name"
                 );
-                Notice::throttled(Level::Warn, "nameChanged", text)
+                Notice::throttled(Level::Warn, NoticeCode::NameChanged, text)
             }),
         }
     }
 
     /// Whether the last notice was that there is a broker. `None` before the first notice.
     fn last_was_found(&self) -> Option<bool> {
-        self.last_notice.as_ref().map(|it| it.code() == FOUND)
+        self.last_notice
+            .as_ref()
+            .map(|it| it.code() == NoticeCode::FleetFound)
     }
 
     /// Finds a broker by its endpoint, since a forged `down` can have any guid.
-    fn left(&mut self, server: &Server) -> Option<&mut Left> {
+    fn left(&mut self, server: &Server) -> Option<&mut Departure> {
         let mut left = self.left.iter_mut();
         left.find(|left| (&left.host, left.port) == (&server.host, server.port))
     }
@@ -124,15 +123,15 @@ impl Health {
     /// When to [`check`](Self::check), if nothing happens before.
     pub(super) fn poll_timeout(&self, fleet: &Fleet) -> Option<Instant> {
         match (self.last_was_found(), fleet.is_empty()) {
-            (None, true) => self.listening_since.map(|since| since + SILENCE),
-            (Some(true), true) => self.empty_at.map(|at| at + QUIET),
-            (None | Some(false), false) => self.found_at.map(|at| at + QUIET),
+            (None, true) => self.listening_since.map(|since| since + DISCOVERY_TIMEOUT),
+            (Some(true), true) => self.empty_at.map(|at| at + NOTICE_INTERVAL),
+            (None | Some(false), false) => self.found_at.map(|at| at + NOTICE_INTERVAL),
             (Some(true), false) | (Some(false), true) => None,
         }
     }
 
     /// Returns a notice if the first broker was found, if no broker is left, or if none was found for
-    /// [`SILENCE`].
+    /// [`DISCOVERY_TIMEOUT`].
     pub(super) fn check(
         &mut self,
         now: Instant,
@@ -149,20 +148,20 @@ impl Health {
             (Some(true), None) => {
                 let (server, reason) = self.last_removed.as_ref()?;
                 let why = match reason {
-                    RemovalReason::Distrusted => "signed with a key that was removed",
+                    RemovalReason::Unauthenticated => "signed with a key that was removed",
                     RemovalReason::Leaving => "stopped",
                     RemovalReason::Lapsed => "timed out",
                     RemovalReason::Replaced => "lost its address to another fleet",
                 };
                 self.empty_at = Some(now);
                 let text = format!("no brokers left: {} {why}", describe(server));
-                Notice::new(Level::Warn, "fleetEmpty", text)
+                Notice::new(Level::Warn, NoticeCode::FleetEmpty, text)
             }
             (Some(true), Some(_)) | (Some(false), None) => return None,
             (None | Some(false), Some(server)) => {
                 self.found_at = Some(now);
                 let text = format!("first broker found: {}", describe(server));
-                Notice::new(Level::Info, FOUND, text)
+                Notice::new(Level::Info, NoticeCode::FleetFound, text)
             }
         };
         self.last_notice = Some(notice.clone());
@@ -182,24 +181,24 @@ fn describe(server: &Server) -> String {
 fn nothing_heard(port: u16, stats: &ListenerStats, fleet: &FleetCounters) -> Notice {
     let datagrams = stats.datagrams;
     let rejected: u64 = fleet.rejected.iter().sum();
-    let distrusted: u64 = fleet.distrusted.iter().sum();
-    let ignored = distrusted + fleet.ignored.iter().sum::<u64>();
+    let unauthenticated: u64 = fleet.unauthenticated.iter().sum();
+    let ignored = unauthenticated + fleet.ignored.iter().sum::<u64>();
     let cause = if datagrams == 0 {
         "Are the brokers announced? A firewall may block UDP, and most cloud networks block broadcasts."
     } else if rejected == datagrams {
         "Some other program sends to this port. See stats().rejected."
-    } else if distrusted > 0 {
-        "The brokers do not sign with a key of your key file. See stats().distrusted."
+    } else if unauthenticated > 0 {
+        "The brokers do not sign with a key of your key file. See stats().unauthenticated."
     } else if ignored == 0 {
         "All announcements came from other networks than that of the option address."
     } else {
         "The options name or maxServers exclude these brokers. See stats().ignored."
     };
     let text = format!(
-        "no broker found on UDP port {port} within {SILENCE:?}. {cause} To find out more, run: npx \
+        "no broker found on UDP port {port} within {DISCOVERY_TIMEOUT:?}. {cause} To find out more, run: npx \
          imqueue-udp-cluster doctor"
     );
-    Notice::new(Level::Warn, "nothingHeard", text)
+    Notice::new(Level::Warn, NoticeCode::NothingHeard, text)
 }
 
 #[cfg(test)]
@@ -214,7 +213,7 @@ mod tests {
     struct World {
         start: Instant,
         fleet: Fleet,
-        health: Health,
+        diagnostics: Diagnostics,
     }
 
     impl World {
@@ -222,7 +221,7 @@ mod tests {
             let mut world = Self {
                 start: Instant::now(),
                 fleet: Fleet::new(FleetConfig::default()),
-                health: Health::default(),
+                diagnostics: Diagnostics::default(),
             };
             assert_eq!(world.wait(0), "");
             world
@@ -236,27 +235,27 @@ mod tests {
             let mut events = Vec::new();
             self.fleet
                 .handle_datagram(now, bytes.as_bytes(), source, &mut events);
-            let record = |event| self.health.record(now, event, Some(source));
+            let record = |event| self.diagnostics.record(now, event, Some(source));
             let mut notices: Vec<_> = events.iter().filter_map(record).collect();
             notices.extend(self.check(now));
-            let codes: Vec<_> = notices.iter().map(Notice::code).collect();
+            let codes: Vec<_> = notices.iter().map(|it| it.code().as_str()).collect();
             codes.join(" ")
         }
 
         /// The code of the notice when nothing comes until then.
         fn wait(&mut self, seconds: u64) -> String {
             let notice = self.check(self.start + Duration::from_secs(seconds));
-            notice.iter().map(Notice::code).collect()
+            notice.iter().map(|it| it.code().as_str()).collect()
         }
 
         fn check(&mut self, now: Instant) -> Option<Notice> {
             let stats = ListenerStats::default();
-            self.health.check(now, &self.fleet, 63_000, &stats)
+            self.diagnostics.check(now, &self.fleet, 63_000, &stats)
         }
 
         /// When the next check is due, in seconds.
         fn timeout(&self) -> Option<u64> {
-            let at = self.health.poll_timeout(&self.fleet)?;
+            let at = self.diagnostics.poll_timeout(&self.fleet)?;
             Some((at - self.start).as_secs())
         }
     }
@@ -285,7 +284,7 @@ mod tests {
 
     #[test]
     fn silence_says_where_to_look() {
-        let text = |datagrams, rejected, ignored, distrusted| {
+        let text = |datagrams, rejected, ignored, unauthenticated| {
             let stats = ListenerStats {
                 datagrams,
                 ..ListenerStats::default()
@@ -293,14 +292,14 @@ mod tests {
             let mut fleet = FleetCounters::default();
             fleet.rejected[0] = rejected;
             fleet.ignored[0] = ignored;
-            fleet.distrusted[0] = distrusted;
+            fleet.unauthenticated[0] = unauthenticated;
             nothing_heard(63_000, &stats, &fleet).to_string()
         };
         assert!(text(0, 0, 0, 0).contains("firewall"));
         assert!(text(3, 3, 0, 0).contains("stats().rejected"));
         assert!(text(3, 1, 0, 0).contains("other networks"));
         assert!(text(3, 1, 2, 0).contains("stats().ignored"));
-        assert!(text(3, 1, 0, 2).contains("stats().distrusted"));
+        assert!(text(3, 1, 0, 2).contains("stats().unauthenticated"));
     }
 
     #[test]
@@ -338,9 +337,9 @@ mod tests {
         let (now, mut notice) = (world.start, None);
         for _ in 0..2 {
             let removed = Event::Removed(Arc::clone(&server), RemovalReason::Leaving);
-            world.health.record(now, &removed, Some(forger));
+            world.diagnostics.record(now, &removed, Some(forger));
             let added = Event::Added(Arc::clone(&server));
-            notice = world.health.record(now, &added, None);
+            notice = world.diagnostics.record(now, &added, None);
         }
         let text = notice.unwrap().to_string();
         assert!(text.contains("127.0.0.1:9."), "{text}");
@@ -378,16 +377,16 @@ mod tests {
             (server, RemovalReason::Lapsed)
         };
         for _ in 0..3 {
-            let (now, health) = (world.start, &mut world.health);
+            let (now, diagnostics) = (world.start, &mut world.diagnostics);
             let removed = Event::Removed(Arc::clone(&server), reason);
-            assert!(health.record(now, &removed, None).is_none());
+            assert!(diagnostics.record(now, &removed, None).is_none());
             let added = Event::Added(Arc::clone(&server));
-            assert!(health.record(now, &added, None).is_none());
+            assert!(diagnostics.record(now, &added, None).is_none());
         }
         for port in 1..1000 {
             world.hear(1, &format!("n {port} up h:{port} 9"));
             world.hear(1, &format!("n {port} down h:{port}"));
         }
-        assert_eq!(world.health.left.len(), MAX_LEFT);
+        assert_eq!(world.diagnostics.left.len(), MAX_DEPARTURES);
     }
 }
