@@ -132,7 +132,7 @@ skipIf(
     for (const { program: server, spec } of [{ spec: 'the installed Redis' }, ...SERVERS]) {
         for (const announcer of ANNOUNCERS) {
             testFleet(`${spec}: a drain should lose nothing with the ${announcer}`, fleet =>
-                expectDrained(fleet, { announcer, server }),
+                expectDrained(fleet, { ...SETUPS.ACL, announcer, server }),
             );
 
             testFleet(

@@ -101,8 +101,7 @@ describe('a fleet that signs its announcements', () => {
             await fixture.sidecar(redis, ['--interval', '0.5', '--key-file', brokerKeys]);
             await fixture.recorder.up({ address: redis.address }, restarted);
         }
-        // Brokers announced `down` before their restart, so none of them timed out.
-        expect(new Set(removed().map(({ reason }) => reason))).toEqual(new Set(['leaving']));
+        expect(removed()).toEqual([]);
         const strict = keep(Program.start('listen-process.js', options));
         await strict.some(3, isAdd);
         expect(await countLost()).toBe(0);

@@ -108,7 +108,7 @@ describe('a sidecar in a Kubernetes cluster', () => {
         const up = await fixture.recorder.up();
         api.fail('all', { code: 500 });
         api.cut();
-        await sidecar.logged(/(warn|error): .*500/);
+        await sidecar.logged(/(WARN|ERROR) .*500/);
         await fixture.recorder.up({ id: up.id }, monotonicNow());
         expect(await sidecar.metric('pods')).toBe(1);
     });

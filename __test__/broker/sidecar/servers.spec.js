@@ -37,22 +37,4 @@ describeServers('a sidecar', server => {
         await master.call('REPLICAOF', '127.0.0.1', String(replica.port));
         await fixture.recorder.down({ id: up.id });
     });
-
-    it('should need no other commands than PING, ROLE and INFO', async () => {
-        const redis = await fixture.redis({ server });
-        await redis.call(
-            'ACL',
-            'SETUSER',
-            'probe',
-            'on',
-            '>secret',
-            '-@all',
-            '+ping',
-            '+role',
-            '+info',
-        );
-        const sidecar = await fixture.sidecar(redis, ['--user', 'probe', '--password', 'secret']);
-        await fixture.recorder.up({ address: redis.address });
-        expect(sidecar.lines.filter(line => /WARN|ERROR/.test(line))).toEqual([]);
-    });
 });

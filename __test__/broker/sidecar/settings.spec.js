@@ -62,11 +62,11 @@ describe('the help of imq-announcer', () => {
 
     it.each(COMMANDS)('should give every flag of %s a variable', command => {
         const flags = run([command, '--help'])
-            .stdout.split(/\n+(?= +(?:-\w, )?--)/)
+            .stdout.split(/\n+(?= {2,6}(?:-\w, )?--)/)
             .slice(1)
             .filter(text => !/--(dry-run|print-config|help|version)/.test(text));
         expect(flags.length).toBeGreaterThan(15);
-        flags.forEach(text => expect(text).toMatch(/\[env: [A-Z_]+/));
+        flags.forEach(text => expect(text).toMatch(/\[env:\s+[A-Z_]+/));
     });
 });
 
