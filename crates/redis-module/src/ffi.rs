@@ -5,8 +5,8 @@
 
 use std::ffi::{CStr, CString, c_char, c_int};
 use std::marker::PhantomData;
-use std::slice;
 use std::sync::OnceLock;
+use std::{ptr, slice};
 
 use imqueue_udp_net::Level;
 
@@ -118,17 +118,31 @@ impl Server<'_> {
     pub(crate) fn eval(&self, args: [&str; 6]) -> Result<[String; 2], ErrorReply> {
         let args = args.map(|arg| CString::new(arg).unwrap_or_default());
         let [a, b, c, d, e, f] = args.each_ref().map(|arg| arg.as_ptr());
-        // `!` replicates a command. Redis 6 does that for a script anyway, and crashes if it is asked to.
         let [version] = self.info(c"server", [c"redis_version"]);
-        let format = if version.is_some_and(|it| it.starts_with("6.")) {
-            c"cccccc"
-        } else {
-            c"!cccccc"
-        };
-        // SAFETY: the format is for six texts; for the rest, see above.
+        let is_redis_6 = version.is_some_and(|it| it.starts_with("6."));
+        // SAFETY: the format is for six texts. A thread-safe context needs the lock that the main thread
+        // holds now, and is freed after the reply. For the rest, see above.
         unsafe {
-            let (eval, format) = (c"EVAL".as_ptr(), format.as_ptr());
-            let reply = (self.functions.call)(self.context, eval, format, a, b, c, d, e, f);
+            // In any other context, Redis 6 replicates MULTI twice, and crashes.
+            let own = is_redis_6.then(|| (self.functions.thread_safe_context)(ptr::null_mut()));
+            let (context, eval, format) = (
+                own.unwrap_or(self.context),
+                c"EVAL".as_ptr(),
+                c"!cccccc".as_ptr(),
+            );
+            let reply = (self.functions.call)(context, eval, format, a, b, c, d, e, f);
+            let result = self.take_pair(reply);
+            own.inspect(|it| (self.functions.free_thread_safe_context)(*it));
+            result
+        }
+    }
+
+    /// # Safety
+    ///
+    /// `reply` is null, or a reply that was not freed. This frees it.
+    unsafe fn take_pair(&self, reply: *mut Reply) -> Result<[String; 2], ErrorReply> {
+        // SAFETY: promised by the caller.
+        unsafe {
             if reply.is_null() {
                 return Err(ErrorReply("EVAL is not available".to_owned()));
             }

@@ -76,6 +76,7 @@ functions! {
     flags: c"RedisModule_GetContextFlags" = fn(*mut Context;) -> c_int,
     free_info: c"RedisModule_FreeServerInfo" = fn(*mut Context, *mut Info;),
     free_reply: c"RedisModule_FreeCallReply" = fn(*mut Reply;),
+    free_thread_safe_context: c"RedisModule_FreeThreadSafeContext" = fn(*mut Context;),
     info: c"RedisModule_GetServerInfo" = fn(*mut Context, *const c_char;) -> *mut Info,
     info_text: c"RedisModule_ServerInfoGetFieldC"
         = fn(*mut Info, *const c_char;) -> *const c_char,
@@ -91,4 +92,5 @@ functions! {
     string: c"RedisModule_StringPtrLen" = fn(*const RedisString, *mut usize;) -> *const c_char,
     subscribe: c"RedisModule_SubscribeToServerEvent"
         = fn(*mut Context, RawEvent, EventFn;) -> c_int,
+    thread_safe_context: c"RedisModule_GetThreadSafeContext" = fn(*mut c_void;) -> *mut Context,
 }
