@@ -91,7 +91,7 @@ describe('a Redis beside a sidecar', () => {
         redis.signal('SIGSTOP');
         const { at } = await sidecar.logged(/it has not replied for 1s/);
         expect((await sidecar.ask('/readyz')).status).toBe(503);
-        await expect(fixture.recorder.up({}, at + 300, 1000)).rejects.toThrow();
+        await expect(fixture.recorder.up({}, at + 300, 1000)).rejects.toThrow('no such line');
 
         await fixture.recorder.up({ id: up.id }, redis.signal('SIGCONT'));
         expect(fixture.recorder.heard.some(({ type }) => type === 'down')).toBe(false);
