@@ -11,6 +11,9 @@ const LOOPBACK = '127.0.0.1';
 /** Reaches every listener on this machine. Relayed copies go here, too. */
 const LOOPBACK_BROADCAST = '127.255.255.255';
 
+/** Where the relay and announcers really send to reach this host. Tests only listen there. */
+const LOOPBACK_GROUP = '239.255.63.1';
+
 /** A broker's datagram, as the Redis module writes it. */
 function datagram({
     name = 'imq-broker',
@@ -96,4 +99,12 @@ class Receiver {
     }
 }
 
-module.exports = { LOOPBACK, LOOPBACK_BROADCAST, Receiver, Sender, datagram, freePort };
+module.exports = {
+    LOOPBACK,
+    LOOPBACK_BROADCAST,
+    LOOPBACK_GROUP,
+    Receiver,
+    Sender,
+    datagram,
+    freePort,
+};

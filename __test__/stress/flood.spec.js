@@ -9,7 +9,13 @@ const { waitFor } = require('../../testing/workload/wait.js');
 const { Program } = require('../helpers/program.js');
 const { ROOT } = require('../helpers/run-node.js');
 const { onLinux } = require('../helpers/skip-if.js');
-const { LOOPBACK, LOOPBACK_BROADCAST, Receiver, freePort } = require('../helpers/udp.js');
+const {
+    LOOPBACK,
+    LOOPBACK_BROADCAST,
+    LOOPBACK_GROUP,
+    Receiver,
+    freePort,
+} = require('../helpers/udp.js');
 
 const SECONDS = Number(process.env.FLOOD_SECONDS ?? 2);
 /** Datagrams a second. The result means nothing if a busy machine sends less than the minimum. */
@@ -46,7 +52,7 @@ onLinux('only Linux tells what it dropped', describe)('a flood', () => {
     beforeAll(async () => {
         port = await freePort();
         // Without another socket on the port, the manager relays no unicasts.
-        neighbour = await new Receiver().bind(port, LOOPBACK_BROADCAST);
+        neighbour = await new Receiver().bind(port, LOOPBACK_GROUP);
         listener = Program.start('flooded-process.js', {
             aliveTimeoutCorrection: 2000,
             port,

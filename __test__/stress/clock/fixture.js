@@ -2,7 +2,7 @@
 
 const { Program } = require('../../helpers/program.js');
 const { isAnnounced } = require('../../helpers/events.js');
-const { LOOPBACK_BROADCAST, Receiver, freePort } = require('../../helpers/udp.js');
+const { LOOPBACK_BROADCAST, LOOPBACK_GROUP, Receiver, freePort } = require('../../helpers/udp.js');
 
 /**
  * Runs a test that starts listeners and announcers in other processes. They use a free port of the
@@ -44,7 +44,7 @@ class TestProcesses {
 
     /** Receives the copies that a listener relays. */
     async receiveCopies() {
-        const receiver = await new Receiver().bind(this.port, LOOPBACK_BROADCAST);
+        const receiver = await new Receiver().bind(this.port, LOOPBACK_GROUP);
         this.#receivers.push(receiver);
         return receiver;
     }

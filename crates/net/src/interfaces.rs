@@ -6,7 +6,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 
 use crate::arrival::Arrival;
-use crate::loopback::LOOPBACK_BROADCAST;
+use crate::loopback::{LOOPBACK_BROADCAST, LOOPBACK_GROUP};
 use crate::{Level, Notice, NoticeCode};
 
 // The code that lists the interfaces.
@@ -87,7 +87,10 @@ impl Interfaces {
     pub(crate) fn broadcasts(&self) -> Vec<Ipv4Addr> {
         let networks = self.list.iter().filter(|it| it.broadcasts);
         let addresses = networks.map(InterfaceAddress::broadcast);
-        [Ipv4Addr::BROADCAST].into_iter().chain(addresses).collect()
+        [Ipv4Addr::BROADCAST, LOOPBACK_BROADCAST]
+            .into_iter()
+            .chain(addresses)
+            .collect()
     }
 
     /// The addresses of all interfaces.
@@ -152,7 +155,12 @@ impl Network {
     /// original arrived. If the system does not report the interface, the sender has to be in the network.
     pub(crate) fn accepts(&self, arrival: &Arrival) -> bool {
         let is_local = arrival.interface.is_none() || arrival.interface == self.loopback;
-        if is_local && arrival.destination == Some(LOOPBACK_BROADCAST) {
+        if is_local
+            && matches!(
+                arrival.destination,
+                Some(LOOPBACK_GROUP | LOOPBACK_BROADCAST)
+            )
+        {
             return true;
         }
         let mut interfaces = self.interfaces.iter().flatten();
@@ -287,7 +295,12 @@ mod tests {
 
     #[test]
     fn knows_where_broadcasts_are_sent_to() {
-        let broadcasts = ["255.255.255.255", "10.0.1.255", "10.255.255.255"];
+        let broadcasts = [
+            "255.255.255.255",
+            "127.255.255.255",
+            "10.0.1.255",
+            "10.255.255.255",
+        ];
         let broadcasts: Vec<Ipv4Addr> = broadcasts.map(|it| it.parse().unwrap()).into();
         assert_eq!(Interfaces::example().broadcasts(), broadcasts);
     }

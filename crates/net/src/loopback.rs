@@ -1,8 +1,16 @@
-//! How a datagram reaches all processes of this host.
+//! How a datagram reaches all processes of this host, and no other host: multicast on loopback
+//! (RFC 1112). A broadcast to 127.255.255.255 is not portable: the loopback of macOS has no broadcast.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
-/// Reaches every socket on a port of this host, and nobody else.
+use socket2::SockRef;
+
+/// The multicast group that stands for this host. It is administratively scoped (RFC 2365).
+pub(crate) const LOOPBACK_GROUP: Ipv4Addr = Ipv4Addr::new(239, 255, 63, 1);
+
+/// The name of the group in settings. A sender that takes it literally still stays on this host, while it
+/// would send to the address of the group by the default route.
 pub(crate) const LOOPBACK_BROADCAST: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 255);
 
 /// The relay sends copies from this address, so that they differ from what brokers of this host send.
@@ -12,4 +20,21 @@ pub(crate) const RELAY: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 254);
 /// Whether a datagram from `source` is a copy that another process of this host sent.
 pub fn is_relayed(source: SocketAddr) -> bool {
     source.ip() == RELAY
+}
+
+/// Joins [`LOOPBACK_GROUP`], on the loopback interface only.
+pub(crate) fn join(socket: &UdpSocket) -> io::Result<()> {
+    socket.join_multicast_v4(&LOOPBACK_GROUP, &Ipv4Addr::LOCALHOST)
+}
+
+/// A non-blocking socket that sends to [`LOOPBACK_GROUP`] from a loopback address.
+pub(crate) fn sender(from: Ipv4Addr) -> io::Result<UdpSocket> {
+    let socket = UdpSocket::bind((from, 0))?;
+    socket.set_nonblocking(true)?;
+    SockRef::from(&socket).set_multicast_if_v4(&Ipv4Addr::LOCALHOST)?;
+    socket.set_multicast_ttl_v4(0)?;
+    // The manager of core joins no group. Linux delivers to it as long as any socket of the host has
+    // joined (IP_MULTICAST_ALL in ip(7)).
+    join(&socket)?;
+    Ok(socket)
 }

@@ -14,7 +14,7 @@ use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::loopback::LOOPBACK_BROADCAST;
+use crate::loopback::{LOOPBACK_BROADCAST, LOOPBACK_GROUP};
 use crate::thread::catch;
 use crate::{DestinationError, InterfaceAddress, interface_addresses};
 
@@ -24,7 +24,8 @@ pub const DEFAULT_PORT: u16 = 63_000;
 /// An IP address or a host name, with a port.
 ///
 /// A name is looked up every few seconds, and stands for all its addresses: the name of a headless
-/// Kubernetes service reaches every pod.
+/// Kubernetes service reaches every pod. 127.255.255.255 reaches all processes of this
+/// host, and no other host. It is sent as a multicast on loopback, which every system has.
 ///
 /// ```
 /// use imqueue_udp_net::Destination;
@@ -214,6 +215,9 @@ impl Destinations {
 impl Route {
     fn host(to: SocketAddr) -> Self {
         let from = match to {
+            SocketAddr::V4(to) if matches!(*to.ip(), LOOPBACK_BROADCAST | LOOPBACK_GROUP) => {
+                return Self::network(Ipv4Addr::LOCALHOST, to.port());
+            }
             SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
             SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
         };
@@ -221,10 +225,10 @@ impl Route {
     }
 
     /// A broadcast through the interface with the address `from`. Through the loopback interface, it
-    /// reaches only this host.
+    /// is a multicast that reaches only this host.
     fn network(from: Ipv4Addr, port: u16) -> Self {
         let to = if from.is_loopback() {
-            LOOPBACK_BROADCAST
+            LOOPBACK_GROUP
         } else {
             Ipv4Addr::BROADCAST
         };
@@ -426,6 +430,6 @@ mod tests {
     #[test]
     fn a_broadcast_of_the_loopback_interface_reaches_this_host() {
         let route = Route::network(Ipv4Addr::LOCALHOST, 7);
-        assert_eq!(route.to_string(), "127.255.255.255:7 from 127.0.0.1");
+        assert_eq!(route.to_string(), "239.255.63.1:7 from 127.0.0.1");
     }
 }

@@ -11,6 +11,8 @@ use std::time::Duration;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
+use crate::loopback;
+
 use super::destinations::Route;
 
 /// Unicasts leave from this many ports. Each round uses the next one.
@@ -130,6 +132,11 @@ impl Rounds {
 
 /// A non-blocking socket that sends from `address`, to broadcast addresses too.
 fn open(address: IpAddr) -> io::Result<UdpSocket> {
+    if let IpAddr::V4(address) = address
+        && address.is_loopback()
+    {
+        return loopback::sender(address);
+    }
     let address = SocketAddr::new(address, 0);
     let domain = Domain::for_address(address);
     let socket = Socket::new(domain, Type::DGRAM, Some(Protocol::UDP))?;

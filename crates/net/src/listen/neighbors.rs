@@ -25,8 +25,8 @@ mod linux {
     /// so all of them count.
     const WILDCARD: [&str; 2] = ["00000000", "00000000000000000000000000000000"];
 
-    /// 127.255.255.255.
-    const COPIES: &str = "FFFFFF7F";
+    /// The loopback group, in little-endian hex.
+    const COPIES: &str = "013FFFEF";
 
     /// Whether other sockets than our `own` ones hear everything that is sent to `port`, as those of services
     /// do. `None` if the lists cannot be read.
@@ -34,7 +34,7 @@ mod linux {
         count(port, &WILDCARD).ok().map(|count| count > own)
     }
 
-    /// Whether other sockets than our `own` ones hear what is sent to 127.255.255.255 on `port`. `None` if
+    /// Whether other sockets than our `own` ones hear what is sent to the loopback group on `port`. `None` if
     /// that is unknown now.
     pub(in crate::listen) fn others_listen(port: u16, own: usize) -> Option<bool> {
         match count(port, &[WILDCARD[0], WILDCARD[1], COPIES]) {
@@ -107,7 +107,7 @@ mod linux {
             };
             assert_eq!(others_listen(port, 1), Some(false));
             assert_eq!(beside("127.0.0.1"), Some(false));
-            assert_eq!(beside("127.255.255.255"), Some(true));
+            assert_eq!(beside("239.255.63.1"), Some(true));
             assert_eq!(beside("0.0.0.0"), Some(true));
             assert_eq!(beside("::"), Some(true));
         }

@@ -11,7 +11,7 @@ use tokio::time;
 use crate::backoff::Backoff;
 use crate::clock::now;
 use crate::interfaces::Interfaces;
-use crate::loopback::LOOPBACK_BROADCAST;
+use crate::loopback::LOOPBACK_GROUP;
 use crate::thread::Task;
 use crate::{Level, Notice, NoticeCode};
 
@@ -108,7 +108,7 @@ impl Port {
     async fn do_due_work(&mut self) {
         if self.reader.is_none() && self.retry_at <= now() {
             let address = if self.is_passive {
-                LOOPBACK_BROADCAST
+                LOOPBACK_GROUP
             } else {
                 Ipv4Addr::UNSPECIFIED
             };
@@ -198,7 +198,7 @@ impl Port {
         if let Some(error) = relay_error {
             let text = format!(
                 "cannot pass an announcement on to other processes of this host, at \
-                 127.255.255.255:{port}: {error}"
+                 {LOOPBACK_GROUP}:{port}: {error}"
             );
             self.notify(
                 now(),
@@ -216,7 +216,7 @@ impl Port {
         let relays = self.trackers.iter().any(|it| it.options().relay);
         let reader = self.reader.as_ref();
         let own = reader.map_or(0, |it| it.count(Ipv4Addr::UNSPECIFIED));
-        let hear_copies = own + reader.map_or(0, |it| it.count(LOOPBACK_BROADCAST));
+        let hear_copies = own + reader.map_or(0, |it| it.count(LOOPBACK_GROUP));
         let others_listen = neighbors::others_listen(port, hear_copies);
         self.has_neighbors = relays && others_listen.unwrap_or(self.has_neighbors);
         if self.is_passive || self.has_neighbors || self.trackers.iter().any(Tracker::has_network) {

@@ -234,7 +234,7 @@ mod tests {
 
     use super::*;
     #[cfg(target_os = "linux")]
-    use crate::loopback::LOOPBACK_BROADCAST;
+    use crate::loopback::LOOPBACK_GROUP;
 
     const MS: Duration = Duration::from_millis(1);
     const ONE: Ipv4Addr = Ipv4Addr::LOCALHOST;
@@ -288,7 +288,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_passive_reader_leaves_unicasts_to_newer_sockets() {
-        let mut passive = Reader::open(LOOPBACK_BROADCAST, 0).unwrap();
+        let mut passive = Reader::open(LOOPBACK_GROUP, 0).unwrap();
         passive.bind_addresses(&[Ipv4Addr::UNSPECIFIED]);
         let port = passive.address().port();
         let mut newer = Reader::open(Ipv4Addr::UNSPECIFIED, port).unwrap();

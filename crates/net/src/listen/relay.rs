@@ -1,8 +1,8 @@
 //! Copies unicasts to the other processes of this host.
 //!
 //! The system gives a broadcast to every socket on a port, but a unicast to only one of them. The process
-//! that receives the unicast sends a copy to 127.255.255.255, which all processes hear. The copy is a
-//! broadcast, so nobody copies it again.
+//! that receives the unicast sends a copy to the loopback group, which all processes hear. The copy is a
+//! multicast, so nobody copies it again.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use imqueue_udp_core::{Datagram, Outcome};
 
-use crate::loopback::{LOOPBACK_BROADCAST, RELAY};
+use crate::loopback::{self, LOOPBACK_GROUP, RELAY};
 
 /// What decides whether a datagram is relayed.
 #[derive(Clone, Copy, Debug)]
@@ -98,15 +98,13 @@ impl Relay {
         let (socket, _) = match &mut self.sender {
             Some(sender) => sender,
             None => {
-                let socket = UdpSocket::bind((RELAY, 0));
-                let socket = socket.or_else(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)))?;
-                socket.set_broadcast(true)?;
-                socket.set_nonblocking(true)?;
+                let socket = loopback::sender(RELAY);
+                let socket = socket.or_else(|_| loopback::sender(Ipv4Addr::LOCALHOST))?;
                 let address = socket.local_addr()?;
                 self.sender.insert((socket, address))
             }
         };
-        let sent = socket.send_to(datagram, (LOOPBACK_BROADCAST, port));
+        let sent = socket.send_to(datagram, (LOOPBACK_GROUP, port));
         sent.map(|_| ())
     }
 }

@@ -8,6 +8,8 @@ use socket2::{Domain, Protocol, Type};
 #[cfg(unix)]
 use tokio::io::{Interest, unix::AsyncFd};
 
+use crate::loopback;
+
 use self::receive::Receiver;
 
 pub(super) use self::receive::Buffers;
@@ -49,6 +51,10 @@ impl Socket {
         socket.bind(&SocketAddrV4::new(address, port).into())?;
 
         let socket = UdpSocket::from(socket);
+        if address.is_unspecified() || address.is_multicast() {
+            // A host without multicast must still hear its network. Senders to the group report the error.
+            loopback::join(&socket).ok();
+        }
         let receiver = Receiver::new(&socket)?;
         Ok(Self {
             socket,

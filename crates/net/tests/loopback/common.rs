@@ -21,6 +21,9 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) const QUIET: Duration = Duration::from_millis(300);
 
 pub(crate) const BROADCAST: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 255);
+
+/// Where the relay sends its copies.
+pub(crate) const GROUP: Ipv4Addr = Ipv4Addr::new(239, 255, 63, 1);
 pub(crate) const UNICAST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
 /// A port that no other test gets until this is dropped.
@@ -48,12 +51,12 @@ impl TestPort {
         }
     }
 
-    /// A plain socket beside the listeners' that hears broadcasts only.
+    /// A plain socket beside the listeners' that hears the loopback group only.
     pub(crate) fn sniff(&self) -> UdpSocket {
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP)).unwrap();
         share(&SockRef::from(&socket));
         socket
-            .bind(&SocketAddrV4::new(BROADCAST, self.number).into())
+            .bind(&SocketAddrV4::new(GROUP, self.number).into())
             .unwrap();
         socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket.into()
@@ -75,6 +78,9 @@ fn share(socket: &SockRef<'_>) {
 pub(crate) fn sender() -> UdpSocket {
     let socket = UdpSocket::bind((UNICAST, 0)).unwrap();
     socket.set_broadcast(true).unwrap();
+    SockRef::from(&socket)
+        .set_multicast_if_v4(&Ipv4Addr::LOCALHOST)
+        .unwrap();
     socket
 }
 

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use imqueue_udp_net::{Listener, ListenerOptions, NoticeCode};
 
 use crate::common::{
-    BROADCAST, QUIET, TIMEOUT, TestAnnouncer, TestListener, TestPort, UNICAST, Wakes, describe,
-    down, process, receive, up,
+    GROUP, QUIET, TIMEOUT, TestAnnouncer, TestListener, TestPort, UNICAST, Wakes, describe, down,
+    process, receive, up,
 };
 
 #[test]
@@ -47,7 +47,7 @@ fn each_unicast_datagram_is_relayed_once() {
     assert_eq!(receive(&sniffer), down("50", 50));
 
     // All copies have come back by now. None of them was relayed again: the next datagram is `last`.
-    port.send(BROADCAST, up("last", 51));
+    port.send(GROUP, up("last", 51));
     assert_eq!(receive(&sniffer), up("last", 51));
     follower.until("+last");
     let stats = follower.listener.stats();
@@ -64,7 +64,7 @@ fn other_traffic_is_not_relayed() {
     let sniffer = port.sniff();
     let mut relaying = TestListener::listening(port.options());
     port.send(UNICAST, "no announcement");
-    port.send(BROADCAST, up("a", 1));
+    port.send(GROUP, up("a", 1));
     relaying.expect(&["+a"]);
     assert_eq!(receive(&sniffer), up("a", 1));
     assert_eq!(relaying.listener.stats().relayed, 0);
@@ -105,7 +105,7 @@ fn the_relay_can_be_turned_off() {
     });
     port.send(UNICAST, up("a", 1));
     follower.expect(&["+a"]);
-    port.send(BROADCAST, up("b", 2));
+    port.send(GROUP, up("b", 2));
     follower.expect(&["+b"]);
     assert_eq!(receive(&sniffer), up("b", 2));
     assert_eq!(follower.listener.stats().relayed, 0);
