@@ -33,6 +33,7 @@ module.exports = {
         }),
         project('broker', withRedis),
         project('network', withRedis),
+        project('install', withRedis),
         project('stress', withRedis),
     ],
     // Specs wait for events, not for time, but some start processes and servers.
