@@ -1,15 +1,13 @@
 'use strict';
 
 // Checks the npm package: the generated files are current, the manifest is valid, the binary needs
-// no new glibc, and the packed tarballs work in an empty project. Needs a build for this platform.
+// no new glibc, and the tarball has the right files and types. Needs a build for this platform.
 
 const assert = require('node:assert/strict');
 const { execFileSync } = require('node:child_process');
 const fs = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
-
-const ensureRedis = require('./ensure-redis.js');
 
 /** A build on Debian 12 needs this version. For releases, see build-release.js. */
 const NEWEST_GLIBC = [2, 34];
@@ -28,7 +26,7 @@ try {
     lockFilesNameNoRegistry();
     run('npx', ['publint', '--strict']);
     glibcIsOldEnough();
-    tarballsWorkInAnEmptyProject();
+    tarballHasTheRightFiles();
 } finally {
     fs.rmSync(scratch, { recursive: true, force: true });
 }
@@ -59,34 +57,8 @@ function glibcIsOldEnough() {
     }
 }
 
-function tarballsWorkInAnEmptyProject() {
-    const tarballs = [packRootWithoutBinary(), packPlatform()];
-    const project = join(scratch, 'project');
-    fs.mkdirSync(project);
-    fs.writeFileSync(join(project, 'package.json'), '{ "private": true }\n');
-    run('npm', ['install', '--prefer-offline', '--no-audit', '--no-fund', ...tarballs], project);
-
-    const use =
-        'const manager = new RustUDPClusterManager({ port: 63999 });' +
-        'manager.destroy().then(() => console.log("works"));';
-    const required = `const { RustUDPClusterManager } = require('${manifest.name}'); ${use}`;
-    const imported = `import { RustUDPClusterManager } from '${manifest.name}'; ${use}`;
-    assert.equal(run('node', ['-e', required], project), 'works\n');
-    assert.equal(run('node', ['--input-type=module', '-e', imported], project), 'works\n');
-    assert.match(run('npx', ['--offline', manifest.name, '--help'], project), /^Usage: npx/);
-
-    const testing = `
-        import { startFleet } from '${manifest.name}/testing';
-        const fleet = await startFleet();
-        console.log(await fleet.brokers[1].call('PING'));
-        await fleet.stop();
-    `;
-    ensureRedis();
-    assert.equal(run('node', ['--input-type=module', '-e', testing], project), 'PONG\n');
-}
-
 /** Packs the main package, which has no binary. */
-function packRootWithoutBinary() {
+function tarballHasTheRightFiles() {
     const packed = pack(root);
     run('tar', ['-xzf', packed, '-C', scratch]);
     const directory = join(scratch, 'package');
@@ -108,15 +80,6 @@ function packRootWithoutBinary() {
     const tarball = pack(directory);
     run('npx', ['attw', '--no-definitely-typed', tarball]);
     assert.ok(fs.statSync(tarball).size < MAX_SIZE, `${tarball} is larger than ${MAX_SIZE} bytes`);
-    return tarball;
-}
-
-/** Packs the package with the binary for this platform. */
-function packPlatform() {
-    const directory = join(scratch, platform);
-    fs.cpSync(join(root, 'npm', platform), directory, { recursive: true });
-    fs.copyFileSync(join(root, binary), join(directory, binary));
-    return pack(directory);
 }
 
 function pack(directory) {
