@@ -1,7 +1,5 @@
-# Publishes a version: push a tag such as v0.1.0 whose version is in package.json and Cargo.toml.
-#
-# Images go to the registry in the repository's variable REGISTRY, such as registry.example.com/team. Its
-# secrets REGISTRY_USER and REGISTRY_PASSWORD log in there.
+# Publishes the version of a tag. CONTRIBUTING.md has the steps and the settings.
+# Nothing is published before the tests have passed. Each job can run again.
 name: Release
 
 on:
@@ -11,12 +9,29 @@ on:
 permissions:
   contents: read
 
+concurrency: release-${{ github.ref }}
+
 env:
   CARGO_TERM_COLOR: always
+  REGISTRY: ${{ vars.REGISTRY }}
+  TAG: ${{ github.ref_name }}
 
 jobs:
+  check:
+    name: Tag, version and settings
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+      - run: node scripts/check-release.js "$TAG" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      - run: echo "${REGISTRY:?set this variable of the repository to HOST/OWNER}"
+
+  tests:
+    needs: check
+    uses: ./.github/workflows/ci.yml
+
   addon:
     name: Addon for ${{ matrix.target }}
+    needs: check
     runs-on: ${{ matrix.os }}
     timeout-minutes: 45
     strategy:
@@ -41,38 +56,70 @@ jobs:
           name: bindings-${{ matrix.target }}
           path: '*.node'
           if-no-files-found: error
+          overwrite: true
 
   broker:
-    name: Modules and imq-announcer for ${{ matrix.target }}
-    runs-on: ubuntu-24.04
+    name: Modules and sidecar for ${{ matrix.arch }}, ${{ matrix.libc }}
+    needs: check
+    # cargo-deb finds the dependencies of a program only on its own architecture.
+    runs-on: ${{ matrix.arch == 'aarch64' && 'ubuntu-24.04-arm' || 'ubuntu-24.04' }}
     timeout-minutes: 45
-    permissions:
-      # To add files to the release.
-      contents: write
     strategy:
       matrix:
-        target:
-          - x86_64-unknown-linux-gnu
-          - aarch64-unknown-linux-gnu
-          - x86_64-unknown-linux-musl
-          - aarch64-unknown-linux-musl
+        arch: [x86_64, aarch64]
+        libc: [gnu, musl]
     env:
-      GH_TOKEN: ${{ github.token }}
-      TAG: ${{ github.ref_name }}
+      TARGET: ${{ matrix.arch }}-unknown-linux-${{ matrix.libc }}
     steps:
       - uses: actions/checkout@v5
-      - run: node scripts/build-release.js broker ${{ matrix.target }}
-      - run: tar -czf imqueue-broker-${{ matrix.target }}.tar.gz -C dist .
-      # One of the four jobs creates the release.
-      - run: gh release create "$TAG" --generate-notes || gh release view "$TAG"
-      - run: gh release upload "$TAG" imqueue-broker-${{ matrix.target }}.tar.gz --clobber
+      - run: node scripts/build-release.js broker "$TARGET"
+      - run: mkdir assets && tar -czf "assets/imqueue-broker-$TARGET.tar.gz" -C dist .
+      - if: matrix.libc == 'gnu'
+        run: cargo install --locked cargo-deb && npm run build:deb && mv dist/*.deb assets/
+      - uses: actions/upload-artifact@v5
+        with:
+          name: assets-${{ env.TARGET }}
+          path: assets
+          if-no-files-found: error
+          overwrite: true
 
+  images:
+    name: Images and Helm chart
+    needs: [tests, addon, broker]
+    runs-on: ubuntu-24.04
+    # The arm64 images compile under emulation.
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v5
+      - uses: docker/setup-qemu-action@v3
+      - uses: docker/setup-buildx-action@v3
+      - uses: azure/setup-helm@v4
+      - name: Log in
+        env:
+          LOGIN: ${{ secrets.REGISTRY_USER }}
+          PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
+        run: |
+          docker login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
+          helm registry login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
+      - name: Push the images
+        run: |
+          for image in imq-announcer imqueue-cli imqueue-redis; do
+            docker buildx build --file deploy/docker/Dockerfile --target "${image#*-}" \
+              --platform linux/amd64,linux/arm64 --tag "$REGISTRY/$image:${TAG#v}" --push .
+          done
+      - name: Push the chart
+        run: |
+          sed -i "s|^  registry: .*|  registry: $REGISTRY|" deploy/helm/imqueue-fleet/values.yaml
+          helm package deploy/helm/imqueue-fleet --version "${TAG#v}" --app-version "${TAG#v}"
+          helm push "imqueue-fleet-${TAG#v}.tgz" "oci://$REGISTRY"
+
+  # After the images, because npm never lets a version be replaced.
   npm:
-    needs: [addon, broker]
+    needs: images
     runs-on: ubuntu-24.04
     permissions:
       contents: read
-      # Proves where the packages come from.
+      # For provenance and trusted publishing.
       id-token: write
     steps:
       - uses: actions/checkout@v5
@@ -80,43 +127,35 @@ jobs:
         with:
           node-version: 24
           package-manager-cache: false
-      - run: npm ci
       - uses: actions/download-artifact@v5
         with:
           pattern: bindings-*
           path: artifacts
           merge-multiple: true
-      - run: npx napi create-npm-dirs
-      - run: npx napi artifacts
-      - run: for package in npm/*/; do npm publish "$package" --provenance --access public; done
-      - run: npx napi prepublish -t npm --skip-optional-publish --no-gh-release
-      - run: rm -f ./*.node && npm publish --provenance --access public --ignore-scripts
+      - name: Publish
+        env:
+          NPM_CONFIG_PROVENANCE: true
+          # Trusted publishing cannot create a package (npm/cli#8544). npm then uses this token.
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+        run: |
+          registry=$(npm config get registry)
+          npm config set "${registry#https:}:_authToken=$NPM_TOKEN"
+          node scripts/publish-npm.js artifacts
 
-  images:
-    if: vars.REGISTRY != ''
-    needs: broker
+  github:
+    name: Archives and Debian packages
+    needs: npm
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    strategy:
-      matrix:
-        include:
-          - { target: redis, image: imqueue-redis }
-          - { target: announcer, image: imq-announcer }
-          - { target: cli, image: imqueue-cli }
+    permissions:
+      contents: write
+    env:
+      GH_REPO: ${{ github.repository }}
+      GH_TOKEN: ${{ github.token }}
+      PRERELEASE: ${{ contains(github.ref_name, '-') }}
     steps:
-      - uses: actions/checkout@v5
-      - uses: docker/setup-qemu-action@v3
-      - uses: docker/setup-buildx-action@v3
-      - uses: docker/login-action@v3
+      - uses: actions/download-artifact@v5
         with:
-          registry: ${{ vars.REGISTRY }}
-          username: ${{ secrets.REGISTRY_USER }}
-          password: ${{ secrets.REGISTRY_PASSWORD }}
-      - uses: docker/build-push-action@v6
-        with:
-          context: .
-          file: examples/Dockerfile
-          target: ${{ matrix.target }}
-          platforms: linux/amd64,linux/arm64
-          push: true
-          tags: ${{ vars.REGISTRY }}/${{ matrix.image }}:${{ github.ref_name }}
+          pattern: assets-*
+          merge-multiple: true
+      - run: gh release view "$TAG" || gh release create "$TAG" --generate-notes --prerelease="$PRERELEASE"
+      - run: gh release upload "$TAG" ./*.tar.gz ./*.deb --clobber
