@@ -1,0 +1,22 @@
+version: 2
+updates:
+  - package-ecosystem: npm
+    directory: /
+    schedule: { interval: monthly }
+    groups:
+      npm: { update-types: [minor, patch] }
+    ignore:
+      # Pinned to the oldest versions that we support. newest-core.yml tests the newest.
+      - dependency-name: '@imqueue/*'
+
+  - package-ecosystem: cargo
+    directories: [/, /fuzz]
+    schedule: { interval: monthly }
+    groups:
+      cargo: { update-types: [minor, patch] }
+
+  - package-ecosystem: github-actions
+    directory: /
+    schedule: { interval: monthly }
+    groups:
+      actions: { patterns: ['*'] }
