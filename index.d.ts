@@ -232,7 +232,7 @@ export interface ClusterServer {
 /** A broker at this moment, from {@link RustUDPClusterManager.servers}. */
 export interface ClusterServerInfo {
     /** Changes when the broker restarts. */
-    guid: string;
+    id: string;
 
     /** The name of its fleet. */
     name: string;

@@ -128,7 +128,7 @@ class Fleet {
     async #whenDiscovered({ address, port }, id) {
         const deadline = now() + DISCOVERY_TIMEOUT_MS;
 
-        while (!this.#manager.servers.some(one => (id ? one.guid === id : one.port === port))) {
+        while (!this.#manager.servers.some(one => (id ? one.id === id : one.port === port))) {
             this.#stopping.signal.throwIfAborted();
             // A test may have destroyed it.
             this.#manager.init(this.#idleCluster);

@@ -93,7 +93,7 @@ describe('two copies of the package in one process', () => {
         await heard;
 
         expect(leaving.servers).toEqual([]);
-        expect(staying.servers.map(({ guid }) => guid)).toEqual(['id-2']);
+        expect(staying.servers.map(({ id }) => id)).toEqual(['id-2']);
     });
 });
 

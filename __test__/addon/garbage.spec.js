@@ -15,7 +15,7 @@ const FOREIGN = [
     ['zeros', Buffer.alloc(100)],
     ['the longest datagram there is', randomBytes(65_507)],
     ['invalid UTF-8 in the address', Buffer.from(UP.replace('10.0', '\xFF.0'), 'latin1')],
-    ['a zero in the guid', UP.replace('id-1', 'id\0')],
+    ['a zero in the id', UP.replace('id-1', 'id\0')],
     ['a query of mDNS', Buffer.from('000000000001000000000000055f68747470', 'hex')],
     ['a request of HTTP', 'GET / HTTP/1.1\r\nHost: 10.0.0.1:6379\r\n\r\n'],
     ['a scan for SNMP', Buffer.from('302902010004067075626c6963a01c', 'hex')],

@@ -56,7 +56,7 @@ describe('a listening manager', () => {
         await fleet.fence();
         expect([server.id, previousId]).toEqual(['id-2', 'id-1']);
         expect(cluster.remove).not.toHaveBeenCalled();
-        expect(fleet.manager.servers).toContainEqual(expect.objectContaining({ guid: 'id-2' }));
+        expect(fleet.manager.servers).toContainEqual(expect.objectContaining({ id: 'id-2' }));
         expect(fleet.manager.stats().ignored.late).toBe(1);
     });
 
@@ -104,9 +104,9 @@ describe('a listening manager', () => {
         await fleet.sender.up({ ...BROKER, transport: 'tls' });
         await fleet.fence();
 
-        const broker = fleet.manager.servers.find(({ guid }) => guid === 'id-1');
+        const broker = fleet.manager.servers.find(({ id }) => id === 'id-1');
         expect(broker).toEqual({
-            guid: 'id-1',
+            id: 'id-1',
             name: 'imq-broker',
             host: '10.0.0.1',
             port: 6379,

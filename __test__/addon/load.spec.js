@@ -153,7 +153,7 @@ describe('heartbeats of known brokers', () => {
         await fleet.sender.up();
         await fleet.fence();
 
-        const broker = fleet.manager.servers.find(({ guid }) => guid === 'id-1');
+        const broker = fleet.manager.servers.find(({ id }) => id === 'id-1');
         expect(broker.lastSeen).toBeGreaterThan(lastSeen);
     });
 });

@@ -37,7 +37,7 @@ onLinux('elsewhere the option has no effect', describe)('a passive manager', () 
         await waitFor(async () => {
             await sender.send(`imq-broker\t${id}\tup\t${id}:6379\t60`, to);
             const { servers } = await program.ask('servers');
-            return servers.some(server => server.guid === id && server.source.startsWith(source));
+            return servers.some(server => server.id === id && server.source.startsWith(source));
         });
     }
 

@@ -72,7 +72,7 @@ describe('signed announcements', () => {
     ])('should refuse %s', async (_, make, reason) => {
         fleet = await startListener({ keyFile });
         expect(await authErrors(...make())).toEqual([reason]);
-        expect(fleet.manager.servers.map(({ guid }) => guid)).not.toContain('a');
+        expect(fleet.manager.servers.map(({ id }) => id)).not.toContain('a');
         expect(fleet.notices.codes('warn')).toContain(reason);
         expect(fleet.logger.warn.mock.calls.join()).not.toContain(KEY);
     });
@@ -80,7 +80,7 @@ describe('signed announcements', () => {
     it('should not be required if `signatures` is "warn", but their lack causes a warning', async () => {
         fleet = await startListener({ keyFile, signatures: 'warn' });
         expect(await authErrors(up('a'))).toEqual(['unsigned']);
-        expect(fleet.manager.servers.map(({ guid }) => guid)).toContain('a');
+        expect(fleet.manager.servers.map(({ id }) => id)).toContain('a');
         expect(fleet.notices.codes('warn')).toContain('unsigned');
     });
 

@@ -21,7 +21,7 @@ function outcome({ lines }) {
 /** The ids of the brokers that a listener knows. */
 async function fleetOf(program) {
     const { servers } = await program.ask('servers');
-    return servers.map(({ guid, id }) => guid ?? id).sort();
+    return servers.map(({ id }) => id).sort();
 }
 
 /** Resolves once a counter of a listener has reached `count`. */

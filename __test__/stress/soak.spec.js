@@ -123,7 +123,7 @@ onLinux('it reads /proc', describe)(`a fleet that changes all the time (seed ${S
         expect(view()).toEqual(expected);
         expect(ended).toEqual(expect.arrayContaining(removed.splice(0)));
         const ids = brokers.flatMap(({ id }) => id ?? []);
-        await waitFor(() => ids.every(id => manager.servers.some(({ guid }) => guid === id)));
+        await waitFor(() => ids.every(id => manager.servers.some(server => server.id === id)));
     }
 
     function observe(options) {

@@ -329,7 +329,7 @@ describe('RustUDPClusterManager', () => {
         it('should show what the native side knows', () => {
             expect(manager.servers).toEqual([
                 {
-                    guid: 'id-1',
+                    id: 'id-1',
                     name: 'imq-broker',
                     host: '10.0.0.1',
                     port: 6379,

@@ -90,8 +90,8 @@ class Subscription {
     servers() {
         /** @type {object[]} */
         const servers = [];
-        this.#native.servers((guid, name, host, port, transport, lastSeen, source) => {
-            const identity = { guid, name, host, port, transport: transport ?? undefined };
+        this.#native.servers((id, name, host, port, transport, lastSeen, source) => {
+            const identity = { id, name, host, port, transport: transport ?? undefined };
             servers.push({ ...identity, lastSeen, source });
         });
         return servers;

@@ -6,7 +6,7 @@
  */
 async function lastHeard(listener) {
     const { monotonic, now, servers } = await listener.ask('servers');
-    return new Map(servers.map(({ guid, lastSeen }) => [guid, monotonic - (now - lastSeen)]));
+    return new Map(servers.map(({ id, lastSeen }) => [id, monotonic - (now - lastSeen)]));
 }
 
 /**
