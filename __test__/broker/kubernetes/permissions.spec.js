@@ -37,7 +37,8 @@ describe('a service account that may only list', () => {
         // There is not a new attempt to watch with each list.
         expect(api.count('watch')).toBeLessThan(4);
         const times = api.requests.filter(({ verb }) => verb === 'list').map(({ at }) => at);
-        expect(times.at(-1) - times[0]).toBeGreaterThan(5 * 490);
+        // Each of the two retries of the watch lists first, and can cut one of five intervals short.
+        expect(times.at(-1) - times[0]).toBeGreaterThan(3 * 490);
     });
 
     test('makes the program watch pods as soon as that is allowed', async () => {
