@@ -14,7 +14,8 @@ function oldCoreAdvice() {
     return (
         version &&
         `@imqueue/core ${version} is loaded, which ignores \`clusterManagers\` and uses localhost:6379. Run:` +
-            ' npm pkg set "overrides.@imqueue/core=2.0.26" && npm install -E @imqueue/core@2.0.26'
+            ' npm pkg set "overrides.@imqueue/core=2.0.26" && npm install -E @imqueue/core@2.0.26' +
+            ' (with pnpm or yarn: "resolutions" instead of "overrides", and their `add -E`)'
     );
 }
 
