@@ -46,6 +46,8 @@ const HANDOVER: Duration = Duration::from_secs(3);
 /// A pass moves messages for so many times as long as its scan took.
 const MOVE_TO_SCAN_RATIO: u32 = 10;
 
+const BATCHES_PER_TURN: usize = 16;
+
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// With `--stopping`, the leases of running jobs are moved so long before the timeout.
@@ -330,7 +332,7 @@ impl Drain {
         Ok(has_arrivals)
     }
 
-    /// Moves one batch of each queue in turn, so that a long backlog holds up no other queue.
+    /// Moves the queues in turns, so that a long backlog holds up no other queue.
     async fn move_batches(&mut self, moves: Vec<Move>, end: Instant) -> Result<()> {
         let mut queues = BTreeMap::<_, VecDeque<_>>::new();
         for item in moves.into_iter().filter(|it| it.origin == Origin::Staged) {
@@ -345,7 +347,7 @@ impl Drain {
         let mut result = Ok(());
         while let Some((destination, mut keys)) = turns.pop_front() {
             self.last_turn.clone_from(&destination);
-            match self.move_batch(&keys[0], &destination).await {
+            match self.take_turn(&keys[0], &destination).await {
                 Ok(true) => drop(keys.pop_front()),
                 Ok(false) => {}
                 // The messages of another queue may be smaller.
@@ -365,31 +367,36 @@ impl Drain {
         result
     }
 
-    /// Returns whether the key is empty now.
-    async fn move_batch(&mut self, key: &Key, destination: &str) -> Result<bool> {
+    /// Moves a few batches. Returns whether the key is empty now.
+    async fn take_turn(&mut self, key: &Key, destination: &str) -> Result<bool> {
         self.peers.refresh(&self.source.run_id);
         let fill = self.fill();
-        let roomiest = self
-            .peers
-            .capacities()
-            .map(|it| it.1)
-            .max_by_key(|it| it.free(fill));
-        let batch = self
+        let mut batch = self
             .source
-            .read(key, roomiest.unwrap_or_default().batch_limits(fill))
+            .read(key, 0, self.peers.batch_limits(fill))
             .await?;
-        if batch.len() == 0 {
-            return Ok(true);
-        }
-        match self.peers.write(destination, &batch, fill).await {
-            None => Err(self.no_room(batch.cost() * batch.total / batch.len())),
-            Some(false) => Ok(false),
-            Some(true) => {
-                PROGRESS.inc(batch.len());
-                self.source.delete(key, &batch).await?;
-                Ok(batch.len() == batch.total)
+        for left in (0..BATCHES_PER_TURN).rev() {
+            if batch.len() == 0 {
+                break;
             }
+            // The source reads the next batch while the target writes this one.
+            let limits = if left == 0 || self.must_stop() {
+                (0, 0)
+            } else {
+                self.peers.batch_limits(fill)
+            };
+            let (has_arrived, next) = tokio::join!(
+                self.peers.write(destination, &batch, fill),
+                self.source.read(key, batch.len(), limits),
+            );
+            if !has_arrived.ok_or_else(|| self.no_room(batch.cost() * batch.total / batch.len()))? {
+                break;
+            }
+            PROGRESS.inc(batch.len());
+            self.source.delete(key, &batch).await?;
+            batch = next?;
         }
+        Ok(batch.total == 0)
     }
 
     /// Puts back what was not moved, and names all that is left.

@@ -214,6 +214,11 @@ impl Peers {
             })
     }
 
+    pub(super) fn batch_limits(&self, fill: Fill) -> (u64, u64) {
+        let largest = self.capacities().map(|(_, it)| it.batch_limits(fill)).max();
+        largest.unwrap_or((1, 0))
+    }
+
     /// Reads the memory of all connected brokers again.
     pub(super) async fn check_all(&mut self) {
         let check = async |peer: &mut Peer| {

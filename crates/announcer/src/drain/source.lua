@@ -59,18 +59,19 @@ function steps.stage(key, staged)
 end
 
 -- The oldest messages within both limits, but at least one. Redis does not know the size of an element
--- before it is read, so this reads a few at a time. Returns the length of the key, messages and scores.
-function steps.read(key, kind, max_len, max_bytes)
-  local total, messages, scores = length(key, kind), {}, {}
+-- before it is read, so this reads a few at a time. Returns the length of the key, messages and scores,
+-- all as if the oldest `skip` messages were gone.
+function steps.read(key, kind, skip, max_len, max_bytes)
+  local total, messages, scores = math.max(0, length(key, kind) - skip), {}, {}
   local count, wanted, budget, stride = 0, math.min(total, max_len), tonumber(max_bytes), 1
   while count < wanted do
     local last = math.min(count + stride, wanted)
     local chunk, from, to, step
     if kind == 'list' then
-      chunk = redis.call('LRANGE', key, -last, -count - 1)
+      chunk = redis.call('LRANGE', key, -skip - last, -skip - count - 1)
       from, to, step = #chunk, 1, -1
     else
-      chunk = redis.call('ZRANGE', key, count, last - 1, 'WITHSCORES')
+      chunk = redis.call('ZRANGE', key, skip + count, skip + last - 1, 'WITHSCORES')
       from, to, step = 1, #chunk, 2
     end
     for position = from, to, step do

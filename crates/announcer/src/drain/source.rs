@@ -295,10 +295,10 @@ impl Source {
         Ok(())
     }
 
-    /// Reads at most so many messages and bytes, but at least one message.
-    pub(super) async fn read(&mut self, key: &Key, limits: (u64, u64)) -> Result<Batch> {
+    /// Reads at most so many messages and bytes, but at least one message. It starts behind the oldest `skip`.
+    pub(super) async fn read(&mut self, key: &Key, skip: u64, limits: (u64, u64)) -> Result<Batch> {
         let (total, messages, scores) = self
-            .step(("read", &key.name, type_name(key), limits))
+            .step(("read", &key.name, type_name(key), skip, limits))
             .await?;
         Ok(Batch {
             key_type: key.key_type,
