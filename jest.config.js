@@ -34,6 +34,7 @@ module.exports = {
         project('broker', withRedis),
         project('network', withRedis),
         project('install', withRedis),
+        project('monitoring', withRedis),
         project('stress', withRedis),
     ],
     // Specs wait for events, not for time, but some start processes and servers.

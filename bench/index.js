@@ -12,6 +12,7 @@ const BENCHMARKS = {
     drain: 'how long a drain takes for a million messages',
     discovery: 'time, CPU and memory for heartbeats',
     scale: 'what one broker and one service cost in a large fleet',
+    serve: 'what monitoring costs a broker with a million keys',
 };
 
 const [name, ...args] = process.argv.slice(2);

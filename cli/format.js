@@ -1,26 +1,37 @@
 // @ts-check
 'use strict';
 
-/** Two digits after the point, unless they are 0. */
-function round(/** @type {number} */ value) {
-    return String(Number(value.toFixed(2)));
+const { styleText } = require('node:util');
+
+const MARKS = /** @type {const} */ ({
+    error: ['red', '✗'],
+    warning: ['yellow', '!'],
+    skipped: ['yellow', '?'],
+    passed: ['green', '✓'],
+});
+
+/** A line that begins with the sign of its level. */
+function mark(/** @type {keyof typeof MARKS} */ level, /** @type {string} */ text) {
+    const [color, sign] = MARKS[level];
+    return `${process.stdout.hasColors?.() ? styleText(color, sign) : sign} ${printable(text)}`;
 }
 
-/** The largest unit is enough. */
-function duration(/** @type {number} */ ms) {
-    const units = /** @type {const} */ ([
-        ['d', 86_400_000],
-        ['h', 3_600_000],
-        ['min', 60_000],
-    ]);
-    const [unit, size] = units.find(([, it]) => ms >= it) ?? ['s', 1000];
-
-    return `${Math.floor(ms / size)} ${unit}`;
+/** Names come from the network. A terminal must not obey them. */
+function printable(/** @type {string} */ text) {
+    return text.replace(/\p{Cc}/gu, '\uFFFD');
 }
 
-/** The command that finds out what is wrong. */
-function doctor(/** @type {number} */ port) {
-    return `npx imqueue-udp-cluster doctor${port === 63_000 ? '' : ` --port ${port}`}`;
+function sentence(/** @type {import('./fleet/types.js').Problem} */ { subject, message }) {
+    return subject ? `${subject} ${message}` : message;
 }
 
-module.exports = { doctor, duration, round };
+function plural(/** @type {number} */ count, /** @type {string} */ noun) {
+    return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+/** The first three, and how many more. */
+function list(/** @type {string[]} */ items) {
+    return items.slice(0, 3).join(', ') + (items.length > 3 ? ` and ${items.length - 3} more` : '');
+}
+
+module.exports = { list, mark, plural, printable, sentence };

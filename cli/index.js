@@ -2,24 +2,73 @@
 // @ts-check
 'use strict';
 
-// The command `imqueue-udp-cluster`. Each of its commands has a folder here, which exports `run`. This
-// function resolves with the exit code.
+// Each command is a module in commands/. Its `run(settings)` resolves with the exit code.
 
-const { HELP, UsageError, readCommandLine } = require('./options.js');
+const { Command, CommanderError, Option } = require('commander');
 
-/** The exit code when the command line is wrong. */
+const { name, version } = require('../package.json');
+const { UsageError, endpoint, endpoints, integer, readAccess } = require('./options.js');
+
+/** The exit code for a wrong argument or variable. */
 const USAGE = 2;
 
-async function main() {
-    // The program that reads the output may end first, such as `head`.
-    process.stdout.on('error', () => process.exit());
+const program = new Command(name).version(version).exitOverride();
+const json = new Option('--json', 'print JSON');
+const wait = new Option('--wait <seconds>', 'how long to listen for brokers').argParser(
+    integer(1, 86_400),
+);
+const http = new Option('--http <host:port>', 'address of the dashboard')
+    .argParser(endpoint)
+    .default(endpoint('127.0.0.1:8080'), '127.0.0.1:8080');
+const prefix = new Option('--prefix <text>', 'the option "prefix" of your services').default('imq');
 
-    const given = readCommandLine(process.argv.slice(2), process.env);
-    if (!given) {
-        process.stdout.write(HELP);
-        return 0;
-    }
-    return require(`./${given.command}/index.js`).run(given.settings);
+redisCommand('doctor', 'test the fleet as a service uses it, and say what to fix first')
+    .argument('[host:port...]', 'also test these Redis servers, announced or not', endpoints)
+    .option('--expect <brokers>', 'fail with fewer brokers; ends --wait early', integer(1, 100_000))
+    .addOption(wait)
+    .addOption(json);
+redisCommand('brokers', 'list the brokers').addOption(wait).addOption(json);
+redisCommand('queues', 'list the queues and their consumers').addOption(wait).addOption(json);
+redisCommand('watch', 'show brokers and queues, live')
+    .option('--events', 'print a line for each change of a broker')
+    .addOption(json);
+redisCommand(
+    'serve',
+    'serve the dashboard, /metrics for Prometheus and /queues.json for KEDA',
+).addOption(http);
+command('dev', 'run a fleet and its dashboard on this machine')
+    .option('--brokers <count>', 'how many Redis servers to start', integer(1, 100), 3)
+    .addOption(prefix)
+    .addOption(http);
+command('announce', 'announce running Redis servers, for development').argument(
+    '<host:port...>',
+    'the Redis servers',
+    endpoints,
+);
+
+function command(/** @type {string} */ verb, /** @type {string} */ description) {
+    return program
+        .command(verb)
+        .description(description)
+        .option('--port <number>', 'UDP port of the heartbeats', integer(1, 65_535), 63_000)
+        .option('--name <name>', 'name of the brokers')
+        .option('--key-file <file>', 'signing keys of the fleet (env: IMQ_FLEET_KEY_FILE)')
+        .action(async function () {
+            const options = this.opts();
+            const access = readAccess(options, process.env);
+            const settings = { ...options, access, endpoints: this.processedArgs[0] ?? [] };
+
+            exit(await require(`./commands/${verb}`).run(settings));
+        });
+}
+
+/** A command that connects to brokers. */
+function redisCommand(/** @type {string} */ verb, /** @type {string} */ description) {
+    return command(verb, description)
+        .option('--username <name>', 'ACL user of Redis (env: REDIS_USERNAME)')
+        .option('--password-file <file>', 'password of Redis (or its text in REDIS_PASSWORD)')
+        .option('--tls', 'connect with TLS (env: IMQ_REDIS_TLS and IMQ_REDIS_TLS_*)')
+        .addOption(prefix);
 }
 
 /** Ends the process when all output is written, even if connections are still open. */
@@ -27,7 +76,18 @@ function exit(/** @type {number} */ code) {
     process.stdout.write('', () => process.exit(code));
 }
 
-main().then(exit, error => {
-    console.error(error instanceof UsageError || error.code ? error.message : error);
-    exit(error instanceof UsageError ? USAGE : 1);
+// The program that reads the output may end first, such as `head`.
+process.stdout.on('error', () => process.exit());
+// The process cannot exit while it waits for a DNS server.
+process.env.RES_OPTIONS ??= 'timeout:1 attempts:1';
+
+program.parseAsync().catch(error => {
+    if (error instanceof CommanderError) {
+        exit(error.exitCode && USAGE);
+    } else {
+        console.error(
+            error instanceof UsageError || error.code ? `error: ${error.message}` : error,
+        );
+        exit(error instanceof UsageError ? USAGE : 1);
+    }
 });

@@ -167,4 +167,4 @@ class Broker {
     }
 }
 
-exports.Broker = Broker;
+module.exports = { Broker, LOOPBACK_BROADCAST };

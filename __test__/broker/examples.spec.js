@@ -9,8 +9,6 @@ const { tmpdir } = require('node:os');
 const { basename, join } = require('node:path');
 const { parseAllDocuments } = require('yaml');
 
-const { Fleet } = require('../../cli/fleet.js');
-const { writeMetrics } = require('../../cli/serve/metrics.js');
 const { modulePath } = require('../helpers/broker.js');
 const { createFixture } = require('../helpers/lan-fixture.js');
 const { describeHosts } = require('../helpers/lan.js');
@@ -141,21 +139,6 @@ describe('the examples', () => {
         const { url, valueLocation } = SCALED.spec.triggers[0].metadata;
         const address = `http://${VIEW_SERVICE.metadata.name}.default.svc:${port}`;
         expect(url).toBe(`${address}/queues.json?queue=${valueLocation}`);
-    });
-
-    it('should draw existing metrics', () => {
-        const fleet = new Fleet(0, () => {});
-        const queues = new Map([['Orders', { waiting: 1, delayed: 1 }]]);
-        fleet.joined(0, 'redis:6379', { name: 'imq', timeout: 1000 });
-        fleet.get('redis:6379').heard(1000);
-        fleet.answered(1000, 'redis:6379', { ping: 1, sent: 1, queues });
-        const metrics = new Set(writeMetrics(fleet, 5000).match(/^\w+/gm));
-
-        const { panels } = JSON.parse(read('grafana.json'));
-        const drawn = panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
-        drawn.forEach(expression => {
-            expect(metrics).toContain(/imqueue_\w+/.exec(expression)[0]);
-        });
     });
 
     it('should end the sidecar after Redis, and give drain its time', () => {

@@ -1,29 +1,21 @@
 'use strict';
 
 const { execFile } = require('node:child_process');
-const { join } = require('node:path');
 
+const { startFleet } = require('../../testing/index.js');
+const { freeTcpPort } = require('../../testing/ports.js');
 const { LoggedProcess } = require('./logged-process.js');
 
-const COMMAND = [process.execPath, join(__dirname, '..', '..', 'cli', 'index.js')];
+const COMMAND = [process.execPath, require.resolve('../../cli/index.js')];
 
-/**
- * Runs the command line to its end.
- *
- * @param {string[]} args
- * @param {object} [how]
- * @param {string[]} [how.command] - what runs it, with its arguments
- * @param {Record<string, string>} [how.env] - added to the environment
- * @param {string[]} [how.within] - the command that runs all this
- * @returns {Promise<{ code: number, stdout: string, stderr: string }>}
- */
-function runCli(args, { command = COMMAND, env = {}, within = [] } = {}) {
-    const [program, ...rest] = [...within, ...command, ...args];
-    const options = { env: { ...process.env, ...env }, timeout: 20_000 };
+/** Runs the command line to its end, inside the command `within`. Gives `code`, `stdout` and `stderr`. */
+function runCli(args, { cwd, env, within = [] } = {}) {
+    const [program, ...rest] = [...within, ...COMMAND, ...args];
+    const options = { cwd, env: { ...process.env, ...env }, timeout: 60_000 };
 
     return new Promise(resolve => {
         execFile(program, rest, options, (error, stdout, stderr) => {
-            resolve({ code: error?.code ?? 0, stdout, stderr });
+            resolve({ code: error ? error.code : 0, stdout, stderr });
         });
     });
 }
@@ -34,17 +26,35 @@ class RunningCli extends LoggedProcess {
         super([...COMMAND, ...args], options);
     }
 
-    /** Ends it as Ctrl+C does. Resolves with its exit code. */
-    async end() {
-        this.signal('SIGCONT');
-        this.signal('SIGINT');
+    /** Resolves with its exit code. A process that is killed would write no coverage. */
+    async close() {
+        await this.stop();
         return (await this.exited).code;
-    }
-
-    /** A process that is killed writes no coverage. */
-    close() {
-        return this.stop();
     }
 }
 
-module.exports = { RunningCli, runCli };
+/** Runs a test on a fleet of its own. What it passes to `keep` is closed afterwards. */
+async function withFleet(options, test) {
+    const fleet = await startFleet(options);
+    const kept = [];
+    const keep = thing => (kept.push(thing), thing);
+    const run = (args, how) => runCli([...args, '--port', fleet.port], how);
+    const start = (args, how) => keep(new RunningCli([...args, '--port', fleet.port], how));
+    const serve = async (args = ['serve']) => {
+        const address = `127.0.0.1:${await freeTcpPort()}`;
+        const command = start([...args, '--http', address]);
+        const get = async path => (await fetch(`http://${address}${path}`)).json();
+
+        await command.logged('The dashboard is at');
+        return { address, command, get, url: `http://${address}` };
+    };
+
+    try {
+        return await test({ brokers: fleet.brokers, fleet, keep, run, serve, start });
+    } finally {
+        await Promise.all(kept.map(thing => thing.close()));
+        await fleet.stop();
+    }
+}
+
+module.exports = { COMMAND, RunningCli, runCli, withFleet };

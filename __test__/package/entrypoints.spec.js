@@ -25,10 +25,10 @@ describe('entry points', () => {
         expect(RustUDPClusterManager.name).toBe('RustUDPClusterManager');
     });
 
-    it('should be required without loading anything native', async () => {
+    it('should be required without loading anything native, or any dependency', async () => {
         const { code, stdout } = await runScript(`
             console.log(Object.keys(require('./index.js')).sort().join());
-            console.log(require.cache[require('path').resolve('binding.js')]);
+            console.log(Object.keys(require.cache).find(file => /binding.js|node_modules/.test(file)));
         `);
 
         expect(stdout.split('\n').slice(0, 2)).toEqual([NAMES.join(), 'undefined']);

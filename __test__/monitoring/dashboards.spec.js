@@ -1,0 +1,125 @@
+'use strict';
+
+const { spawnSync } = require('node:child_process');
+const { mkdtempSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+const { chromium } = require('playwright-core');
+
+const grafana = require('../../deploy/grafana/fleet.json');
+const { freeTcpPort } = require('../../testing/ports.js');
+const { startWorkload } = require('../../testing/workload/index.js');
+const { waitFor } = require('../../testing/workload/wait.js');
+const { withFleet } = require('../helpers/cli.js');
+const { LoggedProcess } = require('../helpers/logged-process.js');
+const { skipIf } = require('../helpers/skip-if.js');
+
+jest.setTimeout(60_000);
+
+const ALERTS = join(__dirname, '../../deploy/helm/imqueue-fleet/files/alerts.yaml');
+
+const which = name =>
+    spawnSync('sh', ['-c', `command -v ${name}`])
+        .stdout?.toString()
+        .trim();
+const needs = name => skipIf(!which(name) && `needs ${name}`, it);
+
+/** Runs a test on `serve`, beside a healthy service. */
+const serving = test => () =>
+    withFleet({ brokers: 3, args: ['--maxmemory', '64mb'] }, async world => {
+        const workload = world.keep(await startWorkload({ manager: { port: world.fleet.port } }));
+        await workload.setRate(50);
+        await test({ ...world, ...(await world.serve()) });
+    });
+
+needs('chromium')(
+    'the page should show problems without scrolling',
+    serving(async ({ brokers, command, keep, url }) => {
+        const page = await keep(
+            await chromium.launch({ executablePath: which('chromium') }),
+        ).newPage();
+        const errors = [];
+
+        page.on('console', line => errors.push(line.text())).on('pageerror', error =>
+            errors.push(error),
+        );
+        await page.goto(url);
+        await page.getByText('No problems found').waitFor();
+        await page.getByRole('row', { name: /^Calculator 1 .* 1 · 1 · 1/ }).waitFor();
+        await page.locator('#rate .u-over').hover();
+        await page.locator('#rate .u-value').getByText(/^\d+$/).first().waitFor();
+        await page.locator('#brokers').getByText(brokers[1].address).selectText();
+
+        await brokers[0].call(
+            'EVAL',
+            'for i = 1, 40 do redis.call("lpush", "imq:<img>" .. i, 1) end',
+            0,
+        );
+        await brokers[0].call('CONFIG', 'SET', 'maxmemory', '1');
+        for (const [width, height] of [
+            [1280, 720],
+            [360, 640],
+        ]) {
+            await page.setViewportSize({ width, height });
+            for (const hasText of ['is full', '<img>1 has 1 message but no consumer']) {
+                const box = await page.locator('#problems .error', { hasText }).boundingBox();
+                expect(box.y + box.height + (await page.evaluate('scrollY'))).toBeLessThan(height);
+            }
+            expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width);
+        }
+        expect(await page.evaluate('String(getSelection())')).toBe(brokers[1].address);
+        expect(errors).toEqual([]);
+        await command.close();
+        await page.getByText('These numbers are old').waitFor();
+    }),
+);
+
+needs('promtool')('each alert should fire for the bad fleet only', () => {
+    const result = spawnSync('promtool', ['test', 'rules', join(__dirname, 'alerts.yaml')]);
+    expect([String(result.stderr), result.status]).toEqual(['', 0]);
+});
+
+needs('prometheus')(
+    'Prometheus should have data for each panel and alert',
+    serving(async ({ address, keep, url }) => {
+        const directory = mkdtempSync(join(tmpdir(), 'imqueue-prometheus-'));
+        const config = join(directory, 'config');
+        const web = `127.0.0.1:${await freeTcpPort()}`;
+        const job = {
+            job_name: 'imqueue',
+            scrape_interval: '1s',
+            static_configs: [{ targets: [address] }],
+        };
+
+        writeFileSync(config, JSON.stringify({ scrape_configs: [job] }));
+        const server = new LoggedProcess([
+            'prometheus',
+            `--config.file=${config}`,
+            `--storage.tsdb.path=${directory}`,
+            `--web.listen-address=${web}`,
+        ]);
+        keep({ close: () => server.close().then(() => rmSync(directory, { recursive: true })) });
+        await server.logged('Server is ready');
+
+        const panels = grafana.panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
+        for (const expression of [
+            ...panels,
+            ...readFileSync(ALERTS, 'utf8').match(/imqueue_\w+/g),
+        ]) {
+            // A fixed range is empty if Prometheus scrapes seldom.
+            expect(expression).not.toMatch(/\[\d/);
+            const query = expression
+                .replace('$__rate_interval', '4s')
+                .replaceAll('$job', 'imqueue')
+                .replaceAll('$namespace', '');
+            const ask = () => fetch(`http://${web}/api/v1/query?${new URLSearchParams({ query })}`);
+            await waitFor(async () => (await (await ask()).json()).data.result[0], 20_000).catch(
+                cause => {
+                    throw new Error(`no data: ${query}`, { cause });
+                },
+            );
+        }
+        const input = await (await fetch(`${url}/metrics`)).text();
+        expect(spawnSync('promtool', ['check', 'metrics'], { input }).status).toBe(0);
+    }),
+);

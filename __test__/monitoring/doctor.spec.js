@@ -1,0 +1,250 @@
+'use strict';
+
+// Makes each fault beside a real rpc service and client. network/doctor.spec.js has the faults that
+// need several hosts.
+
+const { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { dirname, join } = require('node:path');
+const { Redis } = require('ioredis');
+
+const { freeTcpPort } = require('../../testing/ports.js');
+const { startWorkload, waitForReaders } = require('../../testing/workload/index.js');
+const { makeCertificates } = require('../../testing/workload/kubernetes/certificates.js');
+const { waitFor } = require('../../testing/workload/wait.js');
+const { withFleet } = require('../helpers/cli.js');
+
+jest.setTimeout(90_000);
+
+const FLEET = { brokers: 3, args: ['--notify-keyspace-events', 'Ex', '--tcp-keepalive', '15'] };
+const ACL = `--${readFileSync(join(__dirname, '../../deploy/users.acl'), 'utf8')}`
+    .trim()
+    .split(' ');
+const directory = mkdtempSync(join(tmpdir(), 'imqueue-doctor-'));
+
+const onOne =
+    line =>
+    ({ brokers }) =>
+        brokers[0].call(...line.split(' '));
+const onAll =
+    line =>
+    ({ brokers }) =>
+        Promise.all(brokers.map(it => it.call(...line.split(' '))));
+const acl = rule => ({ make: onAll(`ACL SETUSER default ${rule}`) });
+const killService = ({ workload }) => workload.services[0].kill();
+const freeze =
+    index =>
+    ({ workload }) =>
+        process.kill(workload.processes[index].pid, 'SIGSTOP');
+
+/** Runs one process of the workload with `maxServers: 1`. Its settings are its last argument. */
+const readsOneBroker = role => ({
+    load: {
+        within: {
+            [role]: ['bash', '-c', 'exec "${@/\\"maxServers\\":9/\\"maxServers\\":1}"', '-'],
+        },
+    },
+    manager: { maxServers: 9 },
+    readers: 1,
+});
+
+/** Calls fail or stall. A row has a title, the code that `doctor` must name first, and the fault. */
+const OUTAGES = [
+    ['a dead service', 'noConsumer', { make: killService }],
+    [
+        'a dead service with its own prefix',
+        'noConsumer',
+        { make: killService, queue: { prefix: 'shop' } },
+    ],
+    ['a frozen service', 'stalledConsumer', { make: freeze(0) }],
+    ['one frozen service of two', 'stalledConsumer', { make: freeze(0), load: { services: 2 } }],
+    ['a service that reads one broker', 'missedBroker', readsOneBroker('service')],
+    ['a client that reads one broker', 'missedBroker', readsOneBroker('client')],
+    ['a frozen broker', 'timeout', { make: ({ brokers }) => brokers[0].freeze() }],
+    ['full brokers', 'memoryFull', { make: onAll('CONFIG SET maxmemory 1') }],
+    ['an ACL without scripts', 'forbidden', acl('-@scripting')],
+    ['an ACL for other keys', 'forbidden', acl('resetkeys ~app:*')],
+    [
+        'a watcher that moves nothing',
+        'overdue',
+        {
+            // It holds the role, as a frozen process would.
+            before: ({ brokers, keep }) =>
+                Promise.all(
+                    brokers.map(async ({ address }) => {
+                        const redis = new Redis(address, {
+                            connectionName: 'imq:Old:watcher:pid:1:host:a',
+                        });
+                        keep({ close: () => redis.disconnect() });
+                        await redis.ping();
+                    }),
+                ),
+            queue: { watcherCheckDelay: 0 },
+        },
+    ],
+];
+
+/** The manager may save the calls, or only make them late. */
+const FAULTS = [
+    ['one full broker', 'memoryFull', { make: onOne('CONFIG SET maxmemory 1') }],
+    ['too few replicas', 'noReplicas', { make: onOne('CONFIG SET min-replicas-to-write 1') }],
+    ['a replica', 'replica', { make: onOne('REPLICAOF 127.0.0.1 1') }],
+    ['another password', 'passwordMissing', { make: onOne('CONFIG SET requirepass x') }],
+    ['maxclients', 'maxClients', { make: onOne('CONFIG SET maxclients 1') }],
+    ['an ACL with -@dangerous', 'forbidden', acl('-@dangerous')],
+    ['an ACL without channels', 'forbidden', acl('resetchannels')],
+    ['CONFIG disabled', 'keyspaceEvents', { redis: ['--rename-command', 'CONFIG', ''] }],
+    [
+        'a killed drain',
+        'drainKilled',
+        { make: onOne('LPUSH imqueue-broker:drain:1:imq:Calculator x') },
+    ],
+    ['a crashed broker', 'tooFewBrokers', { make: ({ brokers }) => brokers[0].kill() }],
+    [
+        'a broker that cannot save',
+        'cannotSave',
+        {
+            async make({ args, brokers: [broker] }) {
+                rmSync((await broker.call('CONFIG', 'GET', 'dir'))[1], { recursive: true });
+                await broker.call('CONFIG', 'SET', 'save', '1 0');
+                await broker.leave();
+                args.push(broker.address);
+            },
+        },
+    ],
+];
+
+const HEALTHY = [
+    ['2,000 calls a second', { rate: 2000, load: { services: 2 } }],
+    [
+        'the ACL of the docs',
+        {
+            env: { REDIS_USERNAME: 'imqueue', REDIS_PASSWORD: 'PASSWORD' },
+            manager: { redeliver: true },
+            queue: { username: 'imqueue', password: 'PASSWORD', safeDelivery: true, useGzip: true },
+            redis: [...FLEET.args, ...ACL],
+        },
+    ],
+];
+
+async function doctor({ run }, args, how) {
+    const { code, stdout } = await run(['doctor', '--json', ...args], how);
+    return { exit: code, ...JSON.parse(stdout) };
+}
+
+/** Resolves with the report of `doctor`, and the counts of the client. */
+function examine(
+    { before, env, load, make, manager, queue, rate = 50, readers, redis },
+    patienceMs,
+) {
+    return withFleet({ ...FLEET, args: redis ?? FLEET.args }, async world => {
+        const args = ['--expect', 3, '--wait', 4];
+
+        await before?.(world);
+        const workload = world.keep(
+            await startWorkload({
+                ...load,
+                manager: { ...manager, port: world.fleet.port },
+                queue,
+            }),
+        );
+        await Promise.all(world.brokers.map(broker => waitForReaders(broker, readers)));
+        await workload.setRate(rate, { maxDelay: 200 });
+        await waitFor(async () => (await workload.stats()).sent > 10);
+        await make?.({ ...world, args, workload });
+        const report = await doctor(world, args, { env });
+
+        if (!patienceMs) {
+            return { report };
+        }
+        await workload.client.call('finish', patienceMs);
+        return { report, calls: await workload.client.call('stats') };
+    });
+}
+
+function file(name, text) {
+    const path = join(directory, name);
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(path, text);
+    return path;
+}
+
+afterAll(() => rmSync(directory, { recursive: true }));
+
+it.concurrent.each(OUTAGES)('should explain the outage by %s as %s', async (_, code, fault) => {
+    const { calls, report } = await examine(fault, 1000);
+    expect(calls.answered).toBeLessThan(calls.sent);
+    expect(report).toMatchObject({ exit: 1, first: { code } });
+});
+
+it.concurrent.each(FAULTS)('should report %s as %s', async (_, code, fault) => {
+    expect((await examine(fault)).report).toMatchObject({ exit: 1, first: { code } });
+});
+
+it.concurrent.each(HEALTHY)('should pass all checks with %s', async (_, setUp) => {
+    const { calls, report } = await examine(setUp, 20_000);
+    expect(calls.answered).toBe(calls.sent);
+    expect(report).toMatchObject({ exit: 0, findings: [], skipped: [] });
+});
+
+it.concurrent('should wait for slow heartbeats, and list what it could not check', () =>
+    withFleet({ brokers: 1, interval: 10 }, async world => {
+        await onOne('ACL SETUSER default -scan -pexpire -config')(world);
+        const { exit, passed, skipped } = await doctor(world, [
+            `localhost:${world.brokers[0].port}`,
+        ]);
+
+        expect([exit, passed]).toEqual([0, ['core', 'brokers', 'discovery']]);
+        expect(skipped.map(({ reason }) => reason).join()).toMatch(/PEXPIRE.*CONFIG GET.*SCAN/);
+    }));
+
+it.concurrent('should only warn about the defaults of Redis, and change none', () =>
+    withFleet({ brokers: 1 }, async world => {
+        const findings = [{ code: 'keyspaceEvents' }, { code: 'keepalive' }];
+
+        expect(await doctor(world, [])).toMatchObject({ exit: 0, findings });
+        expect((await onOne('CONFIG GET notify-keyspace-events')(world))[1]).toBe('');
+    }));
+
+it('should use TLS, password and signing key, and name the setting that is wrong', async () => {
+    const { authority, cert, key } = makeCertificates([]);
+    const port = String(await freeTcpPort());
+    const tls = [
+        '--tls-port',
+        port,
+        '--tls-cert-file',
+        file('cert', cert),
+        '--tls-key-file',
+        file('key', key),
+    ];
+    const env = {
+        IMQ_FLEET_KEY_FILE: file('keys', 'a key that nobody else has'),
+        IMQ_REDIS_TLS_CA_FILE: file('ca', authority),
+        IMQ_REDIS_TLS_SERVERNAME: 'localhost',
+        REDIS_PASSWORD: 'secret',
+    };
+    file('node_modules/@imqueue/core/package.json', '{ "version": "1.15.0" }');
+
+    await withFleet({ ...FLEET, brokers: 0 }, async world => {
+        const args = [...tls, '--tls-auth-clients', 'no', '--requirepass', 'secret'];
+        const { address } = await world.fleet.add({ announce: false, args });
+        await world.start(['announce', `127.0.0.1:${port}`], { env }).logged('Announcing');
+        const cases = [
+            [undefined, []],
+            ['coreTooOld', [], {}, directory],
+            ['otherName', ['--name', 'blue']],
+            ['passwordWrong', ['--password-file', file('password', 'other\n')]],
+            ['tls', [], { IMQ_REDIS_TLS_SERVERNAME: 'other' }],
+            ['tlsMissing', [], { IMQ_REDIS_TLS: '0' }],
+            ['tlsNeedless', [address]],
+            ['unknownKey', ['--key-file', file('others', 'the key of another fleet')]],
+        ];
+        const reports = cases.map(([, line, more, cwd]) =>
+            doctor(world, ['--wait', 4, ...line], { cwd, env: { ...env, ...more } }),
+        );
+
+        expect((await Promise.all(reports)).map(it => it.first?.code)).toEqual(
+            cases.map(([code]) => code),
+        );
+    });
+});

@@ -1,0 +1,135 @@
+'use strict';
+
+const { spawn } = require('node:child_process');
+const { once } = require('node:events');
+const { tmpdir } = require('node:os');
+const { Redis } = require('ioredis');
+
+const { probeTcp } = require('../../../lib/probe-tcp.js');
+const { waitFor } = require('../../../testing/workload/wait.js');
+const { COMMAND, RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
+const { counterReaches } = require('../../helpers/events.js');
+const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
+const { Program } = require('../../helpers/program.js');
+const { onLinux } = require('../../helpers/skip-if.js');
+const { Sender, freePort } = require('../../helpers/udp.js');
+
+const scenario = (title, brokers, test) =>
+    it.concurrent(`${title}`, () => withFleet({ brokers }, test));
+
+it.concurrent.each([
+    ['doctor --expect 0', /--expect.*'0'.*from 1/],
+    ['doctor redis', /'redis'.*HOST:PORT/],
+    ['watch --password-file /no/file', /\/no\/file \(ENOENT\)/],
+    ['queues --key-file /no/file', /key file \/no\/file/],
+    ['serve --http 192.0.2.1:80', /Cannot serve at 192.0.2.1:80/],
+    ['announce 0.0.0.0:6379', /host "0.0.0.0" is not/],
+])('should name what is wrong in `%s`', async (line, message) => {
+    expect(await runCli(line.split(' '))).toMatchObject({
+        code: 2,
+        stderr: expect.stringMatching(message),
+    });
+});
+
+scenario(
+    'watch should follow a broker, also back from lost',
+    1,
+    async ({ brokers: [broker], start }) => {
+        const watch = start(['watch']);
+        const next = pattern =>
+            waitFor(() => pattern.test(watch.lines.findLast(line => /^\d{4}-/.test(line))), 20_000);
+
+        await waitFor(async () => (await broker.call('INFO', 'commandstats')).includes('lpushx'));
+        await broker.silence();
+        await next(/ silent$/);
+        broker.freeze();
+        await next(/ lost: does not answer$/);
+        broker.resume();
+        await next(/ silent$/);
+        await broker.kill();
+        await next(/ lost: refuses connections$/);
+        expect(await watch.close()).toBe(0);
+    },
+);
+
+scenario(
+    'dev should run a local fleet that all commands see from any folder',
+    0,
+    async ({ run, serve }) => {
+        const { command, get } = await serve(['dev', '--brokers', 2]);
+        const { address } = await waitFor(async () => (await get('/fleet.json')).brokers[0]);
+        const redis = new Redis(address, { retryStrategy: null });
+
+        expect(await redis.config('GET', 'bind')).toEqual(['bind', '127.0.0.1']);
+        await redis.lpush('imq:Orders\x1b[2J', 1, 2);
+        const lines = [['brokers', '--json'], ['queues'], ['doctor']];
+        const [brokers, queues, doctor] = await Promise.all(
+            lines.map(it => run(it, { cwd: tmpdir() })),
+        );
+
+        expect(JSON.parse(brokers.stdout).brokers).toMatchObject([
+            { isWritable: true, waiting: 2 },
+            { waiting: 0 },
+        ]);
+        expect(queues.stdout).toMatch(/^Orders\uFFFD\[2J +0 +2 /m);
+        expect(doctor.stdout).toMatch(
+            /core: skipped.*✓ delayed messages.*first: Orders.*no consumer/s,
+        );
+        expect([brokers.code, queues.code, doctor.code, await redis.dbsize()]).toEqual([
+            0, 0, 1, 1,
+        ]);
+        expect(await command.close()).toBe(0);
+        expect(await probeTcp(redis.options)).toMatchObject({ code: 'ECONNREFUSED' });
+    },
+);
+
+scenario(
+    'watch should survive hostile replies, and hide the password',
+    0,
+    async ({ keep, start }) => {
+        const replies = ['*4294967296', ':1', "-ERR AUTH with 'secret'", '-NOPERM \x1b[2J\n'];
+        const servers = await Promise.all(
+            replies.map(it => startFakeTcpServer(`${it}\r\n`).then(keep)),
+        );
+        const watch = start(['watch'], { env: { REDIS_PASSWORD: 'secret' } });
+
+        start(['announce', ...servers.map(({ address }) => address)]);
+        await Promise.all(
+            servers.map(({ address }) => watch.logged(`${address} (imq-broker) up: `)),
+        );
+        expect(watch.lines.join('')).not.toMatch(/secret|\p{Cc}/u);
+        expect(await watch.close()).toBe(0);
+    },
+);
+
+onLinux('it needs script(1)', it)('watch should draw a table until q is pressed', () =>
+    withFleet({ brokers: 1 }, async ({ fleet, keep }) => {
+        const line = `"${COMMAND.join('" "')}" watch --port ${fleet.port}`;
+        const terminal = spawn('script', ['--quiet', '--return', '--command', line, '/dev/null']);
+
+        keep({ close: () => terminal.kill() });
+        terminal.stdout.on('data', text => / up +\d+ MB/.test(text) && terminal.stdin.write('q'));
+        expect(await once(terminal, 'exit')).toEqual([0, null]);
+    }),
+);
+
+scenario(
+    'watch should take no heartbeat from a service, even when stopped',
+    0,
+    async ({ keep }) => {
+        const port = await freePort();
+        const service = Program.start('listen-process.js', { aliveTimeoutCorrection: 2000, port });
+        const sender = new Sender(port);
+        const timer = setInterval(() => sender.up({ host: '127.0.0.1', port: 1 }), 200);
+
+        [{ close: () => clearInterval(timer) }, sender, { close: () => service.kill() }].forEach(
+            keep,
+        );
+        await service.line(({ event }) => event === 'add');
+        const watch = keep(new RunningCli(['watch', '--json', '--port', port]));
+        await watch.logged('"state":"up"');
+        watch.signal('SIGSTOP');
+        await counterReaches(service, 'ups', (await service.ask('servers')).stats.ups + 15);
+        expect((await service.ask('servers')).stats).toMatchObject({ added: 1, removed: 0 });
+    },
+);

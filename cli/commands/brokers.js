@@ -1,0 +1,18 @@
+// @ts-check
+'use strict';
+
+const { Observer } = require('../fleet/observer.js');
+const { brokerTable, problemLines } = require('../tables.js');
+
+/** Prints the brokers once. Resolves with 1 if none was heard. */
+exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {
+    const snapshot = await Observer.inspect(settings);
+    const { brokers, problems, unknown } = snapshot;
+    const lines = [
+        ...brokerTable(snapshot, process.stdout.columns || undefined),
+        ...problemLines(snapshot),
+    ];
+
+    console.log(settings.json ? JSON.stringify({ brokers, problems, unknown }) : lines.join('\n'));
+    return brokers.length > 0 ? 0 : 1;
+};

@@ -1,0 +1,83 @@
+// @ts-check
+'use strict';
+
+const { homepage } = require('../../../package.json');
+
+const DOCS = `${homepage}/blob/main/docs`;
+
+/**
+ * What to do about a problem.
+ *
+ * @param {string} code
+ * @param {import('../../options.js').Settings} settings
+ */
+function advise(code, { port }) {
+    const isPod = Boolean(process.env.KUBERNETES_SERVICE_HOST);
+    const cli = (/** @type {string} */ line) =>
+        `"npx imqueue-udp-cluster ${line}${port === 63_000 ? '' : ` --port ${port}`}"`;
+    const set = (/** @type {string} */ setting) =>
+        `Set "${setting}" in ${isPod ? "the Redis configuration of the brokers' pods" : 'redis.conf'}`;
+    const firewall = isPod ? 'a NetworkPolicy' : 'a firewall';
+    const log = isPod
+        ? 'Read the log of its pod: kubectl logs POD --all-containers'
+        : 'Read the logs of this Redis and of its announcer';
+    const memory =
+        'Start consumers for its longest queues, or raise maxmemory. A new broker takes over no backlog';
+    const keys = `Give this host and the broker the same key file: ${DOCS}/security.md`;
+    const attack = `Find out who sends this: ${DOCS}/security.md`;
+    const address = `Set SELECTED_INTERFACES for this broker: ${DOCS}/settings.md`;
+
+    /** @type {Record<string, string>} */
+    const advice = {
+        announcedTwice: 'Use one module or one sidecar for each Redis',
+        cannotSave: 'Make room on its disk, and check that Redis may write there',
+        clockSkew: `Synchronize the clocks of the ${isPod ? 'nodes' : 'hosts'} by NTP`,
+        cluster: set('cluster-enabled no'),
+        coreTooOld: `Override its version: ${DOCS}/troubleshooting.md#no-queue-uses-this-manager`,
+        drainKilled:
+            'Its sidecar or module restores them within a minute, if it has the rights. Or run "imq-announcer drain" again',
+        evictionPolicy: set('maxmemory-policy noeviction'),
+        forbidden: `Allow it for the user of your services, and check --prefix: ${DOCS}/monitoring.md#acl`,
+        badSignature: attack,
+        keepalive: set('tcp-keepalive 15'),
+        keyspaceEvents: set('notify-keyspace-events Ex'),
+        loading: 'Wait until it is done',
+        maxClients: 'Raise maxclients of this Redis',
+        memoryFull: memory,
+        memoryHigh: memory,
+        missedBroker: `Give each consumer the manager, with the same port, name and keys. Check that ${firewall} does not cut it off`,
+        noConsumer: `Start the service that reads this queue${isPod ? ' (kubectl get pods)' : ''}. If it runs, run doctor beside it`,
+        noRedis: 'Announce the port of Redis instead',
+        noReplicas: 'Start its replicas, or lower min-replicas-to-write',
+        notAnnounced: isPod ? log : `${log}. If it has none, run ${cli('announce HOST:PORT')}`,
+        nothingHeard: isPod
+            ? `Give this pod the label that the brokers select, and allow ${port}/udp in each NetworkPolicy: ${DOCS}/troubleshooting.md`
+            : `For development, run ${cli('dev')} or ${cli('announce HOST:PORT')}. If brokers run, open ${port}/udp in the firewall: ${DOCS}/troubleshooting.md`,
+        otherName: `Correct --name. ${cli('brokers')} shows the names`,
+        overdue:
+            'No process moves them. Restart a consumer, and give it this manager: it replaces a lost watcher',
+        passwordMissing: 'Set REDIS_PASSWORD here, and the option "password" in your services',
+        passwordWrong: 'Check REDIS_PASSWORD and REDIS_USERNAME. All brokers need the same',
+        portHeld: `Stop the program that this shows: sudo lsof -i udp:${port}`,
+        protected: set('requirepass PASSWORD'),
+        replay: attack,
+        refused: 'Start this Redis. If it runs, add this address to its setting "bind"',
+        replica: 'Announce its primary instead',
+        severalNames: 'Set --name here, and the option "name" in your services',
+        slow: 'Check its CPU, its SLOWLOG, and the network',
+        stalledConsumer: `Read the log of this ${isPod ? 'pod' : 'process'}, and restart it. It is frozen, or its event loop is blocked`,
+        timeout: `Check whether Redis hangs, or ${firewall} drops the connection`,
+        tls: 'Check IMQ_REDIS_TLS_CA_FILE and IMQ_REDIS_TLS_SERVERNAME',
+        tlsMissing: 'Set IMQ_REDIS_TLS=1 here, and the option "tls" in your services',
+        tlsNeedless: 'Set IMQ_REDIS_TLS=0 here, and remove the option "tls" from your services',
+        tooFewBrokers: `Test a missing one by ${cli('doctor HOST:PORT')}. ${log}`,
+        unknownHost: 'Use its IP address',
+        unknownKey: keys,
+        unreachable: address,
+        unsigned: keys,
+        wrongAddress: address,
+    };
+    return advice[code] ?? log;
+}
+
+exports.advise = advise;

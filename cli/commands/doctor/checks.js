@@ -1,0 +1,245 @@
+// @ts-check
+'use strict';
+
+const { createRequire } = require('node:module');
+const { networkInterfaces } = require('node:os');
+const { resolve } = require('node:path');
+
+const { isLoopback } = require('../../../lib/server.js');
+const { now } = require('../../../lib/time.js');
+const { Connection } = require('../../fleet/connection.js');
+const { error, warning } = require('../../fleet/problems.js');
+const { list, plural } = require('../../format.js');
+const { delayedMessage, event, message, roundTrip } = require('./round-trip.js');
+
+/** @typedef {import('../../fleet/broker.js').Broker} Broker */
+/** @typedef {import('../../fleet/types.js').Problem} Problem */
+/** @typedef {Problem | string} Outcome - a string says why something could not be checked */
+/** @typedef {Iterable<Outcome> | AsyncIterable<Outcome>} Outcomes */
+
+/**
+ * @typedef {object} Facts
+ * @property {import('../../options.js').Settings} settings
+ * @property {import('../../fleet/observer.js').Observer} observer
+ * @property {import('../../fleet/types.js').Snapshot} snapshot
+ * @property {Map<string, string>} notices - what the manager has logged, by code
+ */
+
+/** Older ones ignore the option `clusterManagers`. */
+const OLDEST_CORE = '2.0.26';
+
+const MAX_CLOCK_SKEW_MS = 5000;
+const MAX_KEEPALIVE_SECONDS = 60;
+const MIN_FREE_CONNECTIONS = 10;
+
+/**
+ * Causes come before their effects: the first error is the one to fix. A check passes only if it
+ * yields nothing.
+ *
+ * @type {(facts: Facts) => [name: string, passed: string, outcomes: Outcomes][]}
+ */
+function checks(facts) {
+    const { brokers, queues } = facts.snapshot;
+    const waiting = queues.reduce((sum, queue) => sum + Number(queue.waiting), 0);
+    const read = `${plural(queues.length, 'queue')} with consumers, ${plural(waiting, 'message')} waiting`;
+    const delivered = 'sent and received on each broker';
+    const trip = (/** @type {import('./round-trip.js').Test} */ test) =>
+        onEachBroker(facts, broker => roundTrip(test, broker, facts.settings));
+
+    return [
+        ['core', 'supports cluster managers', checkCore()],
+        ['brokers', 'all answer', checkBrokers(facts)],
+        ['discovery', `${plural(brokers.length, 'broker')} heard`, checkDiscovery(facts)],
+        ['messages', delivered, trip(message)],
+        ['delayed messages', delivered, trip(delayedMessage)],
+        ['events', delivered, trip(event)],
+        ['settings', 'as recommended', onEachBroker(facts, broker => checkSettings(broker, facts))],
+        ['queues', read, checkQueues(facts)],
+    ];
+}
+
+/** The core that rpc loads in this folder, or else the folder's own. */
+function* checkCore() {
+    const here = createRequire(resolve('index.js'));
+
+    for (const find of [() => createRequire(here.resolve('@imqueue/rpc')), () => here]) {
+        try {
+            const { version } = find()('@imqueue/core/package.json');
+            if (version.localeCompare(OLDEST_CORE, 'en', { numeric: true }) < 0) {
+                yield error('coreTooOld', `@imqueue/core ${version} is older than ${OLDEST_CORE}`);
+            }
+            return;
+        } catch {
+            // Not installed.
+        }
+    }
+    yield '@imqueue/core is not installed in this folder';
+}
+
+async function* checkBrokers(/** @type {Facts} */ facts) {
+    const { observer, settings, snapshot } = facts;
+    const own = Object.values(networkInterfaces()).flatMap((found = []) =>
+        found.map(it => it.address),
+    );
+    const isOwn = (/** @type {string} */ host) => isLoopback(host) || own.includes(host);
+
+    for (const { host, port, source } of observer.manager.servers) {
+        if (isOwn(host) && source !== 'relay' && !isOwn(source.replace(/:\d+$/, ''))) {
+            yield error(
+                'wrongAddress',
+                `is on this host, but ${source} announces it`,
+                `${host}:${port}`,
+            );
+        }
+    }
+    const problems = snapshot.problems.flatMap(problem => {
+        const broker = observer.fleet.brokers.get(String(problem.subject));
+        return broker ? [explainTls(problem, broker, Boolean(settings.access.tls))] : [];
+    });
+    yield* snapshot.brokers.length > 0 ? await Promise.all(problems) : ['no broker was heard'];
+}
+
+/**
+ * TLS on one side only looks like a network fault. Tries the other way, without the password.
+ *
+ * @type {(problem: Problem, broker: Broker, usesTls: boolean) => Promise<Problem>}
+ */
+async function explainTls(problem, { address, endpoint }, usesTls) {
+    if (!['closed', 'timeout', 'tls'].includes(problem.code)) {
+        return problem;
+    }
+    try {
+        (
+            await Connection.open(endpoint, usesTls ? {} : { tls: { rejectUnauthorized: false } })
+        ).close();
+    } catch (/** @type {any} */ fault) {
+        if (!fault.isReply) {
+            return problem;
+        }
+    }
+    return usesTls
+        ? error('tlsNeedless', 'does not use TLS', address)
+        : error('tlsMissing', 'needs TLS', address);
+}
+
+function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, manager }, settings }) {
+    const { expect = 1, name, port } = settings;
+    const { unauthenticated, ignored, rejectedFrom } = manager.stats();
+    const heard = manager.servers.length;
+    const names = [...new Set(manager.servers.map(server => server.name))];
+
+    for (const [code, text] of notices) {
+        if (Object.hasOwn(unauthenticated, code)) {
+            yield error(code, text);
+        }
+    }
+    if (!manager.listening) {
+        yield error('portHeld', `Another program holds UDP port ${port}, and does not share it`);
+    } else if (heard === 0 && ignored.name > 0) {
+        yield error('otherName', `Brokers were heard, but none is named "${name}"`);
+    } else if (heard === 0) {
+        const garbage = rejectedFrom ? `. What ${rejectedFrom} sent was rejected` : '';
+        yield error('nothingHeard', `No broker was heard on UDP port ${port}${garbage}`);
+    } else if (heard < expect) {
+        yield error('tooFewBrokers', `Heard ${heard} of ${expect} expected brokers`);
+    } else if (!fleet.isDiscovered(now())) {
+        yield 'too little time to hear all brokers: raise --wait';
+    }
+    if (names.length > 1) {
+        yield warning('severalNames', `Several fleets use port ${port}: ${list(names)}`);
+    }
+}
+
+async function* checkSettings(
+    /** @type {Broker} */ { endpoint, reading },
+    /** @type {Facts} */ facts,
+) {
+    const { info = {} } = reading;
+    const free = Number(info.maxclients) - Number(info.connected_clients);
+    let connection;
+
+    if (!reading.info) {
+        yield 'forbids INFO';
+    }
+    if (free < MIN_FREE_CONNECTIONS) {
+        yield error('maxClients', `accepts only ${plural(free, 'more connection')}`);
+    }
+    if (Number(info.maxmemory) > 0 && info.maxmemory_policy !== 'noeviction') {
+        yield Number(info.evicted_keys) > 0
+            ? error('evictionPolicy', `has evicted ${plural(Number(info.evicted_keys), 'key')}`)
+            : warning('evictionPolicy', 'evicts keys when it is full');
+    }
+    try {
+        connection = await Connection.open(endpoint, facts.settings.access);
+        const skew = Math.abs(1000 * (await connection.call('TIME'))[0] - Date.now());
+        if (skew > MAX_CLOCK_SKEW_MS) {
+            yield error(
+                'clockSkew',
+                `has a clock that differs from ours by ${Math.round(skew / 1000)} s`,
+            );
+        }
+        const [, keepalive] = await connection.call('CONFIG GET', 'tcp-keepalive');
+        if (keepalive === undefined) {
+            yield 'hides tcp-keepalive';
+        } else if (keepalive === '0' || keepalive > MAX_KEEPALIVE_SECONDS) {
+            yield warning(
+                'keepalive',
+                'needs minutes to notice that the host of a consumer is gone',
+            );
+        }
+    } catch (/** @type {any} */ fault) {
+        yield String(fault.message);
+    } finally {
+        connection?.close();
+    }
+}
+
+function* checkQueues(/** @type {Facts} */ { observer, snapshot }) {
+    const { brokers, problems, queues, unknown } = snapshot;
+
+    yield* problems.filter(({ subject }) => subject && !observer.fleet.brokers.has(subject));
+    yield* brokers.length > 0 ? unknown : ['no broker was heard'];
+    if (queues.length === 0 && unknown.length === 0) {
+        yield 'no service is connected, and no message waits';
+    }
+}
+
+/** Checks all brokers at once. @type {(facts: Facts, check: (broker: Broker) => Outcomes) => Outcomes} */
+async function* onEachBroker({ observer, snapshot }, check) {
+    const results = snapshot.brokers.map(async ({ address, fault }) => {
+        const broker = /** @type {Broker} */ (observer.fleet.brokers.get(address));
+        const outcomes = fault ? [fault.message] : await collect(check(broker));
+
+        return outcomes.map(it =>
+            typeof it === 'string' ? `${address} ${it}` : { ...it, subject: address },
+        );
+    });
+    yield* results.length > 0 ? (await Promise.all(results)).flat() : ['no broker was heard'];
+}
+
+/** `Array.fromAsync` of Node 22. */
+async function collect(/** @type {Outcomes} */ outcomes) {
+    const all = [];
+    for await (const outcome of outcomes) {
+        all.push(outcome);
+    }
+    return all;
+}
+
+/** Runs all checks, one after the other. A result has `passed`, or `findings` and `skipped`. */
+async function runChecks(/** @type {Facts} */ facts) {
+    const results = [];
+
+    for (const [check, passed, outcomes] of checks(facts)) {
+        const all = await collect(outcomes);
+        results.push({
+            check,
+            passed: all.length === 0 ? passed : undefined,
+            findings: all.filter(outcome => typeof outcome !== 'string'),
+            skipped: all.filter(outcome => typeof outcome === 'string'),
+        });
+    }
+    return results;
+}
+
+exports.runChecks = runChecks;

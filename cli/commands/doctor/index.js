@@ -1,0 +1,84 @@
+// @ts-check
+'use strict';
+
+const { subscribe } = require('node:diagnostics_channel');
+
+const { Observer } = require('../../fleet/observer.js');
+const { errorsFirst } = require('../../fleet/problems.js');
+const { list, mark, sentence } = require('../../format.js');
+const { advise } = require('./advice.js');
+const { runChecks } = require('./checks.js');
+
+/** @typedef {import('../../options.js').Settings} Settings */
+
+/** Tests the fleet, and says what to do first. Resolves with 1 if it finds an error. */
+exports.run = async (/** @type {Settings} */ settings) => {
+    const results = await runChecks(await collectFacts(settings));
+    const findings = errorsFirst(results.flatMap(result => result.findings)).map(problem => {
+        return { ...problem, fix: advise(problem.code, settings) };
+    });
+    const skipped = results.flatMap(({ check, ...it }) =>
+        it.skipped.map(reason => ({ check, reason })),
+    );
+    const [first] = findings;
+    const ok = first?.level !== 'error';
+
+    if (settings.json) {
+        const passed = results.filter(result => result.passed).map(({ check }) => check);
+        console.log(JSON.stringify({ ok, first, findings, skipped, passed }));
+    } else {
+        const unchecked = [...new Set(skipped.map(({ check }) => check))].join(', ');
+
+        results.forEach(result => print(result, settings));
+        if (!ok) {
+            console.log(`\n${mark('error', `Fix this first: ${sentence(first)}`)}`);
+        } else if (unchecked) {
+            console.log(`\nNo errors found. Not fully checked: ${unchecked}.`);
+        } else {
+            console.log(first ? '\nNo errors found.' : '\nAll checks passed.');
+        }
+    }
+    return ok ? 0 : 1;
+};
+
+async function collectFacts(/** @type {Settings} */ settings) {
+    const notices = new Map();
+    subscribe('imqueue-udp-cluster:notice', (/** @type {any} */ { code, message }) => {
+        notices.set(code, message.replace(/^\w+: /, ''));
+    });
+    const observer = new Observer({ ...settings, isEager: true });
+    const named = settings.endpoints.map(endpoint => observer.add(endpoint));
+    const { brokers } = observer.fleet;
+
+    await observer.discover(settings);
+    // An argument may be another address of an announced broker.
+    const announced = [...brokers.values()]
+        .filter(it => !it.removed)
+        .map(it => it.reading.info?.run_id);
+    named
+        .filter(
+            ({ reading: { info }, removed }) => removed && info && announced.includes(info.run_id),
+        )
+        .forEach(({ address }) => brokers.delete(address));
+
+    return { notices, observer, settings, snapshot: await observer.settle() };
+}
+
+/** @type {(result: Awaited<ReturnType<typeof runChecks>>[number], settings: Settings) => void} */
+function print({ check, findings, passed, skipped }, settings) {
+    if (passed) {
+        console.log(mark('passed', `${check}: ${passed}`));
+    }
+    // A problem of many brokers or queues is shown once.
+    for (const code of new Set(findings.map(finding => finding.code))) {
+        const [first, ...others] = errorsFirst(findings.filter(finding => finding.code === code));
+        const also =
+            others.length > 0 ? `. Also: ${list(others.map(it => String(it.subject)))}` : '';
+
+        console.log(mark(first.level, `${check}: ${sentence(first)}${also} [${code}]`));
+        console.log(`    ${advise(code, settings)}`);
+    }
+    if (skipped.length > 0) {
+        console.log(mark('skipped', `${check}: skipped: ${list(skipped)}`));
+    }
+}

@@ -1,0 +1,19 @@
+// @ts-check
+'use strict';
+
+const { Observer } = require('../fleet/observer.js');
+const { problemLines, queueTable } = require('../tables.js');
+
+/** Prints the queues once. Resolves with 1 if they are not all known. */
+exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {
+    const snapshot = await Observer.inspect(settings);
+    const { problems, queues, unknown } = snapshot;
+    const lines = [
+        ...queueTable(snapshot, process.stdout.columns || undefined),
+        ...problemLines(snapshot),
+    ];
+    const text = lines.join('\n') || 'No queue has a consumer or a message.';
+
+    console.log(settings.json ? JSON.stringify({ queues, problems, unknown }) : text);
+    return unknown.length === 0 ? 0 : 1;
+};

@@ -1,0 +1,180 @@
+// @ts-check
+
+/** @typedef {import('../../../fleet/types.js').Dashboard} Dashboard */
+/** @typedef {Node | string} Child */
+
+/** @type {typeof import('uplot')} */
+const Plot = Reflect.get(window, 'uPlot');
+
+const REFRESH_MS = 1000;
+const TIMEOUT_MS = 5000;
+const COLORS = [
+    '#3b82f6',
+    '#e8710a',
+    '#12a594',
+    '#a855f7',
+    '#e5488f',
+    '#84a816',
+    '#a1785c',
+    '#888',
+];
+
+/** @type {Map<string, { names: string, plot: import('uplot') }>} */
+const plots = new Map();
+
+const find = (/** @type {string} */ selector) =>
+    /** @type {HTMLElement} */ (document.querySelector(selector));
+const number = (/** @type {number | null} */ value) => value?.toLocaleString() ?? '?';
+
+/** Names come from the network, so they are only ever set as text. */
+function element(/** @type {string} */ tag, className = '', /** @type {Child[]} */ ...children) {
+    const made = Object.assign(document.createElement(tag), { className });
+    made.append(...children);
+    return made;
+}
+
+/** Replaces only the nodes that differ, so that a selection stays. */
+function patch(/** @type {Node} */ parent, /** @type {Node[]} */ children) {
+    [...parent.childNodes].slice(children.length).forEach(node => node.remove());
+    children.forEach((child, index) => {
+        const old = parent.childNodes[index];
+        if (!old) {
+            parent.appendChild(child);
+        } else if (old.cloneNode().isEqualNode(child.cloneNode())) {
+            patch(old, [...child.childNodes]);
+        } else {
+            old.replaceWith(child);
+        }
+    });
+}
+
+/** @type {(selector: string, rows: { level?: string, cells: Record<string, Child> }[]) => void} */
+function drawTable(selector, rows) {
+    const head = Object.keys(rows[0]?.cells ?? { 'None seen.': '' }).map(it =>
+        element('th', '', it),
+    );
+    const body = rows.map(({ level, cells }) =>
+        element('tr', level, ...Object.values(cells).map(cell => element('td', '', cell))),
+    );
+    patch(find(selector), [element('tr', '', ...head), ...body]);
+}
+
+/** One line for each kind of problem, so that many of one kind hide no other. */
+function drawProblems(/** @type {Dashboard} */ { hasPending, problems, unknown }) {
+    const more = (/** @type {unknown[]} */ all) =>
+        all.length > 1 ? ` (and ${all.length - 1} more)` : '';
+    const lines = [...new Set(problems.map(({ code }) => code))].map(code => {
+        const same = problems.filter(problem => problem.code === code);
+        const [{ level, subject = '', message }] = same;
+        return element('li', level, element('b', '', subject), ` ${message}${more(same)}`);
+    });
+
+    if (unknown.length > 0) {
+        lines.push(element('li', 'warning', `Incomplete: ${unknown[0]}${more(unknown)}`));
+    }
+    const quiet = hasPending
+        ? element('li', '', 'Checking…')
+        : element('li', 'good', 'No problems found');
+    patch(find('#problems'), lines.length > 0 ? lines : [quiet]);
+}
+
+function memory(/** @type {Dashboard['brokers'][0]} */ { usedBytes, maxBytes }) {
+    const [used, max] = [usedBytes, maxBytes].map(it => number(it && Math.round(it / 2 ** 20)));
+    if (!usedBytes || !maxBytes) {
+        return usedBytes ? `${used} MB, no limit` : '?';
+    }
+    const range = { low: 0.8, high: 0.95, optimum: 0, value: usedBytes / maxBytes };
+    return element('span', '', Object.assign(element('meter'), range), `${used} of ${max} MB`);
+}
+
+function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queues }) {
+    const levels = new Map(problems.toReversed().map(({ subject, level }) => [subject, level]));
+    const usable = brokers.filter(({ isUsable }) => isUsable).length;
+    const summary = `${usable} of ${brokers.length} take messages`;
+    const queueRows = queues.map(queue => ({
+        level: levels.get(queue.name),
+        cells: {
+            Queue: queue.name,
+            Consumers: number(queue.consumers),
+            Waiting: number(queue.waiting),
+            Delayed: number(queue.delayed),
+            Overdue: number(queue.overdue),
+            Leased: number(queue.leased),
+            'Consumers by broker': queue.brokers.map(it => number(it.consumers)).join(' · '),
+            'Waiting by broker': queue.brokers.map(it => number(it.waiting)).join(' · '),
+        },
+    }));
+    const brokerRows = brokers.map(broker => ({
+        level: levels.get(broker.address),
+        cells: {
+            Broker: broker.address,
+            Memory: memory(broker),
+            State: broker.fault ? `${broker.state}: ${broker.fault.message}` : broker.state,
+            'Messages/s': number(broker.rate),
+            Connections: number(broker.connections),
+            Ping: broker.pingMs ? `${broker.pingMs.toFixed(1)} ms` : '?',
+            Name: broker.name,
+        },
+    }));
+    const changeRows = changes.map(({ at, address, text }) => ({
+        cells: { Time: new Date(at).toLocaleTimeString(), Broker: address, Event: text },
+    }));
+
+    queueRows.sort((a, b) => Number(!a.level) - Number(!b.level));
+    drawTable('#queues', queueRows);
+    drawTable('#brokers', brokerRows);
+    drawTable('#changes', changeRows);
+    patch(find('#usable'), [
+        element('span', usable > 0 && usable === brokers.length ? 'good' : 'error', summary),
+    ]);
+}
+
+/** @type {(id: string, chart: Dashboard['charts']['rate']) => void} */
+function drawChart(id, { times, series }) {
+    const parent = find(`#${id}`);
+    const size = { width: parent.clientWidth, height: 190 };
+    const names = series.map(({ name }) => name).join('\n');
+    let chart = plots.get(id);
+
+    if (chart?.names !== names) {
+        const axis = { stroke: '#7d8696', grid: { stroke: '#8882' }, ticks: { show: false } };
+        const lines = series.map(({ name }, index) => {
+            return { label: name, stroke: COLORS[index], width: 2, points: { show: false } };
+        });
+        /** @type {import('uplot').Options} */
+        const options = {
+            ...size,
+            axes: [
+                { ...axis, size: 30, space: 80, values: '{HH}:{mm}:{ss}' },
+                { ...axis, size: 64 },
+            ],
+            cursor: { drag: { x: false } },
+            scales: { y: { range: (_plot, _min, max) => [0, Math.max(5, 1.1 * max)] } },
+            series: [{ value: '{HH}:{mm}:{ss}' }, ...lines],
+        };
+        chart?.plot.destroy();
+        chart = { names, plot: new Plot(options, [], parent) };
+        plots.set(id, chart);
+    }
+    chart.plot.setSize(size);
+    chart.plot.setData([times, ...series.map(({ values }) => values)]);
+}
+
+async function refresh() {
+    try {
+        const response = await fetch('fleet.json', { signal: AbortSignal.timeout(TIMEOUT_MS) });
+        /** @type {Dashboard} */
+        const fleet = await response.json();
+
+        drawProblems(fleet);
+        drawTables(fleet);
+        Object.entries(fleet.charts).forEach(([id, chart]) => drawChart(id, chart));
+        find('main').className = '';
+    } catch (error) {
+        patch(find('#problems'), [element('li', 'error', `These numbers are old. ${error}`)]);
+        find('main').className = 'stale';
+    }
+    setTimeout(refresh, REFRESH_MS);
+}
+
+refresh();

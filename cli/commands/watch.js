@@ -1,0 +1,63 @@
+// @ts-check
+'use strict';
+
+const { Observer } = require('../fleet/observer.js');
+const { printable } = require('../format.js');
+const { interrupted } = require('../interrupted.js');
+const { brokerTable, problemLines, queueTable } = require('../tables.js');
+
+const { stdin, stdout } = process;
+
+/** Shows the fleet until it is interrupted. */
+exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {
+    const observer = new Observer(settings);
+
+    if (settings.json || settings.events || !stdout.isTTY) {
+        observer.on('notice', console.error).on('change', change => {
+            const line = printable(
+                `${change.at} ${change.address} (${change.name}) ${change.text}`,
+            );
+            console.log(settings.json ? JSON.stringify(change) : line);
+        });
+        await interrupted();
+    } else {
+        observer.on('tick', () => draw(observer.snapshot));
+        draw(observer.snapshot);
+        await Promise.race([interrupted(), quitKey()]);
+    }
+    return 0;
+};
+
+/** Draws only the snapshot, so no line outlives its cause. */
+function draw(/** @type {import('../fleet/types.js').Snapshot} */ snapshot) {
+    // Some terminals do not say how large they are.
+    const [width, height] = [stdout.columns || 80, stdout.rows || 24];
+    const { brokers, queues } = snapshot;
+    const visible = {
+        ...snapshot,
+        brokers: brokers.slice(0, height),
+        queues: queues.slice(0, height),
+    };
+    const usable = brokers.filter(({ isUsable }) => isUsable).length;
+    const lines = [
+        `${usable} of ${brokers.length} brokers take messages. Press q to quit.`,
+        ...problemLines(snapshot),
+        '',
+        ...brokerTable(visible, width),
+        '',
+        ...queueTable(visible, width),
+    ];
+    const shown = lines.length < height ? lines : [...lines.slice(0, height - 2), '…'];
+
+    // Over the old lines, and without line wrap. Clearing the screen would flicker.
+    stdout.write(`\x1b[H\x1b[?7l${shown.map(line => `\x1b[K${line}\n`).join('')}\x1b[J\x1b[?7h`);
+}
+
+/** Resolves at q. In raw mode, Ctrl+C is a key too. */
+function quitKey() {
+    return new Promise(resolve => {
+        if (stdin.isTTY) {
+            stdin.setRawMode(true).on('data', keys => /[q\x03]/.test(String(keys)) && resolve(0));
+        }
+    });
+}

@@ -1,0 +1,131 @@
+// @ts-check
+'use strict';
+
+const { endpointOf } = require('../../lib/server.js');
+
+/** Restarts that follow each other within this time come from rival announcers. */
+const FLAPPING_MS = 10_000;
+
+/** A Redis at its limit takes a small write now and then. */
+const FULL = 0.98;
+
+/** Services drop a broker at once for these reasons, and it is not polled. @type {Record<string, string>} */
+const EXPELLED = {
+    unauthenticated: 'signs with a key that was removed',
+    replaced: 'now belongs to another fleet',
+};
+
+/** One broker, by its address: it stays the same through restarts. Times are in ms. */
+class Broker {
+    name = '';
+    interval = 0;
+    /** Why it is not announced. @type {import('../../index.js').RemovalReason | 'unheard' | undefined} */
+    removed = 'unheard';
+    /** @type {import('./poller.js').Reading} */
+    reading = {};
+    /** Its messages when they were last counted. */
+    backlog = 0;
+    /** When it was last announced, or last answered. */
+    aliveAt = 0;
+    /** @type {number[]} */
+    #restarts = [];
+    /** @type {number | null} */
+    #rate = null;
+    #readAt = 0;
+
+    constructor(/** @type {import('./connection.js').Endpoint} */ endpoint) {
+        this.endpoint = endpoint;
+        this.address = endpointOf(endpoint);
+    }
+
+    get isExpelled() {
+        return String(this.removed) in EXPELLED;
+    }
+
+    /** @returns {import('./types.js').State} */
+    get state() {
+        if (!this.removed) {
+            return 'up';
+        }
+        if (this.isExpelled || (this.reading.fault && !this.reading.pingMs)) {
+            return 'lost';
+        }
+        return this.removed === 'lapsed' ? 'silent' : 'unannounced';
+    }
+
+    /** Whether several programs announce it, each with its own id. */
+    get isContested() {
+        return this.#restarts.length > 2;
+    }
+
+    announced(
+        /** @type {{ name: string, timeout: number }} */ { name, timeout },
+        /** @type {number} */ now,
+    ) {
+        if (this.state === 'lost') {
+            this.reading = {};
+        }
+        this.#restarts = this.removed ? [] : [...this.#restarts.slice(-2), now];
+        this.name = name;
+        this.interval = timeout;
+        this.removed = undefined;
+        this.aliveAt = now;
+    }
+
+    polled(/** @type {import('./poller.js').Reading} */ reading, /** @type {number} */ now) {
+        const added = (received(reading) ?? NaN) - (received(this.reading) ?? NaN);
+
+        // The counter starts at 0 when Redis restarts.
+        this.#rate = added >= 0 ? Math.round((1000 * added) / (now - this.#readAt)) : null;
+        this.#readAt = now;
+        this.#restarts = this.#restarts.filter(at => now - at < FLAPPING_MS);
+        this.reading = reading;
+        this.backlog = this.#sum(({ waiting, delayed }) => waiting + delayed) ?? this.backlog;
+        if (this.state !== 'lost') {
+            this.aliveAt = now;
+        }
+    }
+
+    /** @returns {import('./types.js').BrokerView} */
+    view() {
+        const { address, name, reading, removed = '', state } = this;
+        const { found, info, isWritable = null, pingMs = null } = reading;
+        const [usedBytes, maxBytes, connections] = [
+            'used_memory',
+            'maxmemory',
+            'connected_clients',
+        ].map(field => (info?.[field] ? Number(info[field]) : null));
+        let fault = this.isExpelled ? { code: removed, message: EXPELLED[removed] } : reading.fault;
+
+        if (maxBytes && Number(usedBytes) > FULL * maxBytes) {
+            fault ??= { code: 'memoryFull', message: 'is full (maxmemory)' };
+        }
+        return {
+            address,
+            name,
+            state,
+            fault,
+            isUsable: (state === 'up' || state === 'silent') && pingMs !== null && !fault,
+            isWritable,
+            pingMs,
+            usedBytes,
+            maxBytes,
+            connections,
+            received: received(reading),
+            rate: this.#rate,
+            waiting: found && !found.gap ? this.#sum(({ waiting }) => waiting) : null,
+        };
+    }
+
+    #sum(/** @type {(counts: import('./types.js').Counts) => number} */ read) {
+        const { counts } = this.reading;
+        return counts ? [...counts.values()].reduce((sum, it) => sum + read(it), 0) : null;
+    }
+}
+
+/** Core writes each message by LPUSH. */
+function received(/** @type {import('./poller.js').Reading} */ { info }) {
+    return info ? Number(/^calls=(\d+)/.exec(info.cmdstat_lpush)?.[1] ?? 0) : null;
+}
+
+exports.Broker = Broker;

@@ -1,0 +1,150 @@
+// @ts-check
+'use strict';
+
+const { Redis } = require('ioredis');
+
+const { guardParser } = require('../../lib/compat/connection.js');
+const { oneLine } = require('../../lib/logger.js');
+const { probeTcp } = require('../../lib/probe-tcp.js');
+const { withTimeout } = require('../../lib/time.js');
+
+/** @typedef {{ host: string, port: number }} Endpoint */
+/** @typedef {{ username?: string, password?: string, tls?: object }} Access - `tls` is for `tls.connect()` */
+
+const TIMEOUT_MS = 2000;
+
+/** The error of Redis or of the system, its code, and our text. @type {[RegExp, string, string][]} */
+const FAULTS = [
+    [/^NOAUTH/, 'passwordMissing', 'needs a password'],
+    [/^WRONGPASS|invalid password/, 'passwordWrong', 'refuses the password or the user'],
+    [/^NOPERM|^ERR (unknown (sub)?command|The user|ACL)/i, 'forbidden', 'forbids COMMAND'],
+    [/^DENIED/, 'protected', 'is in protected mode'],
+    [/^OOM/, 'memoryFull', 'is full (maxmemory)'],
+    [/^MISCONF/, 'cannotSave', 'cannot save, and refuses writes'],
+    [/^READONLY|^MASTERDOWN/, 'replica', 'is a replica'],
+    [/^NOREPLICAS/, 'noReplicas', 'has too few replicas, and refuses writes'],
+    [/^CLUSTERDOWN|^MOVED|^CROSSSLOT/, 'cluster', 'belongs to a Redis Cluster'],
+    [/^WRONGTYPE/, 'wrongType', 'has a key of the wrong type'],
+    [/^LOADING/, 'loading', 'is loading its data'],
+    [/^ERR max number of clients/, 'maxClients', 'accepts no more connections'],
+    [/ECONNREFUSED/, 'refused', 'refuses connections'],
+    [/ENOTFOUND|EAI_AGAIN/, 'unknownHost', 'has an unknown host name'],
+    [/EHOSTUNREACH|ENETUNREACH/, 'unreachable', 'is unreachable'],
+    [/ETIMEDOUT|^no answer/, 'timeout', 'does not answer'],
+    [/certificate|SSL|TLS|altnames/i, 'tls', 'fails the TLS handshake: REASON'],
+    [/^this is no Redis|^Protocol error/, 'noRedis', 'is no Redis'],
+    [/ECONNRESET|EPIPE|closed/, 'closed', 'has closed the connection'],
+];
+
+/** Its message continues a sentence that begins with the broker. */
+class BrokerError extends Error {
+    constructor(/** @type {any} */ cause, command = 'a command') {
+        const reason = oneLine(String(cause.message || cause.code || cause));
+        const [, code = 'other', text = 'fails COMMAND: REASON'] =
+            FAULTS.find(([pattern]) => pattern.test(reason)) ?? [];
+
+        // A reply to AUTH may repeat the password.
+        const isReply = cause.name === 'ReplyError';
+        const shown = isReply && command === 'AUTH' ? 'an error reply' : reason;
+
+        super(text.replace('COMMAND', command).replace('REASON', () => shown));
+        this.code = code;
+        /** Whether Redis replied with it. The connection then still works. */
+        this.isReply = isReply;
+    }
+}
+
+/** One connection, which is never reopened. All methods reject with a `BrokerError`. */
+class Connection {
+    /** Why it closed. ioredis tells commands only that it did. @type {Error | undefined} */
+    #error;
+
+    constructor(/** @type {Endpoint} */ { host, port }, /** @type {Access} */ { tls }) {
+        this.client = new Redis(port, host, {
+            disableClientInfo: true,
+            enableReadyCheck: false,
+            lazyConnect: true,
+            retryStrategy: null,
+            tls,
+        });
+        this.client.on('error', error => (this.#error ??= error));
+        guardParser(this.client);
+    }
+
+    static async open(/** @type {Endpoint} */ endpoint, /** @type {Access} */ access) {
+        const connection = new Connection(endpoint, access);
+        try {
+            await connection.#settle(connection.client.connect());
+            await connection.#authenticate(access);
+            await connection.ping();
+            return connection;
+        } catch (/** @type {any} */ error) {
+            connection.close();
+            // Redis says why it closes a new connection, but ioredis may miss that.
+            const cause = ['closed', 'other'].includes(error.code) && (await probeTcp(endpoint));
+            throw cause ? new BrokerError(cause) : error;
+        }
+    }
+
+    get isOpen() {
+        return this.client.status === 'ready';
+    }
+
+    /** @type {(command: string, ...args: (string | number)[]) => Promise<any>} such as `'CLIENT LIST'` */
+    call = (command, ...args) => {
+        const [name, ...words] = command.toLowerCase().split(' ');
+        return this.#settle(this.client.call(name, ...words, ...args), command);
+    };
+
+    async ping() {
+        // A Redis that cannot save refuses PING, but can still be read.
+        const reply = await this.call('PING').catch(fallback('PONG', 'cannotSave'));
+        if (reply !== 'PONG') {
+            throw new BrokerError('this is no Redis');
+        }
+    }
+
+    close() {
+        this.client.disconnect();
+    }
+
+    /** Not by ioredis, which prints a warning if Redis needs no password. */
+    async #authenticate(/** @type {Access} */ { username, password }) {
+        if (username || password) {
+            const args = [...(username ? [username] : []), password ?? ''];
+            const reply = this.client.call('auth', ...args).catch(error => {
+                if (!/without any password|no password is set/.test(error.message)) {
+                    throw error;
+                }
+            });
+            await this.#settle(reply, 'AUTH');
+        }
+    }
+
+    async #settle(/** @type {Promise<unknown>} */ reply, command = 'to connect') {
+        const boxed = reply.then(value => ({ value }));
+        const settled = await withTimeout(TIMEOUT_MS, boxed).catch(error => {
+            throw new BrokerError(this.#error ?? error, command);
+        });
+        if (!settled) {
+            throw new BrokerError('no answer');
+        }
+        return settled.value;
+    }
+}
+
+/**
+ * For `catch`: gives `value` for an error with one of these codes, and throws any other.
+ *
+ * @type {<T>(value: T, ...codes: string[]) => (error: BrokerError) => T}
+ */
+function fallback(value, ...codes) {
+    return error => {
+        if (!codes.includes(error.code)) {
+            throw error;
+        }
+        return value;
+    };
+}
+
+module.exports = { BrokerError, Connection, fallback };

@@ -1,0 +1,56 @@
+// @ts-check
+'use strict';
+
+// The names that @imqueue/core and `imq-announcer drain` use in Redis.
+// __test__/fixtures/keys.json has an example of each.
+
+/** A drain holds this key while it lives. The keys that it stages begin with it. */
+const DRAIN_LOCK = 'imqueue-broker:drain';
+
+const UUID = '[0-9a-f-]{36}';
+const STAGED = new RegExp(`^${DRAIN_LOCK}:\\d+:(.+)$`, 's');
+const LEASE = new RegExp(`^(.+):worker:${UUID}:(?:pid:\\d+:host:.*:)?\\d+$`, 's');
+const PROBE = new RegExp(`:doctor:${UUID}`);
+const CONNECTION = /^(.+):(reader|writer|watcher|subscription):(pid:\d+:host:.*)$/;
+
+/**
+ * @param {string} key
+ * @param {string} type - as TYPE replies
+ * @returns {{ role: 'queue' | 'delayed' | 'lease' | 'staged', queue: string } | undefined}
+ *     `queue` is the key of the queue that it belongs to
+ */
+function parseKey(key, type) {
+    const [, original] = STAGED.exec(key) ?? [];
+    if (original) {
+        const parsed = parseKey(original, type);
+        return parsed && { role: 'staged', queue: parsed.queue };
+    }
+    if (PROBE.test(key)) {
+        return undefined;
+    }
+    if (type === 'list') {
+        const [, queue] = LEASE.exec(key) ?? [];
+        return queue ? { role: 'lease', queue } : { role: 'queue', queue: key };
+    }
+    return type === 'zset' && key.endsWith(':delayed')
+        ? { role: 'delayed', queue: key.replace(/:delayed$/, '') }
+        : undefined;
+}
+
+/** Returns `undefined` for a connection that is not of core. `owner` identifies the process. */
+function parseConnectionName(/** @type {string} */ name) {
+    const [, queue, channel, owner] = CONNECTION.exec(name) ?? [];
+    return queue ? { queue, channel, owner } : undefined;
+}
+
+/** Whether a queue holds the replies for one rpc client. */
+function isReplyQueue(/** @type {string} */ key) {
+    return /-\d+:client$/.test(key);
+}
+
+/** Whether a value begins like a message of core: JSON, gzip or zstd. */
+function isMessage(/** @type {string} */ value) {
+    return /^(\{"id":"[^"]*","(message|from)":|\x1f\x8b|\x28\xb5\x2f\xfd)/.test(value);
+}
+
+module.exports = { DRAIN_LOCK, isMessage, isReplyQueue, parseConnectionName, parseKey };

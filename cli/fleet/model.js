@@ -1,0 +1,166 @@
+// @ts-check
+'use strict';
+
+const { list } = require('../format.js');
+const { isReplyQueue } = require('./keys.js');
+const {
+    STALLED_SECONDS,
+    brokerSymptoms,
+    error,
+    errorsFirst,
+    queueSymptoms,
+} = require('./problems.js');
+const { MAX_QUEUES } = require('./scanner.js');
+
+/** @typedef {import('./broker.js').Broker} Broker */
+
+/** How long a lost broker is still shown, and an empty queue whose consumers are gone. */
+const RETENTION_MS = 10 * 60_000;
+
+/** The services of this host need up to 2 s to relay unicast heartbeats to a new listener. */
+const RELAY_MS = 2300;
+
+/** 10.0.0.9 comes before 10.0.0.10. */
+const { compare } = new Intl.Collator('en', { numeric: true });
+
+/** Brokers, queues and their problems. No I/O, and the time is an argument, in ms. */
+class Fleet {
+    /** By address. @type {Map<string, Broker>} */
+    brokers = new Map();
+    /** The keys of the queues to count on each broker. @type {string[]} */
+    queues = [];
+    /** When each queue last had a consumer. @type {Map<string, number>} */
+    #consumedAt = new Map();
+    /** Since when each symptom is seen. @type {Map<string, number>} */
+    #symptoms = new Map();
+    #prefix;
+    #startedAt;
+
+    constructor(/** @type {string} */ prefix, /** @type {number} */ now) {
+        this.#prefix = `${prefix}:`;
+        this.#startedAt = now;
+    }
+
+    /** Whether each broker had the time to be heard. */
+    isDiscovered(/** @type {number} */ now) {
+        const intervals = [...this.brokers.values()].map(({ interval }) => interval || 1000);
+        return now - this.#startedAt > RELAY_MS + Math.max(0, ...intervals);
+    }
+
+    /**
+     * Takes in the latest readings of the brokers.
+     *
+     * @param {number} now
+     * @returns {import('./types.js').Snapshot}
+     */
+    update(now) {
+        for (const { address, aliveAt, state } of this.brokers.values()) {
+            if (state === 'lost' && now - aliveAt > RETENTION_MS) {
+                this.brokers.delete(address);
+            }
+        }
+        const all = [...this.brokers.values()].sort((a, b) => compare(a.address, b.address));
+        const live = all.filter(({ state }) => state !== 'lost');
+        const keys = this.#findQueues(live, now);
+        const named = keys.filter(key => !isReplyQueue(key));
+        const shown = named.slice(0, MAX_QUEUES).sort(compare);
+        const isDiscovered = this.isDiscovered(now);
+
+        this.queues = [...shown, ...keys.filter(isReplyQueue).slice(0, MAX_QUEUES)];
+        const symptoms = [
+            ...all.flatMap(broker => [...brokerSymptoms(broker)]),
+            ...this.queues.flatMap(key => [...queueSymptoms(key, this.#nameOf(key), live)]),
+        ];
+        if (isDiscovered && !all.some(({ state }) => state === 'up')) {
+            symptoms.push(error('nothingHeard', 'No broker is announced'));
+        }
+        const problems = this.#confirm(symptoms, now);
+        const unknown = live.flatMap(it => gapsOf(it, shown).map(gap => `${it.address} ${gap}`));
+
+        if (!isDiscovered || live.length === 0) {
+            unknown.push('still listening for brokers');
+        }
+        if (keys.length > this.queues.length) {
+            unknown.push(`only ${this.queues.length} of ${keys.length} queues are counted`);
+        }
+        const queues = shown.map(key => ({
+            name: this.#nameOf(key),
+            ...totals(key, isDiscovered ? live : []),
+            brokers: live.map(broker => ({ address: broker.address, ...totals(key, [broker]) })),
+        }));
+        const hasPending = problems.length < symptoms.length;
+
+        return { brokers: all.map(broker => broker.view()), queues, problems, hasPending, unknown };
+    }
+
+    /** A queue that is read at once never has a key. Only its consumers show it. */
+    #findQueues(/** @type {Broker[]} */ brokers, /** @type {number} */ now) {
+        const consumed = brokers.flatMap(({ reading }) => [...(reading.consumers?.keys() ?? [])]);
+        const found = brokers.flatMap(({ reading }) => reading.found?.queues ?? []);
+
+        consumed.filter(key => !isReplyQueue(key)).forEach(key => this.#consumedAt.set(key, now));
+        for (const [key, at] of this.#consumedAt) {
+            if (now - at > RETENTION_MS || this.#consumedAt.size > MAX_QUEUES) {
+                this.#consumedAt.delete(key);
+            }
+        }
+        return [...new Set([...consumed, ...this.#consumedAt.keys(), ...found])];
+    }
+
+    #confirm(/** @type {import('./problems.js').Symptom[]} */ symptoms, /** @type {number} */ now) {
+        const before = this.#symptoms;
+
+        this.#symptoms = new Map();
+        const problems = symptoms.flatMap(({ forMs = 0, ...problem }) => {
+            const id = `${problem.code} ${problem.subject}`;
+            const since = before.get(id) ?? now;
+            this.#symptoms.set(id, since);
+            return now - since >= forMs ? [problem] : [];
+        });
+        return errorsFirst(problems);
+    }
+
+    /** `imq:shop:Orders` keeps its prefix, since `shop:Orders` is another queue. */
+    #nameOf(/** @type {string} */ key) {
+        const name = key.slice(this.#prefix.length);
+        return key.startsWith(this.#prefix) && !name.includes(':') ? name : key;
+    }
+}
+
+/** What is not known about a broker. */
+function gapsOf(/** @type {Broker} */ { reading }, /** @type {string[]} */ queues) {
+    const { counts, fault, found, pingMs, refusals = [] } = reading;
+    const uncounted = queues.filter(key => counts && !counts.has(key));
+
+    if (!pingMs) {
+        return [fault?.message ?? 'has not answered yet'];
+    }
+    return refusals.concat(
+        found?.gap || [],
+        uncounted.length > 0 ? `has no count of ${list(uncounted)}` : [],
+    );
+}
+
+/** A sum is known only if all its parts are. @returns {import('./types.js').Totals} */
+function totals(/** @type {string} */ key, /** @type {Broker[]} */ brokers) {
+    const readings = brokers.map(({ reading }) => reading);
+    const sum = (/** @type {(reading: Broker['reading']) => number | undefined} */ read) => {
+        const total = readings.reduce((before, reading) => before + (read(reading) ?? NaN), 0);
+        return readings.length === 0 || Number.isNaN(total) ? null : total;
+    };
+    const owners = readings
+        .flatMap(({ consumers }) => consumers?.get(key) ?? [])
+        .filter(({ idle }) => idle < STALLED_SECONDS)
+        .map(({ owner }) => owner);
+
+    return {
+        consumers: sum(({ consumers }) => consumers?.size) === null ? null : new Set(owners).size,
+        waiting: sum(({ counts }) => counts?.get(key)?.waiting),
+        delayed: sum(({ counts }) => counts?.get(key)?.delayed),
+        due: sum(({ counts }) => counts?.get(key)?.due),
+        overdue: sum(({ counts }) => counts?.get(key)?.overdue),
+        leased: sum(({ found }) => found?.leases && (found.leases.get(key) ?? 0)),
+    };
+}
+
+exports.Fleet = Fleet;

@@ -1,0 +1,201 @@
+// @ts-check
+'use strict';
+
+const { EventEmitter } = require('node:events');
+const { setTimeout: sleep } = require('node:timers/promises');
+
+const { UDPClusterManager } = require('../../index.js');
+const { endpointOf } = require('../../lib/server.js');
+const { now } = require('../../lib/time.js');
+const { UsageError } = require('../options.js');
+const { Broker } = require('./broker.js');
+const { Fleet } = require('./model.js');
+const { BrokerPoller, OVERDUE_MS } = require('./poller.js');
+
+/**
+ * @typedef {import('../options.js').Settings & { isEager?: boolean }} ObserverOptions - `isEager` is
+ *     for commands that end: they scan all keys at once
+ */
+
+const POLL_MS = 1000;
+const DEFAULT_WAIT_SECONDS = 15;
+
+/**
+ * Feeds the model: hears brokers, and polls each one. It takes no heartbeat from the services of
+ * this host. It runs until the process exits.
+ *
+ * @extends {EventEmitter<{ tick: [], change: [import('./types.js').Change], notice: [string] }>}
+ */
+class Observer extends EventEmitter {
+    #settings;
+    /** @type {Map<Broker, { poller: BrokerPoller, running?: Promise<void> }>} */
+    #polls = new Map();
+    /** The text of the last change. @type {WeakMap<Broker, string>} */
+    #reported = new WeakMap();
+
+    /** @throws {UsageError} if it cannot listen, such as with an unreadable key file */
+    constructor(/** @type {ObserverOptions} */ settings) {
+        super();
+        const { keyFile, name, port, prefix } = settings;
+        const notice = (/** @type {string} */ line) =>
+            this.emit('notice', line.replace(/^\w+: /, ''));
+        const logger = { info() {}, warn: notice, error: notice };
+
+        this.#settings = settings;
+        this.fleet = new Fleet(prefix, now());
+        /** At most a second old. */
+        this.snapshot = this.fleet.update(now());
+        try {
+            this.manager = new UDPClusterManager({ keyFile, logger, name, passive: true, port });
+        } catch (/** @type {any} */ error) {
+            throw new UsageError(error.message);
+        }
+        this.manager.on('add', server => this.#announced(server));
+        this.manager.on('update', server => this.#announced(server, true));
+        this.manager.on('remove', (server, reason) => {
+            const broker = this.add(server);
+            broker.removed = reason;
+            this.#report(broker);
+        });
+        setInterval(() => {
+            this.#refresh();
+            this.emit('tick');
+        }, POLL_MS);
+    }
+
+    /** For commands that print once: the fleet when all is heard and counted. */
+    static async inspect(/** @type {ObserverOptions} */ settings) {
+        const observer = new Observer({ ...settings, isEager: true }).on('notice', console.error);
+
+        await observer.discover(settings);
+        return observer.settle();
+    }
+
+    /** Returns the broker at this address. It is polled from now on, announced or not. */
+    add(/** @type {import('./connection.js').Endpoint} */ { host, port }) {
+        const broker =
+            this.fleet.brokers.get(endpointOf({ host, port })) ?? new Broker({ host, port });
+
+        this.fleet.brokers.set(broker.address, broker);
+        return broker;
+    }
+
+    /**
+     * Listens until each broker had its turn and `expect` are heard, for at most `wait` seconds.
+     * With `wait` alone, it listens for all that time.
+     *
+     * @param {{ expect?: number, wait?: number }} limits
+     */
+    async discover({ wait, expect = wait ? Infinity : 1 }) {
+        const deadline = now() + 1000 * (wait ?? DEFAULT_WAIT_SECONDS);
+        const isDone = () =>
+            this.fleet.isDiscovered(now()) && this.manager.servers.length >= expect;
+
+        while (!isDone() && now() < deadline) {
+            await sleep(50);
+        }
+    }
+
+    /** Returns a fresh snapshot, after what looks wrong has passed or is confirmed. */
+    async settle() {
+        // The first poll finds the queues, and the second counts them.
+        await this.#refresh();
+        await this.#refresh();
+        this.snapshot = this.fleet.update(now());
+        for (
+            const end = now() + OVERDUE_MS + 2 * POLL_MS;
+            this.snapshot.hasPending && now() < end;
+        ) {
+            await sleep(50);
+        }
+        return this.snapshot;
+    }
+
+    /**
+     * Asks all brokers now how many messages of a queue wait or are due. Needs no scan.
+     *
+     * @param {string} name - a key, or a name under our prefix or that of `@imqueue/job`
+     * @returns {Promise<number>} rejects, and says why, if a part of the sum is unknown
+     */
+    async backlog(name) {
+        const { prefix } = this.#settings;
+        const exact = [...(name.includes(':') ? [name] : []), `${prefix}:${name}`];
+        const known = exact.find(key => this.fleet.queues.includes(key));
+        const keys = known ? [known] : [...exact, `${prefix}-job:${name}`];
+        const live = [...this.#polls].filter(([{ state }]) => state !== 'lost');
+
+        if (live.length === 0 || !this.fleet.isDiscovered(now())) {
+            throw new Error('still listening for brokers');
+        }
+        const counts = live.map(async ([{ address, reading }, { poller, running }]) => {
+            if (!reading.pingMs && !reading.fault) {
+                await running;
+            }
+            const byKey = await poller.count(keys).catch(error => {
+                throw new Error(`${address} ${error.message}`);
+            });
+            return [...byKey.values()];
+        });
+        return (await Promise.all(counts)).flat().reduce((sum, it) => sum + it.waiting + it.due, 0);
+    }
+
+    #announced(/** @type {import('../../index.js').ClusterServer} */ server, isRestart = false) {
+        const broker = this.add(server);
+
+        broker.announced(server, now());
+        this.#report(broker, isRestart && !broker.isContested);
+        this.#poll(broker);
+    }
+
+    /** Takes a snapshot, and starts the next polls. */
+    #refresh() {
+        this.snapshot = this.fleet.update(now());
+        for (const [broker, { poller, running }] of this.#polls) {
+            if (
+                !running &&
+                (broker.isExpelled || this.fleet.brokers.get(broker.address) !== broker)
+            ) {
+                poller.close();
+                this.#polls.delete(broker);
+            }
+        }
+        const brokers = [...this.fleet.brokers.values()].filter(({ isExpelled }) => !isExpelled);
+        return Promise.all(brokers.map(broker => this.#poll(broker)));
+    }
+
+    /** One poll at a time for each broker. One that hangs delays no other. */
+    #poll(/** @type {Broker} */ broker) {
+        const poll = this.#polls.get(broker) ?? {
+            poller: new BrokerPoller(broker.endpoint, this.#settings),
+        };
+        const mayConnect = !broker.removed || broker.removed === 'unheard';
+
+        this.#polls.set(broker, poll);
+        poll.running ??= poll.poller.poll(this.fleet.queues, mayConnect).then(reading => {
+            poll.running = undefined;
+            broker.polled(reading, now());
+            this.#report(broker);
+        });
+        return poll.running;
+    }
+
+    #report(/** @type {Broker} */ broker, isRestart = false) {
+        const { address, fault, name, state } = broker.view();
+        const status = fault ? `${state}: ${fault.message}` : state;
+
+        if (isRestart || status !== this.#reported.get(broker)) {
+            const text = isRestart ? 'announced with a new id' : status;
+            this.#reported.set(broker, status);
+            this.emit('change', {
+                at: new Date().toISOString(),
+                address,
+                name,
+                state,
+                fault,
+                text,
+            });
+        }
+    }
+}
+
+exports.Observer = Observer;

@@ -1,0 +1,241 @@
+// @ts-check
+'use strict';
+
+const { randomUUID } = require('node:crypto');
+
+const { probeTcp } = require('../../lib/probe-tcp.js');
+const { now } = require('../../lib/time.js');
+const { BrokerError, Connection, fallback } = require('./connection.js');
+const { DRAIN_LOCK, parseConnectionName } = require('./keys.js');
+const { Scanner } = require('./scanner.js');
+
+/** @typedef {import('./types.js').Counts} Counts */
+/** @typedef {Awaited<ReturnType<Scanner['advance']>>} Found */
+/** @typedef {{ owner: string, idle: number }} Consumer - `idle`: seconds in which it asked for no message */
+
+/**
+ * The result of one poll. What is not known is missing.
+ *
+ * @typedef {object} Reading
+ * @property {import('./types.js').Fault} [fault] - why it cannot be read, or refuses writes
+ * @property {number} [pingMs] - present if it can be read
+ * @property {boolean} [isWritable]
+ * @property {boolean} [isDraining]
+ * @property {Record<string, string>} [info] - the fields of INFO
+ * @property {Found} [found]
+ * @property {Map<string, Counts>} [counts] - by the key of the queue
+ * @property {Map<string, Consumer[]>} [consumers] - by the key of the queue
+ * @property {string[]} [refusals] - the commands that Redis refused
+ */
+
+/** Steps of SCAN: in each poll, in the first poll of a command that ends, and for one request. */
+const STEPS = { poll: 4, eager: 10_000, request: 100 };
+
+/** Services look for due messages every 5 s (`watcherCheckDelay`), even if no event tells them. */
+const OVERDUE_MS = 7000;
+
+/** Polls one broker. Changes nothing in it. */
+class BrokerPoller {
+    #endpoint;
+    #settings;
+    /** @type {{ connection: Connection, scanner: Scanner } | undefined} */
+    #session;
+    /** @type {Reading} */
+    #last = {};
+    #countedAt = 0;
+    #listed = { at: 0, connections: 0 };
+
+    /**
+     * @param {import('./connection.js').Endpoint} endpoint
+     * @param {import('./observer.js').ObserverOptions} settings
+     */
+    constructor(endpoint, settings) {
+        this.#endpoint = endpoint;
+        this.#settings = settings;
+    }
+
+    /**
+     * @param {string[]} queues - the keys to count
+     * @param {boolean} mayConnect - false once it is not announced: a stranger may have its address
+     *     by then, and must not get the password. So even a connection that hangs is kept
+     * @returns {Promise<Reading>} never rejects
+     */
+    async poll(queues, mayConnect) {
+        try {
+            if (mayConnect && !(this.#session?.connection.isOpen && this.#last.pingMs)) {
+                this.close();
+                const connection = await Connection.open(this.#endpoint, this.#settings.access);
+                const scanner = new Scanner(connection, this.#settings.prefix);
+                this.#session = { connection, scanner };
+                this.#last = {};
+            }
+            if (!this.#session?.connection.isOpen) {
+                throw new BrokerError((await probeTcp(this.#endpoint)) ?? 'closed');
+            }
+            this.#last = await this.#read(this.#session.connection, this.#session.scanner, queues);
+        } catch (error) {
+            this.#last = { fault: toFault(error) };
+        }
+        return this.#last;
+    }
+
+    /** Counts these queues now. Rejects with a `BrokerError`, or if a drain hides messages. */
+    async count(/** @type {string[]} */ queues) {
+        const connection = this.#session?.connection;
+        let { found } = this.#last;
+
+        if (!connection?.isOpen) {
+            throw new Error(this.#last.fault?.message ?? 'is not connected');
+        }
+        if (await isDraining(connection)) {
+            const scanner = new Scanner(connection, this.#settings.prefix, `${DRAIN_LOCK}:*`);
+            found = await scanner.advance(STEPS.request);
+            if (found.gap) {
+                throw new Error('is being drained');
+            }
+        }
+        return countMessages(connection, queues, found);
+    }
+
+    close() {
+        this.#session?.connection.close();
+    }
+
+    /**
+     * @param {Connection} connection
+     * @param {Scanner} scanner
+     * @param {string[]} queues
+     * @returns {Promise<Reading>}
+     */
+    async #read(connection, scanner, queues) {
+        const { isEager, prefix } = this.#settings;
+        /** @type {string[]} */
+        const refusals = [];
+        const refused = (/** @type {BrokerError} */ error) => {
+            if (!error.isReply) {
+                throw error;
+            }
+            refusals.push(error.message);
+            return undefined;
+        };
+        const start = now();
+        await connection.ping();
+        const pingMs = now() - start;
+        const info = await readInfo(connection).catch(refused);
+        const steps = isEager && !scanner.last ? STEPS.eager : STEPS.poll;
+        const found = await scanner.advance(steps).catch(refused);
+        let { consumers, counts } = this.#last;
+
+        // At most 200 queues a second, on average.
+        if (isEager || !counts || start - this.#countedAt > 5 * queues.length) {
+            this.#countedAt = start;
+            counts = await countMessages(connection, queues, found).catch(refused);
+        }
+        const connections = Number(info?.connected_clients ?? 0);
+        if (isEager || !consumers || this.#isListStale(connections, counts)) {
+            this.#listed = { at: start, connections };
+            consumers = await listConsumers(connection).catch(refused);
+        }
+        const reading = { consumers, counts, found, info, pingMs, refusals };
+        const writes = await tryWrite(connection, prefix);
+
+        return { ...reading, ...writes, isDraining: await isDraining(connection) };
+    }
+
+    /** The cost of CLIENT LIST grows with the connections. It is urgent only if something happens. */
+    #isListStale(/** @type {number} */ connections, /** @type {Reading['counts']} */ counts) {
+        const isUrgent =
+            connections !== this.#listed.connections ||
+            [...(counts?.values() ?? [])].some(({ waiting }) => waiting > 0);
+
+        return now() - this.#listed.at > (isUrgent ? 1500 : 10_000) + 2 * connections;
+    }
+}
+
+/** An error that is no `BrokerError` comes from a reply of the wrong shape. */
+function toFault(/** @type {unknown} */ error) {
+    const { code, message } = error instanceof BrokerError ? error : new BrokerError(error);
+    return { code, message };
+}
+
+/** Redis refuses LPUSHX whenever it refuses LPUSH. Without the key, it writes nothing. */
+async function tryWrite(/** @type {Connection} */ { call }, /** @type {string} */ prefix) {
+    try {
+        await call('LPUSHX', `${prefix}:doctor:${randomUUID()}`, '');
+        return { isWritable: true };
+    } catch (/** @type {any} */ error) {
+        // A read-only user says nothing about services.
+        return error.code === 'forbidden' ? {} : { isWritable: false, fault: toFault(error) };
+    }
+}
+
+function isDraining(/** @type {Connection} */ { call }) {
+    return call('EXISTS', DRAIN_LOCK).then(Boolean, fallback(undefined, 'forbidden'));
+}
+
+async function readInfo(/** @type {Connection} */ { call }) {
+    const text = (await Promise.all([call('INFO'), call('INFO', 'commandstats')])).join('\n');
+    return Object.fromEntries([...text.matchAll(/^(\w+):(.*)/gm)].map(([, ...pair]) => pair));
+}
+
+async function listConsumers(/** @type {Connection} */ { call }) {
+    const clients = (await call('CLIENT LIST')).matchAll(/ name=(\S+) .*?idle=(\d+) flags=(\w+)/g);
+    /** @type {Map<string, Consumer[]>} */
+    const consumers = new Map();
+
+    for (const [, name, idle, flags] of clients) {
+        const client = parseConnectionName(name);
+        if (client?.channel === 'reader') {
+            const list = consumers.get(client.queue) ?? [];
+            // The flag "b": it is blocked, and so waits for a message.
+            list.push({ owner: client.owner, idle: flags.includes('b') ? 0 : Number(idle) });
+            consumers.set(client.queue, list);
+        }
+    }
+    return consumers;
+}
+
+/** @type {(connection: Connection, queues: string[], found?: Found) => Promise<Map<string, Counts>>} */
+async function countMessages({ call }, queues, found) {
+    const counts = new Map();
+    /** @type {(queue: string, field: keyof Counts, ...command: Parameters<typeof call>) => Promise<number>} */
+    const add = async (queue, field, ...command) => {
+        const count = Number(await call(...command).catch(fallback(0, 'wrongType')));
+        counts.get(queue)[field] += count;
+        return count;
+    };
+    /** @type {(queue: string, key: string, type: string) => Promise<void>} */
+    const addKey = async (queue, key, type) => {
+        if (type === 'list') {
+            await add(queue, 'waiting', 'LLEN', key);
+        } else if (await add(queue, 'delayed', 'ZCARD', key)) {
+            await add(queue, 'due', 'ZCOUNT', key, '-inf', Date.now());
+            await add(queue, 'overdue', 'ZCOUNT', key, '-inf', Date.now() - OVERDUE_MS);
+        }
+    };
+
+    queues.forEach(queue => counts.set(queue, { waiting: 0, delayed: 0, due: 0, overdue: 0 }));
+    const keys = [...counts.keys()].flatMap(queue => [
+        [queue, queue, 'list'],
+        [queue, `${queue}:delayed`, 'zset'],
+    ]);
+    found?.staged.forEach(
+        ({ queue, type }, key) => counts.has(queue) && keys.push([queue, key, type]),
+    );
+
+    // An ACL may hide the queues of another prefix. Only these are then unknown.
+    const results = await Promise.allSettled(
+        keys.map(([queue, key, type]) => addKey(queue, key, type)),
+    );
+    results.forEach((result, index) => {
+        if (result.status === 'rejected') {
+            counts.delete(keys[index][0]);
+            if (result.reason.code !== 'forbidden' || counts.size === 0) {
+                throw result.reason;
+            }
+        }
+    });
+    return counts;
+}
+
+module.exports = { BrokerPoller, OVERDUE_MS };

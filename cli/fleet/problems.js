@@ -1,0 +1,127 @@
+// @ts-check
+'use strict';
+
+// What the polls show to be wrong. `doctor`, the tables and the dashboard all report these.
+
+const { list, plural } = require('../format.js');
+
+/** @typedef {import('./broker.js').Broker} Broker */
+/** @typedef {import('./types.js').Problem} Problem */
+/** @typedef {Problem & { forMs?: number }} Symptom - a problem once it has lasted `forMs`, like an alert */
+
+/** Consumers need a moment to connect to a new broker. */
+const CONFIRM_MS = 3000;
+
+/** Core asks for the next message without waiting for the handler. So a pause is a hang. */
+const STALLED_SECONDS = 5;
+
+const NEARLY_FULL = 0.8;
+
+/** Routing avoids a broker from here on. */
+const SLOW_MS = 300;
+
+/** @type {(code: string, message: string, subject?: string) => Problem} */
+const error = (code, message, subject) => ({ level: 'error', code, subject, message });
+
+/** @type {typeof error} */
+const warning = (code, message, subject) => ({ level: 'warning', code, subject, message });
+
+/** @returns {Generator<Symptom>} */
+function* brokerSymptoms(/** @type {Broker} */ broker) {
+    const { backlog, reading, removed } = broker;
+    const { address, fault, maxBytes, pingMs, state, usedBytes } = broker.view();
+    const memory = maxBytes ? Number(usedBytes) / maxBytes : 0;
+
+    if (state === 'lost' && removed !== 'unheard') {
+        const message = `is no longer announced, and ${fault?.message}`;
+        yield backlog > 0
+            ? error('lost', `${message}. It last had ${plural(backlog, 'message')}`, address)
+            : warning('lost', message, address);
+    } else if (fault) {
+        yield error(fault.code, fault.message, address);
+    } else if (state !== 'up' && !reading.isDraining) {
+        const report = removed === 'unheard' ? error : warning;
+        yield report('notAnnounced', 'answers, but is not announced', address);
+    }
+    if (!fault && memory > NEARLY_FULL) {
+        yield warning('memoryHigh', `uses ${Math.round(100 * memory)} % of maxmemory`, address);
+    }
+    if (pingMs && pingMs > SLOW_MS) {
+        yield {
+            ...error('slow', `answers in ${Math.round(pingMs)} ms`, address),
+            forMs: CONFIRM_MS,
+        };
+    }
+    if (reading.found?.staged.size && reading.isDraining === false) {
+        const message = 'has messages that a killed drain has staged. No consumer gets them';
+        yield { ...error('drainKilled', message, address), forMs: CONFIRM_MS };
+    }
+    if (broker.isContested) {
+        yield warning('announcedTwice', 'is announced by several programs', address);
+    }
+}
+
+/**
+ * @param {string} key - of the queue
+ * @param {string} name
+ * @param {Broker[]} brokers - those that are not lost
+ * @returns {Generator<Symptom>}
+ */
+function* queueSymptoms(key, name, brokers) {
+    const parts = brokers.map(({ address, reading, state }) => ({
+        address,
+        isUp: state === 'up',
+        consumers: reading.consumers && (reading.consumers.get(key) ?? []),
+        // A drain takes care of its messages.
+        ...(!reading.isDraining && reading.counts?.get(key)),
+    }));
+    const sum = (/** @type {'waiting' | 'due' | 'overdue'} */ field, where = parts) =>
+        where.reduce((total, part) => total + (part[field] ?? 0), 0);
+    const owners = (where = parts, minIdle = 0) => {
+        const consumers = where.flatMap(part => part.consumers ?? []);
+        return [...new Set(consumers.filter(it => it.idle >= minIdle).map(it => it.owner))];
+    };
+    const addresses = (where = parts) => list(where.map(part => part.address));
+    const all = owners();
+    const up = parts.filter(part => part.isUp && part.consumers);
+    const unread = parts.filter(
+        part => part.consumers?.length === 0 && (part.waiting || part.overdue),
+    );
+    const missed = up.filter(part => owners([part]).length < all.length);
+
+    if (unread.length > 0) {
+        const messages = plural(sum('waiting', unread) + sum('overdue', unread), 'message');
+        const problem =
+            all.length > 0
+                ? error(
+                      'missedBroker',
+                      `has ${messages} but no consumer on ${addresses(unread)}`,
+                      name,
+                  )
+                : error('noConsumer', `has ${messages} but no consumer`, name);
+        yield { ...problem, forMs: CONFIRM_MS };
+    } else if (missed.length > 0) {
+        const message = `has consumers that miss ${addresses(missed)}`;
+        yield { ...warning('missedBroker', message, name), forMs: CONFIRM_MS };
+    } else if (all.length === 0 && up.length > 0) {
+        yield { ...warning('noConsumer', 'has no consumer', name), forMs: CONFIRM_MS };
+    }
+    // Redis itself tells how long these two have lasted. Until then, they stay pending.
+    if (owners(up, 2).length > 0) {
+        const stalled = owners(up, STALLED_SECONDS);
+        const message = `has a consumer that stopped reading: ${list(stalled)}`;
+        yield {
+            ...error('stalledConsumer', message, name),
+            forMs: stalled.length > 0 ? 0 : Infinity,
+        };
+    }
+    if (sum('due') > 0) {
+        const message = `has ${plural(sum('overdue'), 'overdue message')}`;
+        yield { ...error('overdue', message, name), forMs: sum('overdue') > 0 ? 0 : Infinity };
+    }
+}
+
+/** Keeps the order within a level. @type {<T extends Problem>(problems: T[]) => T[]} */
+const errorsFirst = problems => problems.toSorted((a, b) => a.level.localeCompare(b.level));
+
+module.exports = { STALLED_SECONDS, brokerSymptoms, error, errorsFirst, queueSymptoms, warning };

@@ -1,0 +1,137 @@
+// @ts-check
+'use strict';
+
+const { now } = require('../../lib/time.js');
+const { fallback } = require('./connection.js');
+const { isMessage, isReplyQueue, parseKey } = require('./keys.js');
+
+/** @typedef {import('./connection.js').Connection} Connection */
+
+/** Limits memory, metrics and the commands of a poll. */
+const MAX_QUEUES = 1000;
+
+const KEYS_PER_STEP = 1000;
+
+/** A scan goes on for minutes on a large broker. Leases end much sooner. */
+const LEASES_VALID_MS = 30_000;
+
+/** What one scan of all keys has found. Each scan starts from nothing, so no limit stays exceeded. */
+class Scan {
+    startedAt = now();
+    isTruncated = false;
+    /** The number of leases, by queue. @type {Map<string, number>} */
+    queues = new Map();
+    /** By their keys. @type {Map<string, { queue: string, type: string }>} */
+    staged = new Map();
+    /** Whether the keys under other prefixes hold messages. @type {Map<string, boolean>} */
+    inspected = new Map();
+
+    hasRoom(/** @type {Map<string, unknown>} */ map, /** @type {string} */ key) {
+        const hasRoom = map.size < MAX_QUEUES || map.has(key);
+        this.isTruncated ||= !hasRoom;
+        return hasRoom;
+    }
+}
+
+/** Finds the queues of one broker that have keys, a few steps of SCAN at a time. */
+class Scanner {
+    #connection;
+    #prefix;
+    #pattern;
+    #cursor = '0';
+    #type = 'list';
+    #current = new Scan();
+    /** The last complete scan. @type {Scan | undefined} */
+    last;
+
+    /**
+     * @param {Connection} connection
+     * @param {string} prefix - lists under it are queues. Others must show it by their content
+     * @param {string} [pattern] - of the keys to look at
+     */
+    constructor(connection, prefix, pattern = '*') {
+        this.#connection = connection;
+        this.#prefix = prefix;
+        this.#pattern = pattern;
+    }
+
+    /** Goes on for so many steps, or to the end of the scan. Returns what is known by then. */
+    async advance(/** @type {number} */ steps) {
+        for (const scan = this.#current; steps > 0 && scan !== this.last; steps -= 1) {
+            await this.#step();
+        }
+        const { last } = this;
+        const scans = last ? [last, this.#current] : [this.#current];
+        const isFresh = last && !last.isTruncated && now() - last.startedAt < LEASES_VALID_MS;
+
+        return {
+            queues: scans.flatMap(({ queues }) => [...queues.keys()]),
+            staged: new Map(scans.flatMap(({ staged }) => [...staged])),
+            leases: isFresh ? last.queues : undefined,
+            /** Why queues may be missing. */
+            gap: last
+                ? last.isTruncated && `has more than ${MAX_QUEUES} queues or lists`
+                : 'is still being scanned for queues without a consumer',
+        };
+    }
+
+    async #step() {
+        const type = this.#type;
+        const pattern = this.#pattern + (type === 'zset' ? ':delayed' : '');
+        const filter = ['MATCH', pattern, 'TYPE', type, 'COUNT', KEYS_PER_STEP];
+        const [cursor, keys] = await this.#connection.call('SCAN', this.#cursor, ...filter);
+
+        for (const key of keys) {
+            await this.#add(key, type);
+        }
+        this.#cursor = cursor;
+        if (cursor === '0') {
+            this.#type = type === 'list' ? 'zset' : 'list';
+            if (type === 'zset') {
+                [this.last, this.#current] = [this.#current, new Scan()];
+            }
+        }
+    }
+
+    async #add(/** @type {string} */ key, /** @type {string} */ type) {
+        const scan = this.#current;
+        const { role, queue } = parseKey(key, type) ?? {};
+
+        if (queue && role === 'staged' && scan.hasRoom(scan.staged, key)) {
+            scan.staged.set(key, { queue, type });
+        }
+        if (!queue || isReplyQueue(queue)) {
+            return;
+        }
+        const isOurs =
+            role === 'lease' ||
+            role === 'staged' ||
+            [':', '-'].some(separator => key.startsWith(this.#prefix + separator)) ||
+            (await this.#holdsMessages(key, type));
+        if (isOurs && scan.hasRoom(scan.queues, queue)) {
+            scan.queues.set(queue, (scan.queues.get(queue) ?? 0) + Number(role === 'lease'));
+        }
+    }
+
+    /** Reads one element, once for as long as the key exists. */
+    async #holdsMessages(/** @type {string} */ key, /** @type {string} */ type) {
+        const { inspected } = this.#current;
+        if (!this.#current.hasRoom(inspected, key)) {
+            return false;
+        }
+        let verdict = this.last?.inspected.get(key);
+        if (verdict === undefined) {
+            const [first] = await this.#connection
+                .call(type === 'list' ? 'LRANGE' : 'ZRANGE', key, 0, 0)
+                .catch(fallback([''], 'forbidden', 'wrongType'));
+            if (first === undefined) {
+                return false;
+            }
+            verdict = isMessage(first);
+        }
+        inspected.set(key, verdict);
+        return verdict;
+    }
+}
+
+module.exports = { MAX_QUEUES, Scanner };

@@ -1,0 +1,92 @@
+// The model that all commands show, and the shape of their JSON. `null` always means unknown.
+
+export interface Snapshot {
+    brokers: BrokerView[];
+    /** Without the reply queues of rpc clients. */
+    queues: QueueView[];
+    /** Errors first, and causes before their effects. */
+    problems: Problem[];
+    /** Whether something looks wrong, but not yet for long enough to be a problem. */
+    hasPending: boolean;
+    /** Why brokers, queues or consumers may be missing. Empty if all are known. */
+    unknown: string[];
+}
+
+/**
+ * - `up`: it sends heartbeats
+ * - `silent`: its heartbeats have lapsed, but it answers. Services still use it
+ * - `unannounced`: it answers, but gets no new messages. A sidecar announces `down` for any cause
+ * - `lost`: it is not announced, and does not answer
+ */
+export type State = 'up' | 'silent' | 'unannounced' | 'lost';
+
+export interface BrokerView {
+    address: string;
+    name: string;
+    state: State;
+    /** Why it takes no messages. */
+    fault?: Fault;
+    /** Services send to it, it has answered, and it has no fault. */
+    isUsable: boolean;
+    isWritable: boolean | null;
+    pingMs: number | null;
+    usedBytes: number | null;
+    /** 0 without a limit. */
+    maxBytes: number | null;
+    connections: number | null;
+    /** Messages since Redis started. */
+    received: number | null;
+    /** Messages a second. */
+    rate: number | null;
+    waiting: number | null;
+}
+
+/** Numbers of messages. Those that a drain has staged count for their queue. */
+export interface Counts {
+    waiting: number;
+    delayed: number;
+    /** The delayed ones whose time has come. */
+    due: number;
+    /** The due ones that services should have moved by now. */
+    overdue: number;
+}
+
+/** `leased` messages are being handled with `safeDelivery`. `consumers` are processes that read. */
+export type Totals = Record<keyof Counts | 'leased' | 'consumers', number | null>;
+
+export interface QueueView extends Totals {
+    /** Its key in Redis, without the prefix that `--prefix` names. */
+    name: string;
+    brokers: (Totals & { address: string })[];
+}
+
+export interface Fault {
+    /** Stays the same when the words change. */
+    code: string;
+    message: string;
+}
+
+export interface Problem extends Fault {
+    /** With an error, calls can fail or stall. */
+    level: 'error' | 'warning';
+    /** The broker or queue that `message` is about. */
+    subject?: string;
+}
+
+/** A broker has a new state or fault, or has restarted. `at` is in ISO 8601. */
+export interface Change extends Pick<BrokerView, 'address' | 'name' | 'state' | 'fault'> {
+    at: string;
+    text: string;
+}
+
+/** Values by name, at `times` in seconds since 1970. */
+export interface Chart {
+    times: number[];
+    series: { name: string; values: (number | null)[] }[];
+}
+
+/** `/fleet.json` */
+export interface Dashboard extends Snapshot {
+    changes: Change[];
+    charts: Record<'rate' | 'waiting', Chart>;
+}

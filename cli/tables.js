@@ -1,0 +1,66 @@
+// @ts-check
+'use strict';
+
+const Table = require('cli-table3');
+
+const { mark, printable, sentence } = require('./format.js');
+
+/** @typedef {import('./fleet/types.js').Snapshot} Snapshot */
+
+const BORDERS = ['top', 'bottom'].flatMap(side =>
+    ['', '-mid', '-left', '-right'].map(end => side + end),
+);
+const RULES = ['left', 'left-mid', 'mid', 'mid-mid', 'right', 'right-mid', 'middle'];
+const CHARS = Object.fromEntries([...BORDERS, ...RULES].map(name => [name, '']));
+
+/** Each function returns lines. Columns that do not fit into `width` are left out, the last first. */
+function brokerTable(/** @type {Snapshot} */ { brokers }, width = Infinity) {
+    const megabytes = (/** @type {number} */ bytes) => Math.round(bytes / 2 ** 20);
+    const rows = brokers.map(({ isWritable, maxBytes, pingMs, usedBytes, ...broker }) => ({
+        BROKER: broker.address,
+        STATE: broker.fault ? `${broker.state}, ${broker.fault.code}` : broker.state,
+        MEMORY:
+            usedBytes && `${megabytes(usedBytes)}${maxBytes ? `/${megabytes(maxBytes)}` : ''} MB`,
+        WAITING: broker.waiting,
+        'MESSAGES/S': broker.rate,
+        WRITES: isWritable === null ? null : isWritable ? 'yes' : 'no',
+        CONNECTIONS: broker.connections,
+        PING: pingMs && `${pingMs.toFixed(1)} ms`,
+        NAME: broker.name,
+    }));
+    return draw(rows, width);
+}
+
+function queueTable(/** @type {Snapshot} */ { queues }, width = Infinity) {
+    const rows = queues.map(({ brokers, ...queue }) => ({
+        QUEUE: queue.name,
+        CONSUMERS: queue.consumers,
+        WAITING: queue.waiting,
+        DELAYED: queue.delayed,
+        OVERDUE: queue.overdue,
+        LEASED: queue.leased,
+        'CONSUMERS BY BROKER': brokers.map(({ consumers }) => consumers ?? '?').join(' '),
+    }));
+    return draw(rows, width);
+}
+
+function problemLines(/** @type {Snapshot} */ { problems, unknown }) {
+    return [
+        ...problems.map(problem => mark(problem.level, sentence(problem))),
+        ...unknown.map(reason => mark('skipped', `Incomplete: ${reason}`)),
+    ];
+}
+
+/** @type {(rows: Record<string, string | number | null>[], width: number, head?: string[]) => string[]} */
+function draw(rows, width, head = Object.keys(rows[0] ?? {})) {
+    const style = { border: [], head: [], 'padding-left': 0, 'padding-right': 2 };
+    const table = new Table({ chars: CHARS, head, style });
+
+    table.push(...rows.map(row => head.map(title => printable(String(row[title] ?? '?')))));
+    const lines = table.toString().match(/^.*\S/gm) ?? [];
+    const fits = head.length <= 1 || lines.every(line => line.length <= width);
+
+    return fits ? lines : draw(rows, width, head.slice(0, -1));
+}
+
+module.exports = { brokerTable, problemLines, queueTable };
