@@ -6,6 +6,9 @@ const { endpointOf } = require('../../lib/server.js');
 /** Restarts that follow each other within this time come from rival announcers. */
 const FLAPPING_MS = 10_000;
 
+/** A rate over a shorter time is noise. */
+const MIN_SAMPLE_MS = 500;
+
 /** A Redis at its limit takes a small write now and then. */
 const FULL = 0.98;
 
@@ -25,13 +28,15 @@ class Broker {
     reading = {};
     /** Its messages when they were last counted. */
     backlog = 0;
+    /** Whether a drain ran at that time. It may have moved them since. */
+    wasDraining = false;
     /** When it was last announced, or last answered. */
     aliveAt = 0;
     /** @type {number[]} */
     #restarts = [];
     /** @type {number | null} */
     #rate = null;
-    #readAt = 0;
+    #sample = { at: -Infinity, count: NaN };
 
     constructor(/** @type {import('./connection.js').Endpoint} */ endpoint) {
         this.endpoint = endpoint;
@@ -73,14 +78,18 @@ class Broker {
     }
 
     polled(/** @type {import('./poller.js').Reading} */ reading, /** @type {number} */ now) {
-        const added = (received(reading) ?? NaN) - (received(this.reading) ?? NaN);
+        const count = received(reading) ?? NaN;
+        const [added, elapsed] = [count - this.#sample.count, now - this.#sample.at];
 
-        // The counter starts at 0 when Redis restarts.
-        this.#rate = added >= 0 ? Math.round((1000 * added) / (now - this.#readAt)) : null;
-        this.#readAt = now;
+        if (elapsed > MIN_SAMPLE_MS) {
+            // The counter starts at 0 when Redis restarts.
+            this.#rate = added >= 0 ? Math.round((1000 * added) / elapsed) : null;
+            this.#sample = { at: now, count };
+        }
         this.#restarts = this.#restarts.filter(at => now - at < FLAPPING_MS);
         this.reading = reading;
         this.backlog = this.#sum(({ waiting, delayed }) => waiting + delayed) ?? this.backlog;
+        this.wasDraining = reading.isDraining ?? this.wasDraining;
         if (this.state !== 'lost') {
             this.aliveAt = now;
         }

@@ -19,6 +19,7 @@ const RETENTION_MS = 10 * 60_000;
 
 /** The services of this host need up to 2 s to relay unicast heartbeats to a new listener. */
 const RELAY_MS = 2300;
+const FOLLOW_MS = 1300;
 
 /** 10.0.0.9 comes before 10.0.0.10. */
 const { compare } = new Intl.Collator('en', { numeric: true });
@@ -29,6 +30,8 @@ class Fleet {
     brokers = new Map();
     /** The keys of the queues to count on each broker. @type {string[]} */
     queues = [];
+    /** @type {number | undefined} */
+    firstHeardAt;
     /** When each queue last had a consumer. @type {Map<string, number>} */
     #consumedAt = new Map();
     /** Since when each symptom is seen. @type {Map<string, number>} */
@@ -44,7 +47,10 @@ class Fleet {
     /** Whether each broker had the time to be heard. */
     isDiscovered(/** @type {number} */ now) {
         const intervals = [...this.brokers.values()].map(({ interval }) => interval || 1000);
-        return now - this.#startedAt > RELAY_MS + Math.max(0, ...intervals);
+        const isRoundOver = now - this.#startedAt > RELAY_MS + Math.max(0, ...intervals);
+
+        // Brokers may learn late of a new pod. The others then follow the first one.
+        return isRoundOver && now - (this.firstHeardAt ?? this.#startedAt) > FOLLOW_MS;
     }
 
     /**
@@ -72,7 +78,7 @@ class Fleet {
             ...this.queues.flatMap(key => [...queueSymptoms(key, this.#nameOf(key), live)]),
         ];
         if (isDiscovered && !all.some(({ state }) => state === 'up')) {
-            symptoms.push(error('nothingHeard', 'No broker is announced'));
+            symptoms.push(error('nothingHeard', 'No broker is announced. `doctor` says why'));
         }
         const problems = this.#confirm(symptoms, now);
         const unknown = live.flatMap(it => gapsOf(it, shown).map(gap => `${it.address} ${gap}`));

@@ -142,6 +142,7 @@ class Observer extends EventEmitter {
     #announced(/** @type {import('../../index.js').ClusterServer} */ server, isRestart = false) {
         const broker = this.add(server);
 
+        this.fleet.firstHeardAt ??= now();
         broker.announced(server, now());
         this.#report(broker, isRestart && !broker.isContested);
         this.#poll(broker);

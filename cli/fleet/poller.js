@@ -6,7 +6,7 @@ const { randomUUID } = require('node:crypto');
 const { probeTcp } = require('../../lib/probe-tcp.js');
 const { now } = require('../../lib/time.js');
 const { BrokerError, Connection, fallback } = require('./connection.js');
-const { DRAIN_LOCK, parseConnectionName } = require('./keys.js');
+const { DRAIN_LOCK, LEAVING, parseConnectionName } = require('./keys.js');
 const { Scanner } = require('./scanner.js');
 
 /** @typedef {import('./types.js').Counts} Counts */
@@ -79,7 +79,7 @@ class BrokerPoller {
         return this.#last;
     }
 
-    /** Counts these queues now. Rejects with a `BrokerError`, or if a drain hides messages. */
+    /** Counts these queues now. Rejects if the first cannot be counted, or a drain may hide messages. */
     async count(/** @type {string[]} */ queues) {
         const connection = this.#session?.connection;
         let { found } = this.#last;
@@ -87,14 +87,19 @@ class BrokerPoller {
         if (!connection?.isOpen) {
             throw new Error(this.#last.fault?.message ?? 'is not connected');
         }
-        if (await isDraining(connection)) {
+        const leaving = await connection.call('GET', LEAVING).catch(fallback(null, 'forbidden'));
+        if (leaving === this.#last.info?.run_id || (await isDraining(connection))) {
             const scanner = new Scanner(connection, this.#settings.prefix, `${DRAIN_LOCK}:*`);
             found = await scanner.advance(STEPS.request);
             if (found.gap) {
                 throw new Error('is being drained');
             }
         }
-        return countMessages(connection, queues, found);
+        const counts = await countMessages(connection, queues, found);
+        if (!counts.has(queues[0])) {
+            throw new Error(`forbids the key ${queues[0]}`);
+        }
+        return counts;
     }
 
     close() {

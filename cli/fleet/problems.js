@@ -16,6 +16,8 @@ const CONFIRM_MS = 3000;
 const STALLED_SECONDS = 5;
 
 const NEARLY_FULL = 0.8;
+const MIN_FREE_CONNECTIONS = 10;
+const LONG_BACKLOG = 100;
 
 /** Routing avoids a broker from here on. */
 const SLOW_MS = 300;
@@ -31,10 +33,15 @@ function* brokerSymptoms(/** @type {Broker} */ broker) {
     const { backlog, reading, removed } = broker;
     const { address, fault, maxBytes, pingMs, state, usedBytes } = broker.view();
     const memory = maxBytes ? Number(usedBytes) / maxBytes : 0;
+    const free = Number(reading.info?.maxclients) - Number(reading.info?.connected_clients);
 
+    if (reading.found?.staged.size && reading.isDraining === false) {
+        const message = 'has messages that a killed drain has staged. No consumer gets them';
+        yield { ...error('drainKilled', message, address), forMs: CONFIRM_MS };
+    }
     if (state === 'lost' && removed !== 'unheard') {
         const message = `is no longer announced, and ${fault?.message}`;
-        yield backlog > 0
+        yield backlog > 0 && !broker.wasDraining
             ? error('lost', `${message}. It last had ${plural(backlog, 'message')}`, address)
             : warning('lost', message, address);
     } else if (fault) {
@@ -46,15 +53,18 @@ function* brokerSymptoms(/** @type {Broker} */ broker) {
     if (!fault && memory > NEARLY_FULL) {
         yield warning('memoryHigh', `uses ${Math.round(100 * memory)} % of maxmemory`, address);
     }
+    if (free < MIN_FREE_CONNECTIONS) {
+        yield error(
+            'maxClients',
+            `accepts ${plural(Math.max(free, 0), 'more connection')}`,
+            address,
+        );
+    }
     if (pingMs && pingMs > SLOW_MS) {
         yield {
-            ...error('slow', `answers in ${Math.round(pingMs)} ms`, address),
+            ...warning('slow', `answers in ${Math.round(pingMs)} ms`, address),
             forMs: CONFIRM_MS,
         };
-    }
-    if (reading.found?.staged.size && reading.isDraining === false) {
-        const message = 'has messages that a killed drain has staged. No consumer gets them';
-        yield { ...error('drainKilled', message, address), forMs: CONFIRM_MS };
     }
     if (broker.isContested) {
         yield warning('announcedTwice', 'is announced by several programs', address);
@@ -105,6 +115,9 @@ function* queueSymptoms(key, name, brokers) {
         yield { ...warning('missedBroker', message, name), forMs: CONFIRM_MS };
     } else if (all.length === 0 && up.length > 0) {
         yield { ...warning('noConsumer', 'has no consumer', name), forMs: CONFIRM_MS };
+    } else if (sum('waiting') > LONG_BACKLOG) {
+        const message = `has a backlog of ${sum('waiting')} messages`;
+        yield { ...warning('backlog', message, name), forMs: CONFIRM_MS };
     }
     // Redis itself tells how long these two have lasted. Until then, they stay pending.
     if (owners(up, 2).length > 0) {

@@ -45,6 +45,8 @@ scenario(
         await b.call('LPUSH', 'imqueue-broker:drain:1:imq:Orders', 1, 2);
         expect(await get('/queues.json?queue=Orders')).toEqual({ Orders: 6 });
 
+        await b.call('ACL', 'SETUSER', 'default', 'resetkeys', '~imq*');
+        expect((await get('/queues.json?queue=app:New')).error).toMatch(/forbids the key/);
         await b.call('ACL', 'SETUSER', 'default', '-llen');
         expect(await get('/queues.json?queue=Orders')).toEqual({
             error: `${b.address} forbids LLEN`,
@@ -66,6 +68,8 @@ scenario(
         await waitFor(async () =>
             (await get('/fleet.json')).unknown.join().includes('more than 1000'),
         );
+        await a.call('SET', 'imqueue-broker:leaving', /run_id:(\w+)/.exec(await a.call('INFO'))[1]);
+        expect((await get('/queues.json?queue=Q7')).error).toMatch(/is being drained/);
         await Promise.all([a.call('FLUSHALL'), b.call('FLUSHALL')]);
         await waitFor(async () => Object.keys(await get('/queues.json')).length === 0);
     },

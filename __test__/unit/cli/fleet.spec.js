@@ -64,6 +64,34 @@ describe('the model, in virtual time', () => {
         expect(problems(600_001)).toEqual([]);
     });
 
+    it('should report no error for a scale-in', () => {
+        b.removed = 'leaving';
+        b.polled({ ...reading(5), isDraining: true }, 0);
+        expect([problems(0), problems(5000)]).toEqual([[], []]);
+        b.polled(REFUSED, 5000);
+        expect(problems(5000)).toEqual(['warning lost']);
+    });
+
+    it('should warn before a limit is reached', () => {
+        const info = { used_memory: '81', maxmemory: '100' };
+        a.polled({ ...reading(101, 'x'), info, pingMs: 301 }, 0);
+        fleet.update(0);
+        expect(problems(3000)).toEqual(['warning memoryHigh', 'warning slow', 'warning backlog']);
+    });
+
+    it('should measure the rate, but not across a restart or a moment', () => {
+        const rate = (now, calls) => {
+            a.polled({ info: { cmdstat_lpush: `calls=${calls}` } }, now);
+            return a.view().rate;
+        };
+        expect([rate(1000, 9), rate(3000, 39), rate(3001, 40), rate(4000, 5)]).toEqual([
+            null,
+            15,
+            15,
+            null,
+        ]);
+    });
+
     it('should report rival announcers until they stop', () => {
         [1, 2, 3].forEach(now => a.announced(SERVER, now));
         expect(problems(3)).toEqual(['warning announcedTwice']);

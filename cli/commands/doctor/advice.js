@@ -30,6 +30,7 @@ function advise(code, { port }) {
     /** @type {Record<string, string>} */
     const advice = {
         announcedTwice: 'Use one module or one sidecar for each Redis',
+        backlog: 'If it does not shrink, start more consumers',
         cannotSave: 'Make room on its disk, and check that Redis may write there',
         clockSkew: `Synchronize the clocks of the ${isPod ? 'nodes' : 'hosts'} by NTP`,
         cluster: set('cluster-enabled no'),
@@ -55,7 +56,7 @@ function advise(code, { port }) {
             : `For development, run ${cli('dev')} or ${cli('announce HOST:PORT')}. If brokers run, open ${port}/udp in the firewall: ${DOCS}/troubleshooting.md`,
         otherName: `Correct --name. ${cli('brokers')} shows the names`,
         overdue:
-            'No process moves them. Restart a consumer, and give it this manager: it replaces a lost watcher',
+            'If their broker takes writes, no watcher moves them. Restart a consumer, and give it this manager',
         passwordMissing: 'Set REDIS_PASSWORD here, and the option "password" in your services',
         passwordWrong: 'Check REDIS_PASSWORD and REDIS_USERNAME. All brokers need the same',
         portHeld: `Stop the program that this shows: sudo lsof -i udp:${port}`,

@@ -30,7 +30,6 @@ const OLDEST_CORE = '2.0.26';
 
 const MAX_CLOCK_SKEW_MS = 5000;
 const MAX_KEEPALIVE_SECONDS = 60;
-const MIN_FREE_CONNECTIONS = 10;
 
 /**
  * Causes come before their effects: the first error is the one to fix. A check passes only if it
@@ -155,14 +154,10 @@ async function* checkSettings(
     /** @type {Facts} */ facts,
 ) {
     const { info = {} } = reading;
-    const free = Number(info.maxclients) - Number(info.connected_clients);
     let connection;
 
     if (!reading.info) {
         yield 'forbids INFO';
-    }
-    if (free < MIN_FREE_CONNECTIONS) {
-        yield error('maxClients', `accepts only ${plural(free, 'more connection')}`);
     }
     if (Number(info.maxmemory) > 0 && info.maxmemory_policy !== 'noeviction') {
         yield Number(info.evicted_keys) > 0

@@ -51,6 +51,9 @@ async function collectFacts(/** @type {Settings} */ settings) {
     const { brokers } = observer.fleet;
 
     await observer.discover(settings);
+    if (named.length > 0) {
+        await observer.settle();
+    }
     // An argument may be another address of an announced broker.
     const announced = [...brokers.values()]
         .filter(it => !it.removed)
