@@ -16,6 +16,9 @@ const LEASE = new RegExp(`^(.+):worker:${UUID}:(?:pid:\\d+:host:.*:)?\\d+$`, 's'
 const PROBE = new RegExp(`:doctor:${UUID}`);
 const CONNECTION = /^(.+):(reader|writer|watcher|subscription):(pid:\d+:host:.*)$/;
 
+/** Core 2.x returns the lease of a reply to its key without ":client". Nobody is meant to read that. */
+const STRAY_REPLIES = /Client-[^:]+-\d+$/;
+
 /**
  * @param {string} key
  * @param {string} type - as TYPE replies
@@ -28,7 +31,7 @@ function parseKey(key, type) {
         const parsed = parseKey(original, type);
         return parsed && { role: 'staged', queue: parsed.queue };
     }
-    if (PROBE.test(key)) {
+    if (PROBE.test(key) || STRAY_REPLIES.test(key)) {
         return undefined;
     }
     if (type === 'list') {

@@ -75,9 +75,8 @@ scenario(
         expect(doctor.stdout).toMatch(
             /core: skipped.*✓ delayed messages.*first: Orders.*no consumer/s,
         );
-        expect([brokers.code, queues.code, doctor.code, await redis.dbsize()]).toEqual([
-            0, 0, 1, 1,
-        ]);
+        expect([brokers.code, queues.code, doctor.code]).toEqual([0, 0, 1]);
+        expect(await redis.keys('*')).toHaveLength(1);
         expect(await command.close()).toBe(0);
         expect(await probeTcp(redis.options)).toMatchObject({ code: 'ECONNREFUSED' });
     },

@@ -24,6 +24,7 @@ scenario(
             );
         }
         await b.call('LPUSH', 'zipped:Orders', gzipSync(MESSAGE).toString('binary'));
+        await b.call('LPUSH', 'imq:OrdersClient-api-0', MESSAGE);
         await b.call('LPUSH', 'bull:mail:wait', '{"id":"1"}');
         await b.call('ZADD', 'imq:Orders:delayed', Date.now() + 3_600_000, MESSAGE);
         const { get, url } = await serve();
