@@ -7,8 +7,8 @@
 /** A drain holds this key while it lives. The keys that it stages begin with it. */
 const DRAIN_LOCK = 'imqueue-broker:drain';
 
-/** Holds the run_id of a Redis that leaves. It outlives a killed drain. */
-const LEAVING = 'imqueue-broker:leaving';
+/** The set of all staged keys. */
+const DRAIN_INDEX = 'imqueue-broker:staged';
 
 const UUID = '[0-9a-f-]{36}';
 const STAGED = new RegExp(`^${DRAIN_LOCK}:\\d+:(.+)$`, 's');
@@ -59,4 +59,11 @@ function isMessage(/** @type {string} */ value) {
     return /^(\{"id":"[^"]*","(message|from)":|\x1f\x8b|\x28\xb5\x2f\xfd)/.test(value);
 }
 
-module.exports = { DRAIN_LOCK, LEAVING, isMessage, isReplyQueue, parseConnectionName, parseKey };
+module.exports = {
+    DRAIN_INDEX,
+    DRAIN_LOCK,
+    isMessage,
+    isReplyQueue,
+    parseConnectionName,
+    parseKey,
+};

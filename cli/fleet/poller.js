@@ -6,7 +6,7 @@ const { randomUUID } = require('node:crypto');
 const { probeTcp } = require('../../lib/probe-tcp.js');
 const { now } = require('../../lib/time.js');
 const { BrokerError, Connection, fallback } = require('./connection.js');
-const { DRAIN_LOCK, LEAVING, parseConnectionName } = require('./keys.js');
+const { DRAIN_INDEX, DRAIN_LOCK, parseConnectionName, parseKey } = require('./keys.js');
 const { Scanner } = require('./scanner.js');
 
 /** @typedef {import('./types.js').Counts} Counts */
@@ -28,8 +28,8 @@ const { Scanner } = require('./scanner.js');
  * @property {string[]} [refusals] - the commands that Redis refused
  */
 
-/** Steps of SCAN: in each poll, in the first poll of a command that ends, and for one request. */
-const STEPS = { poll: 4, eager: 10_000, request: 100 };
+/** Steps of SCAN: in each poll, and in the first poll of a command that ends. */
+const STEPS = { poll: 4, eager: 10_000 };
 
 /** Services look for due messages every 5 s (`watcherCheckDelay`), even if no event tells them. */
 const OVERDUE_MS = 7000;
@@ -79,21 +79,13 @@ class BrokerPoller {
         return this.#last;
     }
 
-    /** Counts these queues now. Rejects if the first cannot be counted, or a drain may hide messages. */
+    /** Counts these queues now. Rejects if the first cannot be counted. */
     async count(/** @type {string[]} */ queues) {
         const connection = this.#session?.connection;
-        let { found } = this.#last;
+        const { found } = this.#last;
 
         if (!connection?.isOpen) {
             throw new Error(this.#last.fault?.message ?? 'is not connected');
-        }
-        const leaving = await connection.call('GET', LEAVING).catch(fallback(null, 'forbidden'));
-        if (leaving === this.#last.info?.run_id || (await isDraining(connection))) {
-            const scanner = new Scanner(connection, this.#settings.prefix, `${DRAIN_LOCK}:*`);
-            found = await scanner.advance(STEPS.request);
-            if (found.gap) {
-                throw new Error('is being drained');
-            }
         }
         const counts = await countMessages(connection, queues, found);
         if (!counts.has(queues[0])) {
@@ -224,9 +216,14 @@ async function countMessages({ call }, queues, found) {
         [queue, queue, 'list'],
         [queue, `${queue}:delayed`, 'zset'],
     ]);
-    found?.staged.forEach(
-        ({ queue, type }, key) => counts.has(queue) && keys.push([queue, key, type]),
-    );
+    const indexed = await call('SMEMBERS', DRAIN_INDEX).catch(fallback([], 'forbidden'));
+    for (const key of new Set([...indexed, ...(found?.staged ?? [])])) {
+        const type = key.endsWith(':delayed') ? 'zset' : 'list';
+        const queue = parseKey(key, type)?.queue;
+        if (counts.has(queue)) {
+            keys.push([queue, key, type]);
+        }
+    }
 
     // An ACL may hide the queues of another prefix. Only these are then unknown.
     const results = await Promise.allSettled(

@@ -21,12 +21,12 @@ class Scan {
     isTruncated = false;
     /** The number of leases, by queue. @type {Map<string, number>} */
     queues = new Map();
-    /** By their keys. @type {Map<string, { queue: string, type: string }>} */
-    staged = new Map();
+    /** @type {Set<string>} */
+    staged = new Set();
     /** Whether the keys under other prefixes hold messages. @type {Map<string, boolean>} */
     inspected = new Map();
 
-    hasRoom(/** @type {Map<string, unknown>} */ map, /** @type {string} */ key) {
+    hasRoom(/** @type {Map<string, unknown> | Set<string>} */ map, /** @type {string} */ key) {
         const hasRoom = map.size < MAX_QUEUES || map.has(key);
         this.isTruncated ||= !hasRoom;
         return hasRoom;
@@ -37,7 +37,6 @@ class Scan {
 class Scanner {
     #connection;
     #prefix;
-    #pattern;
     #cursor = '0';
     #type = 'list';
     #current = new Scan();
@@ -47,12 +46,10 @@ class Scanner {
     /**
      * @param {Connection} connection
      * @param {string} prefix - lists under it are queues. Others must show it by their content
-     * @param {string} [pattern] - of the keys to look at
      */
-    constructor(connection, prefix, pattern = '*') {
+    constructor(connection, prefix) {
         this.#connection = connection;
         this.#prefix = prefix;
-        this.#pattern = pattern;
     }
 
     /** Goes on for so many steps, or to the end of the scan. Returns what is known by then. */
@@ -66,7 +63,7 @@ class Scanner {
 
         return {
             queues: scans.flatMap(({ queues }) => [...queues.keys()]),
-            staged: new Map(scans.flatMap(({ staged }) => [...staged])),
+            staged: new Set(scans.flatMap(({ staged }) => [...staged])),
             leases: isFresh ? last.queues : undefined,
             /** Why queues may be missing. */
             gap: last
@@ -77,7 +74,7 @@ class Scanner {
 
     async #step() {
         const type = this.#type;
-        const pattern = this.#pattern + (type === 'zset' ? ':delayed' : '');
+        const pattern = type === 'zset' ? '*:delayed' : '*';
         const filter = ['MATCH', pattern, 'TYPE', type, 'COUNT', KEYS_PER_STEP];
         const [cursor, keys] = await this.#connection.call('SCAN', this.#cursor, ...filter);
 
@@ -97,8 +94,8 @@ class Scanner {
         const scan = this.#current;
         const { role, queue } = parseKey(key, type) ?? {};
 
-        if (queue && role === 'staged' && scan.hasRoom(scan.staged, key)) {
-            scan.staged.set(key, { queue, type });
+        if (role === 'staged' && scan.hasRoom(scan.staged, key)) {
+            scan.staged.add(key);
         }
         if (!queue || isReplyQueue(queue)) {
             return;

@@ -42,10 +42,6 @@ scenario(
         });
         expect(await metrics()).toContain('fleet_leased_messages{queue="Orders"} 2\n');
 
-        await b.call('SET', 'imqueue-broker:drain', '');
-        await b.call('LPUSH', 'imqueue-broker:drain:1:imq:Orders', 1, 2);
-        expect(await get('/queues.json?queue=Orders')).toEqual({ Orders: 6 });
-
         await b.call('ACL', 'SETUSER', 'default', 'resetkeys', '~imq*');
         expect((await get('/queues.json?queue=app:New')).error).toMatch(/forbids the key/);
         await b.call('ACL', 'SETUSER', 'default', '-llen');
@@ -69,8 +65,9 @@ scenario(
         await waitFor(async () =>
             (await get('/fleet.json')).unknown.join().includes('more than 1000'),
         );
-        await a.call('SET', 'imqueue-broker:leaving', /run_id:(\w+)/.exec(await a.call('INFO'))[1]);
-        expect((await get('/queues.json?queue=Q7')).error).toMatch(/is being drained/);
+        await a.call('RENAME', 'imq:Q7', 'imqueue-broker:drain:1:imq:Q7');
+        await a.call('SADD', 'imqueue-broker:staged', 'imqueue-broker:drain:1:imq:Q7');
+        expect(await get('/queues.json?queue=Q7')).toEqual({ Q7: 3 });
         await Promise.all([a.call('FLUSHALL'), b.call('FLUSHALL')]);
         await waitFor(async () => Object.keys(await get('/queues.json')).length === 0);
     },
