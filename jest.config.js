@@ -35,6 +35,8 @@ module.exports = {
         project('network', withRedis),
         project('install', withRedis),
         project('stress', withRedis),
+        project('deploy', withRedis),
+        project('kubernetes'),
     ],
     // Specs wait for events, not for time, but some start processes and servers.
     testTimeout: 30_000,

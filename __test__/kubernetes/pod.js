@@ -1,0 +1,66 @@
+'use strict';
+
+// Runs in the image `example`: the service, or a client that calls it until its input ends.
+
+const { once } = require('node:events');
+const { readFileSync } = require('node:fs');
+
+const { IMQDelay } = require('@imqueue/rpc');
+const { UDPClusterManager } = require('imqueue-udp-cluster');
+const Redis = require('ioredis');
+
+const { Calculator, CalculatorClient } = require('../../testing/workload/calculator.js');
+const { waitFor } = require('../../testing/workload/wait.js');
+
+const CALLS_PER_SECOND = 50;
+const DELAY_MS = 8000;
+
+const { env } = process;
+const [role, first] = process.argv.slice(2);
+const logger = new console.Console(process.stderr);
+const manager = new UDPClusterManager({ logger, redeliver: env.REDELIVER === 'true' });
+const options = { clusterManagers: [manager], logger, password: env.REDIS_PASSWORD };
+
+// Only core 3.5 and newer reads these variables. For older ones, give them to ioredis directly.
+if (env.IMQ_REDIS_TLS) {
+    const { parseOptions } = Redis.prototype;
+    const ca = readFileSync(env.IMQ_REDIS_TLS_CA_FILE);
+
+    Redis.prototype.parseOptions = function (...args) {
+        parseOptions.call(this, ...args, { tls: { ca, servername: env.IMQ_REDIS_TLS_SERVERNAME } });
+    };
+}
+
+async function runClient() {
+    const client = new CalculatorClient(options);
+    const result = { answered: 0, delayed: 0, errors: [], sent: 0 };
+
+    async function call() {
+        const number = Number(first) + result.sent++;
+        const delay = number % 5 === 0 ? [new IMQDelay(DELAY_MS)] : [];
+
+        result.delayed += delay.length;
+        try {
+            const answer = await client.double(number, ...delay);
+            result.answered += Number(answer === 2 * number);
+        } catch (error) {
+            result.errors.push(error.message);
+        }
+    }
+
+    await client.start();
+    const timer = setInterval(call, 1000 / CALLS_PER_SECOND);
+    await once(process.stdin.resume(), 'end');
+    clearInterval(timer);
+    const settled = () => result.answered + result.errors.length === result.sent;
+    await waitFor(settled, DELAY_MS + 30_000).catch(logger.error);
+    await client.destroy();
+    process.stdout.write(JSON.stringify(result), () => process.exit());
+}
+
+if (role === 'service') {
+    const beforeCall = async ({ args: [number] }) => console.log(`handled ${number}`);
+    new Calculator({ ...options, beforeCall }).start();
+} else {
+    runClient();
+}

@@ -1,0 +1,127 @@
+'use strict';
+
+const { join } = require('node:path');
+
+const { version } = require('../../package.json');
+const { eventually } = require('./cluster.js');
+const { REGISTRY } = require('./fleet.js');
+
+const FILE = '/app/__test__/kubernetes/pod.js';
+
+/** The Deployments `service` and `client`. They get only the patch that the chart prints. */
+class Workload {
+    #fleet;
+    #namespace;
+    /** The logs of all service pods that ever ran, by name. */
+    #logs = new Map();
+    /** Each call has a number of its own. This is the first of the current run. */
+    #first = 0;
+
+    constructor(fleet, namespace = fleet.namespace) {
+        this.#fleet = fleet;
+        this.#namespace = namespace;
+    }
+
+    async deploy() {
+        const { create, kubectl } = this.#namespace;
+
+        await kubectl('create', 'configmap', 'program', '--from-file', join(__dirname, 'pod.js'));
+        await create(deployment('service', 2, ['node', FILE, 'service']));
+        await create(deployment('client', 1, ['sleep', 'infinity']));
+        await this.kubectl('patch', 'deployment', 'service', 'client', '-p', this.#fleet.patch);
+    }
+
+    /** Runs kubectl, and waits for the rollouts that it causes. */
+    async kubectl(...args) {
+        await this.#namespace.kubectl(...args);
+        for (const pod of await this.#namespace.settled('app in (service,client)')) {
+            if (pod.startsWith('service') && !this.#logs.has(pod)) {
+                this.#logs.set(pod, await this.#namespace.follow(pod));
+            }
+        }
+    }
+
+    restart(name) {
+        return this.kubectl('rollout', 'restart', 'deployment', name);
+    }
+
+    /** Makes calls before, during and after the operation, and expects an answer to each. */
+    async expectCallsAnswered(operation) {
+        this.#first += 1e6;
+        const command = ['node', FILE, 'client', this.#first];
+        const client = this.#namespace.kubectl('exec', '-i', 'deployment/client', '--', ...command);
+
+        try {
+            await Promise.race([client, this.#waitForCalls(100)]);
+            await operation();
+            await this.#waitForCalls(this.#handled().length + 50);
+        } finally {
+            client.child.stdin.end();
+            await client;
+        }
+        const { delayed, sent, ...outcome } = JSON.parse(await client);
+
+        expect(outcome).toEqual({ answered: sent, errors: [] });
+        await this.#waitForCalls(sent);
+        return { calls: sent, delayed, handledTwice: this.#handled().length - sent };
+    }
+
+    /** The same with brokers that are filled to this share. No message may arrive twice. */
+    async expectNoLoss(operation, share = 0.15) {
+        let counts;
+        const backlog = await this.#fleet.expectBacklogKept(share, async () => {
+            counts = await this.expectCallsAnswered(operation);
+        });
+
+        report({ ...counts, backlog });
+        expect(counts.handledTwice).toBe(0);
+    }
+
+    #handled() {
+        return [...this.#logs.values()]
+            .flatMap(({ lines }) => lines.map(line => Number(/^handled (\d+)/.exec(line)?.[1])))
+            .filter(number => number >= this.#first);
+    }
+
+    #waitForCalls(count) {
+        const distinct = () => new Set(this.#handled()).size;
+        return eventually(() => expect(distinct()).toBeGreaterThanOrEqual(count), 60_000);
+    }
+}
+
+function report(counts) {
+    process.stdout.write(`${expect.getState().currentTestName}: ${JSON.stringify(counts)}\n`);
+}
+
+function deployment(name, replicas, command) {
+    const labels = { app: name };
+    const container = {
+        name: 'my-service',
+        image: `${REGISTRY}/imqueue-example:${version}`,
+        command,
+        resources: { requests: { cpu: '50m' } },
+        securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } },
+        volumeMounts: [{ name: 'program', mountPath: FILE, subPath: 'pod.js' }],
+    };
+    const pod = {
+        containers: [container],
+        securityContext: { runAsNonRoot: true, seccompProfile: { type: 'RuntimeDefault' } },
+        terminationGracePeriodSeconds: 5,
+        volumes: [{ name: 'program', configMap: { name: 'program' } }],
+    };
+
+    return {
+        apiVersion: 'apps/v1',
+        kind: 'Deployment',
+        metadata: { labels, name },
+        spec: {
+            // A new pod connects before an old one stops, as with a readiness probe.
+            minReadySeconds: 5,
+            replicas,
+            selector: { matchLabels: labels },
+            template: { metadata: { labels }, spec: pod },
+        },
+    };
+}
+
+module.exports = { Workload, report };

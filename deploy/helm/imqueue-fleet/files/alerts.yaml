@@ -1,0 +1,64 @@
+# Prometheus alert rules for the metrics of `imqueue-udp-cluster serve`.
+# `namespace` and `job` keep fleets apart. `max` merges the replicas of one `serve`.
+groups:
+  - name: imqueue
+    rules:
+      - alert: ImqueueTooFewBrokers
+        expr: max by (namespace, job) (imqueue_fleet_usable_brokers) < 2
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Usable brokers: {{ $value }}. Failover needs two."
+
+      - alert: ImqueueBrokerUnusable
+        expr: max by (namespace, job, broker) (imqueue_broker_up) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.broker }} takes no messages."
+
+      - alert: ImqueueBrokerNearlyFull
+        expr: max by (namespace, job, broker) (imqueue_broker_memory_used_bytes / imqueue_broker_memory_max_bytes) > 0.8
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.broker }} uses {{ $value | humanizePercentage }} of its maxmemory."
+
+      # For each broker, so that it also fires if the consumers miss only one.
+      - alert: ImqueueNoConsumer
+        expr: max by (namespace, job, queue) (imqueue_queue_waiting_messages > 0 and imqueue_queue_consumers == 0)
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Messages of {{ $labels.queue }} wait on a broker that no consumer reads."
+
+      - alert: ImqueueOverdueMessages
+        expr: max by (namespace, job, queue) (imqueue_queue_overdue_messages) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Delayed messages of {{ $labels.queue }} are due, but not delivered."
+
+      - alert: ImqueueQueueGrowing
+        expr: max by (namespace, job, queue) (imqueue_fleet_waiting_messages > 100 and delta(imqueue_fleet_waiting_messages[5m]) > 0)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backlog of {{ $labels.queue }} has grown for 10 minutes."
+
+      # The rules above are silent about what `serve` cannot see.
+      - alert: ImqueueMonitoringIncomplete
+        expr: >-
+          max by (namespace, job) (imqueue_fleet_complete) == 0
+          or (max by (namespace, job) (max_over_time(imqueue_fleet_complete[1h])) unless max by (namespace, job) (imqueue_fleet_complete))
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "serve is down, or cannot see all queues."

@@ -1,0 +1,71 @@
+{{- /* Refuses an upgrade that can lose messages. It compares with what runs, not with the last values. */}}
+{{- if and .Release.IsUpgrade (ne (int .Values.forceRevision) .Release.Revision) }}
+{{- $problems := list }}
+{{- $checkRoom := "Check on the dashboard that the waiting messages fit, and then force the upgrade." }}
+
+{{- $brokers := list }}
+{{- $services := list }}
+{{- $account := lookup "v1" "ServiceAccount" .Release.Namespace (print .Release.Name "-broker") }}
+{{- range dig "metadata" "annotations" "imqueue-fleet/namespaces" "[]" $account | fromJsonArray }}
+  {{- range (lookup "v1" "Pod" . "").items }}
+    {{- if and (eq .status.phase "Running") (eq (dig "labels" "imqueue-fleet" "" .metadata) $.Release.Name) }}
+      {{- if dig "annotations" "imqueue-fleet/maxmemory" "" .metadata }}
+        {{- $brokers = append $brokers .metadata }}
+      {{- else if and (ne (get .metadata.labels "app.kubernetes.io/name") "imqueue-fleet") (not .metadata.deletionTimestamp) }}
+        {{- $services = append $services .metadata }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- /* Each old broker must be able to drain into a new one. */}}
+{{- $next := include "fleet.podAnnotations" . | fromYaml }}
+{{- range $broker := $brokers }}
+  {{- range list "imqueue-fleet/passwords" "imqueue-fleet/keys" }}
+    {{- $old := get $broker.annotations . }}
+    {{- $new := get $next . }}
+    {{- if and $old $new (not (and (contains (trunc 4 $old) $new) (contains (trunc 4 $new) $old))) }}
+      {{- $problems = append $problems "Old and new brokers would not accept each other's password or key. If the Secret was changed, restore it. Then rotate in three upgrades: auth.rotation=add, switch, done. After each, wait until the old brokers are gone. For auth.existingSecret, see docs/security.md." }}
+    {{- end }}
+  {{- end }}
+  {{- if ne (get .annotations "imqueue-fleet/tls") (get $next "imqueue-fleet/tls") }}
+    {{- $problems = append $problems "With other tls values, old brokers cannot drain into new ones. Install a second release, start your services on it too, and move the clients. Uninstall this one when its queues are empty." }}
+  {{- end }}
+  {{- $old := get .annotations "imqueue-fleet/maxmemory" }}
+  {{- if lt (include "fleet.mebibytes" $.Values.redis.maxmemory | int) (include "fleet.mebibytes" $old | int) }}
+    {{- $problems = append $problems (printf "redis.maxmemory shrinks from %s to %s. %s" $old $.Values.redis.maxmemory $checkRoom) }}
+  {{- end }}
+{{- end }}
+
+{{- /* Brokers that leave together need as many that stay. */}}
+{{- $workloads := include "fleet.workloads" . | fromJsonArray }}
+{{- $wanted := first $workloads }}
+{{- $other := last $workloads }}
+{{- if and (not .Values.persistence.migrate) (lt $wanted.ready $other.ready) }}
+  {{- $problems = append $problems (printf "The %v brokers of %s would stop, but %s has %v ready. Upgrade with persistence.migrate=true, wait until it has as many (autoscaling.minReplicas), and upgrade with persistence.migrate=false." $other.ready $other.name $wanted.name $wanted.ready) }}
+{{- end }}
+{{- if lt (int .Values.autoscaling.maxReplicas) (max $wanted.ready $other.ready) }}
+  {{- $problems = append $problems (printf "autoscaling.maxReplicas is %v, but more brokers run. %s" .Values.autoscaling.maxReplicas $checkRoom) }}
+{{- end }}
+
+{{- range $services }}
+  {{- if not (include "fleet.namespaces" $ | fromJsonArray | has .namespace) }}
+    {{- $problems = append $problems (printf "The services in namespace %s would lose their brokers. Stop them first, or keep it in serviceNamespaces." .namespace) }}
+  {{- end }}
+{{- end }}
+
+{{- /* Services must have followed one step of a rotation before the next one. */}}
+{{- $secret := lookup "v1" "Secret" .Release.Namespace (include "fleet.secretName" .) | dig "metadata" "annotations" dict }}
+{{- $step := get $secret "imqueue-fleet/rotation" }}
+{{- if and (has $step (list "add" "switch")) (ne $step .Values.auth.rotation) }}
+  {{- range $services }}
+    {{- if lt .creationTimestamp (get $secret "imqueue-fleet/since") }}
+      {{- $problems = append $problems (printf "The pod %s/%s is older than auth.rotation=%s. Restart it first." .namespace .name $step) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- with uniq $problems }}
+  {{- fail (printf "This upgrade can lose messages.\n- %s\nTo force it, add --set forceRevision=%d." (join "\n- " .) $.Release.Revision) }}
+{{- end }}
+{{- end }}

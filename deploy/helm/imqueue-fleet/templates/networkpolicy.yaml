@@ -1,0 +1,23 @@
+{{- if .Values.networkPolicy.enabled -}}
+# It selects no service: that would close the other ports of the service.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ .Release.Name }}-broker
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "fleet.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "fleet.labels" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 6379, protocol: TCP}, {port: 63000, protocol: UDP}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "fleet.memberLabel" . | nindent 14 }}
+          namespaceSelector:
+            matchExpressions:
+              - {key: kubernetes.io/metadata.name, operator: In, values: {{ include "fleet.namespaces" . }}}
+    # The metrics of the sidecar, and the dashboard.
+    - ports: [{port: 63001, protocol: TCP}, {port: 8080, protocol: TCP}]
+{{- end }}

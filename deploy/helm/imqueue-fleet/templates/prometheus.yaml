@@ -1,0 +1,32 @@
+{{- $labels := include "fleet.labels" . | fromYaml }}
+{{- if or .Values.podMonitor.enabled .Values.alerts.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ quote .Release.Name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- merge dict $labels .Values.podMonitor.labels | toYaml | nindent 4 }}
+spec:
+  selector:
+    matchLabels: {{- toYaml $labels | nindent 6 }}
+  podMetricsEndpoints: [{port: http}]
+{{- end }}
+{{- if .Values.alerts.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ quote .Release.Name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- merge dict $labels .Values.alerts.labels | toYaml | nindent 4 }}
+{{- /* Each rule sees only this fleet. The operator names the job after the PodMonitor. */}}
+{{- $job := printf "job=\"%s/%s\"" .Release.Namespace .Release.Name }}
+{{- $alerts := .Files.Get "files/alerts.yaml" | fromYaml }}
+{{- range $alerts.groups }}
+  {{- range .rules }}
+    {{- $_ := regexReplaceAll `\bimqueue_\w+` .expr (printf "${0}{%s}" $job) | replace "}{" "," | set . "expr" }}
+  {{- end }}
+{{- end }}
+spec: {{- toYaml $alerts | nindent 2 }}
+{{- end }}
