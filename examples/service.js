@@ -1,24 +1,13 @@
 'use strict';
 
-// Uses all brokers that announce themselves, and prints which ones join and leave.
+// A service that discovers its brokers. With IMQ_FLEET_KEY_FILE, it uses only those that sign.
 
-require('reflect-metadata');
-const { default: IMQ } = require('@imqueue/core');
-const { RustUDPClusterManager } = require('imqueue-udp-cluster');
+const { UDPClusterManager } = require('imqueue-udp-cluster');
+const { Calculator } = require('./calculator.js');
 
-const manager = new RustUDPClusterManager();
-const queue = IMQ.create('example', { clusterManagers: [manager] });
+const service = new Calculator({
+    clusterManagers: [new UDPClusterManager()],
+    password: process.env.REDIS_PASSWORD,
+});
 
-manager.on('listening', () => console.log('listening'));
-manager.on('add', ({ host, port }) => console.log(`joined ${host}:${port}`));
-manager.on('remove', ({ host, port }) => console.log(`left ${host}:${port}`));
-queue.on('message', (message, id, from) => console.log(`from ${from}:`, message));
-
-queue.start();
-
-for (const signal of ['SIGINT', 'SIGTERM']) {
-    process.once(signal, async () => {
-        await queue.destroy();
-        process.exit();
-    });
-}
+service.start();

@@ -1,6 +1,6 @@
 'use strict';
 
-// The rpc service under test, and its client. Use your own instead.
+// An rpc service and its client. Use your own instead.
 
 const { IMQClient, IMQService, expose } = require('@imqueue/rpc');
 

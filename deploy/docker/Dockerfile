@@ -1,0 +1,50 @@
+# All images, built in the root of a checkout. The targets are announcer, cli, redis and example:
+#
+#     docker build -f deploy/docker/Dockerfile --target announcer -t imqueue/imq-announcer:0.1.0 .
+#
+# All stages use Debian 12, so they have the same glibc.
+
+FROM rust:1.95.0-bookworm AS build
+WORKDIR /build
+COPY Cargo.toml Cargo.lock build.rs ./
+COPY src src
+COPY crates crates
+RUN cargo build --locked --profile broker -p imqueue-announcer -p imqueue-promoter -p imqueue-unicaster
+RUN cargo build --locked --release -p imqueue-udp-cluster
+
+# The sidecar. The Helm chart also copies `drain` and the module from here.
+FROM debian:12.9-slim AS announcer
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /build/target/broker/imq-announcer /usr/local/bin/
+COPY --from=build /build/target/broker/libunicaster.so /usr/local/lib/unicaster.so
+USER 65534:65534
+ENTRYPOINT ["imq-announcer"]
+
+# A broker for a Docker network: Redis with the broadcast module and `drain`.
+FROM redis:7.4.12-bookworm AS redis
+COPY --from=build /build/target/broker/imq-announcer /usr/local/bin/
+COPY --from=build /build/target/broker/libpromoter.so /usr/local/lib/promoter.so
+
+# `doctor` and the dashboard.
+FROM node:22.20.0-bookworm-slim AS cli
+WORKDIR /app
+COPY package.json package-lock.json ./
+RUN npm ci --omit=dev --omit=peer --omit=optional --ignore-scripts && npm cache clean --force
+COPY index.js binding.js ./
+COPY lib lib
+COPY cli cli
+COPY testing testing
+COPY --from=build /build/target/release/libimqueue_udp_cluster.so addon.node
+ENV NAPI_RS_NATIVE_LIBRARY_PATH=/app/addon.node
+USER 65534:65534
+ENTRYPOINT ["node", "cli/index.js"]
+
+# The service and the client of examples/. @imqueue/rpc is a development dependency, and needs a compiler.
+FROM node:22.20.0-bookworm AS example
+WORKDIR /app
+COPY --from=cli /app ./
+RUN npm ci
+COPY examples examples
+ENV NAPI_RS_NATIVE_LIBRARY_PATH=/app/addon.node
+USER 65534:65534
+CMD ["node", "examples/service.js"]

@@ -1,0 +1,51 @@
+# A signed fleet, its dashboard, and the service and client of examples/. It needs Compose 2.30 or newer.
+# docs/deployment.md has the commands.
+name: imqueue
+
+x-build: &build
+  context: ../..
+  dockerfile: deploy/docker/Dockerfile
+
+# What your own service needs, too. It must be in the network of the brokers.
+x-member: &member
+  restart: unless-stopped
+  secrets: [keys]
+  environment:
+    IMQ_FLEET_KEY_FILE: /run/secrets/keys
+    REDIS_PASSWORD: ${REDIS_PASSWORD:?set it in .env}
+
+services:
+  broker:
+    <<: *member
+    build: {<<: *build, target: redis}
+    scale: 2
+    environment:
+      IMQ_FLEET_KEY_FILE: /run/secrets/keys
+      IMQ_ANNOUNCER_PASSWORD: ${REDIS_PASSWORD}
+    command: >-
+      redis-server --requirepass "${REDIS_PASSWORD}" --maxmemory 640mb --maxmemory-policy noeviction
+      --save "" --notify-keyspace-events Ex --tcp-keepalive 15 --loadmodule /usr/local/lib/promoter.so
+    user: redis
+    pre_stop:
+      # The output goes to the log of the container. A hook that fails would abort `compose down`.
+      - command: [sh, -c, "imq-announcer drain --stopping >/proc/1/fd/1 2>&1 || true"]
+
+  dashboard:
+    <<: *member
+    build: {<<: *build, target: cli}
+    command: [serve, "--http=0.0.0.0:8080"]
+    ports: ["127.0.0.1:8080:8080"]
+
+  service:
+    <<: *member
+    build: {<<: *build, target: example}
+    command: [node, examples/service.js]
+
+  client:
+    <<: *member
+    build: {<<: *build, target: example}
+    command: [node, examples/client.js]
+
+secrets:
+  keys:
+    environment: FLEET_KEY
