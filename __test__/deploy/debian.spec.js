@@ -1,0 +1,89 @@
+'use strict';
+
+// Installs the package into a fresh Debian, made by debootstrap from the apt source of this host.
+
+const { execFileSync } = require('node:child_process');
+const { copyFileSync, mkdtempSync, rmSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+
+const { ROOT } = require('../helpers/run-node.js');
+const { noNamespaces, skipIf } = require('../helpers/skip-if.js');
+
+const run = (program, ...args) =>
+    execFileSync(program, args, { cwd: ROOT, encoding: 'utf8', stdio: 'pipe' }).trim();
+
+skipIf(noNamespaces('mount'), describe)('the Debian package', () => {
+    let root;
+    const inside = script =>
+        run(
+            'unshare',
+            '--net',
+            '--pid',
+            '--fork',
+            `--root=${root}`,
+            '--mount-proc',
+            'env',
+            '-i',
+            'PATH=/usr/sbin:/usr/bin',
+            'sh',
+            '-ec',
+            script,
+        );
+
+    beforeAll(() => {
+        const suite = run('sh', '-c', '. /etc/os-release && echo $VERSION_CODENAME');
+        const [source] = run(
+            'apt-get',
+            'indextargets',
+            '--format=$(REPO_URI)',
+            `Codename: ${suite}`,
+            'Origin: Debian',
+        ).split('\n');
+
+        root = mkdtempSync(join(tmpdir(), 'imqueue-debian-'));
+        copyFileSync(run('npm', 'run', '--silent', 'build:deb'), join(root, 'package.deb'));
+        run(
+            'unshare',
+            '--mount',
+            'debootstrap',
+            '--variant=minbase',
+            '--include=redis-server,systemd',
+            suite,
+            root,
+            source,
+        );
+        inside('chmod 755 /; dpkg --install package.deb');
+    }, 600_000);
+
+    afterAll(() => rmSync(root, { recursive: true }));
+
+    it('has valid units', () => {
+        expect(
+            inside(
+                'systemd-analyze verify --man=no imq-announcer.service redis-server.service 2>&1',
+            ),
+        ).toBe('');
+    });
+
+    it('has a manual page and the drain drop-in', () => {
+        inside('gzip --test /usr/share/man/man1/imq-announcer.1.gz');
+        expect(
+            inside('SYSTEMD_LOG_LEVEL=debug systemd-analyze verify --man=no redis-server.service'),
+        ).toContain('imq-announcer drain --stopping');
+    });
+
+    it.each(['$ANNOUNCE', 'drain --stopping'])('has settings for imq-announcer %s', command => {
+        const config = inside(`
+            mkdir -p /etc/imqueue; echo a-secret-of-this-fleet | tee /etc/imqueue/keys >/etc/imqueue/password
+            set -a; . /etc/default/imq-announcer; imq-announcer ${command} --print-config`);
+
+        expect(config).toContain('/etc/imqueue/keys');
+    });
+
+    it('leaves redis.conf alone, and nothing behind', () => {
+        expect(inside('dpkg --verify redis-server')).toBe('');
+        inside('systemctl enable imq-announcer; dpkg --purge imq-announcer');
+        expect(inside('find /etc /usr /var -name "imq-announcer*" -o -name drain.conf')).toBe('');
+    });
+});
