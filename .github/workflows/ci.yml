@@ -33,6 +33,32 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - run: bash .ci/run
 
+  kubernetes:
+    name: Helm chart on kind
+    runs-on: ubuntu-24.04
+    timeout-minutes: 75
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - uses: azure/setup-helm@v4
+      - uses: helm/kind-action@v1
+        with:
+          cluster_name: test
+      - name: Build and load the images
+        run: |
+          for name in imq-announcer imqueue-cli imqueue-example; do
+            image=test/$name:$(jq -r .version package.json)
+            docker build -f deploy/docker/Dockerfile --target "${name#*-}" -t "$image" .
+            kind load docker-image --name test "$image"
+          done
+      - run: npm ci
+      - run: npm run test:kubernetes
+        env:
+          KUBE_CONTEXT: kind-test
+          IMAGE_REGISTRY: test
+
   linux:
     name: ${{ matrix.os }}, Node ${{ matrix.node }}
     runs-on: ${{ matrix.os }}
