@@ -9,14 +9,12 @@ const { run } = require('./cluster.js');
 
 const CHART = join(ROOT, 'deploy/helm/imqueue-fleet');
 const REGISTRY = process.env.IMAGE_REGISTRY ?? 'imqueue';
-const SMALL = `image.registry=${REGISTRY},redis.cpu=100m,redis.maxmemory=64mb,persistence.size=1Gi`;
+const MAXMEMORY_MB = 64;
+const SMALL = `image.registry=${REGISTRY},redis.cpu=100m,redis.maxmemory=${MAXMEMORY_MB}mb,persistence.size=1Gi`;
 
-/** Adds messages that nobody reads, a tenth of them delayed, up to a share of maxmemory. */
+/** Adds messages of 4 KiB that nobody reads, a tenth of them delayed. */
 const FILL = `
-    local function memory(name) return redis.call('INFO', 'memory'):match(name .. ':(%d+)') end
-    local count = 0
-    while memory('used_memory') / memory('maxmemory') < tonumber(ARGV[2]) do
-        count = count + 1
+    for count = 1, tonumber(ARGV[2]) do
         local packet = '{"id":"' .. ARGV[1] .. count .. '","from":"test","message":"' .. ('x'):rep(4000) .. '"}'
         if count % 10 == 0 then redis.call('ZADD', 'imq:Backlog:delayed', ARGV[3], packet)
         else redis.call('LPUSH', 'imq:Backlog', packet) end
@@ -108,16 +106,17 @@ class Fleet {
 
     /** Fills each broker, runs the operation, and expects each message exactly once afterwards. */
     async expectBacklogKept(share, operation) {
+        const count = Math.ceil((share * MAXMEMORY_MB * 1024) / 4);
         const list = () => this.redis(() => ['EVAL', LIST_IDS, 0]);
 
         try {
-            await this.redis(pod => ['EVAL', FILL, 0, `${pod}/`, share, Date.now() + 86_400_000]);
+            await this.redis(pod => ['EVAL', FILL, 0, `${pod}/`, count, Date.now() + 86_400_000]);
             const before = await list();
             await operation();
             const after = await list();
             const kept = new Set(after);
 
-            expect(before.length).toBeGreaterThan(0);
+            expect(before.length).toBeGreaterThanOrEqual(2 * count);
             expect({
                 duplicated: after.length - kept.size,
                 lost: before.filter(id => !kept.has(id)).length,
