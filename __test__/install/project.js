@@ -52,7 +52,7 @@ class Project {
         });
 
         copyFileSync(
-            join(ROOT, 'examples/jest/calculator.js'),
+            join(ROOT, 'examples/calculator.js'),
             join(this.directory, 'calculator.js'),
         );
         copyFileSync(join(__dirname, 'service.js'), join(this.directory, 'service.js'));
