@@ -36,6 +36,8 @@ module.exports = {
         project('install', withRedis),
         project('monitoring', withRedis),
         project('stress', withRedis),
+        project('deploy', withRedis),
+        project('kubernetes'),
     ],
     // Specs wait for events, not for time, but some start processes and servers.
     testTimeout: 30_000,
