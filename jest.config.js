@@ -20,7 +20,7 @@ function project(name, options) {
     };
 }
 
-const withRedis = { globalSetup: '<rootDir>/scripts/ensure-redis.js' };
+const withRedis = { globalSetup: '<rootDir>/testing/ensure-redis.js' };
 
 module.exports = {
     projects: [

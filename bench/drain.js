@@ -11,7 +11,7 @@ const { readFileSync } = require('node:fs');
 const { join } = require('node:path');
 const { parseArgs, promisify } = require('node:util');
 
-const ensureRedis = require('../scripts/ensure-redis.js');
+const ensureRedis = require('../testing/ensure-redis.js');
 const { startFleet } = require('../testing/index.js');
 const { median } = require('../testing/workload/median.js');
 const { monotonicNow, sleep } = require('../testing/workload/wait.js');

@@ -13,7 +13,7 @@ const { execFileSync, spawnSync } = require('node:child_process');
 const { join } = require('node:path');
 const { parseArgs } = require('node:util');
 
-const ensureRedis = require('../scripts/ensure-redis.js');
+const ensureRedis = require('../testing/ensure-redis.js');
 const { startFleet } = require('../testing/index.js');
 const { coreVersion } = require('../testing/workload/imqueue.js');
 const { countMessages, startWorkload, waitForReaders } = require('../testing/workload/index.js');

@@ -13,7 +13,7 @@ const { connect } = require('node:net');
 const { join } = require('node:path');
 const { setTimeout: sleep } = require('node:timers/promises');
 
-const ensureRedis = require('../scripts/ensure-redis.js');
+const ensureRedis = require('../testing/ensure-redis.js');
 const { startFleet } = require('../testing/index.js');
 const { freeTcpPort, freeUdpPort } = require('../testing/ports.js');
 const { ServerProcess } = require('../testing/server-process.js');

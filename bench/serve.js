@@ -19,7 +19,7 @@ async function cpuSeconds(broker) {
 }
 
 async function main() {
-    require('../scripts/ensure-redis.js')();
+    require('../testing/ensure-redis.js')();
     const fleet = await startFleet({ brokers: 1 });
     const [broker] = fleet.brokers;
     const http = `127.0.0.1:${await freeTcpPort()}`;

@@ -11,7 +11,7 @@ const { once } = require('node:events');
 const { join } = require('node:path');
 const { parseArgs } = require('node:util');
 
-const ensureRedis = require('../scripts/ensure-redis.js');
+const ensureRedis = require('../testing/ensure-redis.js');
 const { startFleet } = require('../testing/index.js');
 const { limitCpu } = require('../testing/workload/cpu-quota.js');
 const { coreVersion } = require('../testing/workload/imqueue.js');

@@ -5,7 +5,7 @@
 
 const { parseArgs } = require('node:util');
 
-const ensureRedis = require('../scripts/ensure-redis.js');
+const ensureRedis = require('../testing/ensure-redis.js');
 const { startFleet } = require('../testing/index.js');
 const { coreVersion } = require('../testing/workload/imqueue.js');
 const { startWorkload, waitForReaders } = require('../testing/workload/index.js');

@@ -2,11 +2,11 @@
 
 // Calls service.js once a second.
 
-const { UDPClusterManager } = require('imqueue-udp-cluster');
+const { RustUDPClusterManager } = require('imqueue-udp-cluster');
 const { CalculatorClient } = require('./calculator.js');
 
 const client = new CalculatorClient({
-    clusterManagers: [new UDPClusterManager()],
+    clusterManagers: [new RustUDPClusterManager()],
     password: process.env.REDIS_PASSWORD,
 });
 

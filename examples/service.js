@@ -2,11 +2,11 @@
 
 // A service that discovers its brokers. With IMQ_FLEET_KEY_FILE, it uses only those that sign.
 
-const { UDPClusterManager } = require('imqueue-udp-cluster');
+const { RustUDPClusterManager } = require('imqueue-udp-cluster');
 const { Calculator } = require('./calculator.js');
 
 const service = new Calculator({
-    clusterManagers: [new UDPClusterManager()],
+    clusterManagers: [new RustUDPClusterManager()],
     password: process.env.REDIS_PASSWORD,
 });
 

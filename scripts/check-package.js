@@ -70,6 +70,7 @@ function tarballHasTheRightFiles() {
         'binding.d.ts',
         'binding.js',
         'cli',
+        'examples',
         'index.d.ts',
         'index.js',
         'lib',

@@ -6,7 +6,7 @@ const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
 const { promisify } = require('node:util');
 
-const { CACHE } = require('../../scripts/conda.js');
+const { CACHE } = require('../../testing/conda.js');
 
 const ROOT = join(__dirname, '..', '..');
 
@@ -51,10 +51,7 @@ class Project {
             recursive: true,
         });
 
-        copyFileSync(
-            join(ROOT, 'examples/calculator.js'),
-            join(this.directory, 'calculator.js'),
-        );
+        copyFileSync(join(ROOT, 'examples/calculator.js'), join(this.directory, 'calculator.js'));
         copyFileSync(join(__dirname, 'service.js'), join(this.directory, 'service.js'));
         return this.run(...node, 'service.js');
     }

@@ -1,40 +1,39 @@
 'use strict';
 
-// Gives tests, demo and benchmarks a Redis. If none is installed, it unpacks one into .cache/redis.
+// Gives tests, demo, benchmarks and `dev` a Redis. If none is installed, it unpacks one into a cache.
 // It needs no root, and does not change the system. It is also Jest's `globalSetup`.
 
 const { execFileSync } = require('node:child_process');
 const { mkdirSync, readdirSync, rmSync, writeFileSync } = require('node:fs');
 const { delimiter, join } = require('node:path');
 
-const { findServer } = require('../testing/find-server.js');
+const { findServer } = require('./find-server.js');
 const { CACHE, installFromConda } = require('./conda.js');
-
-const PREFIX = join(CACHE, 'redis');
-const BIN = join(PREFIX, 'bin');
 
 const SOURCES = {
     apt: unpackFromApt,
-    'conda-forge': () => installFromConda('redis-server', PREFIX),
+    'conda-forge': prefix => installFromConda('redis-server', prefix),
 };
 
 /** Puts a Redis on the PATH of this process. Throws, with the install command, if it gets none. */
-function ensureRedis() {
-    process.env.PATH += delimiter + BIN;
+function ensureRedis({ cacheRoot = CACHE } = {}) {
+    const prefix = join(cacheRoot, 'redis');
+
+    process.env.PATH += delimiter + join(prefix, 'bin');
     try {
         findServer();
     } catch (error) {
-        console.error('Redis is not installed. Unpacking one into .cache/redis of this checkout.');
-        if (!Object.keys(SOURCES).some(tryUnpack)) {
+        console.error(`Redis is not installed. Unpacking one into ${prefix}.`);
+        if (!Object.keys(SOURCES).some(source => tryUnpack(source, prefix))) {
             throw error;
         }
     }
 }
 
-function tryUnpack(source) {
+function tryUnpack(source, prefix) {
     try {
-        rmSync(PREFIX, { force: true, recursive: true });
-        SOURCES[source]();
+        rmSync(prefix, { force: true, recursive: true });
+        SOURCES[source](prefix);
         findServer();
         console.error(`  from ${source}: done`);
         return true;
@@ -46,8 +45,8 @@ function tryUnpack(source) {
 }
 
 /** Downloads with private package lists. Also unpacks the libraries that the system lacks. */
-function unpackFromApt() {
-    const cwd = join(PREFIX, 'apt');
+function unpackFromApt(prefix) {
+    const cwd = join(prefix, 'apt');
     const env = { ...process.env, LC_ALL: 'C' };
     const run = (command, ...args) =>
         execFileSync(command, args, {
@@ -74,15 +73,15 @@ function unpackFromApt() {
     const plan = apt('install', '--simulate', '--no-install-recommends', 'redis-tools');
     apt('download', 'redis-server', 'redis-tools', ...(plan.match(/(?<=^Inst )lib\S+/gm) ?? []));
     for (const file of readdirSync(cwd).filter(name => name.endsWith('.deb'))) {
-        run('dpkg', '--extract', file, PREFIX);
+        run('dpkg', '--extract', file, prefix);
     }
     rmSync(cwd, { recursive: true });
-    mkdirSync(BIN, { recursive: true });
-    ['redis-cli', 'redis-server'].forEach(writeLauncher);
+    mkdirSync(join(prefix, 'bin'), { recursive: true });
+    ['redis-cli', 'redis-server'].forEach(name => writeLauncher(prefix, name));
 }
 
 /** A script that runs an unpacked program with the unpacked libraries. */
-function writeLauncher(name) {
+function writeLauncher(prefix, name) {
     const script = `#!/bin/sh
 root=\${0%/*}/..
 for folder in "$root"/usr/lib/*-linux-* "$root"/lib/*-linux-*; do
@@ -90,7 +89,7 @@ for folder in "$root"/usr/lib/*-linux-* "$root"/lib/*-linux-*; do
 done
 exec "$root/usr/bin/${name}" "$@"
 `;
-    writeFileSync(join(BIN, name), script, { mode: 0o755 });
+    writeFileSync(join(prefix, 'bin', name), script, { mode: 0o755 });
 }
 
 module.exports = ensureRedis;

@@ -20,7 +20,7 @@ function installFromConda(specs, prefix) {
     execFileSync(tool, args, {
         env: {
             ...process.env,
-            CONDA_PKGS_DIRS: join(CACHE, 'conda'),
+            CONDA_PKGS_DIRS: join(prefix, '..', 'conda'),
             CONDA_REGISTER_ENVS: 'false',
         },
         stdio: 'pipe',
