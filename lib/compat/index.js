@@ -36,6 +36,7 @@ const FIXES = [
     require('./fixes/failed-election.js'),
     require('./fixes/shutdown.js'),
     require('./fixes/deleted-messages.js'),
+    require('./fixes/early-cleanup.js'),
     require('./fixes/failed-start.js'),
     require('./fixes/subscriptions.js'),
     require('./fixes/duplicates.js'),

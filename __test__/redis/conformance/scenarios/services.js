@@ -65,6 +65,28 @@ for (const [how, end] of Object.entries({
     };
 }
 
+exports['a reply reaches a new broker before its client'] = {
+    brokers: 1,
+    async run(world, broker) {
+        const options = {
+            cleanup: true,
+            cleanupFilter: '*:client',
+            safeDelivery: true,
+            safeDeliveryTtl: 100,
+        };
+        const service = await world.queue(options);
+
+        await service.send('Slow-0:client', world.message());
+        const scans = await world.count(broker, 'scan');
+
+        await world.expect(
+            'some rounds of the watcher',
+            async () => (await world.count(broker, 'scan')) > scans + 6,
+        );
+        await world.queue({ name: 'Slow-0:client' });
+    },
+};
+
 exports['calls are made before there is a broker'] = {
     brokers: 0,
     async run(world) {
