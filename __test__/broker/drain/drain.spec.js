@@ -5,6 +5,7 @@ const { join } = require('node:path');
 const { RedisQueue } = require('@imqueue/core');
 
 const { sleep, waitFor } = require('../../../testing/workload/wait.js');
+const { Broker } = require('../../helpers/broker.js');
 const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
 const { Sender, datagram } = require('../../helpers/udp.js');
 const { allIds, exit, fill, ids, message, numbers, testFleet } = require('./fleet.js');
@@ -248,6 +249,62 @@ describe('where a drain moves messages', () => {
 });
 
 describe('the end of a drain', () => {
+    testFleet(
+        'should be a success although Redis would evict, lacks replicas and has no free connection',
+        async fleet => {
+            const config = ['--maxmemory-policy', 'allkeys-lru'];
+            const [from, to] = await fleet.brokers(2, { config });
+            await fill(from, 20, { size: 500_000 });
+            const maxmemory = (await info(from, 'used_memory')) + 300_000;
+            await from.call(
+                'CONFIG',
+                'SET',
+                'maxmemory',
+                maxmemory,
+                'min-replicas-to-write',
+                1,
+                'maxclients',
+                1,
+            );
+            const drain = fleet.drain(from, '--stopping');
+            await drain.process.logged('waiting');
+            await from.call('CONFIG', 'SET', 'maxclients', 100);
+            await to.call('CONFIG', 'SET', 'timeout', 4);
+            await during(drain, () => to.call('PING'));
+
+            expect([await drain, await ids(to)]).toEqual([
+                exit(0, /noeviction.*INFO 20 messages were moved to/s),
+                numbers(20),
+            ]);
+            expect(await from.call('CONFIG', 'GET', 'maxmemory-policy')).toContain('allkeys-lru');
+
+            // A second drain that fails does not bring it back.
+            expect(await fleet.drain(from, '--timeout', '2')).toEqual(exit(1));
+            expect(await from.call('EXISTS', 'imqueue-broker:leaving')).toBe(1);
+        },
+    );
+
+    testFleet('should be a failure if Redis has restarted', async fleet => {
+        const [from] = await fleet.brokers(2);
+        const drain = fleet.drain(from);
+        await isLeaving(from);
+        await from.close();
+        fleet.keep(await Broker.start({ module: null, port: from.port }));
+
+        expect(await drain).toEqual(exit(1, 'it has restarted'));
+    });
+
+    testFleet('should leave only the queue whose key the target refuses', async fleet => {
+        const [from, to] = await fleet.brokers(2);
+        await to.call('SET', 'imq:0', 'text');
+        await Promise.all([fill(from, 1, { key: 'imq:0' }), fill(from, 10_000)]);
+
+        expect([await fleet.drain(from), await ids(to)]).toEqual([
+            exit(1, /WRONGTYPE.*left in imq:0: 1/s),
+            numbers(10_000),
+        ]);
+    });
+
     testFleet('should be a success for the last broker, if nobody uses it', async fleet => {
         expect(await fleet.drain(await fleet.broker())).toEqual(exit(0, 'is empty: 0 messages'));
     });

@@ -34,7 +34,7 @@ use self::peers::Peers;
 use self::plan::{Fill, Key, Move, Origin, Plan, QUIET_PERIOD, Reclaim};
 use self::source::{Phase, RESPONSE_TIMEOUT, Source, SourceError};
 use self::target::CHECK_TIMEOUT;
-use crate::client::{ClientError, ConnectionInfo, with_timeout};
+use crate::client::{ConnectionInfo, with_timeout};
 use crate::log::{self, PROGRESS};
 use crate::signals::Signals;
 
@@ -85,6 +85,8 @@ enum DrainError {
         "all queues were moved, but it has other lists or sorted sets. If they are queues, set --prefix"
     )]
     Foreign,
+    #[error("a target refuses the key {0:?}, and no other one can take it")]
+    KeyRefused(String),
     #[error("--timeout is over, and {0}")]
     Timeout(&'static str),
     #[error("a signal stopped the drain")]
@@ -96,7 +98,11 @@ type Result<T> = std::result::Result<T, DrainError>;
 /// The exit code is 0 only if Redis was seen empty and quiet.
 pub(crate) async fn run(options: DrainOptions, mut signals: Signals) -> ExitCode {
     let addr = options.source.addr.clone();
-    let mut drain = match Drain::new(options).await {
+    let drain = tokio::select! {
+        drain = Drain::new(options) => drain,
+        () = signals.received() => Err(DrainError::Interrupted),
+    };
+    let mut drain = match drain {
         Ok(drain) => drain,
         Err(error) => {
             error!("{addr} was not drained: {error}");
@@ -154,6 +160,8 @@ struct Drain {
     is_interrupted: Rc<Cell<bool>>,
     leaving_since: Option<Instant>,
     last_arrival: Instant,
+    /// When the idle targets were last checked.
+    checked_at: Instant,
     /// The last queue of which a batch was tried.
     last_turn: String,
 }
@@ -166,10 +174,22 @@ impl Drain {
             options.discovery.clone(),
             options.interval,
         )?;
-        let source = Source::open(options.source.clone());
-        let mut source = with_timeout(options.timeout.min(RESPONSE_TIMEOUT), source).await?;
+        let connect = async || {
+            let mut source = Source::open(options.source.clone()).await?;
+            Ok::<_, SourceError>((source.write_stats().await?, source))
+        };
+        let (write_stats, source) = loop {
+            let time_left = options.timeout.saturating_sub(started_at.elapsed());
+            match with_timeout(time_left.max(RETRY_DELAY), connect()).await {
+                Err(error) if options.stopping && error.is_transient() && !time_left.is_zero() => {
+                    log::warn_once(&format!("waiting: {error}"));
+                    sleep(RETRY_DELAY).await;
+                }
+                result => break result?,
+            }
+        };
         Ok(Self {
-            write_stats: source.write_stats().await?,
+            write_stats,
             source,
             peers,
             plan: Plan::default(),
@@ -178,6 +198,7 @@ impl Drain {
             is_interrupted: Rc::default(),
             leaving_since: None,
             last_arrival: started_at,
+            checked_at: started_at,
             last_turn: String::new(),
             options,
         })
@@ -197,8 +218,15 @@ impl Drain {
                 progress_at = Instant::now();
             }
             match result {
-                Ok(true) if self.plan.foreign.is_empty() => return Ok(()),
-                Ok(true) => return Err(DrainError::Foreign),
+                Ok(true) => {
+                    self.source.verify_no_loss().await?;
+                    return self
+                        .plan
+                        .foreign
+                        .is_empty()
+                        .then_some(())
+                        .ok_or(DrainError::Foreign);
+                }
                 _ if self.is_interrupted.get() => return Err(DrainError::Interrupted),
                 Ok(false) if self.must_stop() => return Err(self.timeout_error()),
                 Ok(false) => {}
@@ -222,10 +250,7 @@ impl Drain {
     fn may_pass(&self, error: &DrainError, lasted: Duration) -> bool {
         let has_begun = self.leaving_since.is_some();
         match error {
-            DrainError::Source(SourceError::Client(error @ ClientError::Reply { .. })) => {
-                has_begun || error.is("BUSY") || error.is("LOADING")
-            }
-            DrainError::Source(_) => true,
+            DrainError::Source(error) => has_begun || error.is_transient(),
             _ if self.options.stopping && !self.options.dry_run => true,
             DrainError::NoTarget(_) if has_begun => lasted < RESPONSE_TIMEOUT,
             // A heartbeat may have been lost.
@@ -287,6 +312,11 @@ impl Drain {
         let moves = mem::take(&mut self.plan.moves);
         if moves.is_empty() {
             let until_quiet = QUIET_PERIOD.saturating_sub(self.last_arrival.elapsed());
+            // This also keeps the connections open behind an idle timeout.
+            if self.checked_at.elapsed() > RETRY_DELAY {
+                self.checked_at = Instant::now();
+                self.peers.check_all().await;
+            }
             sleep(shortest.max(self.scan_time.min(until_quiet))).await;
         }
         let moved = self.move_batches(moves, end).await;
@@ -350,8 +380,8 @@ impl Drain {
             match self.take_turn(&keys[0], &destination).await {
                 Ok(true) => drop(keys.pop_front()),
                 Ok(false) => {}
-                // The messages of another queue may be smaller.
-                Err(error @ DrainError::NoRoom { .. }) => {
+                // Another queue may still fit.
+                Err(error @ (DrainError::NoRoom { .. } | DrainError::KeyRefused(_))) => {
                     result = Err(error);
                     keys.clear();
                 }
@@ -389,8 +419,13 @@ impl Drain {
                 self.peers.write(destination, &batch, fill),
                 self.source.read(key, batch.len(), limits),
             );
-            if !has_arrived.ok_or_else(|| self.no_room(batch.cost() * batch.total / batch.len()))? {
-                break;
+            match has_arrived {
+                Some(true) => {}
+                Some(false) => break,
+                None if self.peers.refuses(destination) => {
+                    return Err(DrainError::KeyRefused(destination.to_owned()));
+                }
+                None => return Err(self.no_room(batch.cost() * batch.total / batch.len())),
             }
             PROGRESS.inc(batch.len());
             self.source.delete(key, &batch).await?;
@@ -403,7 +438,7 @@ impl Drain {
     async fn clean_up(&mut self, result: &Result<()>) {
         PROGRESS.finish_and_clear();
         let is_drained = matches!(result, Ok(()) | Err(DrainError::Foreign));
-        let keep_leaving = if is_drained || self.options.stopping {
+        let keep_leaving = if is_drained || self.options.stopping || self.source.was_leaving {
             TIME_TO_STOP
         } else {
             Duration::ZERO

@@ -1,5 +1,6 @@
 //! The other brokers: which there are, which have failed, and how many messages each has got.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -39,6 +40,8 @@ pub(super) struct Peer {
     /// False for an unsigned broker with `--signatures warn`. It is used only if no signed one is there.
     is_trusted: bool,
     failures: u32,
+    /// Keys that have another type there, or that its ACL forbids.
+    refused_keys: HashSet<String>,
     /// When to connect. `None` while it is connected or connecting.
     connect_at: Option<Instant>,
     delays: ExponentialBackoff,
@@ -114,6 +117,7 @@ impl Peers {
                 is_announced: true,
                 is_trusted: false,
                 failures: 0,
+                refused_keys: HashSet::new(),
                 connect_at: Some(Instant::now()),
                 delays: backoff(RETRY_DELAY),
             });
@@ -214,6 +218,10 @@ impl Peers {
             })
     }
 
+    pub(super) fn refuses(&self, key: &str) -> bool {
+        self.all.iter().any(|it| it.refused_keys.contains(key))
+    }
+
     pub(super) fn batch_limits(&self, fill: Fill) -> (u64, u64) {
         let largest = self.capacities().map(|(_, it)| it.batch_limits(fill)).max();
         largest.unwrap_or((1, 0))
@@ -233,7 +241,10 @@ impl Peers {
 
     /// Tries to write a batch to the best broker. Returns whether it has arrived; `None` if none has room.
     pub(super) async fn write(&mut self, key: &str, batch: &Batch, fill: Fill) -> Option<bool> {
-        let (index, _) = choose(self.capacities(), batch.cost(), fill)?;
+        let willing = self
+            .capacities()
+            .filter(|(index, _)| !self.all[*index].refused_keys.contains(key));
+        let (index, _) = choose(willing, batch.cost(), fill)?;
         let peer = &mut self.all[index];
         let target = peer.target.as_mut()?;
         let result = match target.check().await {
@@ -244,7 +255,13 @@ impl Peers {
             checked => checked.map(|()| false),
         };
         let has_arrived = result.unwrap_or_else(|error| {
-            peer.fail(error);
+            match error {
+                TargetError::Client(error) if error.is("WRONGTYPE") || error.is("NOPERM") => {
+                    log::warn_once(&format!("{} refuses {key}: {error}", peer.info.addr));
+                    peer.refused_keys.insert(key.to_owned());
+                }
+                error => peer.fail(error),
+            }
             false
         });
         peer.moved += if has_arrived { batch.len() } else { 0 };

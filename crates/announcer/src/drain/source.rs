@@ -19,18 +19,32 @@ pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const LOCK_TTL: Duration = Duration::from_secs(20);
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The settings by which a Redis that cannot save refuses all writes, each after its field in INFO.
-const WRITE_BLOCKERS: [(&str, &str); 2] = [
-    ("rdb_last_bgsave_status", "stop-writes-on-bgsave-error"),
-    ("aof_last_write_status", "appendonly"),
-];
-
 #[derive(Debug, Error)]
 pub(super) enum SourceError {
     #[error("another drain is running, or was killed less than {LOCK_TTL:?} ago")]
     Locked,
+    #[error("it has restarted during the drain, so messages may be lost")]
+    Restarted,
+    #[error("it has evicted keys during the drain, so messages may be lost")]
+    Evicted,
     #[error(transparent)]
     Client(#[from] ClientError),
+}
+
+impl SourceError {
+    /// Whether a drain that has not begun should try again. A wrong password, a missing right or a closed
+    /// port will stay as they are.
+    pub(super) fn is_transient(&self) -> bool {
+        match self {
+            Self::Locked | Self::Client(ClientError::Timeout(_) | ClientError::Closed) => true,
+            Self::Client(error) => {
+                error.is("BUSY")
+                    || error.is("LOADING")
+                    || error.to_string().contains("max number of clients")
+            }
+            Self::Restarted | Self::Evicted => false,
+        }
+    }
 }
 
 type Result<T> = std::result::Result<T, SourceError>;
@@ -88,8 +102,12 @@ pub(super) struct Source {
     published: Option<(Phase, Instant)>,
     /// The number in the name of the last staged key.
     sequence: u64,
-    /// Those of [`WRITE_BLOCKERS`] that this drain has switched off.
-    switched_off: Vec<&'static str>,
+    /// The settings of Redis that this drain has changed, with their old values.
+    overrides: Vec<(&'static str, String)>,
+    /// Whether an earlier drain had taken this Redis out already.
+    pub(super) was_leaving: bool,
+    /// INFO at the start.
+    baseline: InfoDict,
 }
 
 impl Source {
@@ -101,12 +119,17 @@ impl Source {
             token: Uuid::new_v4().to_string(),
             published: None,
             sequence: 1000 * imqueue_udp_net::unix_millis(),
-            switched_off: Vec::new(),
+            overrides: Vec::new(),
+            was_leaving: false,
+            baseline: InfoDict::new(""),
         };
-        let keyspace: InfoDict = source.query(cmd("INFO").arg("keyspace")).await?;
-        for database in keyspace
+        source.baseline = source.query(&cmd("INFO")).await?;
+        let phase: Option<String> = source.query(cmd("GET").arg(LEAVING_KEY)).await?;
+        source.was_leaving = phase == Some(Phase::Leaving.value(&source.run_id));
+        for database in source
+            .baseline
             .keys()
-            .filter(|it| it.starts_with("db") && *it != "db0")
+            .filter(|it| matches!(it.strip_prefix("db").map(str::parse::<u32>), Some(Ok(1..))))
         {
             warn!("the keys in {database} are not checked, and stay: @imqueue uses only db0");
         }
@@ -148,6 +171,13 @@ impl Source {
 
     /// Takes or renews the lock, and publishes the phase.
     pub(super) async fn lock(&mut self, phase: Phase) -> Result<()> {
+        // The buffers of the drain itself could make Redis evict a whole queue.
+        if self.published.is_none()
+            && self.evicts_queues()
+            && let Err(error) = self.configure("maxmemory-policy", "noeviction").await
+        {
+            log::warn_once(&format!("cannot switch off eviction: {error}"));
+        }
         let command = script((
             "lock",
             &self.token,
@@ -156,7 +186,11 @@ impl Source {
         ));
         let has_lock: bool = match self.query(&command).await {
             // Before Redis 7, the code is in the middle of the error of a script.
-            Err(error) if error.to_string().contains("MISCONF") => {
+            Err(error)
+                if ["MISCONF", "NOREPLICAS"]
+                    .iter()
+                    .any(|it| error.to_string().contains(it)) =>
+            {
                 self.allow_writes().await.or(Err(error))?;
                 self.query(&command).await?
             }
@@ -169,20 +203,46 @@ impl Source {
         Ok(())
     }
 
+    /// Switches off each setting by which Redis refuses all writes now.
     async fn allow_writes(&mut self) -> Result<()> {
-        let persistence: InfoDict = self.query(cmd("INFO").arg("persistence")).await?;
-        for (status, setting) in WRITE_BLOCKERS {
-            let (_, value): (String, String) =
-                self.query(cmd("CONFIG").arg(("GET", setting))).await?;
-            if value == "yes" && persistence.get::<String>(status).as_deref() == Some("err") {
-                () = self
-                    .query(cmd("CONFIG").arg(("SET", setting, "no")))
-                    .await?;
-                warn!(
-                    "Redis cannot save, and refuses writes: {setting} is off until the drain ends"
-                );
-                self.switched_off.push(setting);
-            }
+        let info: InfoDict = self.query(&cmd("INFO")).await?;
+        let has_failed = |status| info.get::<String>(status).as_deref() == Some("err");
+        if has_failed("rdb_last_bgsave_status") {
+            self.configure("stop-writes-on-bgsave-error", "no").await?;
+        }
+        if has_failed("aof_last_write_status") {
+            self.configure("appendonly", "no").await?;
+        }
+        self.configure("min-replicas-to-write", "0").await
+    }
+
+    async fn configure(&mut self, setting: &'static str, value: &str) -> Result<()> {
+        let (_, old): (String, String) = self.query(cmd("CONFIG").arg(("GET", setting))).await?;
+        if old != value {
+            () = self
+                .query(cmd("CONFIG").arg(("SET", setting, value)))
+                .await?;
+            warn!("{setting} is {value} instead of {old} until the drain ends");
+            self.overrides.push((setting, old));
+        }
+        Ok(())
+    }
+
+    fn evicts_queues(&self) -> bool {
+        self.baseline
+            .get::<String>("maxmemory_policy")
+            .is_some_and(|it| it.starts_with("allkeys"))
+    }
+
+    /// Fails if Redis may be empty for another reason than this drain.
+    pub(super) async fn verify_no_loss(&mut self) -> Result<()> {
+        let info: InfoDict = self.query(&cmd("INFO")).await?;
+        let has_changed = |field| info.get::<String>(field) != self.baseline.get(field);
+        if has_changed("run_id") {
+            return Err(SourceError::Restarted);
+        }
+        if self.evicts_queues() && has_changed("evicted_keys") {
+            return Err(SourceError::Evicted);
         }
         Ok(())
     }
@@ -199,9 +259,9 @@ impl Source {
                 .await?;
             () = self.query(cmd("EVAL").arg(&recover_args("0"))).await?;
         }
-        while let Some(setting) = self.switched_off.pop() {
+        while let Some((setting, value)) = self.overrides.pop() {
             () = self
-                .query(cmd("CONFIG").arg(("SET", setting, "yes")))
+                .query(cmd("CONFIG").arg(("SET", setting, value)))
                 .await?;
         }
         Ok(())

@@ -60,13 +60,17 @@ impl Target {
             .cmd("WATCH")
             .arg(LEAVING_KEY)
             .ignore();
-        commands.get(LEAVING_KEY).cmd("INFO");
+        // The process behind a connection stays the same, and a new replica refuses the write.
+        commands
+            .get(LEAVING_KEY)
+            .cmd("INFO")
+            .arg((!self.run_id.is_empty()).then_some("memory"));
         let (phase, info): (Option<String>, InfoDict) =
             with_timeout(CHECK_TIMEOUT, self.connection.pipeline(&commands)).await?;
 
         let text = |name| info.get::<String>(name).unwrap_or_default();
         let size = |name| info.get::<u64>(name).filter(|bytes| *bytes > 0);
-        let run_id = text("run_id");
+        let run_id = info.get("run_id").unwrap_or_else(|| self.run_id.clone());
         let is = |it: Phase| phase == Some(it.value(&run_id));
         if run_id == self.source_run_id {
             return Err(TargetError::Source);
