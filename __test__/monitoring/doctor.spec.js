@@ -48,6 +48,9 @@ const readsOneBroker = role => ({
     readers: 1,
 });
 
+/** Each `safeDeliveryTtl`, core 2.x takes away leases that are in use. That can lose a reply. */
+const LEASES = { safeDelivery: true, safeDeliveryTtl: 600_000 };
+
 /** Calls fail or stall. A row has a title, the code that `doctor` must name first, and the fault. */
 const OUTAGES = [
     ['a dead service', 'noConsumer', { make: killService }],
@@ -64,6 +67,8 @@ const OUTAGES = [
     ['full brokers', 'memoryFull', { make: onAll('CONFIG SET maxmemory 1') }],
     ['an ACL without scripts', 'forbidden', acl('-@scripting')],
     ['an ACL for other keys', 'forbidden', acl('resetkeys ~app:*')],
+    ['an ACL without leases', 'failedCommands', { ...acl('-blmove -brpoplpush'), queue: LEASES }],
+    ['a key of another type', 'failedCommands', { make: onAll('SET imq:Calculator x') }],
     [
         'a watcher that moves nothing',
         'overdue',
@@ -113,9 +118,6 @@ const FAULTS = [
         },
     ],
 ];
-
-/** Each `safeDeliveryTtl`, core 2.x takes away leases that are in use. That can lose a reply. */
-const LEASES = { safeDelivery: true, safeDeliveryTtl: 600_000 };
 
 const HEALTHY = [
     ['1,000 calls a second', { rate: 1000, load: { services: 2 } }],

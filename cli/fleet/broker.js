@@ -12,6 +12,10 @@ const MIN_SAMPLE_MS = 500;
 /** A Redis at its limit takes a small write now and then. */
 const FULL = 0.98;
 
+/** Messages travel by these commands. Our polls use none of them. */
+const DELIVERY = ['lpush', 'zadd', 'brpop', 'brpoplpush', 'blmove', 'lrange', 'publish'];
+const FAILURES_KEPT_MS = 5000;
+
 /** Services drop a broker at once for these reasons, and it is not polled. @type {Record<string, string>} */
 const EXPELLED = {
     unauthenticated: 'signs with a key that was removed',
@@ -32,6 +36,8 @@ class Broker {
     wasDraining = false;
     /** When it was last announced, or last answered. */
     aliveAt = 0;
+    /** The recent polls at which Redis had counted new errors. @type {{ at: number, command: string }[]} */
+    failures = [];
     /** @type {number[]} */
     #restarts = [];
     /** @type {number | null} */
@@ -80,7 +86,11 @@ class Broker {
     polled(/** @type {import('./poller.js').Reading} */ reading, /** @type {number} */ now) {
         const count = received(reading) ?? NaN;
         const [added, elapsed] = [count - this.#sample.count, now - this.#sample.at];
+        const command = DELIVERY.find(it => failed(reading, it) > failed(this.reading, it));
 
+        this.failures = this.failures
+            .filter(({ at }) => now - at < FAILURES_KEPT_MS)
+            .concat(command ? { at: now, command } : []);
         if (elapsed > MIN_SAMPLE_MS) {
             // The counter starts at 0 when Redis restarts.
             this.#rate = added >= 0 ? Math.round((1000 * added) / elapsed) : null;
@@ -135,6 +145,14 @@ class Broker {
 /** Core writes each message by LPUSH. */
 function received(/** @type {import('./poller.js').Reading} */ { info }) {
     return info ? Number(/^calls=(\d+)/.exec(info.cmdstat_lpush)?.[1] ?? 0) : null;
+}
+
+/** The error replies to a command since Redis started, for all its clients. */
+function failed(/** @type {Broker['reading']} */ { info }, /** @type {string} */ command) {
+    const counts = /rejected_calls=(\d+),failed_calls=(\d+)/.exec(
+        info?.[`cmdstat_${command}`] ?? '',
+    );
+    return info ? Number(counts?.[1] ?? 0) + Number(counts?.[2] ?? 0) : NaN;
 }
 
 exports.Broker = Broker;

@@ -30,7 +30,7 @@ const warning = (code, message, subject) => ({ level: 'warning', code, subject, 
 
 /** @returns {Generator<Symptom>} */
 function* brokerSymptoms(/** @type {Broker} */ broker) {
-    const { backlog, reading, removed } = broker;
+    const { backlog, failures, reading, removed } = broker;
     const { address, fault, maxBytes, pingMs, state, usedBytes } = broker.view();
     const memory = maxBytes ? Number(usedBytes) / maxBytes : 0;
     const free = Number(reading.info?.maxclients) - Number(reading.info?.connected_clients);
@@ -49,6 +49,9 @@ function* brokerSymptoms(/** @type {Broker} */ broker) {
     } else if (state !== 'up' && !reading.isDraining) {
         const report = removed === 'unheard' ? error : warning;
         yield report('notAnnounced', 'answers, but is not announced', address);
+    } else if (failures.length > 0 && !reading.isDraining) {
+        const message = `keeps answering ${failures[0].command.toUpperCase()} with errors`;
+        yield { ...error('failedCommands', message, address), forMs: failures[1] ? 0 : Infinity };
     }
     if (!fault && memory > NEARLY_FULL) {
         yield warning('memoryHigh', `uses ${Math.round(100 * memory)} % of maxmemory`, address);
@@ -134,7 +137,11 @@ function* queueSymptoms(key, name, brokers) {
     }
 }
 
-/** Keeps the order within a level. @type {<T extends Problem>(problems: T[]) => T[]} */
-const errorsFirst = problems => problems.toSorted((a, b) => a.level.localeCompare(b.level));
+/** Most other problems can cause these, also in another queue. So they come last, in this order. */
+const rank = (/** @type {Problem} */ { code }) => ['failedCommands', 'overdue'].indexOf(code);
+
+/** Otherwise it keeps the order. @type {<T extends Problem>(problems: T[]) => T[]} */
+const errorsFirst = problems =>
+    problems.toSorted((a, b) => a.level.localeCompare(b.level) || rank(a) - rank(b));
 
 module.exports = { STALLED_SECONDS, brokerSymptoms, error, errorsFirst, queueSymptoms, warning };

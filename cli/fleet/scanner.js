@@ -118,10 +118,10 @@ class Scanner {
         }
         let verdict = this.last?.inspected.get(key);
         if (verdict === undefined) {
-            const [first] = await this.#connection
-                .call(type === 'list' ? 'LRANGE' : 'ZRANGE', key, 0, 0)
-                .catch(fallback([''], 'forbidden', 'wrongType'));
-            if (first === undefined) {
+            const { call } = this.#connection;
+            const reply = type === 'list' ? call('LINDEX', key, 0) : call('ZRANGE', key, 0, 0);
+            const [first] = [await reply.catch(fallback('', 'forbidden', 'wrongType'))].flat();
+            if (typeof first !== 'string') {
                 return false;
             }
             verdict = isMessage(first);

@@ -38,6 +38,8 @@ function advise(code, { port }) {
         drainKilled:
             'Its sidecar or module restores them within a minute, if it has the rights. Or run "imq-announcer drain" again',
         evictionPolicy: set('maxmemory-policy noeviction'),
+        failedCommands:
+            'See ACL LOG, INFO errorstats and the logs of your services. Their user may lack a right, or another program uses the key of a queue',
         forbidden: `Allow it for the user of your services, and check --prefix: ${DOCS}/monitoring.md#acl`,
         badSignature: attack,
         keepalive: set('tcp-keepalive 15'),
