@@ -155,4 +155,11 @@ function failed(/** @type {Broker['reading']} */ { info }, /** @type {string} */
     return info ? Number(counts?.[1] ?? 0) + Number(counts?.[2] ?? 0) : NaN;
 }
 
-exports.Broker = Broker;
+/** One Redis may be announced at several addresses. Keeps one of them, if possible one that is up. */
+function distinct(/** @type {Broker[]} */ brokers) {
+    const upLast = brokers.toSorted((a, b) => Number(!a.removed) - Number(!b.removed));
+    const kept = new Set(new Map(upLast.map(it => [it.reading.info?.run_id ?? it, it])).values());
+    return brokers.filter(it => kept.has(it));
+}
+
+module.exports = { Broker, distinct };

@@ -2,6 +2,7 @@
 'use strict';
 
 const { list } = require('../format.js');
+const { distinct } = require('./broker.js');
 const { isReplyQueue } = require('./keys.js');
 const {
     STALLED_SECONDS,
@@ -44,6 +45,11 @@ class Fleet {
         this.#startedAt = now;
     }
 
+    /** How many Redis servers are announced. */
+    get announced() {
+        return distinct([...this.brokers.values()].filter(it => !it.removed)).length;
+    }
+
     /** Whether each broker had the time to be heard. */
     isDiscovered(/** @type {number} */ now) {
         const intervals = [...this.brokers.values()].map(({ interval }) => interval || 1000);
@@ -66,7 +72,7 @@ class Fleet {
             }
         }
         const all = [...this.brokers.values()].sort((a, b) => compare(a.address, b.address));
-        const live = all.filter(({ state }) => state !== 'lost');
+        const live = distinct(all.filter(({ state }) => state !== 'lost'));
         const keys = this.#findQueues(live, now);
         const named = keys.filter(key => !isReplyQueue(key));
         const shown = named.slice(0, MAX_QUEUES).sort(compare);

@@ -8,7 +8,7 @@ const { UDPClusterManager } = require('../../index.js');
 const { endpointOf } = require('../../lib/server.js');
 const { now } = require('../../lib/time.js');
 const { UsageError } = require('../options.js');
-const { Broker } = require('./broker.js');
+const { Broker, distinct } = require('./broker.js');
 const { Fleet } = require('./model.js');
 const { BrokerPoller, OVERDUE_MS } = require('./poller.js');
 
@@ -88,8 +88,7 @@ class Observer extends EventEmitter {
      */
     async discover({ wait, expect = wait ? Infinity : 1 }) {
         const deadline = now() + 1000 * (wait ?? DEFAULT_WAIT_SECONDS);
-        const isDone = () =>
-            this.fleet.isDiscovered(now()) && this.manager.servers.length >= expect;
+        const isDone = () => this.fleet.isDiscovered(now()) && this.fleet.announced >= expect;
 
         while (!isDone() && now() < deadline) {
             await sleep(50);
@@ -122,7 +121,8 @@ class Observer extends EventEmitter {
         const exact = [...(name.includes(':') ? [name] : []), `${prefix}:${name}`];
         const known = exact.find(key => this.fleet.queues.includes(key));
         const keys = known ? [known] : [...exact, `${prefix}-job:${name}`];
-        const live = [...this.#polls].filter(([{ state }]) => state !== 'lost');
+        const brokers = distinct([...this.#polls.keys()].filter(({ state }) => state !== 'lost'));
+        const live = [...this.#polls].filter(([broker]) => brokers.includes(broker));
 
         if (live.length === 0 || !this.fleet.isDiscovered(now())) {
             throw new Error('still listening for brokers');

@@ -99,6 +99,11 @@ describe('the model, in virtual time', () => {
         expect(problems(11_000)).toEqual([]);
     });
 
+    it('should count a Redis with two addresses once', () => {
+        [a, b].forEach(it => it.polled({ ...reading(3, 'x'), info: { run_id: 'same' } }, 0));
+        expect([fleet.announced, fleet.update(0).queues[0].waiting]).toEqual([1, 3]);
+    });
+
     it('should drop whole columns on a narrow screen', () => {
         expect(brokerTable(fleet.update(0), 36)[0]).toMatch(/^BROKER +STATE +MEMORY$/);
     });

@@ -124,7 +124,7 @@ async function explainTls(problem, { address, endpoint }, usesTls) {
 function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, manager }, settings }) {
     const { expect = 1, name, port } = settings;
     const { unauthenticated, ignored, rejectedFrom } = manager.stats();
-    const heard = manager.servers.length;
+    const heard = fleet.announced;
     const names = [...new Set(manager.servers.map(server => server.name))];
 
     for (const [code, text] of notices) {
