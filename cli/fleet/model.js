@@ -116,7 +116,15 @@ class Fleet {
                 this.#consumedAt.delete(key);
             }
         }
-        return [...new Set([...consumed, ...this.#consumedAt.keys(), ...found])];
+        // Each rpc client has a reply queue. Those that are read everywhere need no count.
+        const isRead = (/** @type {string} */ key) =>
+            brokers.every(
+                ({ reading: { consumers } }) =>
+                    !consumers || consumers.get(key)?.every(it => it.idle < 2),
+            );
+        const keys = new Set([...consumed, ...this.#consumedAt.keys(), ...found]);
+
+        return [...keys].filter(key => !(isReplyQueue(key) && isRead(key)));
     }
 
     #confirm(/** @type {import('./problems.js').Symptom[]} */ symptoms, /** @type {number} */ now) {

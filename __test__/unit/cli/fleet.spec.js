@@ -104,6 +104,16 @@ describe('the model, in virtual time', () => {
         expect([fleet.announced, fleet.update(0).queues[0].waiting]).toEqual([1, 3]);
     });
 
+    it('should find the one bad rpc client among any number', () => {
+        for (let id = 0; id <= 2000; id++) {
+            a.reading.consumers.set(`imq:C-${id}:client`, [{ owner: 'x', idle: 0 }]);
+            b.reading.consumers.set(`imq:C-${id}:client`, [
+                { owner: 'x', idle: id < 2000 ? 0 : 9 },
+            ]);
+        }
+        expect([problems(0), fleet.update(0).unknown]).toEqual([['error stalledConsumer'], []]);
+    });
+
     it('should drop whole columns on a narrow screen', () => {
         expect(brokerTable(fleet.update(0), 36)[0]).toMatch(/^BROKER +STATE +MEMORY$/);
     });
