@@ -108,12 +108,13 @@ class Broker {
     /** @returns {import('./types.js').BrokerView} */
     view() {
         const { address, name, reading, removed = '', state } = this;
-        const { found, info, isWritable = null, pingMs = null } = reading;
+        const { counts, found, info, isWritable = null, pingMs = null } = reading;
         const [usedBytes, maxBytes, connections] = [
             'used_memory',
             'maxmemory',
             'connected_clients',
         ].map(field => (info?.[field] ? Number(info[field]) : null));
+        const isCounted = found && !found.gap && found.queues.every(key => counts?.has(key));
         let fault = this.isExpelled ? { code: removed, message: EXPELLED[removed] } : reading.fault;
 
         if (maxBytes && Number(usedBytes) > FULL * maxBytes) {
@@ -132,7 +133,7 @@ class Broker {
             connections,
             received: received(reading),
             rate: this.#rate,
-            waiting: found && !found.gap ? this.#sum(({ waiting }) => waiting) : null,
+            waiting: isCounted ? this.#sum(({ waiting }) => waiting) : null,
         };
     }
 

@@ -43,6 +43,8 @@ describe('the model, in virtual time', () => {
 
     it('should know a sum only if it knows all parts', () => {
         expect(fleet.update(0).queues).toMatchObject([{ consumers: 1, waiting: 6, leased: null }]);
+        b.polled({ ...reading(0), found: { queues: ['imq:Hidden'] } }, 0);
+        expect(b.view().waiting).toBeNull();
         b.polled(REFUSED, 0);
         expect(fleet.update(0).queues).toMatchObject([{ consumers: null, waiting: null }]);
     });
