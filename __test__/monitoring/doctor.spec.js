@@ -205,6 +205,12 @@ it.concurrent('should wait for slow heartbeats, and list what it could not check
         expect(skipped.map(({ reason }) => reason).join()).toMatch(/PEXPIRE.*CONFIG GET.*SCAN/);
     }));
 
+it.concurrent('should send no message to a broker that drains', () =>
+    withFleet({ brokers: 1 }, async world => {
+        await onOne('SET imqueue-broker:drain x')(world);
+        expect((await doctor(world, [])).skipped[0].reason).toMatch(/is leaving/);
+    }));
+
 it.concurrent('should only warn about the defaults of Redis, and change none', () =>
     withFleet({ brokers: 1 }, async world => {
         const findings = [{ code: 'keyspaceEvents' }, { code: 'keepalive' }];

@@ -203,7 +203,10 @@ function* checkQueues(/** @type {Facts} */ { observer, snapshot }) {
 async function* onEachBroker({ observer, snapshot }, check) {
     const results = snapshot.brokers.map(async ({ address, fault }) => {
         const broker = /** @type {Broker} */ (observer.fleet.brokers.get(address));
-        const outcomes = fault ? [fault.message] : await collect(check(broker));
+        // A drain would take our messages away, and Redis may stop at any moment.
+        const isLeaving = broker.removed === 'leaving' || broker.reading.isDraining;
+        const reason = fault?.message ?? (isLeaving && 'is leaving');
+        const outcomes = reason ? [reason] : await collect(check(broker));
 
         return outcomes.map(it =>
             typeof it === 'string' ? `${address} ${it}` : { ...it, subject: address },
