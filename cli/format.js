@@ -18,7 +18,7 @@ function mark(/** @type {keyof typeof MARKS} */ level, /** @type {string} */ tex
 
 /** Names come from the network. A terminal must not obey them. */
 function printable(/** @type {string} */ text) {
-    return text.replace(/\p{Cc}/gu, '\uFFFD');
+    return text.replace(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu, '\uFFFD');
 }
 
 function sentence(/** @type {import('./fleet/types.js').Problem} */ { subject, message }) {

@@ -61,7 +61,7 @@ scenario(
         const redis = new Redis(address, { retryStrategy: null });
 
         expect(await redis.config('GET', 'bind')).toEqual(['bind', '127.0.0.1']);
-        await redis.lpush('imq:Orders\x1b[2J', 1, 2);
+        await redis.lpush('imq:Orders\u2028\u202e\x1b[2J', 1, 2);
         const lines = [['brokers', '--json'], ['queues'], ['doctor']];
         const [brokers, queues, doctor] = await Promise.all(
             lines.map(it => run(it, { cwd: tmpdir() })),
@@ -71,7 +71,7 @@ scenario(
             { isWritable: true, waiting: 2 },
             { waiting: 0 },
         ]);
-        expect(queues.stdout).toMatch(/^Orders\uFFFD\[2J +0 +2 /m);
+        expect(queues.stdout).toMatch(/^Orders\uFFFD{3}\[2J +0 +2 /m);
         expect(doctor.stdout).toMatch(
             /core: skipped.*✓ delayed messages.*first: Orders.*no consumer/s,
         );
