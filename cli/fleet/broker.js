@@ -153,7 +153,9 @@ function failed(/** @type {Broker['reading']} */ { info }, /** @type {string} */
     const counts = /rejected_calls=(\d+),failed_calls=(\d+)/.exec(
         info?.[`cmdstat_${command}`] ?? '',
     );
-    return info ? Number(counts?.[1] ?? 0) + Number(counts?.[2] ?? 0) : NaN;
+    // A consumer that stops ends its blocking read by CLIENT UNBLOCK ERROR. Redis counts that as failed.
+    const errors = command.startsWith('b') ? 0 : Number(counts?.[2] ?? 0);
+    return info ? Number(counts?.[1] ?? 0) + errors : NaN;
 }
 
 /** One Redis may be announced at several addresses. Keeps one of them, if possible one that is up. */

@@ -116,6 +116,16 @@ describe('the model, in virtual time', () => {
         expect([problems(0), fleet.update(0).unknown]).toEqual([['error stalledConsumer'], []]);
     });
 
+    it('should report error replies while they last, but not those of a rollout', () => {
+        const after = (now, rejected, failed) => {
+            const info = { cmdstat_blmove: `rejected_calls=${rejected},failed_calls=${failed}` };
+            a.polled({ ...reading(0, 'x'), info }, now);
+            return problems(now).length;
+        };
+        expect([after(0, 7, 0), after(1, 7, 1), after(2, 7, 2)]).toEqual([0, 0, 0]);
+        expect([after(3, 8, 2), after(4, 9, 2), after(6000, 9, 2)]).toEqual([0, 1, 0]);
+    });
+
     it('should drop whole columns on a narrow screen', () => {
         expect(brokerTable(fleet.update(0), 36)[0]).toMatch(/^BROKER +STATE +MEMORY$/);
     });
