@@ -12,6 +12,10 @@ const MIN_SAMPLE_MS = 500;
 /** A Redis at its limit takes a small write now and then. */
 const FULL = 0.98;
 
+/** Messages travel by these commands. Our polls use none of them. */
+const DELIVERY = ['lpush', 'zadd', 'brpop', 'brpoplpush', 'blmove', 'lrange', 'publish'];
+const FAILURES_KEPT_MS = 5000;
+
 /** Services drop a broker at once for these reasons, and it is not polled. @type {Record<string, string>} */
 const EXPELLED = {
     unauthenticated: 'signs with a key that was removed',
@@ -32,6 +36,8 @@ class Broker {
     wasDraining = false;
     /** When it was last announced, or last answered. */
     aliveAt = 0;
+    /** The recent polls at which Redis had counted new errors. @type {{ at: number, command: string }[]} */
+    failures = [];
     /** @type {number[]} */
     #restarts = [];
     /** @type {number | null} */
@@ -80,7 +86,11 @@ class Broker {
     polled(/** @type {import('./poller.js').Reading} */ reading, /** @type {number} */ now) {
         const count = received(reading) ?? NaN;
         const [added, elapsed] = [count - this.#sample.count, now - this.#sample.at];
+        const command = DELIVERY.find(it => failed(reading, it) > failed(this.reading, it));
 
+        this.failures = this.failures
+            .filter(({ at }) => now - at < FAILURES_KEPT_MS)
+            .concat(command ? { at: now, command } : []);
         if (elapsed > MIN_SAMPLE_MS) {
             // The counter starts at 0 when Redis restarts.
             this.#rate = added >= 0 ? Math.round((1000 * added) / elapsed) : null;
@@ -98,12 +108,13 @@ class Broker {
     /** @returns {import('./types.js').BrokerView} */
     view() {
         const { address, name, reading, removed = '', state } = this;
-        const { found, info, isWritable = null, pingMs = null } = reading;
+        const { counts, found, info, isWritable = null, pingMs = null } = reading;
         const [usedBytes, maxBytes, connections] = [
             'used_memory',
             'maxmemory',
             'connected_clients',
         ].map(field => (info?.[field] ? Number(info[field]) : null));
+        const isCounted = found && !found.gap && found.queues.every(key => counts?.has(key));
         let fault = this.isExpelled ? { code: removed, message: EXPELLED[removed] } : reading.fault;
 
         if (maxBytes && Number(usedBytes) > FULL * maxBytes) {
@@ -122,7 +133,7 @@ class Broker {
             connections,
             received: received(reading),
             rate: this.#rate,
-            waiting: found && !found.gap ? this.#sum(({ waiting }) => waiting) : null,
+            waiting: isCounted ? this.#sum(({ waiting }) => waiting) : null,
         };
     }
 
@@ -137,4 +148,21 @@ function received(/** @type {import('./poller.js').Reading} */ { info }) {
     return info ? Number(/^calls=(\d+)/.exec(info.cmdstat_lpush)?.[1] ?? 0) : null;
 }
 
-exports.Broker = Broker;
+/** The error replies to a command since Redis started, for all its clients. */
+function failed(/** @type {Broker['reading']} */ { info }, /** @type {string} */ command) {
+    const counts = /rejected_calls=(\d+),failed_calls=(\d+)/.exec(
+        info?.[`cmdstat_${command}`] ?? '',
+    );
+    // A consumer that stops ends its blocking read by CLIENT UNBLOCK ERROR. Redis counts that as failed.
+    const errors = command.startsWith('b') ? 0 : Number(counts?.[2] ?? 0);
+    return info ? Number(counts?.[1] ?? 0) + errors : NaN;
+}
+
+/** One Redis may be announced at several addresses. Keeps one of them, if possible one that is up. */
+function distinct(/** @type {Broker[]} */ brokers) {
+    const upLast = brokers.toSorted((a, b) => Number(!a.removed) - Number(!b.removed));
+    const kept = new Set(new Map(upLast.map(it => [it.reading.info?.run_id ?? it, it])).values());
+    return brokers.filter(it => kept.has(it));
+}
+
+module.exports = { Broker, distinct };

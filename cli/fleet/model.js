@@ -2,6 +2,7 @@
 'use strict';
 
 const { list } = require('../format.js');
+const { distinct } = require('./broker.js');
 const { isReplyQueue } = require('./keys.js');
 const {
     STALLED_SECONDS,
@@ -44,6 +45,11 @@ class Fleet {
         this.#startedAt = now;
     }
 
+    /** How many Redis servers are announced. */
+    get announced() {
+        return distinct([...this.brokers.values()].filter(it => !it.removed)).length;
+    }
+
     /** Whether each broker had the time to be heard. */
     isDiscovered(/** @type {number} */ now) {
         const intervals = [...this.brokers.values()].map(({ interval }) => interval || 1000);
@@ -66,7 +72,7 @@ class Fleet {
             }
         }
         const all = [...this.brokers.values()].sort((a, b) => compare(a.address, b.address));
-        const live = all.filter(({ state }) => state !== 'lost');
+        const live = distinct(all.filter(({ state }) => state !== 'lost'));
         const keys = this.#findQueues(live, now);
         const named = keys.filter(key => !isReplyQueue(key));
         const shown = named.slice(0, MAX_QUEUES).sort(compare);
@@ -110,7 +116,15 @@ class Fleet {
                 this.#consumedAt.delete(key);
             }
         }
-        return [...new Set([...consumed, ...this.#consumedAt.keys(), ...found])];
+        // Each rpc client has a reply queue. Those that are read everywhere need no count.
+        const isRead = (/** @type {string} */ key) =>
+            brokers.every(
+                ({ reading: { consumers } }) =>
+                    !consumers || consumers.get(key)?.every(it => it.idle < 2),
+            );
+        const keys = new Set([...consumed, ...this.#consumedAt.keys(), ...found]);
+
+        return [...keys].filter(key => !(isReplyQueue(key) && isRead(key)));
     }
 
     #confirm(/** @type {import('./problems.js').Symptom[]} */ symptoms, /** @type {number} */ now) {

@@ -43,6 +43,8 @@ describe('the model, in virtual time', () => {
 
     it('should know a sum only if it knows all parts', () => {
         expect(fleet.update(0).queues).toMatchObject([{ consumers: 1, waiting: 6, leased: null }]);
+        b.polled({ ...reading(0), found: { queues: ['imq:Hidden'] } }, 0);
+        expect(b.view().waiting).toBeNull();
         b.polled(REFUSED, 0);
         expect(fleet.update(0).queues).toMatchObject([{ consumers: null, waiting: null }]);
     });
@@ -97,6 +99,31 @@ describe('the model, in virtual time', () => {
         expect(problems(3)).toEqual(['warning announcedTwice']);
         a.polled(a.reading, 11_000);
         expect(problems(11_000)).toEqual([]);
+    });
+
+    it('should count a Redis with two addresses once', () => {
+        [a, b].forEach(it => it.polled({ ...reading(3, 'x'), info: { run_id: 'same' } }, 0));
+        expect([fleet.announced, fleet.update(0).queues[0].waiting]).toEqual([1, 3]);
+    });
+
+    it('should find the one bad rpc client among any number', () => {
+        for (let id = 0; id <= 2000; id++) {
+            a.reading.consumers.set(`imq:C-${id}:client`, [{ owner: 'x', idle: 0 }]);
+            b.reading.consumers.set(`imq:C-${id}:client`, [
+                { owner: 'x', idle: id < 2000 ? 0 : 9 },
+            ]);
+        }
+        expect([problems(0), fleet.update(0).unknown]).toEqual([['error stalledConsumer'], []]);
+    });
+
+    it('should report error replies while they last, but not those of a rollout', () => {
+        const after = (now, rejected, failed) => {
+            const info = { cmdstat_blmove: `rejected_calls=${rejected},failed_calls=${failed}` };
+            a.polled({ ...reading(0, 'x'), info }, now);
+            return problems(now).length;
+        };
+        expect([after(0, 7, 0), after(1, 7, 1), after(2, 7, 2)]).toEqual([0, 0, 0]);
+        expect([after(3, 8, 2), after(4, 9, 2), after(6000, 9, 2)]).toEqual([0, 1, 0]);
     });
 
     it('should drop whole columns on a narrow screen', () => {

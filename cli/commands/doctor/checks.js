@@ -124,7 +124,7 @@ async function explainTls(problem, { address, endpoint }, usesTls) {
 function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, manager }, settings }) {
     const { expect = 1, name, port } = settings;
     const { unauthenticated, ignored, rejectedFrom } = manager.stats();
-    const heard = manager.servers.length;
+    const heard = fleet.announced;
     const names = [...new Set(manager.servers.map(server => server.name))];
 
     for (const [code, text] of notices) {
@@ -203,7 +203,10 @@ function* checkQueues(/** @type {Facts} */ { observer, snapshot }) {
 async function* onEachBroker({ observer, snapshot }, check) {
     const results = snapshot.brokers.map(async ({ address, fault }) => {
         const broker = /** @type {Broker} */ (observer.fleet.brokers.get(address));
-        const outcomes = fault ? [fault.message] : await collect(check(broker));
+        // A drain would take our messages away, and Redis may stop at any moment.
+        const isLeaving = broker.removed === 'leaving' || broker.reading.isDraining;
+        const reason = fault?.message ?? (isLeaving && 'is leaving');
+        const outcomes = reason ? [reason] : await collect(check(broker));
 
         return outcomes.map(it =>
             typeof it === 'string' ? `${address} ${it}` : { ...it, subject: address },
