@@ -133,6 +133,11 @@ impl Source {
         {
             warn!("the keys in {database} are not checked, and stay: @imqueue uses only db0");
         }
+        if source.evicts_queues() && source.baseline.get::<u64>("evicted_keys") > Some(0) {
+            warn!(
+                "Redis has evicted keys before this drain, maybe queues: set maxmemory-policy noeviction"
+            );
+        }
         Ok(source)
     }
 
