@@ -106,7 +106,7 @@ class RedisTransport {
      * @param {QueueAdapter} adapter
      * @param {boolean} hasAlternative
      */
-    onHung({ broker, endpoint }, hasAlternative) {
+    onWriteTimeout({ broker, endpoint }, hasAlternative) {
         if (hasAlternative) {
             // After a partition, TCP can take minutes to try again. New connections are faster.
             broker.checkHealth();
@@ -124,7 +124,7 @@ class RedisTransport {
         const leftAt = now();
 
         if (this.router.pending > 0) {
-            after(CONFIG.writeTimeout, () => this.router.abandon(adapter, leftAt));
+            after(CONFIG.writeTimeout, () => this.router.stopWaitingFor(adapter, leftAt));
         }
     }
 
@@ -135,7 +135,7 @@ class RedisTransport {
             const error = await probeTcp(queue.options, 0);
 
             if (error?.code === 'ECONNREFUSED') {
-                this.#redelivery.evacuate(endpoint);
+                this.#redelivery.orphanAllOn(endpoint);
             }
         }
     }
@@ -194,7 +194,7 @@ class RedisTransport {
             this.router.onRefused(request, now(), error);
             if (error.message.startsWith('READONLY')) {
                 // Nobody can read from a replica, and its first sync deletes all that it has.
-                this.#redelivery?.evacuate(request.target.endpoint);
+                this.#redelivery?.orphanAllOn(request.target.endpoint);
             }
         } else {
             this.router.onClosed(request, error);

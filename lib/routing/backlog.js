@@ -95,34 +95,35 @@ class Backlog {
         this.pollAt = Infinity;
         return [
             { asksNextDue: this.#delayed.length > 0, key: this.#key, packets },
-            ({ indexes, length, nextDue = -Infinity }, now) => {
-                this.pollAt =
-                    now +
-                    Math.max(
-                        CONFIG.pollInterval,
-                        (indexes[0] ?? 0) / CONFIG.pollScanRate,
-                        (packets[0]?.length ?? 0) / CONFIG.pollByteRate,
-                    );
-                if (length === undefined) {
-                    return;
-                }
-                if (newest && indexes.length === asked.length) {
-                    this.#advance(
-                        newest,
-                        indexes.map(index => length - (index ?? length)),
-                    );
-                }
-                // These have left the sorted set, so they are in the list, or were.
-                for (const message of this.#delayed.splice(
-                    0,
-                    countWhile(this.#delayed, one => score(one) < nextDue),
-                )) {
-                    this.#entries.push({ message, position: length });
-                }
-                this.#polledLength = length;
-                this.#release(length, sentAt, now);
-            },
+            (result, now) => this.#onPollResult(result, { asked, now, sentAt }),
         ];
+    }
+
+    /**
+     * @param {PollResult} result
+     * @param {{ asked: Entry[], now: number, sentAt: number }} poll - it asked for the marker and the newest entry
+     */
+    #onPollResult({ indexes, length, nextDue = -Infinity }, { asked, now, sentAt }) {
+        const newest = asked.at(-1);
+
+        this.pollAt = now + pollDelay(indexes[0] ?? 0, asked[0]?.message.packet.length ?? 0);
+        if (length === undefined) {
+            return;
+        }
+        if (newest && indexes.length === asked.length) {
+            this.#advance(
+                newest,
+                indexes.map(index => positionFromTail(index, length)),
+            );
+        }
+        // These have left the sorted set, so they are in the list, or were.
+        const due = countWhile(this.#delayed, one => score(one) < nextDue);
+
+        for (const message of this.#delayed.splice(0, due)) {
+            this.#entries.push({ message, position: length });
+        }
+        this.#polledLength = length;
+        this.#release(length, sentAt, now);
     }
 
     #rankOf(/** @type {Message} */ message) {
@@ -169,6 +170,20 @@ class Backlog {
             this.#popped = { at: now, count };
         }
     }
+}
+
+/** LPOS counts from the head. A message that it does not find has the position 0. */
+function positionFromTail(/** @type {number | null} */ index, /** @type {number} */ length) {
+    return length - (index ?? length);
+}
+
+/** The more a poll has cost, the later comes the next. */
+function pollDelay(/** @type {number} */ scanned, /** @type {number} */ bytes) {
+    return Math.max(
+        CONFIG.pollInterval,
+        scanned / CONFIG.pollScanRate,
+        bytes / CONFIG.pollByteRate,
+    );
 }
 
 function score(/** @type {Message} */ message) {

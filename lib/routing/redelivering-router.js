@@ -19,7 +19,12 @@ const { Router } = require('./router.js');
  * A router with at-least-once delivery. It keeps each message until a consumer has taken it, and
  * writes it again if its broker is lost. This is "upstream backup" (Hwang et al., ICDE 2005).
  *
- * A message of the outbox is in one of three places: a pending request, a backlog, or `#orphans`.
+ * A message of the outbox is in one of three places:
+ *
+ *     send ──▶ pending request ── confirmed ──▶ backlog of its broker ── taken ──▶ done
+ *                ▲       │ outcome unknown          │ broker lost
+ *      next tick │       ▼                          │
+ *                └── `#orphans` ◀───────────────────┘
  */
 class RedeliveringRouter extends Router {
     /** They wait to be written again. @type {Set<Message>} */
@@ -57,7 +62,7 @@ class RedeliveringRouter extends Router {
         super.onReply(request, now, length);
         // Another id means that Redis has restarted.
         if (target.runId && this.#stores.get(target.endpoint)?.runId !== target.runId) {
-            this.evacuate(target.endpoint);
+            this.orphanAllOn(target.endpoint);
         }
         if (message && this.#outbox.has(message)) {
             this.#backlogOf(target, message, now).add(message, { length, now, sentAt });
@@ -65,7 +70,7 @@ class RedeliveringRouter extends Router {
     }
 
     /** Our messages on this broker, if there are any, count as lost. */
-    evacuate(/** @type {string} */ endpoint) {
+    orphanAllOn(/** @type {string} */ endpoint) {
         const store = this.#stores.get(endpoint);
 
         this.#stores.delete(endpoint);
@@ -84,7 +89,7 @@ class RedeliveringRouter extends Router {
         if (connected.length > 0) {
             for (const [endpoint, { connectedAt }] of this.#stores) {
                 if (this.readUntil - connectedAt > CONFIG.reconnectWithin) {
-                    this.evacuate(endpoint);
+                    this.orphanAllOn(endpoint);
                 }
             }
             this.#redeliver(now);
@@ -171,8 +176,8 @@ class RedeliveringRouter extends Router {
         const store = this.#stores.get(endpoint);
 
         if (silence > CONFIG.redeliverAfter && this.hasAlternative(target, now)) {
-            this.evacuate(endpoint);
-            this.abandon(target, Infinity);
+            this.orphanAllOn(endpoint);
+            this.stopWaitingFor(target, Infinity);
         } else if (store) {
             let polls = 0;
 
@@ -245,7 +250,7 @@ class RedeliveringRouter extends Router {
 
         // Rarely, a delayed message needs a further backlog.
         while (store.backlogs.get(name)?.canOrder(message, now) === false) {
-            name += ':next';
+            name += ' (overflow)';
         }
         const backlog =
             store.backlogs.get(name) ?? new Backlog(key, now, taken => this.#outbox.delete(taken));

@@ -13,7 +13,10 @@ const RANK = { healthy: 0, lagging: 1, circuitOpen: 2, leaving: 3, hung: 4, disc
  *
  * The order is round-robin, without the brokers that lag or refuse writes, as in Kafka's adaptive
  * partitioner (KIP-794). Brokers are compared with each other, so a slow network or a blocked event
- * loop counts against none of them.
+ * loop counts against none of them. That is why a wait is never measured up to `now`:
+ *
+ *     health.waitingSince ──── lag ────▶ #horizon    others have replied up to here. Ranks use it
+ *     health.waitingSince ── waited ──▶ readUntil    sockets were read up to here. Timeouts use it
  */
 class Router {
     /** Requests from before this time are overdue: it is now, minus the latest round trip. */
@@ -133,12 +136,12 @@ class Router {
     }
 
     /**
-     * Gives up on the pending writes to a broker.
+     * The outcome of the pending writes to a broker is unknown from now on.
      *
      * @param {Target} target
      * @param {number} sentBefore
      */
-    abandon(target, sentBefore) {
+    stopWaitingFor(target, sentBefore) {
         this.#pendingWrites(target, sentBefore).forEach(one =>
             this.onUnknownOutcome(one, new Error('no reply')),
         );
@@ -164,7 +167,7 @@ class Router {
                 this.#pendingWrites(target, this.readUntil - CONFIG.writeTimeout).forEach(one =>
                     this.onTimeout(one),
                 );
-                this.transport.onHung(target, this.hasAlternative(target, now));
+                this.transport.onWriteTimeout(target, this.hasAlternative(target, now));
             }
             health.forgetOldLengths(now);
         }

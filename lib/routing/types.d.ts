@@ -76,5 +76,5 @@ export interface Transport {
         target?: Target,
     ): void;
     /** A broker is past its timeout. Its connections may be dead. */
-    onHung(target: Target, hasAlternative: boolean): void;
+    onWriteTimeout(target: Target, hasAlternative: boolean): void;
 }

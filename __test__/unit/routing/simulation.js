@@ -133,7 +133,7 @@ class Simulation {
         message.errors.push(`${code}: ${cause.message}`);
     }
 
-    onHung(broker) {
+    onWriteTimeout(broker) {
         broker.wasHung = true;
     }
 
