@@ -7,7 +7,7 @@ const { execFileSync } = require('node:child_process');
 const { mkdirSync, readdirSync, rmSync, writeFileSync } = require('node:fs');
 const { delimiter, join } = require('node:path');
 
-const { findServer } = require('./find-server.js');
+const { USER_CACHE, findServer } = require('./find-server.js');
 const { CACHE, installFromConda } = require('./conda.js');
 
 const SOURCES = {
@@ -19,7 +19,9 @@ const SOURCES = {
 function ensureRedis({ cacheRoot = CACHE } = {}) {
     const prefix = join(cacheRoot, 'redis');
 
-    process.env.PATH += delimiter + join(prefix, 'bin');
+    process.env.PATH += [prefix, join(USER_CACHE, 'redis')]
+        .map(one => delimiter + join(one, 'bin'))
+        .join('');
     try {
         findServer();
     } catch (error) {

@@ -3,6 +3,11 @@
 
 const { spawnSync } = require('node:child_process');
 const { existsSync } = require('node:fs');
+const { homedir } = require('node:os');
+const { join } = require('node:path');
+
+/** Where the command `dev` unpacks a Redis, if none is installed. */
+const USER_CACHE = join(homedir(), '.cache', 'imqueue-udp-cluster');
 
 /** How to install Redis, by a file that shows the package manager. */
 const INSTALL_COMMANDS = {
@@ -16,12 +21,14 @@ const INSTALL_COMMANDS = {
 /**
  * Finds a Redis server that runs on this machine.
  *
- * @param {string} [server] - a name or path. By default, `redis-server` or `valkey-server` of the PATH
+ * @param {string} [server] - a name or path. By default, `redis-server` or `valkey-server` of the PATH, or that of `dev`
  * @returns {string} the command
  * @throws {Error} with the code `ERR_NO_REDIS_SERVER`; the message says how to install one
  */
 function findServer(server) {
-    const candidates = server ? [server] : ['redis-server', 'valkey-server'];
+    const candidates = server
+        ? [server]
+        : ['redis-server', 'valkey-server', join(USER_CACHE, 'redis', 'bin', 'redis-server')];
     const found = candidates.find(
         name => spawnSync(name, ['--version'], { env: process.env, timeout: 10_000 }).status === 0,
     );
@@ -40,4 +47,4 @@ function findServer(server) {
     });
 }
 
-exports.findServer = findServer;
+module.exports = { USER_CACHE, findServer };

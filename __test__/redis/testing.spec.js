@@ -95,7 +95,7 @@ describe('startFleet', () => {
 
     it('should say how to install Redis if there is none', async () => {
         const { stderr } = await runScript("require('./testing').startFleet()", {
-            env: { PATH: '/no/such/folder' },
+            env: { HOME: '/no/such/folder', PATH: '/no/such/folder' },
         });
 
         expect(stderr).toMatch(/on the PATH\. To install Redis:\s+\w+ .*(redis|valkey)/);

@@ -1,10 +1,8 @@
 // @ts-check
 'use strict';
 
-const { homedir } = require('node:os');
-const { join } = require('node:path');
-
 const ensureRedis = require('../../testing/ensure-redis.js');
+const { USER_CACHE } = require('../../testing/find-server.js');
 const { startFleet } = require('../../testing/index.js');
 const announce = require('./announce.js');
 const { startDashboard } = require('./serve/index.js');
@@ -14,7 +12,7 @@ const ARGS = ['--notify-keyspace-events', 'Ex', '--tcp-keepalive', '15', '--maxm
 
 /** Runs brokers on 127.0.0.1 and the dashboard, until it is interrupted. */
 exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {
-    ensureRedis({ cacheRoot: join(homedir(), '.cache', 'imqueue-udp-cluster') });
+    ensureRedis({ cacheRoot: USER_CACHE });
     const fleet = await startFleet({ args: ARGS, brokers: 0 });
 
     try {

@@ -287,7 +287,7 @@ impl Drain {
         }
         if !self.options.dry_run {
             info!(
-                "moving {} messages ({}) to {} other brokers",
+                "moving {} messages ({}); targets: {}",
                 self.plan.messages(),
                 HumanBytes(needed),
                 self.peers.capacities().count()
