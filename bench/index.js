@@ -10,7 +10,7 @@ const BENCHMARKS = {
     failover: 'calls that are lost or late while a broker is bad',
     throughput: 'messages a second by the number of brokers, and the CPU cost of routing',
     drain: 'how long a drain takes for a million messages',
-    discovery: 'time, CPU and memory for heartbeats',
+    discovery: 'startup time, and the CPU cost of heartbeats',
     scale: 'what one broker and one service cost in a large fleet',
     serve: 'what monitoring costs a broker with a million keys',
 };

@@ -1,7 +1,7 @@
 'use strict';
 
 // `node bench/scale.js`: measures one broker, one Redis and one service process of a fleet that has
-// 1,000 brokers and 10,000 service processes. docs/scale.md calculates the rest from this. It takes
+// 1,000 brokers and 10,000 service processes. docs/scale.md derives its limits from this. It takes
 // a minute, needs Linux and dist/, and sends nothing to other hosts.
 
 const assert = require('node:assert');

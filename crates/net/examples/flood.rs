@@ -1,6 +1,6 @@
-//! Sends RATE hostile datagrams a second to a port of this machine, for `__test__/stress/flood.spec.js`.
+//! Sends RATE datagrams a second to this machine, for `__test__/stress/flood.spec.js` and `bench/discovery.js`.
 //!
-//! `flood KIND ADDRESS:PORT RATE SECONDS [GUID@HOST:PORT]...`: the last arguments are the brokers that it
+//! `flood KIND ADDRESS:PORT RATE SECONDS [ID@HOST:PORT]...`: the last arguments are the brokers that it
 //! attacks. It sends to loopback addresses only, and prints how many datagrams it has sent as a line of JSON.
 
 #![expect(
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 fn main() -> Result<(), Box<dyn Error>> {
     let args: Vec<String> = env::args().skip(1).collect();
     let [kind, target, rate, seconds, brokers @ ..] = args.as_slice() else {
-        return Err("usage: flood KIND ADDRESS:PORT RATE SECONDS [GUID@HOST:PORT]...".into());
+        return Err("usage: flood KIND ADDRESS:PORT RATE SECONDS [ID@HOST:PORT]...".into());
     };
     let target: SocketAddrV4 = target.parse()?;
     if !target.ip().is_loopback() {
@@ -26,10 +26,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let brokers = brokers
         .iter()
-        .map(|broker| broker.split_once('@').ok_or("a broker is GUID@HOST:PORT"))
+        .map(|broker| broker.split_once('@').ok_or("a broker is ID@HOST:PORT"))
         .collect::<Result<Vec<_>, _>>()?;
     let mut datagrams = Datagrams::new(kind, brokers)?;
-    let duration = Duration::from_secs_f64(seconds.parse()?).min(LONGEST);
+    let duration = Duration::from_secs_f64(seconds.parse()?).min(MAX_DURATION);
     let flood = flood(&mut datagrams, target, rate.parse()?, duration)?;
     println!(
         r#"{{"sent":{},"failed":{},"seconds":{:.3}}}"#,
@@ -41,13 +41,13 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// It ends after this time at the latest.
-const LONGEST: Duration = Duration::from_secs(600);
+const MAX_DURATION: Duration = Duration::from_secs(600);
 
 /// Random datagrams are shorter than this, as most datagrams are.
 const NOISE_LENGTH: usize = 1400;
 
 /// How long it sleeps when it has sent all datagrams that are due.
-const REST: Duration = Duration::from_micros(500);
+const IDLE_SLEEP: Duration = Duration::from_micros(500);
 
 struct Flood {
     sent: u64,
@@ -74,7 +74,7 @@ fn flood(
         }
         let due = (time.as_secs_f64() * rate) as u64;
         if sent + failed >= due {
-            thread::sleep(REST);
+            thread::sleep(IDLE_SLEEP);
             continue;
         }
         // Looks at the clock again after 1000 datagrams at the latest.
@@ -88,11 +88,15 @@ fn flood(
 }
 
 #[derive(Clone, Copy)]
-enum Attack {
+enum Traffic {
+    /// `up` with a wrong signature, for the key with this id.
+    BadSignature(u16),
     /// `down` of a broker at an address that is not its own.
     ElsewhereDown,
     /// Datagrams that are not announcements.
     Garbage,
+    /// Valid heartbeats of this many brokers, in turn.
+    Heartbeats(usize),
     /// `up` of a broker that does not exist, always another one at another address.
     Invented,
     /// `up` and `down` at one address, with one guid.
@@ -107,7 +111,7 @@ enum Attack {
 
 /// Creates the datagrams.
 struct Datagrams<'a> {
-    kind: Attack,
+    kind: Traffic,
     brokers: Vec<(&'a str, &'a str)>,
     count: usize,
     noise: Vec<u8>,
@@ -116,19 +120,22 @@ struct Datagrams<'a> {
 
 impl<'a> Datagrams<'a> {
     fn new(kind: &str, brokers: Vec<(&'a str, &'a str)>) -> Result<Self, Box<dyn Error>> {
-        let kind = match kind {
-            "elsewhere-down" => Attack::ElsewhereDown,
-            "garbage" => Attack::Garbage,
-            "invented" => Attack::Invented,
-            "pairs-of-one" => Attack::PairsOfOne,
-            "pairs-of-many" => Attack::PairsOfMany,
-            "unknown-down" => Attack::UnknownDown,
-            "usurped" => Attack::Usurped,
+        let (name, argument) = kind.split_once(':').unwrap_or((kind, ""));
+        let kind = match name {
+            "bad-signature" => Traffic::BadSignature(u16::from_str_radix(argument, 16)?),
+            "elsewhere-down" => Traffic::ElsewhereDown,
+            "garbage" => Traffic::Garbage,
+            "heartbeats" => Traffic::Heartbeats(argument.parse()?),
+            "invented" => Traffic::Invented,
+            "pairs-of-one" => Traffic::PairsOfOne,
+            "pairs-of-many" => Traffic::PairsOfMany,
+            "unknown-down" => Traffic::UnknownDown,
+            "usurped" => Traffic::Usurped,
             other => return Err(format!("unknown kind {other}").into()),
         };
         let needs_brokers = matches!(
             kind,
-            Attack::ElsewhereDown | Attack::UnknownDown | Attack::Usurped
+            Traffic::ElsewhereDown | Traffic::UnknownDown | Traffic::Usurped
         );
         if needs_brokers && brokers.is_empty() {
             return Err("this kind needs brokers".into());
@@ -147,16 +154,21 @@ impl<'a> Datagrams<'a> {
         self.count += 1;
         self.bytes.clear();
         match self.kind {
-            Attack::Garbage => self.garbage(number),
-            Attack::Invented => self.invented(number),
-            Attack::PairsOfOne => self.pair(number, 0),
-            Attack::PairsOfMany => self.pair(number, number / 2),
-            Attack::ElsewhereDown | Attack::UnknownDown | Attack::Usurped => self.forged(number),
+            Traffic::BadSignature(key) => {
+                self.up(number % 1000);
+                self.write(format_args!("\tplain\t{key:04x}:1800000000000:{:A<22}", ""));
+            }
+            Traffic::Garbage => self.garbage(number),
+            Traffic::Heartbeats(brokers) => self.up(number % brokers),
+            Traffic::Invented => self.up(number),
+            Traffic::PairsOfOne => self.pair(number, 0),
+            Traffic::PairsOfMany => self.pair(number, number / 2),
+            Traffic::ElsewhereDown | Traffic::UnknownDown | Traffic::Usurped => self.forged(number),
         }
         &self.bytes
     }
 
-    fn invented(&mut self, number: usize) {
+    fn up(&mut self, number: usize) {
         let [_, a, b, c] = (number as u32 & 0x00ff_ffff).to_be_bytes();
         self.write(format_args!(
             "imq-broker\tinvented-{number}\tup\t10.{a}.{b}.{c}:6379\t1"
@@ -174,13 +186,13 @@ impl<'a> Datagrams<'a> {
     fn forged(&mut self, number: usize) {
         let (id, address) = self.brokers[number % self.brokers.len()];
         match self.kind {
-            Attack::ElsewhereDown => {
+            Traffic::ElsewhereDown => {
                 self.write(format_args!(
                     "imq-broker\t{id}\tdown\t10.0.0.2:{}",
                     1 + number % 65_535
                 ));
             }
-            Attack::Usurped => {
+            Traffic::Usurped => {
                 self.write(format_args!(
                     "imq-broker\tforged-{number}\tup\t{address}\t1"
                 ));
