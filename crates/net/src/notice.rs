@@ -71,6 +71,8 @@ pub enum NoticeCode {
     OneAtATime,
     /// A task panicked, and was restarted.
     Panicked,
+    /// The event loop cannot watch the socket, so it is polled.
+    Polling,
     /// The socket failed, and will be reopened.
     ReceiveFailed,
     /// Announcements can be sent again.
@@ -107,6 +109,7 @@ impl NoticeCode {
             Self::NothingHeard => "nothingHeard",
             Self::OneAtATime => "oneAtATime",
             Self::Panicked => "panicked",
+            Self::Polling => "polling",
             Self::ReceiveFailed => "receiveFailed",
             Self::Recovered => "recovered",
             Self::RelayFailed => "relayFailed",

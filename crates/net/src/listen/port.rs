@@ -304,7 +304,11 @@ impl Task for Port {
                     Some(command) => self.handle_command(command),
                     None => return,
                 },
-                () = readable => {}
+                result = readable => if let Err(error) = result {
+                    let port = self.number;
+                    let text = format!("cannot watch UDP port {port}: {error}. Falling back to polling");
+                    self.notify(now(), Notice::throttled(Level::Warn, NoticeCode::Polling, text));
+                },
                 () = time::sleep_until(timeout.into()) => {}
             }
             self.do_due_work().await;
@@ -457,6 +461,24 @@ mod tests {
         fixture.fleet_after(20_000).await;
         assert!(fixture.port.has_neighbors);
         assert!(fixture.port.poll_timeout() - now() <= REFRESH_INTERVAL);
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn polls_and_warns_if_the_socket_cannot_be_watched() {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_all().start_paused(true).build().unwrap();
+        let codes = crate::seccomp::with_refused(libc::SYS_epoll_ctl, libc::ENOMEM, || {
+            runtime.block_on(async {
+                let mut fixture = Fixture::new().await;
+                fixture.send("n a up h:1 1");
+                time::timeout(Duration::from_millis(100), fixture.port.run())
+                    .await
+                    .unwrap_err();
+                fixture.codes()
+            })
+        });
+        assert_eq!(codes, ["listening", "polling", "fleetFound"]);
     }
 
     #[test]

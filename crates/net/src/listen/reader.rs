@@ -55,6 +55,9 @@ pub(super) struct ReadSummary {
 /// After a longer pause between two reads, heartbeats may have been missed.
 pub(super) const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
+/// How often sockets are read if the event loop cannot watch them.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
 /// How many addresses get a socket of their own. A host can have thousands of addresses: kube-proxy gives
 /// it one for each service.
 const MAX_ADDRESSES: usize = 64;
@@ -113,22 +116,31 @@ impl Reader {
     }
 
     /// Waits until there is something to [`read`](Self::read).
-    pub(super) async fn readable(&self) {
+    ///
+    /// If a socket cannot be registered with the event loop, returns that error after [`POLL_INTERVAL`]. The
+    /// socket can still be read, so the caller falls back to polling.
+    pub(super) async fn readable(&self) -> io::Result<()> {
         // Do not watch the sockets meanwhile: each datagram would wake the thread.
         if let Some(until) = self.coalesce_until {
-            return time::sleep_until(until.into()).await;
+            time::sleep_until(until.into()).await;
+            return Ok(());
         }
-        // A socket that cannot be watched, for lack of memory, is read when the port's timer ends.
         let watches = self.sockets.iter().map(|(_, socket)| socket.watch());
-        let watches: Vec<_> = watches.filter_map(Result::ok).collect();
+        let watches = match watches.collect::<io::Result<Vec<_>>>() {
+            Ok(watches) => watches,
+            Err(error) => {
+                time::sleep(POLL_INTERVAL).await;
+                return Err(error);
+            }
+        };
         future::poll_fn(|cx| {
             if watches.iter().any(|is_readable| is_readable(cx)) {
-                Poll::Ready(())
+                Poll::Ready(Ok(()))
             } else {
                 Poll::Pending
             }
         })
-        .await;
+        .await
     }
 
     /// Reads everything that has arrived.
@@ -337,13 +349,13 @@ mod tests {
         let started = now();
         for _ in 0..2 {
             send(&reader, ONE, b"up");
-            reader.readable().await;
+            reader.readable().await.unwrap();
             time::advance(MS).await;
             read(&mut reader).await;
         }
         assert_eq!(now() - started, 2 * MS);
         send(&reader, ONE, b"up");
-        reader.readable().await;
+        reader.readable().await.unwrap();
         assert!(now() - started >= 21 * MS);
     }
 
