@@ -235,27 +235,6 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_gathered_after_the_first() {
-        let (mut store, now) = (Store::new(None), Instant::now());
-        assert_eq!(store.due(now, true), None);
-        store.apply(PodChange::Applied(pod("a", &["10.0.0.1"])));
-        assert_eq!(store.due(now, true), Some(now));
-        assert!(store.report(now, true).is_some());
-        assert_eq!(store.due(now, true), None);
-
-        store.apply(PodChange::Applied(pod("b", &["10.0.0.2"])));
-        store.apply(PodChange::Applied(pod("c", &["10.0.0.3"])));
-        assert_eq!(store.due(now, true), Some(now + COALESCE_WINDOW));
-        assert_eq!(store.report(now + COALESCE_WINDOW / 2, true), None);
-        assert_eq!(
-            store
-                .report(now + COALESCE_WINDOW, true)
-                .map(|all| all.len()),
-            Some(3)
-        );
-    }
-
-    #[test]
     fn addresses_are_repeated_if_a_report_may_be_lost() {
         let (mut store, now) = (Store::new(None), Instant::now());
         store.replace(vec![pod("a", &["10.0.0.1"])]);

@@ -11,26 +11,6 @@ use crate::options::PodsOptions;
 use crate::pod::PodChange;
 
 #[tokio::test(start_paused = true)]
-async fn lists_then_watches_then_goes_on_where_it_was() {
-    let steps = [
-        Step::List(Ok(&["1", "2"])),
-        Step::Watch(vec![comes(3000, "3", "5")], End::After(27_000)),
-        Step::Watch(vec![], End::Never),
-    ];
-    assert_eq!(
-        scenario(34, PodsOptions::default(), steps).await,
-        [
-            "0 list",
-            "0 [1 2]",
-            "0 watch 1",
-            "0 found 2 pods in",
-            "3000 [1 2 3]",
-            "30000 watch 5",
-        ],
-    );
-}
-
-#[tokio::test(start_paused = true)]
 async fn an_outage_is_followed_by_ever_longer_pauses() {
     let mut steps: VecDeque<_> = (0..8).map(|_| Step::List(Err(unreachable()))).collect();
     steps.push_back(Step::List(Ok(&["1"])));

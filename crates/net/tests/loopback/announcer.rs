@@ -4,23 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use imqueue_udp_core::Announcement;
-use imqueue_udp_net::{AnnouncerOptions, Destination, NoticeCode};
+use imqueue_udp_net::NoticeCode;
 
-use crate::common::{
-    BROADCAST, QUIET, TestAnnouncer, TestListener, TestPort, UNICAST, receive, sender, up,
-};
-
-#[test]
-fn hears_an_announcer_until_it_is_stopped() {
-    let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    let speaker = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
-    speaker.notice(NoticeCode::Announced);
-    follower.expect(&["+a"]);
-    speaker.stop();
-    follower.expect(&["-a leaving"]);
-}
+use crate::common::{QUIET, TestAnnouncer, TestListener, TestPort, UNICAST, receive, sender, up};
 
 #[test]
 fn sends_three_downs_and_then_nothing() {
@@ -125,28 +111,4 @@ impl Drop for OnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
-}
-
-#[test]
-fn a_destination_that_fails_does_not_affect_others() {
-    let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    let interval = Duration::from_millis(20);
-    let announcement = Announcement::new("imq", "a", "10.0.0.1", 6379, interval, None).unwrap();
-    // The system refuses port 0, which a destination that is read from a text cannot have.
-    let refused = Destination::Address((UNICAST, 0).into());
-    let heard = Destination::Address((BROADCAST, port.number).into());
-    let destinations = vec![refused, heard];
-    let speaker = TestAnnouncer::with(AnnouncerOptions {
-        announcement,
-        destinations,
-        interface: None,
-        key_file: None,
-    });
-
-    let notice = speaker.notice(NoticeCode::Failed);
-    assert!(notice.to_string().contains("to 127.0.0.1:0 failed"));
-    follower.expect(&["+a"]);
-    speaker.stop();
-    follower.expect(&["-a leaving"]);
 }

@@ -1,8 +1,6 @@
 //! What the tests share.
 
-use std::env;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
-use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex};
@@ -168,7 +166,7 @@ impl TestListener {
     }
 }
 
-pub(crate) fn describe(change: &Change) -> String {
+fn describe(change: &Change) -> String {
     match change {
         Change::Added(server) => format!("+{}", server.id),
         Change::Removed(server, reason) => format!("-{} {}", server.id, reason.as_str()),
@@ -192,15 +190,12 @@ impl TestAnnouncer {
             .iter()
             .map(|text| text.parse().unwrap())
             .collect();
-        Self::with(AnnouncerOptions {
+        let options = AnnouncerOptions {
             announcement,
             destinations,
             interface: None,
             key_file: None,
-        })
-    }
-
-    pub(crate) fn with(options: AnnouncerOptions) -> Self {
+        };
         let wakes = Wakes::default();
         let announcer = Announcer::start(options, wakes.waker()).unwrap();
         Self { announcer, wakes }
@@ -294,11 +289,4 @@ impl Wakes {
     pub(crate) fn count(&self) -> usize {
         self.count.load(Ordering::SeqCst)
     }
-}
-
-/// A process that runs one test of this binary, an ignored one, and nothing else.
-pub(crate) fn process(test: &str) -> Command {
-    let mut command = Command::new(env::current_exe().unwrap());
-    command.args(["--exact", test, "--ignored", "--nocapture"]);
-    command
 }

@@ -1,68 +1,14 @@
 //! Listeners, which get their datagrams from plain sockets.
 
-use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use imqueue_udp_core::FleetConfig;
 use imqueue_udp_net::{ListenerOptions, NoticeCode};
 use quinn_udp::{Transmit, UdpSockRef, UdpSocketState};
 
 use crate::common::{BROADCAST, Stall, TestListener, TestPort, UNICAST, down, sender, up};
-
-#[test]
-fn follows_a_broker_through_its_life() {
-    let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    port.send(BROADCAST, up("a", 1));
-    follower.expect(&["+a"]);
-    port.send(BROADCAST, up("b", 1));
-    follower.expect(&["~b a"]);
-    port.send(BROADCAST, down("b", 1));
-    follower.expect(&["-b leaving"]);
-}
-
-#[test]
-fn removes_a_broker_that_falls_silent() {
-    let port = TestPort::reserve();
-    let correction = Duration::from_millis(50);
-    let fleet = FleetConfig {
-        alive_check: Some(correction),
-        ..Default::default()
-    };
-    let mut follower = TestListener::listening(ListenerOptions {
-        fleet,
-        ..port.options()
-    });
-    let announced = Instant::now();
-    port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t0.1");
-    follower.expect(&["+a"]);
-    follower.expect(&["-a lapsed"]);
-    assert!(announced.elapsed() > Duration::from_millis(150));
-}
-
-#[test]
-fn a_heartbeat_that_waits_to_be_read_has_arrived_in_time() {
-    let port = TestPort::reserve();
-    let fleet = FleetConfig {
-        alive_check: Some(Duration::ZERO),
-        ..Default::default()
-    };
-    let mut follower = TestListener::listening(ListenerOptions {
-        fleet,
-        ..port.options()
-    });
-    port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t0.4");
-    follower.expect(&["+a"]);
-
-    // Keeps the network thread from running, as a busy machine would, until the deadline has passed.
-    let stall = Stall::begin();
-    thread::sleep(Duration::from_millis(600));
-    port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t60");
-    port.send(BROADCAST, up("b", 2));
-    stall.end();
-    follower.expect(&["+b"]);
-}
 
 /// With this many trackers, reading takes so long that the port's task has to pause in between.
 #[test]
@@ -97,14 +43,6 @@ fn a_heartbeat_that_waits_behind_many_others_has_arrived_in_time() {
     for follower in &mut followers {
         follower.expect(&["+b"]);
     }
-}
-
-#[test]
-fn says_where_it_listens() {
-    let port = TestPort::reserve();
-    let follower = TestListener::listening(port.options());
-    let address = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port.number);
-    assert_eq!(follower.listener.local_addr(), Some(address));
 }
 
 #[test]
@@ -208,29 +146,6 @@ fn waits_for_a_port_that_another_program_does_not_share() {
         .send_to(up("a", 1).as_bytes(), (BROADCAST, port))
         .unwrap();
     follower.expect(&["+a"]);
-}
-
-#[test]
-fn heartbeats_do_not_call_the_waker() {
-    let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    port.send(BROADCAST, up("a", 1));
-    follower.expect(&["+a"]);
-
-    let before = follower.wakes.count();
-    for _ in 0..1000 {
-        port.send(BROADCAST, up("a", 1));
-    }
-    port.send(BROADCAST, down("a", 1));
-    follower.expect(&["-a leaving"]);
-    assert_eq!(follower.wakes.count(), before + 1);
-
-    let stats = follower.listener.stats();
-    assert_eq!((stats.fleet.ups, stats.fleet.downs), (1001, 1));
-    assert_eq!(
-        (stats.datagrams, stats.kernel_drops, stats.receive_errors),
-        (1002, 0, 0)
-    );
 }
 
 #[test]

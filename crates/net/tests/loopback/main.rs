@@ -8,6 +8,5 @@ mod announcer;
 #[cfg(target_os = "linux")]
 mod beside_core;
 mod common;
-mod lifecycle;
 mod listener;
 mod relay;

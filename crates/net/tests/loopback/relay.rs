@@ -1,37 +1,11 @@
-//! Several processes on one port.
+//! Several sockets on one port. `__test__/network/unicast.spec.js` has several processes.
 
-use std::env;
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use imqueue_udp_net::{Listener, ListenerOptions, NoticeCode};
+use imqueue_udp_net::ListenerOptions;
 
-use crate::common::{
-    GROUP, QUIET, TIMEOUT, TestAnnouncer, TestListener, TestPort, UNICAST, Wakes, describe, down,
-    process, receive, up,
-};
-
-#[test]
-fn a_unicast_announcer_is_heard_by_every_process() {
-    let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    let mut processes = [(); 3].map(|()| OtherProcess::start(&port));
-
-    // The system gives each of these datagrams to one of the four.
-    let speaker = TestAnnouncer::start("a", &[format!("127.0.0.1:{}", port.number)]);
-    follower.expect(&["+a"]);
-    processes
-        .iter_mut()
-        .for_each(|process| process.expect("+a"));
-
-    speaker.stop();
-    follower.expect(&["-a leaving"]);
-    processes
-        .iter_mut()
-        .for_each(|process| process.expect("-a leaving"));
-}
+use crate::common::{GROUP, QUIET, TIMEOUT, TestListener, TestPort, UNICAST, down, receive, up};
 
 #[test]
 fn each_unicast_datagram_is_relayed_once() {
@@ -109,90 +83,4 @@ fn the_relay_can_be_turned_off() {
     follower.expect(&["+b"]);
     assert_eq!(receive(&sniffer), up("b", 2));
     assert_eq!(follower.listener.stats().relayed, 0);
-}
-
-/// Another process that listens on a port, and prints the changes.
-struct OtherProcess {
-    child: Child,
-    _stdin: ChildStdin,
-    lines: BufReader<ChildStdout>,
-}
-
-/// Tells this test binary that it is such a process.
-const VARIABLE: &str = "IMQ_NET_TEST_PORT";
-
-impl OtherProcess {
-    fn start(port: &TestPort) -> Self {
-        let mut child = process("relay::other_process")
-            .env(VARIABLE, port.number.to_string())
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let stdin = child.stdin.take().unwrap();
-        let lines = BufReader::new(child.stdout.take().unwrap());
-        let mut other = Self {
-            child,
-            _stdin: stdin,
-            lines,
-        };
-        other.expect("listening");
-        other
-    }
-
-    fn expect(&mut self, wanted: &str) {
-        let mut line = String::new();
-        // Skips the lines of the test harness.
-        while line.trim() != wanted {
-            assert!(
-                !line.starts_with(['+', '-', '~']),
-                "heard {line:?} instead of {wanted:?}"
-            );
-            line.clear();
-            assert_ne!(
-                self.lines.read_line(&mut line).unwrap(),
-                0,
-                "it should be running"
-            );
-        }
-    }
-}
-
-impl Drop for OtherProcess {
-    fn drop(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
-    }
-}
-
-#[test]
-#[ignore = "run by the other tests, as a process of its own"]
-fn other_process() {
-    let Ok(port) = env::var(VARIABLE) else { return };
-    // Ends with the process that started it, even if that is killed.
-    thread::spawn(|| {
-        io::stdin().read_to_end(&mut Vec::new()).ok();
-        std::process::exit(0);
-    });
-    let wakes = Wakes::default();
-    let options = ListenerOptions {
-        port: port.parse().unwrap(),
-        ..Default::default()
-    };
-    let listener = Listener::start(options, wakes.waker()).unwrap();
-    let mut stdout = io::stdout();
-    loop {
-        wakes.wait();
-        let batch = listener.take();
-        if batch
-            .notices
-            .iter()
-            .any(|notice| notice.code() == NoticeCode::Listening)
-        {
-            writeln!(stdout, "\nlistening").unwrap();
-        }
-        for change in &batch.changes {
-            writeln!(stdout, "{}", describe(change)).unwrap();
-        }
-    }
 }
