@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use imqueue_udp_core::{Announcement, DatagramKind, IGNORED_AFTER_DOWN, Transport};
+use imqueue_udp_core::{Announcement, DatagramKind, TOMBSTONE_TTL, Transport};
 use imqueue_udp_net::{
     Announcer, AnnouncerOptions, AnnouncerStats, Destination, Level, Notice, NoticeCode, Waker,
 };
@@ -34,7 +34,7 @@ pub fn broker_id(run_id: Option<&str>, previous: Uuid) -> Uuid {
 
 /// How long services ignore a broker at an address after its last `down` there, with some time for that
 /// `down` to arrive.
-const IGNORED: Duration = IGNORED_AFTER_DOWN.saturating_add(Duration::from_millis(500));
+const IGNORED: Duration = TOMBSTONE_TTL.saturating_add(Duration::from_millis(500));
 
 /// Announces one Redis, with an announcer for each of its addresses. Dropping it sends no `down`.
 pub struct Broker {

@@ -27,7 +27,7 @@ pub enum Change {
     Added(Arc<Server>),
     /// A broker that was removed, as the subscriber knows it.
     Removed(Arc<Server>, RemovalReason),
-    /// A broker that was removed and is back with the same guid. For the clusters nothing has changed.
+    /// A broker that was removed and is back with the same id. For the clusters nothing has changed.
     /// But from now on, heartbeats renew this server and not the former one.
     Renewed(Arc<Server>),
     /// Another broker at the same endpoint.

@@ -12,7 +12,7 @@ pub struct FleetConfig {
     ///
     /// With `None` brokers have no deadlines (docs/protocol.md, rule 11).
     pub alive_check: Option<Duration>,
-    /// How many brokers there may be, 1024 by default. It limits how much memory strangers on the network
+    /// How many brokers there may be, 1024 by default. It limits how much memory attackers on the network
     /// can fill.
     pub max_servers: usize,
     /// The announcement names to listen to; empty, the default, accepts every name. Keep it sorted

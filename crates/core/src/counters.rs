@@ -24,7 +24,7 @@ pub struct FleetCounters {
     pub added: u64,
     /// Brokers that were removed, for any reason.
     pub removed: u64,
-    /// Brokers that restarted under another guid.
+    /// Brokers that restarted under another id.
     pub updated: u64,
     /// Brokers that were removed as [`Lapsed`](crate::RemovalReason::Lapsed). `removed` counts them, too.
     pub lapsed: u64,

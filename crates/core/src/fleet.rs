@@ -20,7 +20,7 @@ mod endpoints;
 mod replay_guard;
 
 /// Rule 8: an `up` that arrives within this time after the `down` of its broker is late, and is ignored.
-pub const IGNORED_AFTER_DOWN: Duration = Duration::from_secs(1);
+pub const TOMBSTONE_TTL: Duration = Duration::from_secs(1);
 
 /// Rule 8: how many brokers that left are remembered.
 const MAX_TOMBSTONES: usize = 64;
@@ -299,11 +299,11 @@ impl Fleet {
         events.push(Event::Removed(server, reason));
     }
 
-    /// Whether this guid has just left this endpoint.
+    /// Whether this id has just left this endpoint.
     fn has_left(&self, up: &Datagram<'_>, now: Instant) -> bool {
         self.tombstones
             .iter()
-            .take_while(|(at, _)| now.saturating_duration_since(*at) < IGNORED_AFTER_DOWN)
+            .take_while(|(at, _)| now.saturating_duration_since(*at) < TOMBSTONE_TTL)
             .any(|(_, server)| {
                 *server.id == *up.id && *server.host == *up.host && server.port == up.port
             })

@@ -208,8 +208,8 @@ mod tests {
         for place in 0..signature.text.len() {
             let mut changed = datagram.clone();
             changed[place] ^= 1;
-            let verdict = Signature::parse(&changed).and_then(|it| keys.verify(&it));
-            assert_ne!(verdict, Some(true), "{place}");
+            let verified = Signature::parse(&changed).and_then(|it| keys.verify(&it));
+            assert_ne!(verified, Some(true), "{place}");
         }
     }
 

@@ -49,7 +49,7 @@ pub use config::{FleetConfig, Signatures};
 pub use counters::FleetCounters;
 pub use error::{AnnouncementError, ParseError};
 pub use event::{Event, RemovalReason};
-pub use fleet::{Fleet, IGNORED_AFTER_DOWN};
+pub use fleet::{Fleet, TOMBSTONE_TTL};
 pub use keys::{KeyError, KeyId, Keys};
 pub use outcome::{AuthError, IgnoreReason, Outcome};
 pub use server::Server;

@@ -38,7 +38,7 @@ pub enum AuthError {
     #[error("the signature is wrong")]
     BadSignature,
     /// Somebody sent an old announcement again.
-    #[error("somebody sent an old announcement again")]
+    #[error("it is a replay of an old announcement")]
     Replay,
     /// It is signed with a key that is not known here.
     #[error("it is signed with the unknown key {0}")]

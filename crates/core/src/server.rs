@@ -9,12 +9,12 @@ use crate::wire::{Datagram, HostPort, Transport};
 
 /// A broker at an endpoint, with what it announced when it was first heard there.
 ///
-/// A broker that restarts with another guid, or that is removed and added again, gets a new `Server`.
+/// A broker that restarts with another id, or that is removed and added again, gets a new `Server`.
 /// Each heartbeat renews [`last_heard`](Self::last_heard) and [`source`](Self::source), which any
 /// thread can read.
 #[derive(Debug)]
 pub struct Server {
-    /// The broker's guid.
+    /// The broker's id.
     pub id: Arc<str>,
     /// The announcement name.
     pub name: Arc<str>,

@@ -17,7 +17,7 @@ pub const MAX_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 /// The longest announcement name in bytes, as long as a DNS name on the wire (RFC 1035, section 2.3.4).
 pub(crate) const MAX_NAME: usize = 255;
 
-/// The longest guid in bytes; a UUID has 36.
+/// The longest id in bytes; a UUID has 36.
 pub(crate) const MAX_ID: usize = 128;
 
 /// Old Redis modules write into 256 bytes with a NUL at the end, and so cut off what is longer.
@@ -30,8 +30,8 @@ pub(crate) type HostPort = (Arc<str>, u16);
 /// `UDPWorker.parseMessage` of `@imqueue/core`.
 ///
 /// ```text
-/// name  guid  up    host:port  interval  [transport]
-/// name  guid  down  host:port
+/// name  id  up    host:port  interval  [transport]
+/// name  id  down  host:port
 /// ```
 ///
 /// [`parse`](Self::parse) borrows from the received bytes; [`Display`](fmt::Display) writes the same
@@ -41,7 +41,7 @@ pub(crate) type HostPort = (Arc<str>, u16);
 pub struct Datagram<'a> {
     /// The name of the fleet, 1 to 255 bytes.
     pub name: Cow<'a, str>,
-    /// The broker's guid, 1 to 128 bytes, usually a UUID.
+    /// The broker's id, 1 to 128 bytes, usually a UUID.
     pub id: Cow<'a, str>,
     /// Whether the broker is there or leaves.
     pub kind: DatagramKind,
@@ -182,7 +182,7 @@ impl Transport {
     }
 }
 
-/// Whether this can be a name or a guid. Both appear in logs. So they must not have characters that end a
+/// Whether this can be a name or an id. Both appear in logs. So they must not have characters that end a
 /// line or reverse its text.
 pub(crate) fn is_label(text: &str, max_len: usize) -> bool {
     let is_forbidden = |char: char| {

@@ -103,7 +103,7 @@ fn rule_2_a_heartbeat_renews_the_deadline() {
 }
 
 #[test]
-fn rule_3_an_up_from_another_guid_changes_the_owner() {
+fn rule_3_an_up_from_another_id_changes_the_owner() {
     let mut world = World::with_ann();
     assert_eq!(world.hear("bob up here:1 1"), Outcome::Changed);
     assert_eq!(world.events(), ["ann>bob@here:1"]);

@@ -1,4 +1,4 @@
-//! Nothing that strangers send makes a fleet remember more than its limit allows.
+//! Nothing that attackers send makes a fleet remember more than its limit allows.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -39,9 +39,9 @@ unsafe impl GlobalAlloc for Counting {
 static ALLOCATOR: Counting = Counting;
 
 #[test]
-fn strangers_cannot_make_a_fleet_remember_more_than_its_limit_allows() {
+fn attackers_cannot_make_a_fleet_remember_more_than_its_limit_allows() {
     const LIMIT: usize = 32;
-    /// Name, guid and host at their longest (undecodable bytes take three), some of them twice where
+    /// Name, id and host at their longest (undecodable bytes take three), some of them twice where
     /// a broker has just restarted or left, and a share of the tables: 4 KB, and as much to spare.
     const PER_SERVER: isize = 8_192;
 
@@ -61,11 +61,11 @@ fn strangers_cannot_make_a_fleet_remember_more_than_its_limit_allows() {
         random ^= random << 17;
         // More endpoints than there is room for, half of the time with their usual owner.
         let port = random >> 16 & 0x3f;
-        let stranger = random >> 8 & 0xff;
+        let attacker = random >> 8 & 0xff;
         let id = if random & 0x10_0000_0000 == 0 {
             port
         } else {
-            stranger
+            attacker
         };
         let kind = if random.is_multiple_of(3) {
             "down"

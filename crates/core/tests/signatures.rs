@@ -275,7 +275,7 @@ fn a_broker_is_removed_after_its_key() {
 }
 
 #[test]
-fn a_thief_cannot_outlive_his_key_by_a_long_interval() {
+fn an_attacker_cannot_outlive_his_key_by_a_long_interval() {
     for alive_check in [Some(Duration::from_secs(5)), None] {
         let mut world = World::new(Signatures::Require);
         world.fleet = Fleet::new(FleetConfig {
@@ -286,14 +286,14 @@ fn a_thief_cannot_outlive_his_key_by_a_long_interval() {
         world.fleet.set_unix_millis(world.start, START);
         world.set_keys(&[OLD]);
         let day = Duration::from_secs(86_400);
-        let announcement = Announcement::new("imq", "thief", "host", 1, day, None).unwrap();
+        let announcement = Announcement::new("imq", "attacker", "host", 1, day, None).unwrap();
         let time = START + 9 * MINUTE;
         world.hear(&announcement.signed(DatagramKind::Up, &keys(&[OLD]), time));
         world.set_keys(&[NEW]);
         world.fleet.grant_grace(world.now());
         world.wait(MINUTE + 1);
-        assert_eq!(world.events(), ["+thief", "-thief unauthenticated"]);
-        // The thief signed with a later time, which does not keep other brokers from this address.
+        assert_eq!(world.events(), ["+attacker", "-attacker unauthenticated"]);
+        // The attacker signed with a later time, which does not keep other brokers from this address.
         let up = announce("ann", DatagramKind::Up, NEW, START + MINUTE);
         assert_eq!(world.hear(&up), Outcome::Changed);
     }
@@ -338,7 +338,7 @@ fn a_down_of_somebody_else_does_no_harm() {
 }
 
 #[test]
-fn a_thief_who_loses_his_place_is_not_kept_either() {
+fn an_attacker_who_loses_his_place_is_not_kept_either() {
     let mut world = World::new(Signatures::Require);
     world.fleet = Fleet::new(FleetConfig {
         max_servers: 1,
@@ -348,12 +348,15 @@ fn a_thief_who_loses_his_place_is_not_kept_either() {
     world.fleet.set_unix_millis(world.start, START);
     world.set_keys(&[OLD, NEW]);
     let minute = Duration::from_secs(60);
-    let announcement = Announcement::new("imq", "thief", "evil", 1, minute, None).unwrap();
+    let announcement = Announcement::new("imq", "attacker", "evil", 1, minute, None).unwrap();
     world.hear(&announcement.signed(DatagramKind::Up, &keys(&[OLD]), START));
     world.set_keys(&[NEW]);
     world.wait(10 * SECOND);
     world.hear(&announce("ann", DatagramKind::Up, NEW, START));
-    assert_eq!(world.events(), ["+thief", "-thief unauthenticated", "+ann"]);
+    assert_eq!(
+        world.events(),
+        ["+attacker", "-attacker unauthenticated", "+ann"]
+    );
 }
 
 #[test]

@@ -9,7 +9,7 @@ use thiserror::Error;
 /// A failure that may end by itself is no such error: it is reported as a notice, and tried again.
 #[derive(Debug, Error)]
 #[non_exhaustive]
-pub enum StartError {
+pub enum PodsError {
     /// [`PodsOptions::namespace`](crate::PodsOptions::namespace) is not a valid name.
     #[error("{0:?} is not a valid namespace: use up to 63 of a-z, 0-9 and -, no - at either end")]
     Namespace(Box<str>),

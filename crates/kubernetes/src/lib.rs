@@ -13,7 +13,7 @@
 //!     PodsEvent::Notice { level, message } => println!("{level:?}: {message}"),
 //! })?;
 //! println!("{:?}", pods.status());
-//! # Ok::<(), imqueue_kubernetes::StartError>(())
+//! # Ok::<(), imqueue_kubernetes::PodsError>(())
 //! ```
 //!
 //! # Which pods
@@ -51,7 +51,7 @@ mod state;
 mod store;
 mod watcher;
 
-pub use error::StartError;
+pub use error::PodsError;
 pub use event::{Mode, PodsEvent, PodsStatus};
 pub use options::{ApiServer, PodsOptions, is_label};
 pub use pods::Pods;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::error::StartError;
+use crate::error::PodsError;
 
 /// Which pods to follow, and how.
 #[derive(Clone, Debug)]
@@ -60,17 +60,17 @@ impl PodsOptions {
     ///
     /// # Errors
     ///
-    /// [`StartError::Namespace`] or [`StartError::Url`], if that option is malformed.
-    pub fn check(&self) -> Result<(), StartError> {
+    /// [`PodsError::Namespace`] or [`PodsError::Url`], if that option is malformed.
+    pub fn check(&self) -> Result<(), PodsError> {
         if let Some(namespace) = &self.namespace
             && !is_label(namespace)
         {
-            return Err(StartError::Namespace(namespace.as_str().into()));
+            return Err(PodsError::Namespace(namespace.as_str().into()));
         }
         if let Some(server) = &self.server {
             let url = server.url.parse::<http::Uri>();
             if !url.is_ok_and(|url| url.scheme().is_some() && url.host().is_some()) {
-                return Err(StartError::Url(server.url.as_str().into()));
+                return Err(PodsError::Url(server.url.as_str().into()));
             }
         }
         Ok(())
@@ -125,7 +125,7 @@ mod tests {
                 server: Some(server),
                 ..PodsOptions::default()
             };
-            assert!(matches!(options.check(), Err(StartError::Url(_))), "{url}");
+            assert!(matches!(options.check(), Err(PodsError::Url(_))), "{url}");
         }
         assert!(PodsOptions::default().check().is_ok());
     }

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::api::Api;
 use crate::backoff;
-use crate::error::StartError;
+use crate::error::PodsError;
 use crate::event::{Mode, PodsEvent, PodsStatus};
 use crate::options::PodsOptions;
 use crate::state::{Snapshot, WatchState};
@@ -38,7 +38,7 @@ impl Pods {
     pub fn watch(
         options: PodsOptions,
         on_event: impl Fn(PodsEvent) + Send + 'static,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, PodsError> {
         options.check()?;
         let snapshot = Arc::new(Mutex::new(Snapshot {
             pods: 0,
@@ -53,10 +53,10 @@ impl Pods {
         );
         let watcher = Watcher::new(Api::new(options), state);
         let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(StartError::Runtime)?;
+        let runtime = runtime.map_err(PodsError::Runtime)?;
         let (running, stopped) = oneshot::channel();
         let work = move || run(runtime, watcher, stopped);
-        let thread = spawn_without_signals("imq-kubernetes", work).map_err(StartError::Thread)?;
+        let thread = spawn_without_signals("imq-kubernetes", work).map_err(PodsError::Thread)?;
         Ok(Self {
             snapshot,
             running: Some(running),

@@ -99,13 +99,13 @@ enum Traffic {
     Heartbeats(usize),
     /// `up` of a broker that does not exist, always another one at another address.
     Invented,
-    /// `up` and `down` at one address, with one guid.
+    /// `up` and `down` at one address, with one id.
     PairsOfOne,
-    /// `up` and `down` at one address, each pair with another guid.
+    /// `up` and `down` at one address, each pair with another id.
     PairsOfMany,
-    /// `down` at a broker's address with a guid that does not exist.
+    /// `down` at a broker's address with an id that does not exist.
     UnknownDown,
-    /// `up` at a broker's address with a guid that does not exist, as if the broker had restarted.
+    /// `up` at a broker's address with an id that does not exist, as if the broker had restarted.
     Usurped,
 }
 

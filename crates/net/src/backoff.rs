@@ -39,8 +39,8 @@ mod tests {
     #[test]
     fn doubles_to_the_limit_until_it_is_reset() {
         let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_millis(900));
-        let pauses = [(); 4].map(|()| backoff.next_delay().as_millis());
-        assert_eq!(pauses, [250, 500, 900, 900]);
+        let delays = [(); 4].map(|()| backoff.next_delay().as_millis());
+        assert_eq!(delays, [250, 500, 900, 900]);
 
         backoff.reset();
         assert_eq!(backoff.next_delay().as_millis(), 250);

@@ -68,7 +68,7 @@ pub enum NoticeCode {
     /// No broker was found in time.
     NothingHeard,
     /// The system forbids `recvmmsg`.
-    OneAtATime,
+    RecvmmsgDenied,
     /// A task panicked, and was restarted.
     Panicked,
     /// The event loop cannot watch the socket, so it is polled.
@@ -107,7 +107,7 @@ impl NoticeCode {
             Self::LongInterval => "longInterval",
             Self::NameChanged => "nameChanged",
             Self::NothingHeard => "nothingHeard",
-            Self::OneAtATime => "oneAtATime",
+            Self::RecvmmsgDenied => "recvmmsgDenied",
             Self::Panicked => "panicked",
             Self::Polling => "polling",
             Self::ReceiveFailed => "receiveFailed",

@@ -201,12 +201,12 @@ mod tests {
     use super::*;
 
     /// Panics this many times, then ends.
-    struct Clumsy {
+    struct PanickingTask {
         panics: u32,
         reports: Sender<String>,
     }
 
-    impl Task for Clumsy {
+    impl Task for PanickingTask {
         async fn run(&mut self) {
             if self.panics > 0 {
                 self.panics -= 1;
@@ -224,7 +224,7 @@ mod tests {
     fn a_task_goes_on_with_its_state_after_a_panic() {
         let (reports, events) = events::channel();
         let guard = RuntimeGuard::acquire().unwrap();
-        guard.spawn(Clumsy { panics: 2, reports });
+        guard.spawn(PanickingTask { panics: 2, reports });
         let events: Vec<_> = events.iter().collect();
         assert_eq!(events, ["1 left", "0 left", "done"]);
     }
@@ -233,7 +233,7 @@ mod tests {
     fn the_last_user_waits_for_every_task() {
         let (reports, events) = events::channel();
         let guard = RuntimeGuard::acquire().unwrap();
-        guard.spawn(Clumsy { panics: 0, reports });
+        guard.spawn(PanickingTask { panics: 0, reports });
         drop(guard);
         // Other tests may keep the thread running.
         assert_eq!(events.recv().unwrap(), "done");

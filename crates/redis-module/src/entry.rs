@@ -7,7 +7,7 @@ use imqueue_udp_net::{Level, panic_text};
 
 use crate::ffi::{Arguments, Context, OK, RawEvent, Server};
 use crate::module::{self, ModuleKind};
-use crate::watch::Ending;
+use crate::watch::StopReason;
 
 const ERROR: c_int = 1;
 
@@ -60,7 +60,7 @@ pub unsafe fn load<K: ModuleKind>(
 pub unsafe fn unload(context: *mut Context) -> c_int {
     // SAFETY: promised by the caller.
     if let Some(server) = unsafe { Server::new(context) } {
-        guarded(&server, (), || module::end(&server, Ending::Unload));
+        guarded(&server, (), || module::end(&server, StopReason::Unload));
     }
     OK
 }
@@ -74,7 +74,7 @@ unsafe extern "C" fn on_event(
     // SAFETY: Redis has just called with this context.
     if let Some(server) = unsafe { Server::new(context) } {
         guarded(&server, (), || match event.id {
-            SHUTDOWN => module::end(&server, Ending::Shutdown),
+            SHUTDOWN => module::end(&server, StopReason::Shutdown),
             LOADING if !server.is_loading() => {}
             _ => module::tick(&server),
         });

@@ -22,10 +22,10 @@ const API_VERSION: c_int = 1;
 const IS_REPLICA: c_int = 1 << 3;
 const IS_LOADING: c_int = 1 << 13;
 /// Since Redis 7.0.
-const IS_LOADING_ASIDE: c_int = 1 << 23;
+const IS_ASYNC_LOADING: c_int = 1 << 23;
 
 /// If a module does not set this option, Redis ignores `repl-diskless-load swapdb`.
-const HANDLES_LOADING_ASIDE: c_int = 1 << 2;
+const HANDLES_ASYNC_LOADING: c_int = 1 << 2;
 
 /// The type of an error reply.
 const ERROR_REPLY: c_int = 1;
@@ -180,7 +180,7 @@ impl Server<'_> {
     /// Whether Redis loads data, and answers nobody meanwhile. `false` for a replica with
     /// `repl-diskless-load swapdb`, which answers with its old data.
     pub(crate) fn is_loading(&self) -> bool {
-        self.flags() & (IS_LOADING | IS_LOADING_ASIDE) == IS_LOADING
+        self.flags() & (IS_LOADING | IS_ASYNC_LOADING) == IS_LOADING
     }
 
     pub(crate) fn is_replica(&self) -> bool {
@@ -219,7 +219,7 @@ impl Server<'_> {
             if is_free {
                 let set_attributes = self.functions.set_attributes;
                 set_attributes(self.context, name.as_ptr(), module_version(), API_VERSION);
-                (self.functions.set_options)(self.context, HANDLES_LOADING_ASIDE);
+                (self.functions.set_options)(self.context, HANDLES_ASYNC_LOADING);
             }
             is_free
         }

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::ffi::{ErrorReply, Server};
 use crate::settings::{Options, Settings};
-use crate::watch::{Audience, Ending, Handle, State, Watch};
+use crate::watch::{Audience, Handle, State, StopReason, Watch};
 
 /// What differs between the modules: their names, and where their announcements go.
 pub trait ModuleKind: Sized + Send + 'static {
@@ -83,10 +83,10 @@ pub(crate) fn load<K: ModuleKind>(
     Ok(())
 }
 
-pub(crate) fn end(server: &Server<'_>, ending: Ending) {
+pub(crate) fn end(server: &Server<'_>, stop_reason: StopReason) {
     let module = MODULE.lock().unwrap_or_else(PoisonError::into_inner).take();
     if let Some(Module { _kind, watch, .. }) = module {
-        for (level, line) in watch.end(ending) {
+        for (level, line) in watch.end(stop_reason) {
             server.log(level, &line);
         }
     }

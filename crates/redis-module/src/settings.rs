@@ -33,7 +33,7 @@ pub(crate) struct Settings {
 }
 
 /// A day. Longer times can overflow.
-const MOST_SECONDS: u64 = 86_400;
+const MAX_SECONDS: u64 = 86_400;
 
 impl Options {
     /// `arguments` are pairs of a name and a value; `environment` looks a variable up.
@@ -90,12 +90,12 @@ impl Options {
         None
     }
 
-    /// Reads a whole number of seconds, which is at least `least`.
-    pub fn seconds(&mut self, variable: &str, least: u64, default: u64) -> Duration {
+    /// Reads a whole number of seconds, which is at least `min`.
+    pub fn seconds(&mut self, variable: &str, min: u64, default: u64) -> Duration {
         let parse = |text: &str| match text.parse() {
-            Ok(seconds) if (least..=MOST_SECONDS).contains(&seconds) => Ok(seconds),
+            Ok(seconds) if (min..=MAX_SECONDS).contains(&seconds) => Ok(seconds),
             _ => Err(format!(
-                "expected a whole number of seconds, {least} to {MOST_SECONDS}"
+                "expected a whole number of seconds, {min} to {MAX_SECONDS}"
             )),
         };
         let seconds = self.read(variable, &default.to_string(), parse);

@@ -41,7 +41,7 @@ pub(crate) enum State {
 
 /// Why the module ends.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Ending {
+pub(crate) enum StopReason {
     /// Redis stops, so `down` is sent.
     Shutdown,
     /// Redis goes on.
@@ -91,7 +91,7 @@ struct Mailbox {
     /// The hosts to announce to, if they have changed.
     hosts: Option<Vec<IpAddr>>,
     lines: Vec<LogLine>,
-    ending: Option<Ending>,
+    stop_reason: Option<StopReason>,
 }
 
 impl Watch {
@@ -105,7 +105,7 @@ impl Watch {
 
                 hosts: None,
                 lines: Vec::new(),
-                ending: None,
+                stop_reason: None,
             }),
             wake_socket,
             was_signaled: AtomicBool::new(false),
@@ -160,11 +160,11 @@ impl Watch {
     }
 
     /// Ends the thread.
-    pub(crate) fn end(self, ending: Ending) -> Vec<LogLine> {
+    pub(crate) fn end(self, stop_reason: StopReason) -> Vec<LogLine> {
         for signal in &self.signals {
             signal_hook_registry::unregister(*signal);
         }
-        self.shared.mailbox().ending = Some(ending);
+        self.shared.mailbox().stop_reason = Some(stop_reason);
         self.shared.wake();
         self.thread.join().ok();
         mem::take(&mut self.shared.mailbox().lines)
@@ -230,11 +230,11 @@ impl AnnouncerThread {
         wakeups.set_read_timeout(Some(PERIOD)).ok();
         loop {
             self.update(Instant::now());
-            let ending = self.shared.mailbox().ending;
-            match ending {
+            let stop_reason = self.shared.mailbox().stop_reason;
+            match stop_reason {
                 None => wait(&mut wakeups),
-                Some(Ending::Unload) => return,
-                Some(Ending::Shutdown) => break,
+                Some(StopReason::Unload) => return,
+                Some(StopReason::Shutdown) => break,
             }
         }
         let now = Instant::now();
@@ -355,7 +355,7 @@ mod tests {
 
             hosts: None,
             lines: Vec::new(),
-            ending: None,
+            stop_reason: None,
         };
         let ms = Duration::from_millis;
         let is_serving = |mailbox: &Mailbox, now, signal| {

@@ -69,7 +69,7 @@ pub(crate) enum SidecarError {
     #[error("--health-port: cannot listen on {0}: {1}")]
     HealthPort(SocketAddr, #[source] io::Error),
     #[error("cannot watch the pods: {0}")]
-    Pods(#[from] imqueue_kubernetes::StartError),
+    Pods(#[from] imqueue_kubernetes::PodsError),
     #[error("a task of the sidecar has panicked. This is a bug: please report it")]
     Panicked,
 }

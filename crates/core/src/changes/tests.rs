@@ -96,7 +96,7 @@ fn a_broker_that_went_and_came_back_is_only_renewed() {
 }
 
 #[test]
-fn another_guid_in_the_end_is_an_update_of_the_known_broker() {
+fn another_id_in_the_end_is_an_update_of_the_known_broker() {
     let mut changes = knowing_a_at_one();
     record(&mut changes, &[removed("a", "one"), added("b", "one")]);
     assert_eq!(take(&mut changes), ["a>b@one"]);

@@ -26,7 +26,7 @@ pub(super) struct Endpoints {
     endpoints: Slab<Endpoint>,
     by_address: HashMap<HostPort, usize>,
     by_heartbeat: HashMap<Arc<[u8]>, usize>,
-    /// The endpoints that each guid owns.
+    /// The endpoints that each id owns.
     owned: HashMap<Arc<str>, Vec<usize>>,
 }
 
@@ -78,7 +78,7 @@ impl Endpoints {
         Some(&self.endpoints[key].owner)
     }
 
-    /// If this guid owns another endpoint, shortens the deadline there to `interval` + `alive_check`, since
+    /// If this id owns another endpoint, shortens the deadline there to `interval` + `alive_check`, since
     /// the broker may have moved. Returns whether there is such an endpoint.
     pub(super) fn is_used_elsewhere(&mut self, id: &str, interval: Duration, now: Instant) -> bool {
         let Some(keys) = self.owned.get(id) else {

@@ -38,7 +38,7 @@ fn reading_borrows_what_it_can() {
 }
 
 #[test]
-fn undecodable_bytes_are_replaced_in_name_and_guid_and_reject_an_address() {
+fn undecodable_bytes_are_replaced_in_name_and_id_and_reject_an_address() {
     let datagram = Datagram::parse(b"br\xf6ker\t\xff\tup\t10.0.4.12:6379\t1").unwrap();
     assert_eq!(
         (&*datagram.name, &*datagram.id),

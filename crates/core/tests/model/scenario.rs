@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use imqueue_udp_core::{
-    Change, Changes, Event, Fleet, FleetConfig, IGNORED_AFTER_DOWN, IgnoreReason, Outcome,
-    RemovalReason, Server,
+    Change, Changes, Event, Fleet, FleetConfig, IgnoreReason, Outcome, RemovalReason, Server,
+    TOMBSTONE_TTL,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -144,7 +144,7 @@ impl Model {
         let known = self.brokers.iter().position(|it| it.address == up.address);
         let is_owner = known.is_some_and(|at| self.brokers[at].id == up.id);
         let has_left = |(id, address, at): &(usize, usize, Instant)| {
-            (*id, *address) == (up.id, up.address) && now - *at < IGNORED_AFTER_DOWN
+            (*id, *address) == (up.id, up.address) && now - *at < TOMBSTONE_TTL
         };
         if !self.config.names.is_empty() && !up.is_ours {
             let Some(at) = known.filter(|_| !up.is_down) else {
@@ -165,11 +165,11 @@ impl Model {
             return ignored(IgnoreReason::Late);
         }
         let interval = Duration::from_secs(up.interval.min(86_400));
-        let patience = self
+        let timeout = self
             .config
             .alive_check
             .map(|it| it + interval + SECOND / 1000);
-        let deadline = patience.map(|patience| now + patience);
+        let deadline = timeout.map(|timeout| now + timeout);
         if let Some(at) = known {
             let broker = &mut self.brokers[at];
             let before = std::mem::replace(&mut broker.id, up.id);

@@ -11,7 +11,7 @@ use crate::options::PodsOptions;
 use crate::pod::PodChange;
 
 #[tokio::test(start_paused = true)]
-async fn an_outage_is_followed_by_ever_longer_pauses() {
+async fn an_outage_is_followed_by_exponential_backoff() {
     let mut steps: VecDeque<_> = (0..8).map(|_| Step::List(Err(unreachable()))).collect();
     steps.push_back(Step::List(Ok(&["1"])));
     steps.push_back(Step::Watch(vec![], End::Never));
@@ -36,7 +36,7 @@ async fn an_outage_is_followed_by_ever_longer_pauses() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_short_retry_after_does_not_shorten_the_pauses() {
+async fn a_short_retry_after_does_not_shorten_the_backoff() {
     let steps: VecDeque<_> = (0..5)
         .map(|_| Step::List(Err(status(503, Some(1)))))
         .collect();

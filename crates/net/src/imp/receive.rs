@@ -31,7 +31,7 @@ impl Buffers {
     }
 
     /// Whether the system refuses to receive many datagrams at a time. Only Linux is known to do so.
-    pub(crate) fn one_at_a_time(&self) -> bool {
+    pub(crate) fn is_unbatched(&self) -> bool {
         false
     }
 

@@ -23,7 +23,7 @@ pub(crate) struct Buffers {
     /// The datagrams that were received, with their lengths.
     received: Vec<(Arrival, usize)>,
     /// The system refuses `recvmmsg`, as some security profiles of containers do.
-    one_at_a_time: bool,
+    is_unbatched: bool,
 }
 
 /// How many datagrams one system call receives at most.
@@ -38,13 +38,13 @@ impl Buffers {
         Self {
             bytes: vec![0; BATCH * BUFFER].into_boxed_slice(),
             received: Vec::with_capacity(BATCH),
-            one_at_a_time: false,
+            is_unbatched: false,
         }
     }
 
     /// Whether the system refuses to receive many datagrams at a time.
-    pub(crate) fn one_at_a_time(&self) -> bool {
-        self.one_at_a_time
+    pub(crate) fn is_unbatched(&self) -> bool {
+        self.is_unbatched
     }
 
     /// What was last received.
@@ -56,9 +56,9 @@ impl Buffers {
     fn fill(&mut self, socket: &UdpSocket) -> Result<(), Errno> {
         let socket = socket.as_raw_fd();
         self.received.clear();
-        if !self.one_at_a_time {
+        if !self.is_unbatched {
             match self.receive_many(socket) {
-                Err(Errno::ENOSYS | Errno::EPERM) => self.one_at_a_time = true,
+                Err(Errno::ENOSYS | Errno::EPERM) => self.is_unbatched = true,
                 result => return result,
             }
         }
@@ -138,7 +138,7 @@ impl Receiver {
     /// now, which is so if there was room for more.
     pub(crate) fn receive(&self, socket: &UdpSocket, buffers: &mut Buffers) -> io::Result<bool> {
         buffers.fill(socket)?;
-        Ok(buffers.received.len() < BATCH && !buffers.one_at_a_time)
+        Ok(buffers.received.len() < BATCH && !buffers.is_unbatched)
     }
 }
 
@@ -166,7 +166,7 @@ mod tests {
                     assert_eq!(received.len(), 1);
                     assert_eq!((received[0].0.source, received[0].1), (address, &sent[..]));
                 }
-                assert!(buffers.one_at_a_time());
+                assert!(buffers.is_unbatched());
                 let error = receiver.receive(&socket, &mut buffers).unwrap_err();
                 assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
             });

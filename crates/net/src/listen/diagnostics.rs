@@ -71,7 +71,7 @@ impl Diagnostics {
                 let removed_by = left.removed_by;
                 (now.saturating_duration_since(before) < FLAPPING_WINDOW).then(|| {
                     let text = format!(
-                        "{} keeps leaving and returning. The announcement that last removed it came from \
+                        "{} is flapping: it keeps leaving and returning. The announcement that last removed it came from \
                          {}. If that is not the host of the broker, somebody forges announcements: use a \
                          key file",
                         describe(server),
@@ -114,7 +114,7 @@ impl Diagnostics {
             .map(|it| it.code() == NoticeCode::FleetFound)
     }
 
-    /// Finds a broker by its endpoint, since a forged `down` can have any guid.
+    /// Finds a broker by its endpoint, since a forged `down` can have any id.
     fn left(&mut self, server: &Server) -> Option<&mut Departure> {
         let mut left = self.left.iter_mut();
         left.find(|left| (&left.host, left.port) == (&server.host, server.port))
@@ -345,9 +345,9 @@ mod tests {
         assert!(text.contains("127.0.0.1:9."), "{text}");
     }
 
-    /// A stranger announces its address with a new guid, and then sends `down` with that guid.
+    /// An attacker announces its address with a new id, and then sends `down` with that id.
     #[test]
-    fn reports_a_broker_that_strangers_remove() {
+    fn reports_a_broker_that_attackers_remove() {
         let mut world = World::new();
         world.hear(0, "n z up h:2 99");
         world.hear(0, "n a up h:1 99");

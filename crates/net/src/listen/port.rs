@@ -141,10 +141,13 @@ impl Port {
             let notice = Notice::new(Level::Info, NoticeCode::Listening, text);
             self.state = Some(notice.clone());
             self.notify(now, notice);
-            if self.reader.as_ref().is_some_and(Reader::one_at_a_time) {
+            if self.reader.as_ref().is_some_and(Reader::is_unbatched) {
                 let text = "this system forbids recvmmsg, perhaps by a seccomp profile. To save CPU time, \
                             allow recvmmsg in the seccomp profile";
-                self.notify(now, Notice::new(Level::Warn, NoticeCode::OneAtATime, text));
+                self.notify(
+                    now,
+                    Notice::new(Level::Warn, NoticeCode::RecvmmsgDenied, text),
+                );
             }
         }
         let mut has_changed = false;
@@ -197,7 +200,7 @@ impl Port {
         }
         if let Some(error) = relay_error {
             let text = format!(
-                "cannot pass an announcement on to other processes of this host, at \
+                "cannot relay an announcement to other processes of this host, at \
                  {LOOPBACK_GROUP}:{port}: {error}"
             );
             self.notify(
@@ -243,21 +246,21 @@ impl Port {
         }
     }
 
-    /// Closes the port after an error, and sets when to open it again. The pause grows each time.
+    /// Closes the port after an error, and sets when to open it again. The backoff is exponential.
     fn close(&mut self, error: io::Error) {
         let (now, delay) = (now(), self.backoff.next_delay());
         let port = self.number;
         let notice = match self.reader.take() {
             None => {
                 let text = format!(
-                    "cannot listen on UDP port {port}: {error}. Next try in {delay:?}{}",
+                    "cannot listen on UDP port {port}: {error}. Retrying in {delay:?}{}",
                     owner_hint(port, &error)
                 );
                 Notice::throttled(Level::Error, NoticeCode::BindFailed, text)
             }
             Some(_) => {
                 let text =
-                    format!("cannot receive on UDP port {port}: {error}. Next try in {delay:?}");
+                    format!("cannot receive on UDP port {port}: {error}. Retrying in {delay:?}");
                 Notice::throttled(Level::Warn, NoticeCode::ReceiveFailed, text)
             }
         };
@@ -356,7 +359,7 @@ mod tests {
     /// A port with one listener, in virtual time.
     struct Fixture {
         port: Port,
-        follower: Arc<Subscriber>,
+        subscriber: Arc<Subscriber>,
         _commands: UnboundedSender<PortCommand>,
     }
 
@@ -364,22 +367,22 @@ mod tests {
         async fn new() -> Self {
             let (sender, commands) = mpsc::unbounded_channel();
             let mut port = Port::new(0, false, commands);
-            let follower = Arc::new(Subscriber {
+            let subscriber = Arc::new(Subscriber {
                 inbox: Inbox::new(Arc::new(|| ())),
                 status: Mutex::default(),
             });
-            port.subscribe(ListenerOptions::default(), &follower);
+            port.subscribe(ListenerOptions::default(), &subscriber);
             port.do_due_work().await;
             Self {
                 port,
-                follower,
+                subscriber,
                 _commands: sender,
             }
         }
 
         fn send(&self, datagram: &str) {
             let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-            let port = self.follower.status().address.unwrap().port();
+            let port = self.subscriber.status().address.unwrap().port();
             let bytes = datagram.replace(' ', "\t");
             let to = (Ipv4Addr::LOCALHOST, port);
             socket.send_to(bytes.as_bytes(), to).unwrap();
@@ -389,12 +392,12 @@ mod tests {
         async fn fleet_after(&mut self, ms: u64) -> u64 {
             time::advance(Duration::from_millis(ms)).await;
             self.port.do_due_work().await;
-            let fleet = self.follower.status().stats.fleet;
+            let fleet = self.subscriber.status().stats.fleet;
             fleet.added - fleet.removed
         }
 
         fn codes(&self) -> Vec<&'static str> {
-            let notices = self.follower.inbox.take(|pending| pending.notices.take());
+            let notices = self.subscriber.inbox.take(|pending| pending.notices.take());
             notices.iter().map(|it| it.code().as_str()).collect()
         }
     }
@@ -406,7 +409,7 @@ mod tests {
         assert_eq!(fixture.fleet_after(0).await, 1);
 
         fixture.port.close(io::ErrorKind::NetworkDown.into());
-        assert_eq!(fixture.follower.status().address, None);
+        assert_eq!(fixture.subscriber.status().address, None);
         fixture.port.retry_at += Duration::from_secs(60);
         assert_eq!(fixture.fleet_after(50_000).await, 1);
         // When the port is open again, the broker has one more interval to announce itself.
@@ -431,14 +434,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_port_that_the_system_chose_is_opened_again() {
         let mut fixture = Fixture::new().await;
-        let address = fixture.follower.status().address;
+        let address = fixture.subscriber.status().address;
         fixture.port.close(io::ErrorKind::NetworkDown.into());
         fixture.fleet_after(1000).await;
-        assert_eq!(fixture.follower.status().address, address);
+        assert_eq!(fixture.subscriber.status().address, address);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn pauses_grow_until_the_port_can_be_read() {
+    async fn backs_off_until_the_port_can_be_read() {
         let mut fixture = Fixture::new().await;
         let mut delay = || {
             fixture.port.close(io::ErrorKind::NetworkDown.into());
@@ -456,7 +459,7 @@ mod tests {
     async fn sees_other_processes_on_the_port_within_two_seconds() {
         let mut fixture = Fixture::new().await;
         assert!(!fixture.port.has_neighbors);
-        let port = fixture.follower.status().address.unwrap().port();
+        let port = fixture.subscriber.status().address.unwrap().port();
         let _other = Reader::open(Ipv4Addr::UNSPECIFIED, port).unwrap();
         fixture.fleet_after(20_000).await;
         assert!(fixture.port.has_neighbors);
@@ -494,7 +497,7 @@ mod tests {
             })
         };
         let codes_without_batches = codes(libc::SYS_recvmmsg, libc::EPERM);
-        assert_eq!(codes_without_batches, ["listening", "oneAtATime"]);
+        assert_eq!(codes_without_batches, ["listening", "recvmmsgDenied"]);
         assert_eq!(codes(libc::SYS_recvmmsg, libc::EIO), ["receiveFailed"]);
     }
 }

@@ -90,8 +90,8 @@ impl Reader {
     }
 
     /// Whether the system refuses to receive many datagrams at a time.
-    pub(super) fn one_at_a_time(&self) -> bool {
-        self.buffers.one_at_a_time()
+    pub(super) fn is_unbatched(&self) -> bool {
+        self.buffers.is_unbatched()
     }
 
     /// Opens one more socket for each of these addresses, and closes those of other addresses. Linux
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_gather_as_long_as_there_is_room_for_them() {
+    fn datagrams_coalesce_while_the_buffer_has_capacity() {
         let capacity = 4 * 128 * 512;
         let coalesce = |count: usize, elapsed| coalescing_delay(count * 512, elapsed, capacity);
         // A few heartbeats a second are read one by one.

@@ -112,7 +112,7 @@ impl Relay {
 /// Sending takes much more time than reading. Without limits, a flood would keep the thread from reading.
 #[derive(Debug, Default)]
 struct RateLimiter {
-    /// When the last datagram of the same kind, guid and endpoint passed, by their hash. The hash has a
+    /// When the last datagram of the same kind, id and endpoint passed, by their hash. The hash has a
     /// random key, so that nobody can find two datagrams with the same hash.
     passed: HashMap<u64, Instant>,
     hasher: RandomState,
@@ -122,7 +122,7 @@ struct RateLimiter {
 }
 
 impl RateLimiter {
-    /// An `up` or `down` of the same guid and endpoint passes at most once in this time.
+    /// An `up` or `down` of the same id and endpoint passes at most once in this time.
     const DEDUP_WINDOW: Duration = Duration::from_millis(100);
 
     /// How many of each class may pass in a second, except heartbeats.

@@ -375,7 +375,7 @@ mod tests {
     #[test]
     fn a_new_broker_is_reported_before_others_are_removed() {
         let seen: Arc<Mutex<Vec<String>>> = Arc::default();
-        let follower = Arc::new_cyclic(|me: &Weak<Subscriber>| {
+        let subscriber = Arc::new_cyclic(|me: &Weak<Subscriber>| {
             let (me, seen) = (Weak::clone(me), Arc::clone(&seen));
             subscriber(Arc::new(move || {
                 let changes = me.upgrade().unwrap().inbox.take(|it| it.changes.take());
@@ -389,7 +389,7 @@ mod tests {
         });
         let (mut now, status) = (Instant::now(), PortStatus::default());
         let mut tracker = Tracker::new(ListenerOptions::default());
-        tracker.subscribe(now, &follower, &status, None);
+        tracker.subscribe(now, &subscriber, &status, None);
         for up in ["n a up old:1 1", "n b up new:1 1"] {
             hear(&mut tracker, now, up);
             tracker.finish_reading(now, now, &status);
@@ -409,10 +409,10 @@ mod tests {
         // The event is not reported yet.
         tracker.subscribe(now, &followers[1], &status, None);
         tracker.finish_reading(now, now, &status);
-        for follower in &followers {
-            let changes = follower.inbox.take(|pending| pending.changes.take());
+        for subscriber in &followers {
+            let changes = subscriber.inbox.take(|pending| pending.changes.take());
             assert!(matches!(changes[..], [Change::Added(_)]));
-            assert_eq!(codes(follower), ["fleetFound"]);
+            assert_eq!(codes(subscriber), ["fleetFound"]);
         }
         let third = Arc::new(subscriber(Arc::new(|| ())));
         tracker.subscribe(now, &third, &status, None);
@@ -424,12 +424,12 @@ mod tests {
         let warned = |datagrams: &[&str]| {
             let (now, status) = (Instant::now(), PortStatus::default());
             let mut tracker = Tracker::new(ListenerOptions::default());
-            let follower = Arc::new(subscriber(Arc::new(|| ())));
-            tracker.subscribe(now, &follower, &status, None);
+            let subscriber = Arc::new(subscriber(Arc::new(|| ())));
+            tracker.subscribe(now, &subscriber, &status, None);
             for datagram in datagrams {
                 hear(&mut tracker, now, datagram);
             }
-            codes(&follower).contains(&"longInterval")
+            codes(&subscriber).contains(&"longInterval")
         };
         assert!(!warned(&["n a up h:1 600"]));
         assert!(warned(&["n a up h:1 601"]));

@@ -12,13 +12,13 @@ use crate::common::{QUIET, TestAnnouncer, TestListener, TestPort, UNICAST, recei
 fn sends_three_downs_and_then_nothing() {
     let port = TestPort::reserve();
     let sniffer = port.sniff();
-    let speaker = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
+    let announcer = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
     for _ in 0..3 {
         assert!(receive(&sniffer).contains("\tup\t"));
     }
-    speaker.announcer.stop();
-    speaker.announcer.stop();
-    speaker.notice(NoticeCode::Stopped);
+    announcer.inner.stop();
+    announcer.inner.stop();
+    announcer.notice(NoticeCode::Stopped);
 
     // The notice `stopped` comes after the last `down`, so all datagrams are in the buffer by now. The
     // timeout shows that nothing follows.
@@ -33,27 +33,27 @@ fn sends_three_downs_and_then_nothing() {
     assert_eq!(downs, 3, "{datagrams:?}");
     let last = &datagrams[datagrams.len() - downs..];
     assert!(last.iter().all(is_down), "{datagrams:?}");
-    drop(speaker);
+    drop(announcer);
 }
 
 #[test]
 fn a_stop_is_heard_even_if_the_announcer_is_dropped_right_away() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    let speaker = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
-    follower.expect(&["+a"]);
-    speaker.announcer.stop();
-    drop(speaker);
-    follower.expect(&["-a leaving"]);
+    let mut subscriber = TestListener::listening(port.options());
+    let announcer = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
+    subscriber.expect(&["+a"]);
+    announcer.inner.stop();
+    drop(announcer);
+    subscriber.expect(&["-a leaving"]);
 }
 
 #[test]
 fn a_dropped_announcer_sends_no_down() {
     let port = TestPort::reserve();
     let sniffer = port.sniff();
-    let speaker = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
+    let announcer = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
     assert!(receive(&sniffer).contains("\tup\t"));
-    drop(speaker);
+    drop(announcer);
 
     // Ends when nothing has come for a while.
     sniffer.set_read_timeout(Some(QUIET)).unwrap();
@@ -67,20 +67,20 @@ fn a_dropped_announcer_sends_no_down() {
 #[test]
 fn announces_to_host_names() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    let speaker = TestAnnouncer::start("a", &[format!("localhost:{}", port.number)]);
-    follower.expect(&["+a"]);
-    speaker.notice(NoticeCode::Announced);
-    speaker.stop();
-    follower.expect(&["-a leaving"]);
+    let mut subscriber = TestListener::listening(port.options());
+    let announcer = TestAnnouncer::start("a", &[format!("localhost:{}", port.number)]);
+    subscriber.expect(&["+a"]);
+    announcer.notice(NoticeCode::Announced);
+    announcer.stop();
+    subscriber.expect(&["-a leaving"]);
 }
 
 #[test]
 fn announces_to_host_names_beside_a_busy_listener() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
+    let mut subscriber = TestListener::listening(port.options());
     port.send(UNICAST, up("busy", 1));
-    follower.expect(&["+busy"]);
+    subscriber.expect(&["+busy"]);
 
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -95,7 +95,7 @@ fn announces_to_host_names_beside_a_busy_listener() {
             }
         });
         let _done = OnDrop(&done);
-        while follower.listener.stats().datagrams < 3000 {
+        while subscriber.listener.stats().datagrams < 3000 {
             thread::yield_now();
         }
         let receiver = sender();

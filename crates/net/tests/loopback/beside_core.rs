@@ -13,32 +13,32 @@ use crate::common::{TIMEOUT, TestListener, TestPort, UNICAST, receive, up};
 fn both_hear_everything() {
     let port = TestPort::reserve();
     let core = core(&port, 22);
-    let mut follower = TestListener::listening(port.options());
+    let mut subscriber = TestListener::listening(port.options());
     for number in 1..=50 {
         let datagram = up(&format!("{number}"), number);
         port.send(UNICAST, &datagram);
-        follower.expect(&[&format!("+{number}")]);
+        subscriber.expect(&[&format!("+{number}")]);
         assert_eq!(receive(&core), datagram);
     }
-    let stats = follower.listener.stats();
+    let stats = subscriber.listener.stats();
     assert_eq!((stats.datagrams, stats.relayed), (50, 50));
 }
 
 #[test]
 fn both_hear_everything_soon_after_core_has_started_last() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
+    let mut subscriber = TestListener::listening(port.options());
     let core = core(&port, 20);
     let deadline = Instant::now() + TIMEOUT;
-    while follower.listener.stats().datagrams == 0 {
+    while subscriber.listener.stats().datagrams == 0 {
         assert!(Instant::now() < deadline, "core should have been seen");
         port.send(UNICAST, up("a", 1));
         assert_eq!(receive(&core), up("a", 1));
         thread::sleep(Duration::from_millis(20));
     }
-    follower.expect(&["+a"]);
+    subscriber.expect(&["+a"]);
     port.send(UNICAST, up("b", 2));
-    follower.expect(&["+b"]);
+    subscriber.expect(&["+b"]);
     assert_eq!(receive(&core), up("b", 2));
 }
 
@@ -46,7 +46,7 @@ fn both_hear_everything_soon_after_core_has_started_last() {
 fn without_the_relay_core_keeps_its_share() {
     let port = TestPort::reserve();
     let core = core(&port, 22);
-    let _follower = TestListener::listening(ListenerOptions {
+    let _subscriber = TestListener::listening(ListenerOptions {
         relay: false,
         ..port.options()
     });

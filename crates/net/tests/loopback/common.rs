@@ -101,7 +101,7 @@ pub(crate) fn receive(socket: &UdpSocket) -> String {
 pub(crate) struct TestListener {
     pub(crate) listener: Listener,
     pub(crate) wakes: Wakes,
-    news: Vec<String>,
+    received: Vec<String>,
 }
 
 impl TestListener {
@@ -111,35 +111,35 @@ impl TestListener {
         Self {
             listener,
             wakes,
-            news: Vec::new(),
+            received: Vec::new(),
         }
     }
 
     /// One whose port is bound.
     pub(crate) fn listening(options: ListenerOptions) -> Self {
-        let mut follower = Self::start(options);
-        follower.notice(NoticeCode::Listening);
-        follower
+        let mut subscriber = Self::start(options);
+        subscriber.notice(NoticeCode::Listening);
+        subscriber
     }
 
     /// Waits until the next changes are exactly these: `+id`, `-id reason`, `~id previous`,
     /// `=id`.
     pub(crate) fn expect(&mut self, changes: &[&str]) {
-        while self.news.len() < changes.len() {
+        while self.received.len() < changes.len() {
             self.wakes.wait();
             let batch = self.listener.take();
-            self.news.extend(batch.changes.iter().map(describe));
+            self.received.extend(batch.changes.iter().map(describe));
         }
-        assert_eq!(self.news, changes);
-        self.news.clear();
+        assert_eq!(self.received, changes);
+        self.received.clear();
     }
 
     /// Like [`expect`](Self::expect), but without waiting for changes.
     pub(crate) fn expect_known(&mut self, changes: &[&str]) {
         let batch = self.listener.take();
-        self.news.extend(batch.changes.iter().map(describe));
-        assert_eq!(self.news, changes);
-        self.news.clear();
+        self.received.extend(batch.changes.iter().map(describe));
+        assert_eq!(self.received, changes);
+        self.received.clear();
     }
 
     /// Waits for a notice with that code.
@@ -147,22 +147,22 @@ impl TestListener {
         loop {
             self.wakes.wait();
             let batch = self.listener.take();
-            self.news.extend(batch.changes.iter().map(describe));
+            self.received.extend(batch.changes.iter().map(describe));
             if let Some(notice) = batch.notices.into_iter().find(|it| it.code() == code) {
                 return notice;
             }
         }
     }
 
-    /// Waits until this change is among the news, and forgets the rest. By then, the listeners that started
+    /// Waits until this change is among the received, and forgets the rest. By then, the listeners that started
     /// before this one have got everything up to this change.
     pub(crate) fn until(&mut self, change: &str) {
-        while !self.news.iter().any(|news| news == change) {
+        while !self.received.iter().any(|received| received == change) {
             self.wakes.wait();
             let batch = self.listener.take();
-            self.news.extend(batch.changes.iter().map(describe));
+            self.received.extend(batch.changes.iter().map(describe));
         }
-        self.news.clear();
+        self.received.clear();
     }
 }
 
@@ -177,7 +177,7 @@ fn describe(change: &Change) -> String {
 
 /// An announcer, and the calls of its waker.
 pub(crate) struct TestAnnouncer {
-    pub(crate) announcer: Announcer,
+    pub(crate) inner: Announcer,
     pub(crate) wakes: Wakes,
 }
 
@@ -197,15 +197,15 @@ impl TestAnnouncer {
             key_file: None,
         };
         let wakes = Wakes::default();
-        let announcer = Announcer::start(options, wakes.waker()).unwrap();
-        Self { announcer, wakes }
+        let inner = Announcer::start(options, wakes.waker()).unwrap();
+        Self { inner, wakes }
     }
 
     /// Waits for a notice with that code.
     pub(crate) fn notice(&self, code: NoticeCode) -> Notice {
         loop {
             self.wakes.wait();
-            let mut notices = self.announcer.take().into_iter();
+            let mut notices = self.inner.take().into_iter();
             if let Some(notice) = notices.find(|notice| notice.code() == code) {
                 return notice;
             }
@@ -213,7 +213,7 @@ impl TestAnnouncer {
     }
 
     pub(crate) fn stop(self) {
-        self.announcer.stop();
+        self.inner.stop();
         self.notice(NoticeCode::Stopped);
     }
 }

@@ -14,7 +14,7 @@ use crate::common::{BROADCAST, Stall, TestListener, TestPort, UNICAST, down, sen
 #[test]
 fn a_heartbeat_that_waits_behind_many_others_has_arrived_in_time() {
     let port = TestPort::reserve();
-    let mut followers: Vec<_> = (0..200)
+    let mut subscribers: Vec<_> = (0..200)
         .map(|ms| {
             let fleet = FleetConfig {
                 alive_check: Some(Duration::from_millis(ms)),
@@ -27,21 +27,21 @@ fn a_heartbeat_that_waits_behind_many_others_has_arrived_in_time() {
         })
         .collect();
     port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t0.2");
-    for follower in &mut followers {
-        follower.expect(&["+a"]);
+    for subscriber in &mut subscribers {
+        subscriber.expect(&["+a"]);
     }
 
     let stall = Stall::begin();
     // The smallest receive buffer that is usual has room for them.
-    for stranger in 0..400 {
-        port.send(BROADCAST, down(&format!("stranger-{stranger}"), stranger));
+    for attacker in 0..400 {
+        port.send(BROADCAST, down(&format!("attacker-{attacker}"), attacker));
     }
     port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t60");
     port.send(BROADCAST, up("b", 2));
     thread::sleep(Duration::from_millis(500));
     stall.end();
-    for follower in &mut followers {
-        follower.expect(&["+b"]);
+    for subscriber in &mut subscribers {
+        subscriber.expect(&["+b"]);
     }
 }
 
@@ -121,8 +121,8 @@ fn waits_for_a_port_that_another_program_does_not_share() {
         port,
         ..Default::default()
     };
-    let mut follower = TestListener::start(options.clone());
-    let notice = follower.notice(NoticeCode::BindFailed);
+    let mut subscriber = TestListener::start(options.clone());
+    let notice = subscriber.notice(NoticeCode::BindFailed);
     assert!(
         notice
             .to_string()
@@ -133,35 +133,35 @@ fn waits_for_a_port_that_another_program_does_not_share() {
         notice.to_string().contains(&format!("UDP port {port}")),
         "{notice}"
     );
-    assert_eq!(follower.listener.local_addr(), None);
+    assert_eq!(subscriber.listener.local_addr(), None);
 
     // A later listener gets the notice, too.
     let mut second = TestListener::start(options);
     second.notice(NoticeCode::BindFailed);
 
     drop(exclusive);
-    follower.notice(NoticeCode::Listening);
+    subscriber.notice(NoticeCode::Listening);
     second.notice(NoticeCode::Listening);
     sender()
         .send_to(up("a", 1).as_bytes(), (BROADCAST, port))
         .unwrap();
-    follower.expect(&["+a"]);
+    subscriber.expect(&["+a"]);
 }
 
 #[test]
 fn names_the_sender_of_other_datagrams_once() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    let before = follower.wakes.count();
+    let mut subscriber = TestListener::listening(port.options());
+    let before = subscriber.wakes.count();
     for junk in ["", "junk", "a\tb\tup\tc:1\t"] {
         port.send(BROADCAST, junk);
     }
-    let notice = follower.notice(NoticeCode::Unreadable);
+    let notice = subscriber.notice(NoticeCode::Unreadable);
     port.send(BROADCAST, up("a", 1));
-    follower.expect(&["+a"]);
-    assert!(follower.wakes.count() <= before + 2);
+    subscriber.expect(&["+a"]);
+    assert!(subscriber.wakes.count() <= before + 2);
 
-    let stats = follower.listener.stats();
+    let stats = subscriber.listener.stats();
     assert_eq!(stats.fleet.rejected.iter().sum::<u64>(), 3);
     assert_eq!(stats.rejected_from.unwrap().ip(), UNICAST);
     assert!(notice.to_string().contains("127.0.0.1:"), "{notice}");
@@ -170,9 +170,9 @@ fn names_the_sender_of_other_datagrams_once() {
 #[test]
 fn one_wake_stands_for_many_changes() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
+    let mut subscriber = TestListener::listening(port.options());
     let mut other = TestListener::listening(port.options());
-    let before = follower.wakes.count();
+    let before = subscriber.wakes.count();
     port.send(BROADCAST, up("first", 1));
     for number in 2..=100 {
         port.send(BROADCAST, up("passing", number));
@@ -180,25 +180,25 @@ fn one_wake_stands_for_many_changes() {
     }
     port.send(BROADCAST, up("last", 101));
     other.until("+last");
-    assert_eq!(follower.wakes.count(), before + 1);
-    follower.expect(&["+first", "+last"]);
+    assert_eq!(subscriber.wakes.count(), before + 1);
+    subscriber.expect(&["+first", "+last"]);
 }
 
 #[test]
 fn the_longest_datagram_is_read_whole() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
+    let mut subscriber = TestListener::listening(port.options());
     let mut datagram = up("a", 1) + "\tplain\t";
     datagram.extend(std::iter::repeat_n('x', 65_507 - datagram.len()));
     port.send(UNICAST, &datagram);
-    follower.expect(&["+a"]);
+    subscriber.expect(&["+a"]);
 }
 
 #[test]
 fn joined_datagrams_are_separated() {
     const COUNT: u16 = 40;
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
+    let mut subscriber = TestListener::listening(port.options());
     let socket = UdpSocket::bind((UNICAST, 0)).unwrap();
     let state = UdpSocketState::new(UdpSockRef::from(&socket)).unwrap();
     assert!(
@@ -223,8 +223,8 @@ fn joined_datagrams_are_separated() {
         .unwrap();
 
     let added: Vec<String> = (0..COUNT).map(|n| format!("+{n:02}")).collect();
-    follower.expect(&added.iter().map(String::as_str).collect::<Vec<_>>());
-    assert_eq!(follower.listener.stats().datagrams, COUNT.into());
+    subscriber.expect(&added.iter().map(String::as_str).collect::<Vec<_>>());
+    assert_eq!(subscriber.listener.stats().datagrams, COUNT.into());
 }
 
 #[test]

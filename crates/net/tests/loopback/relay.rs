@@ -11,7 +11,7 @@ use crate::common::{GROUP, QUIET, TIMEOUT, TestListener, TestPort, UNICAST, down
 fn each_unicast_datagram_is_relayed_once() {
     let port = TestPort::reserve();
     let sniffer = port.sniff();
-    let mut follower = TestListener::listening(port.options());
+    let mut subscriber = TestListener::listening(port.options());
     for number in 1..=50 {
         let datagram = up(&format!("{number}"), number);
         port.send(UNICAST, &datagram);
@@ -23,8 +23,8 @@ fn each_unicast_datagram_is_relayed_once() {
     // All copies have come back by now. None of them was relayed again: the next datagram is `last`.
     port.send(GROUP, up("last", 51));
     assert_eq!(receive(&sniffer), up("last", 51));
-    follower.until("+last");
-    let stats = follower.listener.stats();
+    subscriber.until("+last");
+    let stats = subscriber.listener.stats();
     assert_eq!(
         (stats.relayed, stats.relay_echoes, stats.relay_errors),
         (51, 51, 0)
@@ -52,16 +52,16 @@ fn other_traffic_is_not_relayed() {
 #[cfg(target_os = "linux")]
 fn nothing_is_relayed_until_another_socket_listens() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
+    let mut subscriber = TestListener::listening(port.options());
     for number in 1..=50 {
         port.send(UNICAST, up(&format!("{number}"), number));
-        follower.expect(&[&format!("+{number}")]);
+        subscriber.expect(&[&format!("+{number}")]);
     }
-    assert_eq!(follower.listener.stats().relayed, 0);
+    assert_eq!(subscriber.listener.stats().relayed, 0);
 
     let sniffer = port.sniff();
     let deadline = Instant::now() + TIMEOUT;
-    while follower.listener.stats().relayed == 0 {
+    while subscriber.listener.stats().relayed == 0 {
         assert!(Instant::now() < deadline, "another socket listens now");
         port.send(UNICAST, up("1", 1));
         thread::sleep(Duration::from_millis(20));
@@ -73,14 +73,14 @@ fn nothing_is_relayed_until_another_socket_listens() {
 fn the_relay_can_be_turned_off() {
     let port = TestPort::reserve();
     let sniffer = port.sniff();
-    let mut follower = TestListener::listening(ListenerOptions {
+    let mut subscriber = TestListener::listening(ListenerOptions {
         relay: false,
         ..port.options()
     });
     port.send(UNICAST, up("a", 1));
-    follower.expect(&["+a"]);
+    subscriber.expect(&["+a"]);
     port.send(GROUP, up("b", 2));
-    follower.expect(&["+b"]);
+    subscriber.expect(&["+b"]);
     assert_eq!(receive(&sniffer), up("b", 2));
-    assert_eq!(follower.listener.stats().relayed, 0);
+    assert_eq!(subscriber.listener.stats().relayed, 0);
 }
