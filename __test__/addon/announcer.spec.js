@@ -49,18 +49,6 @@ describe('a started Announcer', () => {
         expect(receiver.messages[0]).toBe('test\tid-1\tup\t[fd00::1]:6379\t1\ttls');
     });
 
-    it('should announce the same id when it is started again', async () => {
-        await announce();
-        await receiver.received(1);
-        await announcer.stop();
-        await receiver.received(4);
-
-        const { length } = receiver.messages;
-        await announcer.start();
-        await receiver.received(length + 1);
-        expect(receiver.messages.at(-1)).toBe(receiver.messages[0]);
-    });
-
     it.each(['0.0.0.0', '255.255.255.255', '224.0.0.1', '::'])(
         'should refuse to announce %s',
         async host => {

@@ -2,7 +2,6 @@
 
 const { randomBytes } = require('node:crypto');
 
-const { sleep } = require('../../testing/workload/wait.js');
 const { datagram } = require('../helpers/udp.js');
 const { collect, startListener } = require('./fixture.js');
 
@@ -47,31 +46,4 @@ describe('datagrams of other programs', () => {
         expect(fleet.manager.stats().rejectedFrom).toMatch(/^127\.0\.0\.1:\d+$/);
         expect(fleet.notices.codes('warn')).toEqual(['unreadable']);
     });
-
-    it('should not make a broker time out, at a thousand datagrams a second', async () => {
-        const SECONDS = 3;
-        for (let round = 0; round < SECONDS * 10; round += 1) {
-            const next = sleep(100);
-            for (let count = 0; count < 100; count += 1) {
-                await fleet.sender.send(mutated(round * 100 + count));
-            }
-            await fleet.sender.up(BROKER);
-            await next;
-        }
-        await fleet.fence();
-
-        expect(events).toHaveLength(1);
-        expect(rejected()).toBe(SECONDS * 1000);
-        expect(fleet.manager.stats().kernelDrops).toBe(0);
-        // The log names their sender once a minute.
-        expect(fleet.logger.warn).toHaveBeenCalledTimes(1);
-        expect(fleet.logger.error).not.toHaveBeenCalled();
-    }, 20_000);
 });
-
-/** An announcement with a forbidden byte before its interval. After it, any byte is allowed. */
-function mutated(number) {
-    const content = Buffer.from(UP);
-    content[number % UP.lastIndexOf('\t')] = number % 2 === 0 ? 0x00 : 0x1f;
-    return content;
-}

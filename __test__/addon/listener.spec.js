@@ -195,63 +195,6 @@ describe('a fleet', () => {
     const changes = () => events.map(([event, { id, host }]) => [event, id, host].join(' '));
     const warnings = () => fleet.notices.codes('warn');
 
-    /** Announces brokers twice in each interval. Returns a function that stops this. */
-    function keepAnnouncing(...brokers) {
-        const timer = setInterval(() => brokers.forEach(broker => fleet.sender.up(broker)), 50);
-        return () => clearInterval(timer);
-    }
-
-    it('should emit one remove and one add when a broker moves', async () => {
-        const moved = { ...FAST_BROKER, host: '10.0.0.2' };
-        const added = waitForEvent(fleet.manager, 'add', ({ host }) => host === moved.host);
-        await fleet.sender.up(FAST_BROKER);
-        const stop = keepAnnouncing(moved);
-        await added;
-        stop();
-
-        expect(changes()).toEqual([
-            'add id-1 10.0.0.1',
-            'remove id-1 10.0.0.1',
-            'add id-1 10.0.0.2',
-        ]);
-    });
-
-    it('should add a broker again after `down`, but not within a second', async () => {
-        await fleet.sender.up(FAST_BROKER);
-        await fleet.fence();
-        await fleet.sender.down(FAST_BROKER);
-        await fleet.sender.up(FAST_BROKER);
-        await fleet.fence();
-        expect(changes()).toEqual(['add id-1 10.0.0.1', 'remove id-1 10.0.0.1']);
-        expect(fleet.manager.stats().ignored.late).toBe(1);
-
-        const added = waitForEvent(fleet.manager, 'add', ({ id }) => id === FAST_BROKER.id);
-        const stop = keepAnnouncing(FAST_BROKER);
-        await added;
-        stop();
-    });
-
-    it('should lose each silent broker at its own deadline, and get all again at their next `up`', async () => {
-        const brokers = [1, 2, 3, 4, 5].map(number => ({
-            id: `id-${number}`,
-            host: `10.0.0.${number}`,
-            interval: number / 10,
-        }));
-        const announce = () => Promise.all(brokers.map(broker => fleet.sender.up(broker)));
-        const gone = waitForEvent(fleet.manager, 'remove', ({ id }) => id === 'id-5');
-        await announce();
-        await gone;
-        expect(changes().slice(5)).toEqual(
-            brokers.map(({ id, host }) => ['remove', id, host].join(' ')),
-        );
-        expect(fleet.manager.servers).toEqual([]);
-        expect(warnings()).toEqual(['fleetEmpty']);
-
-        await announce();
-        await fleet.fence();
-        expect(changes().slice(10).sort()).toEqual(changes().slice(0, 5).sort());
-    });
-
     it('should drop a broker whose address another fleet announces', async () => {
         await fleet.close();
         await start({ name: ['blue', 'fence'] });

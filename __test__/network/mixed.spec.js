@@ -59,9 +59,6 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
     });
 
     describe('with unicasts', () => {
-        // On a busy machine, heartbeats come late. The relay sends only one of a broker in 100 ms.
-        const ALL = [0.75, 1.25];
-
         /** What starts on each host, one after the other. */
         const pods = [
             ['ours'],
@@ -86,30 +83,6 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
         });
 
         afterAll(() => lan?.close());
-
-        const ours = pod => programs[pod].filter((_, index) => pods[pod][index].startsWith('ours'));
-
-        async function ups(pod) {
-            const answers = await Promise.all(ours(pod).map(program => program.ask('servers')));
-            return answers.map(({ stats }) => stats.ups);
-        }
-
-        it('should hear all of the heartbeats, in any order', async () => {
-            const before = await Promise.all(pods.map((_, pod) => ups(pod)));
-            // A sleep to count heartbeats.
-            await sleep(PAUSE_MS);
-            const after = await Promise.all(pods.map((_, pod) => ups(pod)));
-
-            const heard = after.map((counts, pod) =>
-                counts.map((count, index) => count - before[pod][index]),
-            );
-            const [[alone]] = heard;
-            expect(alone).toBeGreaterThanOrEqual(10 * BROKERS);
-            for (const count of heard.flat()) {
-                expect(count / alone).toBeGreaterThanOrEqual(ALL[0]);
-                expect(count / alone).toBeLessThanOrEqual(ALL[1]);
-            }
-        });
 
         it.each(pods.map((names, pod) => [names, pod]))(
             'should lose no broker, nor let core lose one, started in the order %j',

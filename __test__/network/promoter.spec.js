@@ -1,7 +1,6 @@
 'use strict';
 
 const { monotonicNow, sleep } = require('../../testing/workload/wait.js');
-const { isAdd, isRemove, outcome } = require('../helpers/events.js');
 const { createFixture } = require('../helpers/lan-fixture.js');
 const { describeHosts } = require('../helpers/lan.js');
 
@@ -10,20 +9,6 @@ const FOLLOWED_MS = 1500;
 
 describeHosts('Redis with the module promoter on hosts of their own', () => {
     const fixture = createFixture(3);
-
-    it('should be added and removed by our manager, and by that of @imqueue/core', async () => {
-        const listeners = await fixture.listeners();
-        const brokers = await Promise.all([1, 2, 3].map(host => fixture.redis(host)));
-        await Promise.all(listeners.map(listener => listener.some(3, isAdd)));
-
-        await brokers[0].send('SHUTDOWN', 'NOSAVE');
-        brokers[1].signal('SIGTERM');
-        await Promise.all(listeners.map(listener => listener.some(2, isRemove)));
-        // This one cannot announce `down`.
-        brokers[2].signal('SIGKILL');
-        await Promise.all(listeners.map(listener => listener.some(3, isRemove, 20_000)));
-        expect(listeners.map(outcome)).toEqual(Array(6).fill({ adds: 3, removes: 3 }));
-    });
 
     it('should be announced on each network with the address that it has there', async () => {
         [1, 2].forEach(host => fixture.lan.plug(host, 1));

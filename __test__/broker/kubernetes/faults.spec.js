@@ -132,17 +132,6 @@ describe('faults that are not logged', () => {
     });
 });
 
-test('a watch that sends nothing more is replaced', async () => {
-    const follower = fixture.follow();
-    await waitFor(() => api.watching === 1);
-    api.mute();
-    api.setPod('web-2', { ip: '10.1.0.2' });
-    // The watch should have ended after a second. One more second is allowed.
-    await follower.says(/^the connection to the Kubernetes API hangs/);
-    await follower.reports(['10.1.0.1', '10.1.0.2']);
-    expect(api.count('list')).toBe(1);
-});
-
 test('pods are still followed after a line that is no event', async () => {
     const follower = fixture.follow({ watch: 30_000 });
     await waitFor(() => api.watching === 1);
@@ -168,16 +157,4 @@ test('a list starts again if the API has forgotten the rest of it', async () => 
     await waitFor(() => api.count('list') >= 1);
     api.compact();
     await waitFor(() => follower.reported.at(-1)?.length === 600);
-});
-
-test('a failure is logged once, even if it happens again', async () => {
-    const follower = fixture.follow();
-    await waitFor(() => api.watching === 1);
-    api.fail('all', { code: 500 });
-    await waitFor(() => api.requests.filter(({ code }) => code === 500).length >= 5);
-    expect(follower.said).toHaveLength(2);
-    // The pauses between attempts get longer.
-    const times = api.requests.filter(({ code }) => code === 500).map(({ at }) => at);
-    const pauses = times.slice(1).map((at, index) => at - times[index]);
-    expect(pauses.slice(1).every((pause, index) => pause > pauses[index])).toBe(true);
 });

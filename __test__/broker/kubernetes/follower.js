@@ -4,7 +4,6 @@ const { execFileSync } = require('node:child_process');
 const { join } = require('node:path');
 
 const { TEST_OPTIONS } = require('../../../scripts/build-broker.js');
-const { monotonicNow } = require('../../../testing/workload/wait.js');
 const { Program } = require('../../helpers/program.js');
 const { ROOT } = require('../../helpers/run-node.js');
 
@@ -79,7 +78,7 @@ class Follower {
             .map(({ level, message }) => `${level}: ${message}`);
     }
 
-    /** Waits until the last reported list has exactly these addresses. Resolves with the time. */
+    /** Waits until the last reported list has exactly these addresses. */
     async reports(addresses, deadline) {
         const wanted = JSON.stringify(addresses);
         await this.#program.line(
@@ -89,7 +88,6 @@ class Follower {
                 line === this.#program.lines.findLast(isChange),
             deadline,
         );
-        return monotonicNow();
     }
 
     /** Resolves with the first line of its log that matches. */

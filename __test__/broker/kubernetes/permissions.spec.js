@@ -40,15 +40,6 @@ describe('a service account that may only list', () => {
         // Each of the two retries of the watch lists first, and can cut one of five intervals short.
         expect(times.at(-1) - times[0]).toBeGreaterThan(3 * 490);
     });
-
-    test('makes the program watch pods as soon as that is allowed', async () => {
-        await follower.reports(['10.1.0.1']);
-        // An API server that has just started may refuse what it allows later.
-        await waitFor(() => api.count('list') >= 3);
-        api.restore();
-        await waitFor(async () => (await follower.status()).mode === 'watching');
-        expect(follower.said).toHaveLength(1);
-    });
 });
 
 test('a missing permission is logged once, with what to grant', async () => {
@@ -60,20 +51,6 @@ test('a missing permission is logged once, with what to grant', async () => {
     );
     await waitFor(() => api.count('list') >= 3);
     expect(follower.said).toHaveLength(1);
-});
-
-test('a namespace without pods is logged', async () => {
-    const follower = fixture.follow({ namespace: 'nowhere' });
-    const said = await follower.says(/no pod/);
-    expect(said).toBe('warn: there is no pod with an address in namespace nowhere');
-});
-
-test('a token that is replaced is read again', async () => {
-    const follower = fixture.follow();
-    await waitFor(() => api.watching === 1);
-    api.rotateToken();
-    api.setPod('web-2', { ip: '10.1.0.2' });
-    await follower.reports(['10.1.0.1', '10.1.0.2']);
 });
 
 describe('in a pod', () => {

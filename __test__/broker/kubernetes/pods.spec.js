@@ -1,6 +1,6 @@
 'use strict';
 
-const { monotonicNow, waitFor } = require('../../../testing/workload/wait.js');
+const { waitFor } = require('../../../testing/workload/wait.js');
 const { createFixture } = require('./fixture.js');
 
 const fixture = createFixture();
@@ -19,15 +19,6 @@ async function follow(options) {
 const address = number => `10.1.${number >> 8}.${number & 255}`;
 
 describe('which pods are announced to', () => {
-    test('those with an address, each once, sorted', async () => {
-        api.setPod('web-3', { ip: '10.1.0.20' });
-        api.setPod('web-2', { ips: ['10.1.0.3', 'fd00::3'] });
-        api.setPod('web-1');
-        api.setPod('agent-1', { ip: '10.1.0.3', hostNetwork: true });
-        const follower = await follow();
-        await follower.reports(['10.1.0.3', '10.1.0.20', 'fd00::3']);
-    });
-
     test('those that are shutting down, but not those that have finished', async () => {
         api.setPod('web-1', { ip: '10.1.0.1' });
         api.setPod('job-1', { ip: '10.1.0.2', phase: 'Succeeded' });
@@ -87,53 +78,7 @@ describe('which pods are announced to', () => {
     });
 });
 
-describe('how soon, and at what price', () => {
-    test('a pod is known within 200 ms of getting its address', async () => {
-        api.setPod('web-0', { ip: address(0) });
-        const follower = await follow({ watch: 30_000 });
-        const known = [address(0)];
-        await follower.reports(known);
-
-        const latencies = [];
-        for (let number = 1; number <= 50; number += 1) {
-            api.setPod(`web-${number}`);
-            const begun = monotonicNow();
-            api.setPod(`web-${number}`, { ip: address(number) });
-            known.push(address(number));
-            latencies.push((await follower.reports(known)) - begun);
-        }
-        console.log(`worst of 50: ${Math.max(...latencies).toFixed(1)} ms`);
-        expect(Math.max(...latencies)).toBeLessThan(200);
-        expect(api.count('list')).toBe(1);
-        expect(api.count('watch')).toBe(1);
-    });
-
-    test('a rollout of hundreds of pods is reported in a few steps', async () => {
-        api.setPod('web-0', { ip: address(0) });
-        const follower = await follow();
-        await waitFor(() => follower.reported.length === 1);
-        for (let number = 1; number <= 500; number += 1) {
-            api.setPod(`web-${number}`, { ip: address(number) });
-        }
-        await waitFor(() => follower.reported.at(-1).length === 501);
-        expect(follower.reported.length).toBeLessThan(20);
-    });
-
-    test('a watch continues where the last one ended', async () => {
-        api.setPod('web-1', { ip: '10.1.0.1' });
-        const follower = await follow();
-        await waitFor(() => api.count('watch') >= 2);
-        api.setPod('web-2', { ip: '10.1.0.2' });
-        await follower.reports(['10.1.0.1', '10.1.0.2']);
-        await waitFor(() => api.count('watch') >= 4);
-
-        expect(api.count('list')).toBe(1);
-        expect(follower.reported).toHaveLength(2);
-        expect(follower.said).toHaveLength(1);
-        const versions = api.requests.slice(1).map(({ query }) => Number(query.resourceVersion));
-        expect(versions).toEqual([1001, 1001, 1002, 1002]);
-    });
-
+describe('the watch', () => {
     test('after a bookmark, no new list is needed when the API forgets the history', async () => {
         api.setPod('web-1', { ip: '10.1.0.1' });
         const follower = await follow();

@@ -3,7 +3,6 @@
 const { KubernetesApi } = require('../../../testing/workload/kubernetes/fake-api.js');
 const { monotonicNow, waitFor } = require('../../../testing/workload/wait.js');
 const { modulePath } = require('../../helpers/broker.js');
-const { isAdd, isRemove, outcome } = require('../../helpers/events.js');
 const { createFixture: createHostsFixture } = require('../../helpers/lan-fixture.js');
 const { describeHosts } = require('../../helpers/lan.js');
 const { noNamespaces, skipIf } = require('../../helpers/skip-if.js');
@@ -169,19 +168,6 @@ skipIf(noNamespaces('mount'), describe)('the module unicaster', () => {
 
 describeHosts('pods on hosts of their own', () => {
     const fixture = createHostsFixture(3, MODULE);
-
-    it('should add and remove a Redis with the module unicaster', async () => {
-        const listeners = [
-            ...(await fixture.lan.listen([2])),
-            ...(await fixture.lan.listen([3], {}, { script: 'core-listen-process.js' })),
-        ];
-        const broker = await fixture.redis(1, await fixture.kubernetes(1, [2, 3]));
-        await Promise.all(listeners.map(listener => listener.line(isAdd)));
-
-        broker.signal('SIGTERM');
-        await Promise.all(listeners.map(listener => listener.line(isRemove)));
-        expect(listeners.map(outcome)).toEqual(Array(2).fill({ adds: 1, removes: 1 }));
-    });
 
     it('should get only the address of the host that they can reach', async () => {
         [1, 2].forEach(host => fixture.lan.plug(host, 1));

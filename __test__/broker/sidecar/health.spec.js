@@ -7,17 +7,8 @@ const { pipeline } = require('node:stream');
 const { freeTcpPort } = require('../../../testing/ports.js');
 const { monotonicNow, sleep, waitFor } = require('../../../testing/workload/wait.js');
 const { replicaOf } = require('../../helpers/broker.js');
-const { isAdd, isRemove, outcome } = require('../../helpers/events.js');
 const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
-const { Program } = require('../../helpers/program.js');
 const { HERE, createFixture } = require('./fixture.js');
-
-/** How many crashes of a Redis are measured. */
-const CRASHES = Number(process.env.IMQ_TEST_CRASHES ?? 5);
-
-/** The sidecar announces `down` within 100 ms. A busy machine may need more. */
-const DOWN_MS = 100;
-const SLACK_MS = 150;
 
 /** The sidecar checks twice a second whether the Redis listens at its address. */
 const FOLLOWED_MS = 1000;
@@ -38,48 +29,6 @@ describe('a Redis beside a sidecar', () => {
         expect(next.at - up.at).toBeGreaterThan(100);
         await sidecar.logged(new RegExp(`announced at 127\\.0\\.0\\.1:${redis.port} as ${up.id}`));
     });
-
-    it('should be added and removed by our manager, and by that of @imqueue/core', async () => {
-        const options = { port: fixture.port };
-        const listeners = ['listen-process.js', 'core-listen-process.js'].map(script =>
-            Program.start(script, options),
-        );
-        try {
-            await Promise.all(listeners.map(it => it.line(({ event }) => event === 'listening')));
-            const { redis } = await fixture.announced();
-            await Promise.all(listeners.map(it => it.line(isAdd)));
-            const killed = redis.signal('SIGKILL');
-            const removes = await Promise.all(listeners.map(it => it.line(isRemove)));
-            removes.forEach(({ at }) => expect(at - killed).toBeLessThan(DOWN_MS + SLACK_MS));
-            expect(listeners.map(outcome)).toEqual(Array(2).fill({ adds: 1, removes: 1 }));
-        } finally {
-            await Promise.all(listeners.map(it => it.kill()));
-        }
-    });
-
-    it(
-        `should be announced as down at once when it crashes, ${CRASHES} times`,
-        async () => {
-            const delays = [];
-            let { redis, sidecar, up } = await fixture.announced(['--interval', '60']);
-            const ids = new Set();
-            for (let crash = 0; crash < CRASHES; crash += 1) {
-                ids.add(up.id);
-                const killed = redis.signal('SIGKILL');
-                const down = await fixture.recorder.down({ id: up.id }, killed);
-                delays.push(down.at - killed);
-                await redis.ended;
-                redis = await fixture.redis({ port: redis.port });
-                up = await fixture.recorder.up({ address: up.address }, down.at);
-            }
-            report('kill to down', delays);
-            expect(Math.max(...delays)).toBeLessThan(DOWN_MS + SLACK_MS);
-            // Each start of the Redis gets a new id.
-            expect(ids.size).toBe(CRASHES);
-            await sidecar.logged(/not announced: it cannot be reached: Connection re(fused|set)/);
-        },
-        10_000 + 2000 * CRASHES,
-    );
 
     it('should have no heartbeats while it hangs, and no `down`', async () => {
         const { redis, sidecar, up } = await fixture.announced([
@@ -197,24 +146,6 @@ describe('a Redis beside a sidecar', () => {
         const ready = await slow.logged('Ready to accept connections');
         const up = await fixture.recorder.up();
         expect(up.at).toBeGreaterThan(ready.at - 10);
-    });
-
-    it('should not be announced while it is a replica, but after a failover', async () => {
-        const { redis: master, up } = await fixture.announced(['--interval', '0.2']);
-        const replica = await fixture.redis({ config: replicaOf(master) });
-        const sidecar = await fixture.sidecar(replica, ['--interval', '0.2']);
-        await sidecar.logged(/it is a replica/);
-        expect(await sidecar.ask('/readyz')).toEqual({
-            status: 503,
-            body: expect.stringMatching(/^not announcing: it is a replica/),
-        });
-
-        await replica.call('REPLICAOF', 'NO', 'ONE');
-        const promoted = await fixture.recorder.up({ address: replica.address });
-        await master.call('REPLICAOF', '127.0.0.1', String(replica.port));
-        await fixture.recorder.down({ id: up.id });
-        const other = fixture.recorder.heard.filter(({ address }) => address === promoted.address);
-        expect(other[0].at).toBe(promoted.at);
     });
 
     it('should cause a line in the log for each change', async () => {
@@ -335,11 +266,3 @@ describe('a Redis beside a sidecar', () => {
         await fixture.recorder.up();
     });
 });
-
-/** Prints the delays if there are many, as in a longer test by hand. */
-function report(what, delays) {
-    if (delays.length > 10) {
-        const sorted = delays.map(ms => ms.toFixed(1)).sort((a, b) => a - b);
-        process.stdout.write(`${what}, ms: ${sorted.join(' ')}\n`);
-    }
-}

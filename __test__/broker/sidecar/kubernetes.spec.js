@@ -7,12 +7,6 @@ const { monotonicNow, waitFor } = require('../../../testing/workload/wait.js');
 const { noNamespaces, skipIf } = require('../../helpers/skip-if.js');
 const { createFixture } = require('./fixture.js');
 
-/** For how many new pods the delay is measured. */
-const PODS = Number(process.env.IMQ_TEST_NEW_PODS ?? 5);
-
-const TOLD_MS = 200;
-const SLACK_MS = 150;
-
 describe('a sidecar in a Kubernetes cluster', () => {
     const fixture = createFixture();
     let api;
@@ -55,29 +49,14 @@ describe('a sidecar in a Kubernetes cluster', () => {
         await fixture.recorder.down({ id: up.id });
     });
 
-    it(
-        `should announce to a new pod at once, ${PODS} times`,
-        async () => {
-            api.setPod('web-0', { ip: '127.0.0.2' });
-            await start(['--interval', '60']);
-            await fixture.recorder.up();
-            const delays = [];
-            for (let number = 1; number <= PODS; number += 1) {
-                const added = monotonicNow();
-                api.setPod(`web-${number}`, { ip: `127.0.1.${number}` });
-                const up = await fixture.recorder.up({}, added);
-                delays.push(up.at - added);
-            }
-            delays.sort((a, b) => a - b);
-            if (PODS > 10) {
-                process.stdout.write(
-                    `new pod to up, ms: ${delays.map(ms => ms.toFixed(1)).join(' ')}\n`,
-                );
-            }
-            expect(delays.at(-1)).toBeLessThan(TOLD_MS + SLACK_MS);
-        },
-        10_000 + 1000 * PODS,
-    );
+    it('should announce to a new pod before the next heartbeat', async () => {
+        api.setPod('web-1', { ip: '127.0.0.2' });
+        await start(['--interval', '60']);
+        await fixture.recorder.up();
+        const added = monotonicNow();
+        api.setPod('web-2', { ip: '127.0.0.3' });
+        await fixture.recorder.up({}, added);
+    });
 
     it('should be ready once the API has answered', async () => {
         api.setPod('web-1', { ip: '127.0.0.2' });

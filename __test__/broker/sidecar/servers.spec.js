@@ -14,6 +14,7 @@ describeServers('a sidecar', server => {
         const killed = redis.signal('SIGKILL');
         const down = await fixture.recorder.down({ id: up.id });
         expect(down.at - killed).toBeLessThan(250);
+        await sidecar.logged(/not announced: it cannot be reached: Connection re(fused|set)/);
         await redis.ended;
         await fixture.redis({ port: redis.port, server });
         const next = await fixture.recorder.up({ address: up.address }, down.at);
@@ -32,6 +33,11 @@ describeServers('a sidecar', server => {
         const replica = await fixture.redis({ config: replicaOf(master), server });
         const sidecar = await fixture.sidecar(replica, ['--interval', '0.2']);
         await sidecar.logged(/it is a replica/);
+        expect(await sidecar.ask('/readyz')).toEqual({
+            status: 503,
+            body: expect.stringMatching(/^not announcing: it is a replica/),
+        });
+        expect(fixture.recorder.heard.map(({ address }) => address)).not.toContain(replica.address);
         await replica.call('REPLICAOF', 'NO', 'ONE');
         await fixture.recorder.up({ address: replica.address });
         await master.call('REPLICAOF', '127.0.0.1', String(replica.port));

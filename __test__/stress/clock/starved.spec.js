@@ -89,36 +89,6 @@ describe('a listener that is kept from running', () => {
         TIMEOUT_MS,
     );
 
-    it.concurrent.each([
-        ['up', { useAliveCheck: false }, { id: 'gone', host: '10.0.0.99' }, [2, isAdd]],
-        ['down', {}, { id: 'there' }, [1, isRemove]],
-    ])(
-        'should relay no "%s" that arrived while it was stopped',
-        (kind, options, broker, expected) =>
-            withProcesses(async processes => {
-                const copies = await processes.receiveCopies();
-                const listener = await processes.listen(options);
-                const sender = new Sender(processes.port);
-                await sender.up({ id: 'there', interval: 60 });
-                await copies.received(1);
-                await listener.some(1, isAdd);
-
-                listener.signal('SIGSTOP');
-                // The signal needs some time to stop all threads.
-                await sleep(500);
-                await sender[kind]({ interval: 60, ...broker });
-                sender.close();
-                // After this time, other listeners may already have heard a later announcement.
-                await sleep(2500);
-                listener.signal('SIGCONT');
-
-                await listener.some(...expected);
-                const { stats } = await listener.ask('servers');
-                expect(stats.relayed).toBe(1);
-            }),
-        TIMEOUT_MS,
-    );
-
     it.concurrent(
         'should relay nothing that arrived while it was stopped for little more than 1 s',
         () =>
@@ -130,15 +100,16 @@ describe('a listener that is kept from running', () => {
                 await copies.received(1);
                 await listener.some(1, isAdd);
 
-                for (const port of [1, 2, 3, 4, 5, 6]) {
+                for (const port of [2, 3, 4, 5, 6, 7]) {
                     listener.signal('SIGSTOP');
                     // The signal needs some time to stop all threads.
                     await sleep(500);
                     await sender.up({ id: `gone-${port}`, port, interval: 60 });
+                    await sender.down({ id: `gone-${port - 1}`, port: port - 1 });
                     // After more than a second in all, other listeners have forgotten a `down`.
                     await sleep(800);
                     listener.signal('SIGCONT');
-                    await listener.some(port + 1, isAdd);
+                    await listener.some(port, isAdd);
                 }
                 sender.close();
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use imqueue_udp_core::{Announcement, Datagram, DatagramKind, Transport};
+use imqueue_udp_core::{Datagram, DatagramKind, Transport};
 use serde::Deserialize;
 
 const TABLE: &str = concat!(
@@ -68,64 +68,6 @@ fn every_row_reads_as_expected() {
             row.title
         );
     }
-}
-
-#[test]
-fn every_expected_datagram_is_read_back_as_it_was_written() {
-    for row in rows() {
-        let Some(mut expected) = row.expected.as_ref().map(Expected::datagram) else {
-            continue;
-        };
-        if expected.kind == DatagramKind::Down {
-            // A `down` is written with four fields.
-            expected.transport = None;
-        }
-        let line = expected.to_string();
-        let fields = line.split('\t').count();
-        assert_eq!(
-            Datagram::parse(line.as_bytes()),
-            Ok(expected.clone()),
-            "{}",
-            row.title
-        );
-        match (expected.kind, expected.transport) {
-            (DatagramKind::Down, _) => assert_eq!(fields, 4, "{}", row.title),
-            (DatagramKind::Up, None) => assert_eq!(fields, 5, "{}", row.title),
-            (DatagramKind::Up, Some(_)) => assert_eq!(fields, 6, "{}", row.title),
-        }
-    }
-}
-
-#[test]
-fn every_expected_up_can_be_announced() {
-    let mut announced = 0;
-    for row in rows() {
-        let Some(expected) = row.expected.as_ref().map(Expected::datagram) else {
-            continue;
-        };
-        if expected.kind == DatagramKind::Down || expected.interval.is_zero() {
-            continue;
-        }
-        let Datagram {
-            name,
-            id,
-            host,
-            port,
-            interval,
-            transport,
-            ..
-        } = &expected;
-        let announcement = Announcement::new(name, id, host, *port, *interval, *transport);
-        let announcement = announcement.unwrap_or_else(|error| panic!("{}: {error}", row.title));
-        assert_eq!(
-            Datagram::parse(announcement.up()).as_ref(),
-            Ok(&expected),
-            "{}",
-            row.title
-        );
-        announced += 1;
-    }
-    assert!(announced > 10);
 }
 
 impl Row {

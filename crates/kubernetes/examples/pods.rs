@@ -20,7 +20,6 @@ struct Arguments {
     selector: Option<String>,
     refresh: Option<u64>,
     timeout: Option<u64>,
-    max_age: Option<u64>,
     watch: Option<u64>,
     /// The URL of the API. Without it, the program finds the API as in a pod.
     url: Option<String>,
@@ -94,7 +93,7 @@ impl From<Arguments> for PodsOptions {
             selector: arguments.selector,
             refresh: or(arguments.refresh, defaults.refresh),
             timeout: or(arguments.timeout, defaults.timeout),
-            max_age: arguments.max_age.map(Duration::from_millis),
+            max_age: defaults.max_age,
             watch: or(arguments.watch, defaults.watch),
             server: arguments.url.map(|url| ApiServer {
                 url,

@@ -136,17 +136,9 @@ class KubernetesApi {
      * @param {string} verb
      * @param {object} error
      * @param {number} error.code
-     * @param {string} [error.message]
-     * @param {number} [error.retryAfter] - seconds, for the header
-     * @param {number} [error.times] - how many requests fail; by default all until `restore`
      */
-    fail(verb, { code, message = 'on request', reason = 'Unknown', retryAfter, times = Infinity }) {
-        this.#break(verb, times, response => {
-            if (retryAfter !== undefined) {
-                response.setHeader('Retry-After', retryAfter);
-            }
-            refuse(response, code, reason, message);
-        });
+    fail(verb, { code }) {
+        this.#break(verb, Infinity, response => refuse(response, code, 'Unknown', 'on request'));
     }
 
     /** Answers that the service account has no permission. */
@@ -205,19 +197,9 @@ class KubernetesApi {
         }
     }
 
-    /** Sends open watches the current version, from which the next watch can continue. */
-    bookmark() {
-        this.#watches.forEach(watch => watch.bookmark());
-    }
-
     /** Breaks the connections of open watches. */
     cut() {
         this.#watches.forEach(watch => watch.cut());
-    }
-
-    /** Sends nothing more to open watches, and does not end them. */
-    mute() {
-        this.#watches.forEach(watch => watch.mute());
     }
 
     /** Sends a line to open watches that is no event. */

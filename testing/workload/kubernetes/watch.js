@@ -8,7 +8,6 @@ const TIMEOUT_S = 1800;
 /** An open watch of a client. */
 class Watch {
     #bookmarks;
-    #muted = false;
     #response;
     #store;
 
@@ -37,7 +36,7 @@ class Watch {
         });
     }
 
-    bookmark() {
+    #bookmark() {
         if (this.#bookmarks) {
             const metadata = { resourceVersion: this.#store.version, creationTimestamp: null };
             const object = {
@@ -61,26 +60,20 @@ class Watch {
         this.#response.socket.destroy();
     }
 
-    mute() {
-        this.#muted = true;
-    }
-
     write(text) {
         this.#response.write(text);
     }
 
     #send(event) {
-        if (event && !this.#muted && !this.#response.writableEnded) {
+        if (event && !this.#response.writableEnded) {
             this.write(`${JSON.stringify(event)}\n`);
         }
     }
 
     /** Sends a bookmark before the end, as the API server does. */
     #end() {
-        if (!this.#muted) {
-            this.bookmark();
-            this.#response.end();
-        }
+        this.#bookmark();
+        this.#response.end();
     }
 }
 

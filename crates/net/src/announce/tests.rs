@@ -79,6 +79,8 @@ async fn sends_up_at_once_and_every_interval_and_down_three_times() {
     assert_eq!(kinds(&listener), ["up"; 3]);
 
     commands.send(AnnouncerCommand::Stop(None)).unwrap();
+    // A second stop changes nothing.
+    commands.send(AnnouncerCommand::Stop(None)).unwrap();
     commands.closed().await;
     assert_eq!(kinds(&listener), ["down"; 3]);
     assert_eq!(notices(&shared), ["stopped"]);

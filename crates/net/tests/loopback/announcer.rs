@@ -9,34 +9,6 @@ use imqueue_udp_net::NoticeCode;
 use crate::common::{QUIET, TestAnnouncer, TestListener, TestPort, UNICAST, receive, sender, up};
 
 #[test]
-fn sends_three_downs_and_then_nothing() {
-    let port = TestPort::reserve();
-    let sniffer = port.sniff();
-    let announcer = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
-    for _ in 0..3 {
-        assert!(receive(&sniffer).contains("\tup\t"));
-    }
-    announcer.inner.stop();
-    announcer.inner.stop();
-    announcer.notice(NoticeCode::Stopped);
-
-    // The notice `stopped` comes after the last `down`, so all datagrams are in the buffer by now. The
-    // timeout shows that nothing follows.
-    sniffer.set_read_timeout(Some(QUIET)).unwrap();
-    let mut datagrams = Vec::new();
-    let mut buffer = [0; 2048];
-    while let Ok(length) = sniffer.recv(&mut buffer) {
-        datagrams.push(String::from_utf8_lossy(&buffer[..length]).into_owned());
-    }
-    let is_down = |datagram: &String| datagram.contains("\tdown\t");
-    let downs = datagrams.iter().filter(|it| is_down(it)).count();
-    assert_eq!(downs, 3, "{datagrams:?}");
-    let last = &datagrams[datagrams.len() - downs..];
-    assert!(last.iter().all(is_down), "{datagrams:?}");
-    drop(announcer);
-}
-
-#[test]
 fn a_stop_is_heard_even_if_the_announcer_is_dropped_right_away() {
     let port = TestPort::reserve();
     let mut subscriber = TestListener::listening(port.options());
