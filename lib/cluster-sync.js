@@ -39,7 +39,7 @@ const REMOVALS = {
     leaving: { lapsed: false, leaving: true },
 };
 
-/** The pause after a call of a cluster has failed. */
+/** The retry delay after a call of a cluster has failed. */
 const RETRY_MS = 3000;
 const CALL_TIMEOUT_MS = 10_000;
 

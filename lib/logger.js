@@ -11,7 +11,7 @@ const { publish } = require('./diagnostics.js');
 /** @typedef {(level: Level, code: string, message: string) => void} Report - writes to the log */
 
 /** How long further lines with the same code are held back. */
-const QUIET_MS = 60_000;
+const THROTTLE_MS = 60_000;
 
 /** A text of a broker is cut to this length. */
 const MAX_TEXT = 200;
@@ -90,7 +90,7 @@ class ThrottledLogger {
             Object.assign(held, { count: held.count + 1, level, message });
             return;
         }
-        const timer = setTimeout(() => this.#endMinute(key, subject), QUIET_MS).unref();
+        const timer = setTimeout(() => this.#endMinute(key, subject), THROTTLE_MS).unref();
         this.#held.set(key, { code, count: 0, level, message, timer });
         this.write(level, code, message);
     }

@@ -11,7 +11,7 @@ const root = join(__dirname, '..');
 const dist = join(root, 'dist');
 
 /** Cargo packages, with the name of the file that cargo makes, and its name in dist/. */
-const PRODUCTS = {
+const ARTIFACTS = {
     announcer: { package: 'imqueue-announcer', made: 'imq-announcer', name: 'imq-announcer' },
     promoter: { package: 'imqueue-promoter', made: 'libpromoter.so', name: 'promoter.so' },
     unicaster: { package: 'imqueue-unicaster', made: 'libunicaster.so', name: 'unicaster.so' },
@@ -26,35 +26,36 @@ const TEST_OPTIONS = [
     ]),
 ];
 
-module.exports = { PRODUCTS, TEST_OPTIONS };
+module.exports = { ARTIFACTS, TEST_OPTIONS };
 
 if (require.main === module) {
     main(process.argv.slice(2));
 }
 
 function main(names) {
-    const unknown = names.find(name => !Object.hasOwn(PRODUCTS, name));
+    const unknown = names.find(name => !Object.hasOwn(ARTIFACTS, name));
     if (unknown) {
-        const known = Object.keys(PRODUCTS).join(', ');
+        const known = Object.keys(ARTIFACTS).join(', ');
         console.error(`build-broker: unknown name "${unknown}". Names: ${known}`);
         process.exitCode = 2;
         return;
     }
     mkdirSync(dist, { recursive: true });
-    const products = names.length > 0 ? names.map(name => PRODUCTS[name]) : Object.values(PRODUCTS);
-    const packages = products.flatMap(product => ['--package', product.package]);
+    const artifacts =
+        names.length > 0 ? names.map(name => ARTIFACTS[name]) : Object.values(ARTIFACTS);
+    const packages = artifacts.flatMap(artifact => ['--package', artifact.package]);
     const args = ['build', '--profile', 'broker', '--locked', ...packages];
     execFileSync('cargo', args, { cwd: root, stdio: 'inherit' });
-    products.forEach(deliver);
+    artifacts.forEach(deliver);
 }
 
 /** Replaces the old file, and does not write into it: a Redis may have loaded it. */
 function deliver({ made, name }) {
-    const product = join(dist, name);
-    const unfinished = `${product}.${process.pid}`;
+    const artifact = join(dist, name);
+    const unfinished = `${artifact}.${process.pid}`;
     copyFileSync(join(targetDirectory(), 'broker', made), unfinished);
-    renameSync(unfinished, product);
-    console.log(`dist/${name}: ${Math.ceil(statSync(product).size / 1000)} KB`);
+    renameSync(unfinished, artifact);
+    console.log(`dist/${name}: ${Math.ceil(statSync(artifact).size / 1000)} KB`);
 }
 
 function targetDirectory() {

@@ -12,7 +12,7 @@ const { execFileSync } = require('node:child_process');
 const { copyFileSync, existsSync, mkdirSync } = require('node:fs');
 const { delimiter, join } = require('node:path');
 
-const { PRODUCTS } = require('./build-broker.js');
+const { ARTIFACTS } = require('./build-broker.js');
 
 const GLIBC = '2.17';
 
@@ -47,12 +47,12 @@ function buildAddon() {
 
 function buildBroker() {
     mkdirSync(join(root, 'dist'), { recursive: true });
-    for (const product of Object.values(PRODUCTS)) {
-        const options = ['--profile', 'broker', '--locked', '--package', product.package];
-        const env = isMusl() && product.name.endsWith('.so') ? SHARED : {};
+    for (const artifact of Object.values(ARTIFACTS)) {
+        const options = ['--profile', 'broker', '--locked', '--package', artifact.package];
+        const env = isMusl() && artifact.name.endsWith('.so') ? SHARED : {};
         run('cargo', ['zigbuild', ...options, '--target', linkedTarget()], env);
-        const made = join(root, 'target', target, 'broker', product.made);
-        copyFileSync(made, join(root, 'dist', product.name));
+        const made = join(root, 'target', target, 'broker', artifact.made);
+        copyFileSync(made, join(root, 'dist', artifact.name));
     }
 }
 

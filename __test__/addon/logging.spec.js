@@ -42,10 +42,10 @@ describe('the log', () => {
 
     it('should warn once that no broker is heard, and of other datagrams', async () => {
         const started = performance.now();
-        const stranger = fleet.notices.next('unreadable');
+        const unreadable = fleet.notices.next('unreadable');
         const nothing = fleet.notices.next('nothingHeard');
         await fleet.sender.send('what is this?');
-        await stranger;
+        await unreadable;
         await nothing;
         expect(performance.now() - started).toBeGreaterThan(14_000);
 

@@ -36,7 +36,7 @@ onLinux('elsewhere the option has no effect', describe)('a passive manager', () 
     async function announce(program, id, to, source = '') {
         await waitFor(async () => {
             await sender.send(`imq-broker\t${id}\tup\t${id}:6379\t60`, to);
-            const { servers } = await program.ask('servers');
+            const { servers } = await program.request('servers');
             return servers.some(server => server.id === id && server.source.startsWith(source));
         });
     }
@@ -53,7 +53,7 @@ onLinux('elsewhere the option has no effect', describe)('a passive manager', () 
         await announce(passive, 'a', LOOPBACK, 'relay');
         passive.signal('SIGSTOP');
 
-        const before = (await service.ask('servers')).stats;
+        const before = (await service.request('servers')).stats;
         const senders = Array.from({ length: SENDERS }, () => new Sender(port));
         await Promise.all(senders.map(it => it.send('imq-broker\ta\tup\ta:6379\t60')));
         senders.forEach(it => it.close());

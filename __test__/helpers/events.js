@@ -20,13 +20,13 @@ function outcome({ lines }) {
 
 /** The ids of the brokers that a listener knows. */
 async function fleetOf(program) {
-    const { servers } = await program.ask('servers');
+    const { servers } = await program.request('servers');
     return servers.map(({ id }) => id).sort();
 }
 
 /** Resolves once a counter of a listener has reached `count`. */
 async function counterReaches(program, name, count) {
-    while ((await program.ask('servers')).stats[name] < count) {
+    while ((await program.request('servers')).stats[name] < count) {
         await sleep(20);
     }
 }
@@ -35,7 +35,7 @@ async function counterReaches(program, name, count) {
 async function hearMore(programs) {
     await Promise.all(
         programs.map(async program => {
-            const { stats } = await program.ask('servers');
+            const { stats } = await program.request('servers');
             await counterReaches(program, 'ups', stats.ups + 5);
         }),
     );

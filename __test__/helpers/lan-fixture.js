@@ -56,11 +56,11 @@ function createFixture(hosts, usual) {
             // It removes its files when it ends.
             keep({ close: () => api.end() });
             const { env } = await api.line(({ event }) => event === 'listening');
-            const ask = async (...question) => (await api.ask(JSON.stringify(question))).value;
+            const call = async (...args) => (await api.request(JSON.stringify(args))).value;
             for (const pod of pods) {
-                await ask('setPod', `pod-${pod}`, { ip: `10.77.0.${pod}` });
+                await call('setPod', `pod-${pod}`, { ip: `10.77.0.${pod}` });
             }
-            return { env, within: await ask('inPod', []) };
+            return { env, within: await call('inPod', []) };
         },
 
         /** Starts a service on the first host, and its client on the second. */

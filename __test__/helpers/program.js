@@ -103,11 +103,11 @@ class Program {
     }
 
     /** Writes a line to its standard input. Resolves with the answer. */
-    async ask(question, deadline) {
+    async request(command, deadline) {
         const isAnswer = ({ event }) => event === 'answer';
         const answered = this.#lines.filter(isAnswer).length;
 
-        this.#child.stdin.write(`${question}\n`);
+        this.#child.stdin.write(`${command}\n`);
         const answers = await this.some(answered + 1, isAnswer, deadline);
         return answers[answered];
     }

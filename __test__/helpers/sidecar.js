@@ -31,7 +31,7 @@ class Sidecar extends LoggedProcess {
     }
 
     /** Sends a request to its health port. Resolves with `{ status, body }`. */
-    async ask(path) {
+    async get(path) {
         const request = get({ host: '127.0.0.1', port: this.healthPort, path, agent: false });
         const [response] = await once(request, 'response');
         let body = '';
@@ -43,7 +43,7 @@ class Sidecar extends LoggedProcess {
 
     /** The value of one of its metrics, undefined where there is none. */
     async metric(name) {
-        const { body } = await this.ask('/metrics');
+        const { body } = await this.get('/metrics');
         const line = body.split('\n').find(text => text.startsWith(`imq_announcer_${name} `));
         return line && Number(line.split(' ').at(-1));
     }

@@ -13,7 +13,7 @@ describeHosts('announce on a network', () => {
         });
         try {
             await neighbour.line(({ event }) => event === 'add');
-            const { servers } = await neighbour.ask('servers');
+            const { servers } = await neighbour.request('servers');
             expect(servers.map(({ port }) => port)).toEqual([5]);
         } finally {
             await command.close();

@@ -8,7 +8,7 @@ const FLAPS = 50;
 const BROKER = { host: '10.77.0.1', port: 6379, id: 'broker', interval: 0.1 };
 
 /** Longer than an interface is away. The system reports changes up to a second late. */
-const PATIENT = { aliveTimeoutCorrection: 3000 };
+const LONG_TIMEOUT = { aliveTimeoutCorrection: 3000 };
 
 describeHosts("a host's link to the others", () => {
     const [ANNOUNCING, LISTENING] = [1, 2];
@@ -21,7 +21,7 @@ describeHosts("a host's link to the others", () => {
     afterEach(() => lan?.close());
 
     it(`should lose no broker when both links go down and up ${FLAPS} times`, async () => {
-        const programs = await lan.listen([1, 2, 3], PATIENT);
+        const programs = await lan.listen([1, 2, 3], LONG_TIMEOUT);
         const announcer = lan.run(ANNOUNCING, 'announce-process.js', BROKER);
         await Promise.all(programs.map(program => program.line(isAdd)));
 
@@ -40,7 +40,7 @@ describeHosts("a host's link to the others", () => {
         expect(await announcer.end()).toBe(0);
         const removes = await Promise.all(programs.map(program => program.line(isRemove)));
         expect(removes.map(({ type }) => type)).toEqual(Array(3).fill('down'));
-        const answers = await Promise.all(programs.map(program => program.ask('servers')));
+        const answers = await Promise.all(programs.map(program => program.request('servers')));
         expect(answers.map(({ stats }) => stats.receiveErrors)).toEqual([0, 0, 0]);
     });
 
@@ -60,8 +60,8 @@ describeHosts("a host's link to the others", () => {
     it('should lose no broker when interfaces are replaced, or get other addresses', async () => {
         const programs = (
             await Promise.all([
-                lan.listen([1, 2, 3], PATIENT),
-                lan.listen([2], { ...PATIENT, address: '10.77.0.255' }),
+                lan.listen([1, 2, 3], LONG_TIMEOUT),
+                lan.listen([2], { ...LONG_TIMEOUT, address: '10.77.0.255' }),
             ])
         ).flat();
         const announcer = lan.run(ANNOUNCING, 'announce-process.js', BROKER);

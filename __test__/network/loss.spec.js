@@ -55,7 +55,7 @@ describeHosts(`a network that loses 30 %, doubles and reorders (seed ${SEED})`, 
             expect(await Promise.all(programs.map(fleetOf))).toEqual(Array(7).fill(everybody));
         }
         expect(programs.map(outcome)).toEqual(Array(7).fill({ adds: BROKERS, removes: 0 }));
-        const counts = await network.ask('counts');
+        const counts = await network.request('counts');
         expect(counts.heard).toBeGreaterThan(BROKERS * SECONDS * 10);
         expect(counts.lost / counts.sent).toBeGreaterThan(0.25);
         expect(counts.lost / counts.sent).toBeLessThan(0.35);

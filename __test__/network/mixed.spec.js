@@ -14,7 +14,7 @@ const LISTENER = { aliveTimeoutCorrection: 1000 };
 const PAUSE_MS = 2500;
 
 /** Every 2 s, a process checks whether others use its port. */
-const LOOKED_MS = 2500;
+const REFRESH_MS = 2500;
 
 describeHosts('processes with the manager of @imqueue/core on the same port', () => {
     // Core sets SO_REUSEPORT on Node.js 22, but not on 20. The CI matrix has both.
@@ -73,7 +73,7 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
             lan = new Lan(1 + pods.length);
             programs = await Promise.all(pods.map((names, pod) => startPod(lan, 2 + pod, names)));
             // A process that has not noticed the others does not relay the unicasts that it gets.
-            await sleep(LOOKED_MS);
+            await sleep(REFRESH_MS);
             const announcer = announce(
                 lan,
                 pods.map((_, pod) => `10.77.0.${2 + pod}`),
@@ -95,7 +95,7 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
 
     describe('with unicasts, while something changes', () => {
         // Longer than it takes to notice the change, and shorter than the pause.
-        const PATIENT = { aliveTimeoutCorrection: 4000 };
+        const LONG_TIMEOUT = { aliveTimeoutCorrection: 4000 };
         const LONG_PAUSE_MS = 6000;
         let lan;
 
@@ -106,12 +106,12 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
         afterEach(() => lan?.close());
 
         it('should lose no broker when core starts, and when it ends', async () => {
-            const [program] = await start(lan, [2], 'ours', PATIENT);
+            const [program] = await start(lan, [2], 'ours', LONG_TIMEOUT);
             announce(lan, ['10.77.0.2']);
             await program.some(BROKERS, isAdd);
 
             // The system gives all unicasts to core, until our manager notices core.
-            const [core] = await start(lan, [2], 'core', PATIENT);
+            const [core] = await start(lan, [2], 'core', LONG_TIMEOUT);
             await core.some(BROKERS, isAdd);
             await sleep(LONG_PAUSE_MS);
             await core.end();
@@ -122,7 +122,7 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
         });
 
         it('should lose no broker when the host gets another address', async () => {
-            const programs = await startPod(lan, 2, ['ours', 'core'], PATIENT);
+            const programs = await startPod(lan, 2, ['ours', 'core'], LONG_TIMEOUT);
             announce(lan, ['10.77.0.2', '10.77.0.99']);
             await Promise.all(programs.map(program => program.some(BROKERS, isAdd)));
 

@@ -61,7 +61,7 @@ describeHosts('four processes of a pod that brokers announce to by unicast', () 
         // The system gives each datagram to one of the four processes.
         while (sum(datagrams) < 100) {
             await sleep(100);
-            const answers = await Promise.all(programs.map(program => program.ask('servers')));
+            const answers = await Promise.all(programs.map(program => program.request('servers')));
             datagrams = answers.map(({ stats }) => stats.datagrams);
         }
         expect(Math.max(...datagrams)).toBeLessThan(0.6 * sum(datagrams));

@@ -66,7 +66,7 @@ onLinux('only Linux tells what it dropped', describe)('a flood', () => {
             await flood(kind, LOOPBACK_BROADCAST, 0.3);
         }
         await waitForRecovery();
-        idle = await listener.ask('reset');
+        idle = await listener.request('reset');
     });
 
     afterAll(async () => {
@@ -75,7 +75,7 @@ onLinux('only Linux tells what it dropped', describe)('a flood', () => {
     });
 
     const waitForRecovery = () =>
-        waitFor(async () => (await listener.ask('check')).hasOnlyReal, 30_000);
+        waitFor(async () => (await listener.request('check')).hasOnlyReal, 30_000);
 
     /** Resolves with the number of datagrams. Node.js itself cannot send that fast. */
     async function flood(kind, host, seconds) {
@@ -90,12 +90,12 @@ onLinux('only Linux tells what it dropped', describe)('a flood', () => {
 
     it.each(Object.entries(FLOODS))('of %s should do no harm', async (kind, counted) => {
         await waitForRecovery();
-        const before = await listener.ask('reset');
+        const before = await listener.request('reset');
         const sent = await flood(kind, LOOPBACK, SECONDS);
-        const { peakRss } = await listener.ask('measure');
+        const { peakRss } = await listener.request('measure');
         // Each datagram ends up in a counter. A relayed one is received again.
         const { lines, lost, stats } = await waitFor(async () => {
-            const after = await listener.ask('measure');
+            const after = await listener.request('measure');
             const delta = difference(after.stats, before.stats);
             const arrived = sent + delta.relayed + (REAL.brokers * (after.at - before.at)) / 1000;
             const missing = arrived - delta.datagrams - delta.kernelDrops - delta.relayEchoes;
@@ -114,7 +114,7 @@ onLinux('only Linux tells what it dropped', describe)('a flood', () => {
 
     it('should leave only the real brokers at its end', async () => {
         await waitForRecovery();
-        expect(await listener.ask('count')).toMatchObject({
+        expect(await listener.request('count')).toMatchObject({
             cluster: REAL.brokers,
             servers: REAL.brokers,
         });

@@ -14,9 +14,9 @@ const { wrap } = require('./wrap.js');
 
 /** A connection that is not ready after this time has failed. */
 const READY_TIMEOUT_S = 5;
-/** The pauses between attempts to reopen a connection. The last one repeats. */
+/** The reconnect backoff. The last delay repeats. */
 const BACKOFF_MS = [0, 50, 100, 250, 500, 1000];
-/** After this time without a close, the pauses start from the beginning. */
+/** After this time without a close, the backoff is reset. */
 const BACKOFF_RESET_MS = 2000;
 const RESUBSCRIBE_MS = 1000;
 

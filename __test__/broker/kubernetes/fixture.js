@@ -1,7 +1,7 @@
 'use strict';
 
 const { KubernetesApi } = require('../../../testing/workload/kubernetes/fake-api.js');
-const { Follower, podsProgram } = require('./follower.js');
+const { PodWatcher, podsProgram } = require('./pod-watcher.js');
 
 const BUILD_MS = 600_000;
 
@@ -10,18 +10,18 @@ const BUILD_MS = 600_000;
  * them after the test. Builds the program before the first test, since that takes long.
  */
 function createFixture() {
-    const followers = [];
+    const watchers = [];
     let api;
 
-    const keep = follower => {
-        followers.push(follower);
-        return follower;
+    const keep = watcher => {
+        watchers.push(watcher);
+        return watcher;
     };
 
     beforeAll(podsProgram, BUILD_MS);
 
     afterEach(async () => {
-        await Promise.all(followers.splice(0).map(follower => follower.kill()));
+        await Promise.all(watchers.splice(0).map(watcher => watcher.kill()));
         await api.close();
     });
 
@@ -33,9 +33,9 @@ function createFixture() {
         },
 
         /** Starts the program that follows its pods: here, as in a pod, or without a cluster. */
-        follow: options => keep(Follower.start(api, options)),
-        followInPod: options => keep(Follower.startInPod(api, options)),
-        followOutside: () => keep(Follower.startOutside()),
+        watch: options => keep(PodWatcher.start(api, options)),
+        watchInPod: options => keep(PodWatcher.startInPod(api, options)),
+        watchOutside: () => keep(PodWatcher.startOutside()),
     };
 }
 

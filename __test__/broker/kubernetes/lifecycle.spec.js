@@ -20,33 +20,33 @@ beforeEach(async () => {
 
 describe('it ends at once', () => {
     test('while it watches', async () => {
-        const follower = fixture.follow();
-        await follower.says(/found/);
-        expect(await follower.end()).toBeLessThan(END_MS);
+        const watcher = fixture.watch();
+        await watcher.logged(/found/);
+        expect(await watcher.end()).toBeLessThan(END_MS);
         await waitFor(() => api.watching === 0);
     });
 
     test.each(['list', 'watch'])('while a %s is not answered', async verb => {
         api.hang(verb);
-        const follower = fixture.follow({ timeout: 60_000 });
+        const watcher = fixture.watch({ timeout: 60_000 });
         await waitFor(() => api.count(verb) >= 1);
-        expect(await follower.end()).toBeLessThan(END_MS);
+        expect(await watcher.end()).toBeLessThan(END_MS);
     });
 
     test('while it waits for its next attempt', async () => {
         api.throttle('list', 60);
-        const follower = fixture.follow();
-        await follower.says(/answers 429/);
-        expect(await follower.end()).toBeLessThan(END_MS);
+        const watcher = fixture.watch();
+        await watcher.logged(/answers 429/);
+        expect(await watcher.end()).toBeLessThan(END_MS);
     });
 
     test('during the TLS handshake', async () => {
         const server = await startFakeTcpServer();
         try {
             const url = `https://${server.address}`;
-            const follower = fixture.follow({ url, timeout: 60_000 });
+            const watcher = fixture.watch({ url, timeout: 60_000 });
             await waitFor(() => server.sockets.length === 1);
-            expect(await follower.end()).toBeLessThan(END_MS);
+            expect(await watcher.end()).toBeLessThan(END_MS);
         } finally {
             await server.close();
         }
@@ -56,9 +56,9 @@ describe('it ends at once', () => {
 const testOnLinux = onLinux('only Linux shows threads and their signals as files', test);
 
 testOnLinux('it has only one thread, which blocks signals', async () => {
-    const follower = fixture.follow();
-    await follower.says(/found/);
-    const tasks = `/proc/${follower.pid}/task`;
+    const watcher = fixture.watch();
+    await watcher.logged(/found/);
+    const tasks = `/proc/${watcher.pid}/task`;
     const threads = readdirSync(tasks).map(id => readFileSync(`${tasks}/${id}/status`, 'utf8'));
     const [thread, ...others] = threads.filter(text => text.startsWith('Name:\timq-kubernetes'));
 
@@ -72,13 +72,13 @@ testOnLinux('it has only one thread, which blocks signals', async () => {
 });
 
 testOnLinux('many starts in one process leave no thread and no descriptor behind', async () => {
-    const follower = fixture.follow();
-    await follower.says(/found/);
-    const count = kind => readdirSync(`/proc/${follower.pid}/${kind}`).length;
+    const watcher = fixture.watch();
+    await watcher.logged(/found/);
+    const count = kind => readdirSync(`/proc/${watcher.pid}/${kind}`).length;
     const [threads, files] = [count('task'), count('fd')];
     for (let life = 2; life <= 30; life += 1) {
-        await follower.restart();
-        await follower.saysOften(life, /found/);
+        await watcher.restart();
+        await watcher.loggedTimes(life, /found/);
     }
     // The system lists a thread for a moment after it was joined.
     await waitFor(() => count('task') === threads);

@@ -19,21 +19,21 @@ beforeEach(async () => {
 });
 
 describe('a service account that may only list', () => {
-    let follower;
+    let watcher;
 
     beforeEach(() => {
         api.forbid('watch');
-        follower = fixture.follow();
+        watcher = fixture.watch();
     });
 
     test('makes the program list pods at intervals', async () => {
-        await follower.reports(['10.1.0.1']);
+        await watcher.reports(['10.1.0.1']);
         api.setPod('web-2', { ip: '10.1.0.2' });
-        await follower.reports(['10.1.0.1', '10.1.0.2']);
+        await watcher.reports(['10.1.0.1', '10.1.0.2']);
         await waitFor(() => api.count('list') >= 6);
 
-        expect(follower.said).toEqual(['info: found 1 pod in namespace team-1']);
-        expect(await follower.status()).toMatchObject({ mode: 'polling', pods: 2 });
+        expect(watcher.log).toEqual(['info: found 1 pod in namespace team-1']);
+        expect(await watcher.status()).toMatchObject({ mode: 'polling', pods: 2 });
         // There is not a new attempt to watch with each list.
         expect(api.count('watch')).toBeLessThan(4);
         const times = api.requests.filter(({ verb }) => verb === 'list').map(({ at }) => at);
@@ -44,49 +44,49 @@ describe('a service account that may only list', () => {
 
 test('a missing permission is logged once, with what to grant', async () => {
     api.forbid('all');
-    const follower = fixture.follow();
-    const said = await follower.says(/may not/);
-    expect(said).toMatch(
+    const watcher = fixture.watch();
+    const line = await watcher.logged(/may not/);
+    expect(line).toMatch(
         /^error: the service account may not list pods in namespace team-1: grant it the verb list on the resource pods there, by a Role and a RoleBinding \(pods is forbidden: .*\)\. There is no pod to announce to$/,
     );
     await waitFor(() => api.count('list') >= 3);
-    expect(follower.said).toHaveLength(1);
+    expect(watcher.log).toHaveLength(1);
 });
 
 describe('in a pod', () => {
     testInPod('no settings are needed', async () => {
-        const follower = fixture.followInPod();
-        await follower.reports(['10.1.0.1']);
+        const watcher = fixture.watchInPod();
+        await watcher.reports(['10.1.0.1']);
         api.setPod('web-2', { ip: '10.1.0.2' });
-        await follower.reports(['10.1.0.1', '10.1.0.2']);
-        expect(follower.said).toEqual(['info: found 1 pod in namespace team-1']);
+        await watcher.reports(['10.1.0.1', '10.1.0.2']);
+        expect(watcher.log).toEqual(['info: found 1 pod in namespace team-1']);
     });
 
     testInPod('another namespace may be named', async () => {
-        const follower = fixture.followInPod({ namespace: 'team-2' });
-        await follower.says(/no pod with an address in namespace team-2/);
+        const watcher = fixture.watchInPod({ namespace: 'team-2' });
+        await watcher.logged(/no pod with an address in namespace team-2/);
     });
 
     testInPod('certificate and token may be replaced', async () => {
-        const follower = fixture.followInPod({ watch: 1000 });
-        await follower.reports(['10.1.0.1']);
+        const watcher = fixture.watchInPod({ watch: 1000 });
+        await watcher.reports(['10.1.0.1']);
         api.rotateToken();
         api.rotateAuthority();
         api.setPod('web-2', { ip: '10.1.0.2' });
-        await follower.reports(['10.1.0.1', '10.1.0.2']);
+        await watcher.reports(['10.1.0.1', '10.1.0.2']);
     });
 
     testInPod('missing files are logged, and read as soon as they exist', async () => {
         rmSync(join(api.files, 'ca.crt'));
-        const follower = fixture.followInPod();
-        await follower.says(/^the service account cannot be read: /);
+        const watcher = fixture.watchInPod();
+        await watcher.logged(/^the service account cannot be read: /);
         api.writeAuthority();
-        await follower.reports(['10.1.0.1']);
+        await watcher.reports(['10.1.0.1']);
     });
 });
 
 test('outside of a pod, an error says what is missing', async () => {
-    const follower = fixture.followOutside();
-    const said = await follower.says(/service account/);
-    expect(said).toMatch(/^error: the service account cannot be read: .*environment variable/);
+    const watcher = fixture.watchOutside();
+    const line = await watcher.logged(/service account/);
+    expect(line).toMatch(/^error: the service account cannot be read: .*environment variable/);
 });

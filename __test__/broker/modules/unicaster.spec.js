@@ -112,9 +112,9 @@ skipIf(noNamespaces('mount'), describe)('the module unicaster', () => {
         api.setPod('web-0', { ip: PODS[0] });
         await start();
         await recorders[0].up({ address: broker.address });
-        await api.goAway();
+        await api.stopListening();
         await recorders[0].up({ address: broker.address }, monotonicNow() + 1000);
-        await api.comeBack();
+        await api.listen();
         expect(recorders[0].heard.every(({ type }) => type === 'up')).toBe(true);
     });
 

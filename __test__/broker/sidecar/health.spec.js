@@ -39,7 +39,7 @@ describe('a Redis beside a sidecar', () => {
         ]);
         redis.signal('SIGSTOP');
         const { at } = await sidecar.logged(/it has not replied for 1s/);
-        expect((await sidecar.ask('/readyz')).status).toBe(503);
+        expect((await sidecar.get('/readyz')).status).toBe(503);
         await expect(fixture.recorder.up({}, at + 300, 1000)).rejects.toThrow('no such line');
 
         await fixture.recorder.up({ id: up.id }, redis.signal('SIGCONT'));
@@ -115,7 +115,7 @@ describe('a Redis beside a sidecar', () => {
         redis.signal('SIGKILL');
         await redis.ended;
         const sidecar = await fixture.sidecar(redis);
-        expect((await sidecar.ask('/readyz')).body).toMatch('waiting for it to start');
+        expect((await sidecar.get('/readyz')).body).toMatch('waiting for it to start');
         const again = await fixture.redis({ port: redis.port });
         await fixture.recorder.up({ address: again.address });
         expect(sidecar.log).not.toMatch('WARN');
@@ -176,7 +176,7 @@ describe('a Redis beside a sidecar', () => {
                     '.*bind and port.*--advertise',
             ),
         );
-        expect(await sidecar.ask('/readyz')).toEqual({
+        expect(await sidecar.get('/readyz')).toEqual({
             status: 503,
             body: expect.stringMatching(/^not announcing: nothing listens at 127\.0\.0\.1:\d+:/),
         });

@@ -18,8 +18,8 @@ describe('what a sidecar answers', () => {
     it('should show that it runs, whether it announces, and how often', async () => {
         const { redis, sidecar } = await fixture.announced(['--interval', '0.1']);
 
-        expect(await sidecar.ask('/healthz')).toEqual({ status: 200, body: 'alive\n' });
-        expect(await sidecar.ask('/readyz')).toEqual({
+        expect(await sidecar.get('/healthz')).toEqual({ status: 200, body: 'alive\n' });
+        expect(await sidecar.get('/readyz')).toEqual({
             status: 200,
             body: `announcing ${redis.address}\n`,
         });
@@ -31,9 +31,9 @@ describe('what a sidecar answers', () => {
 
         redis.signal('SIGKILL');
         const down = await fixture.recorder.down();
-        expect(await sidecar.ask('/healthz')).toMatchObject({ status: 200 });
+        expect(await sidecar.get('/healthz')).toMatchObject({ status: 200 });
         // The status changes after `down` is sent.
-        await waitFor(async () => (await sidecar.ask('/readyz')).status === 503);
+        await waitFor(async () => (await sidecar.get('/readyz')).status === 503);
         await waitFor(async () => (await sidecar.metric('announcing')) === 0);
 
         // Counters go on when the Redis starts again.
@@ -61,16 +61,16 @@ describe('what a sidecar answers', () => {
             'nowhere.invalid',
         ]);
         await sidecar.logged(/WARN announcing to nowhere\.invalid:63000 failed/);
-        await waitFor(async () => (await sidecar.ask('/readyz')).status === 503);
-        expect(await sidecar.ask('/readyz')).toMatchObject({
+        await waitFor(async () => (await sidecar.get('/readyz')).status === 503);
+        expect(await sidecar.get('/readyz')).toMatchObject({
             body: expect.stringMatching(/^not announcing: nowhere\.invalid:63000: /),
         });
     });
 
     it('should refuse unknown paths, and other methods than GET', async () => {
         const sidecar = await fixture.sidecar('127.0.0.1:1');
-        expect(await sidecar.ask('/')).toMatchObject({ status: 404 });
-        expect(await sidecar.ask('/metrics/x')).toMatchObject({ status: 404 });
+        expect(await sidecar.get('/')).toMatchObject({ status: 404 });
+        expect(await sidecar.get('/metrics/x')).toMatchObject({ status: 404 });
         const [answer] = await raw(
             sidecar,
             'POST /healthz HTTP/1.1\r\nhost: x\r\ncontent-length: 1000000\r\n\r\n',
@@ -84,14 +84,14 @@ describe('what a sidecar answers', () => {
         expect(garbage).toMatch(/^(HTTP\/1\.1 400 .*|)/);
         const [long] = await raw(sidecar, `GET /healthz HTTP/1.1\r\nx: ${'y'.repeat(100_000)}`);
         expect(long).toMatch(/^(HTTP\/1\.1 4\d\d .*|)$/s);
-        expect(await sidecar.ask('/healthz')).toMatchObject({ status: 200 });
+        expect(await sidecar.get('/healthz')).toMatchObject({ status: 200 });
     });
 
     it('should close slow connections, and answer others meanwhile', async () => {
         const { sidecar } = await fixture.announced(['--interval', '0.1']);
         const slow = Array.from({ length: SLOW_CLIENTS }, () => raw(sidecar, 'GET /healthz HTT'));
         const began = performance.now();
-        expect(await sidecar.ask('/healthz')).toMatchObject({ status: 200 });
+        expect(await sidecar.get('/healthz')).toMatchObject({ status: 200 });
         expect(performance.now() - began).toBeLessThan(1000);
         const ends = await Promise.all(slow);
         ends.forEach(([, after]) => expect(after).toBeLessThan(7000));

@@ -14,9 +14,9 @@ const OLD = 'the old key of this fleet';
 const NEW = 'the new key of this fleet';
 
 /** Key files are read every 2 s. A removed key is valid until the file was read twice. */
-const LOOKED_MS = 4500;
+const REFRESH_MS = 4500;
 /** The last delayed message arrives within 10 s. */
-const PATIENCE_MS = 20_000;
+const SETTLE_TIMEOUT_MS = 20_000;
 
 /** The steps of docs/security.md, with three brokers and two services that send messages. */
 describe('a fleet that signs its announcements', () => {
@@ -46,7 +46,7 @@ describe('a fleet that signs its announcements', () => {
     /** How many calls were lost since the start. */
     async function countLost() {
         await waitFor(async () => (await workload.stats()).sent > 100);
-        return (await workload.finish(PATIENCE_MS)).unanswered.length;
+        return (await workload.finish(SETTLE_TIMEOUT_MS)).unanswered.length;
     }
 
     const removed = () => workload.processes.flatMap(({ events }) => events.filter(isRemove));
@@ -59,7 +59,7 @@ describe('a fleet that signs its announcements', () => {
         for (const keys of [[OLD, NEW], [NEW, OLD], [NEW]]) {
             const before = monotonicNow();
             write(...keys);
-            await sleep(LOOKED_MS);
+            await sleep(REFRESH_MS);
             const heard = await Promise.all(
                 brokers.map(({ redis }) =>
                     fixture.recorder.up({ address: redis.address }, before + 2500),
@@ -92,7 +92,9 @@ describe('a fleet that signs its announcements', () => {
         const careful = { ...options, signatures: 'warn' };
         const listener = keep(Program.start('listen-process.js', careful));
         await listener.some(3, isAdd);
-        expect((await listener.ask('servers')).stats.unauthenticated.unsigned).toBeGreaterThan(0);
+        expect((await listener.request('servers')).stats.unauthenticated.unsigned).toBeGreaterThan(
+            0,
+        );
 
         for (const { redis, sidecar } of brokers) {
             sidecar.signal('SIGTERM');

@@ -63,7 +63,7 @@ describe('a sidecar in a Kubernetes cluster', () => {
         api.fail('all', { code: 500 });
         const { sidecar } = await start();
         await sidecar.logged(/WARN the Kubernetes API answers 500/);
-        expect(await sidecar.ask('/readyz')).toEqual({
+        expect(await sidecar.get('/readyz')).toEqual({
             status: 503,
             body: 'not announcing: the Kubernetes API has not answered yet\n',
         });
@@ -71,13 +71,13 @@ describe('a sidecar in a Kubernetes cluster', () => {
 
         api.restore();
         await fixture.recorder.up();
-        expect(await sidecar.ask('/readyz')).toMatchObject({ status: 200 });
+        expect(await sidecar.get('/readyz')).toMatchObject({ status: 200 });
     });
 
     it('should be ready before there is any service', async () => {
         const { sidecar } = await start(['--advertise', ':6379']);
         await sidecar.logged(/there is no pod with an address/);
-        await waitFor(async () => (await sidecar.ask('/readyz')).status === 200);
+        await waitFor(async () => (await sidecar.get('/readyz')).status === 200);
         expect(sidecar.lines.filter(line => /error/.test(line))).toEqual([]);
     });
 
@@ -86,7 +86,7 @@ describe('a sidecar in a Kubernetes cluster', () => {
         const { sidecar } = await start(['--interval', '0.2', '--pods-timeout', '1']);
         const up = await fixture.recorder.up();
         api.fail('all', { code: 500 });
-        api.cut();
+        api.destroySockets();
         await sidecar.logged(/(WARN|ERROR) .*500/);
         await fixture.recorder.up({ id: up.id }, monotonicNow());
         expect(await sidecar.metric('pods')).toBe(1);
@@ -97,8 +97,8 @@ describe('a sidecar in a Kubernetes cluster', () => {
         const { sidecar } = await start(['--pods-max-age', '1', '--pods-timeout', '1']);
         await fixture.recorder.up();
         api.fail('all', { code: 500 });
-        api.cut();
-        await waitFor(async () => (await sidecar.ask('/readyz')).status === 503);
+        api.destroySockets();
+        await waitFor(async () => (await sidecar.get('/readyz')).status === 503);
     });
 
     it('should name the permission that is missing', async () => {

@@ -33,7 +33,7 @@ describeServers('a sidecar', server => {
         const replica = await fixture.redis({ config: replicaOf(master), server });
         const sidecar = await fixture.sidecar(replica, ['--interval', '0.2']);
         await sidecar.logged(/it is a replica/);
-        expect(await sidecar.ask('/readyz')).toEqual({
+        expect(await sidecar.get('/readyz')).toEqual({
             status: 503,
             body: expect.stringMatching(/^not announcing: it is a replica/),
         });

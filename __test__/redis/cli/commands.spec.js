@@ -128,7 +128,7 @@ scenario(
         const watch = keep(new RunningCli(['watch', '--json', '--port', port]));
         await watch.logged('"state":"up"');
         watch.signal('SIGSTOP');
-        await counterReaches(service, 'ups', (await service.ask('servers')).stats.ups + 15);
-        expect((await service.ask('servers')).stats).toMatchObject({ added: 1, removed: 0 });
+        await counterReaches(service, 'ups', (await service.request('servers')).stats.ups + 15);
+        expect((await service.request('servers')).stats).toMatchObject({ added: 1, removed: 0 });
     },
 );

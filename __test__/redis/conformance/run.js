@@ -7,7 +7,7 @@ const { SCENARIOS } = require('./scenarios/index.js');
 const { World } = require('./world.js');
 
 async function main(name, kind) {
-    const { args, brokers = 2, manager, patience = 3000, run } = SCENARIOS[name];
+    const { args, brokers = 2, manager, settleTimeout = 3000, run } = SCENARIOS[name];
     const fleet = await startFleet({ args, brokers });
     const world = new World(fleet, kind, manager);
     /** Errors that would have ended the process. It goes on, so that we can count its messages. */
@@ -29,7 +29,7 @@ async function main(name, kind) {
         );
     });
     await run(world, ...fleet.brokers).catch(error => world.problems.push(error.stack));
-    await world.settle(patience);
+    await world.settle(settleTimeout);
     if (world.isControl) {
         process.exit();
     }

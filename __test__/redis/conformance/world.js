@@ -271,11 +271,11 @@ class World {
     }
 
     /** Stops the traffic, and waits until no message has arrived for so many ms. */
-    async settle(patience) {
+    async settle(settleTimeout) {
         this.#sources.forEach(clearInterval);
         for (let before = Infinity; this.lost > 0 && this.lost < before;) {
             before = this.lost;
-            await waitFor(() => this.lost < before, patience).catch(() => {});
+            await waitFor(() => this.lost < before, settleTimeout).catch(() => {});
         }
     }
 

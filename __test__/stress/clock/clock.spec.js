@@ -39,7 +39,7 @@ describeClock('a host whose clock jumps', () => {
 
             await dead.kill();
             const heard = await lastHeard(listener);
-            const before = await listener.ask('servers');
+            const before = await listener.request('servers');
             clock.step(step);
             // Their deadlines are a second after they were last heard, by the monotonic clock.
             const removes = await listener.some(BROKERS, isRemove);
@@ -52,7 +52,7 @@ describeClock('a host whose clock jumps', () => {
             await sleep(2000);
             expect(outcome(listener)).toEqual({ adds: 2 * BROKERS, removes: BROKERS });
 
-            const after = await listener.ask('servers');
+            const after = await listener.request('servers');
             // `lastSeen` follows the new time of the clock.
             expect(Math.abs(after.now - Date.now() - step * 1000)).toBeLessThan(1000);
             for (const { lastSeen } of after.servers) {

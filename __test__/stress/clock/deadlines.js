@@ -5,7 +5,7 @@
  * machine the result can be too early, but never too late.
  */
 async function lastHeard(listener) {
-    const { monotonic, now, servers } = await listener.ask('servers');
+    const { monotonic, now, servers } = await listener.request('servers');
     return new Map(servers.map(({ id, lastSeen }) => [id, monotonic - (now - lastSeen)]));
 }
 
@@ -14,13 +14,13 @@ async function lastHeard(listener) {
  *
  * @param {object[]} removes - lines of the listener
  * @param {Map<string, number>} heard - when they were last heard
- * @param {number} patience - ms from then to the deadline
+ * @param {number} aliveTimeout - ms from then to the deadline
  */
-function lateness(removes, heard, patience) {
+function lateness(removes, heard, aliveTimeout) {
     // The wall clock has whole milliseconds.
     const roundingMs = 2;
     return removes
-        .map(({ at, id }) => at - heard.get(id) - patience)
+        .map(({ at, id }) => at - heard.get(id) - aliveTimeout)
         .map(late => (Math.abs(late) <= roundingMs ? 0 : late));
 }
 

@@ -15,7 +15,7 @@ const TIMEOUT_MS = 60_000;
 // Deadlines are two seconds away.
 const BROKER = { brokers: BROKERS, host: '10.0.0.1', id: 'broker', port: 6379, interval: 1 };
 const LISTENER = { aliveTimeoutCorrection: 1000 };
-const PATIENCE_MS = 1000 + LISTENER.aliveTimeoutCorrection + 1;
+const ALIVE_TIMEOUT_MS = 1000 + LISTENER.aliveTimeoutCorrection + 1;
 
 const isHealthy = ({ id }) => id.startsWith(BROKER.id);
 
@@ -42,7 +42,7 @@ describe('a listener that is kept from running', () => {
                 await sleep(STOP_MS / 2);
                 listener.signal('SIGCONT');
 
-                const { at: resumed } = await listener.ask('servers');
+                const { at: resumed } = await listener.request('servers');
                 const removes = await listener.some(2 * BROKERS, isRemove);
                 const after = name =>
                     median(
@@ -54,15 +54,15 @@ describe('a listener that is kept from running', () => {
                 // heartbeats of the others were buffered, and count from now on.
                 expect(after('before')).toBeGreaterThan(900);
                 expect(after('before')).toBeLessThan(1100);
-                expect(after('meanwhile')).toBeGreaterThan(PATIENCE_MS - 100);
-                expect(after('meanwhile')).toBeLessThan(PATIENCE_MS + 100);
+                expect(after('meanwhile')).toBeGreaterThan(ALIVE_TIMEOUT_MS - 100);
+                expect(after('meanwhile')).toBeLessThan(ALIVE_TIMEOUT_MS + 100);
 
                 // A sleep to prove that the healthy brokers stay: one more deadline.
-                await sleep(PATIENCE_MS);
+                await sleep(ALIVE_TIMEOUT_MS);
                 expect(outcome(listener)).toEqual({ adds: 3 * BROKERS, removes: 2 * BROKERS });
                 expect(removes.some(isHealthy)).toBe(false);
                 expect(await fleetOf(listener)).toHaveLength(BROKERS);
-                const { stats } = await listener.ask('servers');
+                const { stats } = await listener.request('servers');
                 expect(stats.kernelDrops).toBe(0);
             }),
         TIMEOUT_MS,
@@ -82,7 +82,7 @@ describe('a listener that is kept from running', () => {
                 host.forEach(program => program.signal('SIGCONT'));
 
                 // A sleep to prove that all brokers stay: two deadlines.
-                await sleep(2 * PATIENCE_MS);
+                await sleep(2 * ALIVE_TIMEOUT_MS);
                 expect(outcome(listener)).toEqual({ adds: BROKERS, removes: 0 });
                 expect(await fleetOf(listener)).toHaveLength(BROKERS);
             }),
@@ -113,7 +113,7 @@ describe('a listener that is kept from running', () => {
                 }
                 sender.close();
 
-                const { stats } = await listener.ask('servers');
+                const { stats } = await listener.request('servers');
                 expect(stats.relayed).toBe(1);
             }),
         TIMEOUT_MS,
@@ -131,9 +131,9 @@ describe('a listener that is kept from running', () => {
                     ),
                 );
                 await listener.some(BROKERS + 2, isAdd);
-                const before = await listener.ask('servers');
+                const before = await listener.request('servers');
 
-                const blocked = listener.ask('block 10000', 20_000);
+                const blocked = listener.request('block 10000', 20_000);
                 await crashes.kill();
                 await leaves.end();
                 await processes.announce({ ...BROKER, brokers: 0, id: 'comes', port: 3 });
@@ -152,7 +152,7 @@ describe('a listener that is kept from running', () => {
 
                 await listener.line(({ event, id }) => event === 'add' && id === 'comes');
                 // A sleep to prove that nothing else changes: one deadline.
-                await sleep(PATIENCE_MS);
+                await sleep(ALIVE_TIMEOUT_MS);
                 const changes = listener.lines.filter(
                     line => line.at > at && (isAdd(line) || isRemove(line)),
                 );
@@ -174,22 +174,22 @@ describe('a listener that is kept from running', () => {
                 await processes.announce(BROKER);
                 const dead = await processes.announce({ ...BROKER, id: 'dead', host: '10.0.0.2' });
                 await listener.some(2 * BROKERS, isAdd);
-                const before = await listener.ask('servers');
+                const before = await listener.request('servers');
 
-                await listener.ask('spin');
+                await listener.request('spin');
                 const limit = limitCpu(listener.pid, 0.02);
                 try {
                     // A sleep to prove that all brokers stay: ten seconds.
                     await sleep(10_000);
                     expect(outcome(listener)).toEqual({ adds: 2 * BROKERS, removes: 0 });
-                    const after = await listener.ask('servers');
+                    const after = await listener.request('servers');
                     expect(after.stats.ups - before.stats.ups).toBeGreaterThan(15 * BROKERS);
 
                     await dead.kill();
                     const heard = await lastHeard(listener);
                     const removes = await listener.some(BROKERS, isRemove);
                     expect(removes.some(isHealthy)).toBe(false);
-                    const late = lateness(removes, heard, PATIENCE_MS);
+                    const late = lateness(removes, heard, ALIVE_TIMEOUT_MS);
                     expect(Math.min(...late)).toBeGreaterThanOrEqual(0);
                     // It runs for only 2 ms in each 100 ms, so it reports a removal late.
                     expect(median(late)).toBeLessThan(5000);

@@ -15,7 +15,7 @@ const FILES = '/run/secrets/kubernetes.io/serviceaccount';
 
 const PODS = /^\/api\/v1\/namespaces\/([^/]+)\/pods$/;
 
-const NONSENSE = {
+const MALFORMED = {
     empty: ['application/json', ''],
     html: ['text/html', '<html><body>Please log in to the hotel network</body></html>\n'],
     json: ['application/json', '{"kind": "PodList", "metadata": {\n'],
@@ -58,7 +58,7 @@ class KubernetesApi {
      */
     static async start(options) {
         const api = new KubernetesApi(options);
-        await api.comeBack();
+        await api.listen();
         return api;
     }
 
@@ -160,9 +160,9 @@ class KubernetesApi {
         });
     }
 
-    /** Answers with nonsense: `empty`, `html`, `json` that is incomplete, or another `kind`. */
-    nonsense(verb, what, times) {
-        const [type, body] = NONSENSE[what];
+    /** Answers with a malformed body: `empty`, `html`, `json` that is incomplete, or another `kind`. */
+    sendMalformed(verb, what, times) {
+        const [type, body] = MALFORMED[what];
         this.#break(verb, times, response => {
             response.writeHead(200, { 'Content-Type': type });
             response.end(body);
@@ -175,7 +175,7 @@ class KubernetesApi {
     }
 
     /** Starts an answer, and closes the connection before its end. */
-    breakOff(verb, times) {
+    truncate(verb, times) {
         this.#break(verb, times, response => {
             response.writeHead(200, { 'Content-Type': 'application/json' });
             response.write('{"kind":"PodList","apiVersion":"v1",', () => {
@@ -198,12 +198,12 @@ class KubernetesApi {
     }
 
     /** Breaks the connections of open watches. */
-    cut() {
-        this.#watches.forEach(watch => watch.cut());
+    destroySockets() {
+        this.#watches.forEach(watch => watch.destroySocket());
     }
 
     /** Sends a line to open watches that is no event. */
-    sendNonsense(text = '<html>') {
+    sendMalformedLine(text = '<html>') {
         this.#watches.forEach(watch => watch.write(`${text}\n`));
     }
 
@@ -244,7 +244,7 @@ class KubernetesApi {
     }
 
     /** Stops listening, and closes all connections. */
-    async goAway() {
+    async stopListening() {
         const closed = once(this.#server, 'close');
         this.#server.close();
         this.#disconnect();
@@ -252,7 +252,7 @@ class KubernetesApi {
     }
 
     /** Listens again, on the same port. */
-    async comeBack() {
+    async listen() {
         this.#server.listen(this.#port, this.#addresses[0]);
         await once(this.#server, 'listening');
         this.#port = this.#server.address().port;
@@ -260,7 +260,7 @@ class KubernetesApi {
 
     async close() {
         if (this.#server.listening) {
-            await this.goAway();
+            await this.stopListening();
         }
         rmSync(this.files, { recursive: true });
     }

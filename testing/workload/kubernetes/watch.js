@@ -56,7 +56,7 @@ class Watch {
         this.#response.end();
     }
 
-    cut() {
+    destroySocket() {
         this.#response.socket.destroy();
     }
 

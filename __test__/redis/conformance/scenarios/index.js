@@ -8,7 +8,7 @@
  * @property {object} [manager] - options of the manager
  * @property {Record<string, string>} [env] - environment variables
  * @property {number} [inFlight] - how many messages may be lost with a connection; none by default
- * @property {number} [patience] - how many ms to wait for the last message
+ * @property {number} [settleTimeout] - how many ms to wait for the last message
  * @property {boolean} [control] - false if core's manager has nothing to compare
  */
 

@@ -63,7 +63,7 @@ exports['a queue stops while a broker is leaving'] = {
 
 exports['the only broker announces down, and goes on'] = {
     brokers: 1,
-    patience: 6000,
+    settleTimeout: 6000,
     async run(world, broker) {
         await startTraffic(world);
         await broker.leave();

@@ -84,7 +84,7 @@ for (const discoveryOnly of [false, true]) {
 exports['contract of 3.7+: events avoid a frozen broker'] = {
     control: false,
     inFlight: 10,
-    patience: 500,
+    settleTimeout: 500,
     async run(world, broker) {
         const queue = await world.queue({ Queue: require('../newer-core.js').NewerQueue });
 

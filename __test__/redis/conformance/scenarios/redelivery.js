@@ -5,7 +5,7 @@
 const scenario = (run, more) => ({
     control: false,
     manager: { redeliver: true },
-    patience: 7000,
+    settleTimeout: 7000,
     run,
     ...more,
 });

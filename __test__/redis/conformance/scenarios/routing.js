@@ -120,7 +120,7 @@ exports['two clusters of a process share a full broker'] = {
 
 exports['a broker is frozen for good'] = {
     inFlight: 10,
-    patience: 500,
+    settleTimeout: 500,
     async run(world, broker) {
         const queue = await world.queue();
         const codes = [];

@@ -38,7 +38,7 @@ for (const [how, end] of Object.entries({
     'crashes beside another': 'kill',
 })) {
     exports[`a service with delayed calls ${how}`] = {
-        patience: 0,
+        settleTimeout: 0,
         async run(world, ...brokers) {
             const old = await world.serviceProcess();
 
@@ -96,7 +96,7 @@ exports['calls are made before there is a broker'] = {
         times(10, (_, index) => world.call(client, index * 10));
         await world.fleet.add();
     },
-    patience: 10_000,
+    settleTimeout: 10_000,
 };
 
 exports['a producer sends without start()'] = {
@@ -200,7 +200,7 @@ exports['clear() and the end of a client delete their queues'] = {
 for (const isFirst of [false, true]) {
     exports[`a plain queue on the same Redis ends, which started ${isFirst ? 'first' : 'last'}`] = {
         brokers: 1,
-        patience: 7000,
+        settleTimeout: 7000,
         async run(world, { host, port }) {
             const plain = new imqueue.core.RedisQueue('Plain', { host, logger: SILENT, port });
 
@@ -218,7 +218,7 @@ for (const isFirst of [false, true]) {
 }
 
 exports['a queue with another manager ends'] = {
-    patience: 7000,
+    settleTimeout: 7000,
     async run(world) {
         const first = await world.queue({
             clusterManagers: [world.createManager()],
@@ -267,7 +267,7 @@ exports['a subscriber with two handlers gets a new broker'] = {
 };
 
 exports['handlers reply for 2 s after destroy()'] = {
-    patience: 7000,
+    settleTimeout: 7000,
     async run(world) {
         const queue = await world.queue();
 

@@ -5,8 +5,8 @@
 
 mod announcer;
 // Only Linux prefers a socket that is bound to the address.
-#[cfg(target_os = "linux")]
-mod beside_core;
 mod common;
+#[cfg(target_os = "linux")]
+mod core_interop;
 mod listener;
 mod relay;

@@ -9,18 +9,18 @@ const { createCluster, createLogger } = require('../helpers/harness.js');
 const { runScript } = require('../helpers/run-node.js');
 const { LOOPBACK_BROADCAST, Sender, datagram, freePort } = require('../helpers/udp.js');
 
-/** Intervals in seconds. With the short one, a broker times out within its story. */
+/** Intervals in seconds. With the short one, a broker times out within its scenario. */
 const SHORT = 0.1;
 const LONG = 60;
 
-/** In a story: waits until every broker with the short interval has timed out. */
+/** In a scenario: waits until every broker with the short interval has timed out. */
 const TIMEOUT = 'timeout';
 
 const up = (id, host, interval = LONG) => datagram({ id, host, interval });
 const down = (id, host) => datagram({ id, host, type: 'down' });
 
 /** What is sent, and which calls the cluster of each manager gets. */
-const STORIES = {
+const SCENARIOS = {
     'a broker joins and goes on announcing itself': {
         sent: [up('a', 'host-1'), up('a', 'host-1'), up('a', 'host-1')],
         core: ['add a host-1'],
@@ -84,7 +84,7 @@ const createOurs = options => new RustUDPClusterManager({ ...options, logger: cr
 describe('our manager and the one of @imqueue/core 2.0.26', () => {
     afterEach(() => Promise.all(open.splice(0).map(close => close())));
 
-    it.each(Object.entries(STORIES))('when %s', async (_, { sent, core, ours }) => {
+    it.each(Object.entries(SCENARIOS))('when %s', async (_, { sent, core, ours }) => {
         expect(await play(sent, createTheirs)).toEqual(core);
         expect(await play(sent, createOurs)).toEqual(ours);
     });
@@ -135,15 +135,15 @@ describe('our manager and the one of @imqueue/core 2.0.26', () => {
 /** What closes the managers and sockets of a test. */
 const open = [];
 
-/** Sends a story to a new manager. Resolves with the calls that its cluster got. */
-async function play(story, createManager) {
+/** Sends a scenario to a new manager. Resolves with the calls that its cluster got. */
+async function play(scenario, createManager) {
     const port = await freePort();
     const manager = createManager({ port, aliveTimeoutCorrection: 400 });
     const sender = new Sender(port);
     const { calls, cluster, events } = createRecordedCluster();
     let markers = 0;
 
-    /** Announces a broker that is no part of the story, and waits until the cluster is called. */
+    /** Announces a broker that is no part of the scenario, and waits until the cluster is called. */
     const mark = async (event, interval) => {
         markers += 1;
         const marker = { name: 'marker', id: `marker-${markers}`, host: 'marker', port: markers };
@@ -158,7 +158,7 @@ async function play(story, createManager) {
     );
     manager.init(cluster);
     await listening(sender, events);
-    for (const step of story) {
+    for (const step of scenario) {
         if (step === TIMEOUT) {
             await mark('remove', SHORT);
         } else {

@@ -26,7 +26,7 @@ function podsProgram() {
 }
 
 /** The example program of crates/kubernetes. It follows the pods of a {@link KubernetesApi}. */
-class Follower {
+class PodWatcher {
     #program;
 
     /**
@@ -44,18 +44,18 @@ class Follower {
             watch: 1000,
             ...options,
         };
-        return new Follower([podsProgram(), JSON.stringify(all)], process.env);
+        return new PodWatcher([podsProgram(), JSON.stringify(all)], process.env);
     }
 
     /** Starts it as in a pod, where it has to find the API itself. */
     static startInPod(api, options = {}) {
         const line = api.inPod([podsProgram(), JSON.stringify(options)]);
-        return new Follower(line, { ...process.env, ...api.env });
+        return new PodWatcher(line, { ...process.env, ...api.env });
     }
 
     /** Starts it where there is neither a service account nor an API. */
     static startOutside() {
-        return new Follower([podsProgram()], { PATH: process.env.PATH });
+        return new PodWatcher([podsProgram()], { PATH: process.env.PATH });
     }
 
     constructor(line, env) {
@@ -72,7 +72,7 @@ class Follower {
     }
 
     /** All lines of its log, each with its level. */
-    get said() {
+    get log() {
         return this.#program.lines
             .filter(isNotice)
             .map(({ level, message }) => `${level}: ${message}`);
@@ -91,7 +91,7 @@ class Follower {
     }
 
     /** Resolves with the first line of its log that matches. */
-    async says(pattern, deadline) {
+    async logged(pattern, deadline) {
         const { level, message } = await this.#program.line(
             line => isNotice(line) && pattern.test(line.message),
             deadline,
@@ -100,7 +100,7 @@ class Follower {
     }
 
     /** Resolves once `count` lines of its log match. */
-    async saysOften(count, pattern, deadline) {
+    async loggedTimes(count, pattern, deadline) {
         await this.#program.some(
             count,
             line => isNotice(line) && pattern.test(line.message),
@@ -109,12 +109,12 @@ class Follower {
     }
 
     status() {
-        return this.#program.ask('status');
+        return this.#program.request('status');
     }
 
     /** Stops the library, and starts it again in the same process. */
     restart() {
-        return this.#program.ask('again');
+        return this.#program.request('again');
     }
 
     /** Lets it end. Resolves with the time that the library needed for that, in ms. */
@@ -134,4 +134,4 @@ class Follower {
 const isChange = ({ event }) => event === 'changed';
 const isNotice = ({ event }) => event === 'notice';
 
-module.exports = { Follower, podsProgram };
+module.exports = { PodWatcher, podsProgram };
