@@ -45,7 +45,7 @@ export interface RustUDPClusterManagerOptions {
      *
      * @remarks
      * Several processes can use the same port. If another program does not share it, the log says so, and
-     * the manager tries again until the port is free.
+     * the manager retries until the port is free.
      *
      * @defaultValue 63000
      */
@@ -69,19 +69,19 @@ export interface RustUDPClusterManagerOptions {
     limitedAddress?: string;
 
     /**
-     * How many milliseconds late an announcement may be: a number from 0 to 2^31.
+     * The grace period for a late heartbeat, in milliseconds: a number from 0 to 2^31.
      *
      * @remarks
-     * A broker is removed from {@link RustUDPClusterManager.servers} if no announcement comes for its interval
-     * plus this time. Queues then ask the broker, and keep it while it answers. Set this to at least two
-     * intervals, since an announcement can get lost.
+     * A broker is removed from {@link RustUDPClusterManager.servers} if no heartbeat comes for its interval
+     * plus this time. Queues then keep the broker while it replies to PING. Set this to at least two
+     * intervals, since a heartbeat can get lost.
      *
      * @defaultValue 5000
      */
     aliveTimeoutCorrection: number;
 
     /**
-     * Whether to remove brokers whose announcements stop. If false, {@link RustUDPClusterManager.servers} keeps
+     * Whether to remove brokers whose heartbeats stop. If false, {@link RustUDPClusterManager.servers} keeps
      * a broker until it announces that it leaves.
      *
      * @defaultValue true, or the environment variable `IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK`: 1, true, yes
@@ -134,10 +134,10 @@ export interface RustUDPClusterManagerOptions {
     signatures?: 'off' | 'warn' | 'require';
 
     /**
-     * How many brokers there are at most: an integer from 1 to 1,000,000.
+     * The maximum number of brokers: an integer from 1 to 1,000,000.
      *
      * @remarks
-     * This limits the memory that false announcements can use. Set it well above the size of your fleet. When
+     * This limits the memory that forged announcements can use. Set it well above the size of your fleet. When
      * it is reached, a new broker replaces one that has been silent for 10 s. If no broker is silent, the new
      * one is ignored, and a warning is logged.
      *
@@ -146,7 +146,7 @@ export interface RustUDPClusterManagerOptions {
     maxServers: number;
 
     /**
-     * Whether to pass unicast announcements on to the other processes of this host.
+     * Whether to relay unicast announcements to the other processes of this host.
      *
      * @remarks
      * Linux gives a unicast to only one of the processes that share a port, such as those of a Kubernetes
@@ -157,7 +157,7 @@ export interface RustUDPClusterManagerOptions {
     relay: boolean;
 
     /**
-     * Whether to leave unicast announcements to the other processes of this host, which pass them on.
+     * Whether to leave unicast announcements to the other processes of this host, which relay them.
      *
      * @remarks
      * This is for tools on the host of a service. The service still gets all announcements, even while the tool is
@@ -219,7 +219,7 @@ export interface ClusterServer {
     /** TCP port to connect to. */
     port: number;
 
-    /** The time between its announcements, in milliseconds. */
+    /** Its heartbeat interval, in milliseconds. */
     timeout: number;
 
     /**
@@ -246,10 +246,10 @@ export interface ClusterServerInfo {
     /** Whether the broker uses TLS; `undefined` if it does not say. */
     transport: ClusterTransport | undefined;
 
-    /** When its last announcement arrived, in milliseconds since 1970. */
+    /** When its last heartbeat arrived, as Unix time in milliseconds. */
     lastSeen: number;
 
-    /** Who sent its last announcement: `address:port`, or `relay` if another process of this host passed it on. */
+    /** Who sent its last heartbeat: `address:port`, or `relay` if another process of this host relayed it. */
     source: string;
 }
 
@@ -269,22 +269,22 @@ export interface ClusterStats {
     /** Datagrams that the system dropped, because they came faster than they were read. */
     kernelDrops: number;
 
-    /** Unicast datagrams that were passed on to other processes of this host. */
+    /** Unicast datagrams that were relayed to other processes of this host. */
     relayed: number;
 
     /** How many of these copies could not be sent. */
     relayErrors: number;
 
-    /** Copies that came back to the process that had passed them on. */
+    /** Copies that came back to the process that had relayed them. */
     relayEchoes: number;
 
-    /** Readable announcements, used or not. */
+    /** Well-formed heartbeats (`up`), used or not. */
     ups: number;
 
-    /** Readable announcements that a broker leaves (`down`), used or not. */
+    /** Well-formed announcements that a broker leaves (`down`), used or not. */
     downs: number;
 
-    /** Datagrams that could not be read, by the part that was wrong. */
+    /** Datagrams that could not be parsed, by the part that was wrong. */
     rejected: {
         /** `host:port` is malformed, or nobody can connect to it. */
         address: number;
@@ -300,7 +300,7 @@ export interface ClusterStats {
         name: number;
     };
 
-    /** Who sent the last datagram that could not be read. */
+    /** Who sent the last datagram that could not be parsed. */
     rejectedFrom: string | undefined;
 
     /**
@@ -309,9 +309,9 @@ export interface ClusterStats {
     unauthenticated: {
         /** The clock of the sender is more than 10 minutes off. */
         clockSkew: number;
-        /** The signature is wrong: somebody made the announcement up, or changed it. */
+        /** The signature is wrong: the announcement was forged or tampered with. */
         badSignature: number;
-        /** Somebody repeated an old announcement. */
+        /** A replay of an old announcement. */
         replay: number;
         /** The key is not in the key file. */
         unknownKey: number;
@@ -319,7 +319,7 @@ export interface ClusterStats {
         unsigned: number;
     };
 
-    /** Readable announcements that were not used, by the reason. */
+    /** Well-formed announcements that were not used, by the reason. */
     ignored: {
         /** There were `maxServers` brokers already. */
         fleetFull: number;
@@ -343,12 +343,12 @@ export interface ClusterStats {
     /** Brokers that restarted at their address. */
     updated: number;
 
-    /** Removed brokers whose announcements had stopped. */
+    /** Removed brokers whose heartbeats had stopped. */
     lapsed: number;
 
     /**
      * How often JavaScript was called because something changed, for all managers and announcers of the
-     * process. Announcements of known brokers do not count: they never reach JavaScript.
+     * process. Heartbeats of known brokers do not count: they never reach JavaScript.
      */
     wakeups: number;
 
@@ -402,7 +402,7 @@ export interface SendError extends Error {
  * Why a broker left the fleet:
  *
  * - `leaving`: it announced that it leaves.
- * - `lapsed`: its announcements stopped. Queues still use it while it answers.
+ * - `lapsed`: its heartbeats stopped. Queues still use it while it answers.
  * - `replaced`: another broker now uses its address, and the option `name` excludes that broker.
  * - `unauthenticated`: it signs with a key that was removed from the key file.
  */
@@ -474,13 +474,13 @@ export interface DiagnosticsMessages {
 }
 
 /**
- * Finds the brokers of an @imqueue fleet by their announcements, and gives them to your queues. It replaces
+ * Service discovery for the Redis brokers of an @imqueue fleet, by UDP heartbeats. A drop-in replacement for
  * `UDPClusterManager` of `@imqueue/core`, 2.x and 3.x.
  *
  * @remarks
  * It listens as soon as it is created, and keeps the process alive until {@link destroy}, the
- * {@link remove} of the last cluster, or {@link unref}. Announcements are read in a native thread, so they
- * take no time from your code. All managers of a process share this thread.
+ * {@link remove} of the last cluster, or {@link unref}. Heartbeats are read in a native thread, so they
+ * do not wake the event loop. All managers of a process share this thread.
  *
  * `servers` and the events show which brokers are announced. Queues use only those that work: if the connection to
  * a broker closes, they stop using it at once, and use it again when it is back.
@@ -511,7 +511,7 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      * @throws `Error` if the key file cannot be read, or has an invalid line
      *
      * @remarks
-     * If the port cannot be opened, that is no error: the log says why, and the manager tries again. The event
+     * If the port cannot be opened, that is no error: the log says why, and the manager retries. The event
      * `listening` comes when the port is open.
      */
     constructor(options?: Partial<RustUDPClusterManagerOptions>);
@@ -567,7 +567,7 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
     /** Keeps the process alive while the manager listens. This is the default. */
     ref(): this;
 
-    /** Lets the process end while the manager listens. */
+    /** Lets the process exit while the manager listens. */
     unref(): this;
 }
 
@@ -599,7 +599,7 @@ export interface AnnouncerOptions {
     id?: string;
 
     /**
-     * Seconds between two announcements, from 0.01 to 86400.
+     * The heartbeat interval in seconds, from 0.01 to 86400.
      *
      * @defaultValue 1
      */
@@ -614,7 +614,7 @@ export interface AnnouncerOptions {
 
     /**
      * Where to announce the Redis: one or more `host` or `host:port`, with IPv6 addresses in brackets. The
-     * default port is 63000. Host names are looked up again and again.
+     * default port is 63000. Host names are resolved periodically.
      *
      * @defaultValue all networks of this host, by broadcast
      */
@@ -636,7 +636,7 @@ export interface AnnouncerOptions {
 }
 
 /**
- * Announces one Redis from Node.js, for tests and small set-ups.
+ * Sends the heartbeats of one Redis from Node.js, for tests and small set-ups.
  *
  * @remarks
  * After {@link start}, it keeps the process alive until {@link stop} or {@link unref}.
@@ -668,10 +668,10 @@ export declare class Announcer {
     readonly id: string;
 
     /**
-     * Announces the Redis now, and then again and again.
+     * Sends a heartbeat now, and then at each interval.
      *
-     * @returns a promise that resolves after the first announcement. If sending fails, the announcer logs this, and
-     * tries again. The promise rejects with a `RangeError` if nobody can connect to the address, such as 0.0.0.0. It
+     * @returns a promise that resolves after the first heartbeat. If sending fails, the announcer logs this, and
+     * retries. The promise rejects with a `RangeError` if nobody can connect to the address, such as 0.0.0.0. It
      * rejects with an `Error` if the key file or the native binary cannot be used, as with a manager
      */
     start(): Promise<this>;
@@ -695,7 +695,7 @@ export declare class Announcer {
     /** Keeps the process alive while the Redis is announced. This is the default. */
     ref(): this;
 
-    /** Lets the process end while the Redis is announced. Services then notice that the announcements stop. */
+    /** Lets the process exit while the Redis is announced. Services then notice that the heartbeats stop. */
     unref(): this;
 }
 
