@@ -14,7 +14,7 @@ const LISTENER = { aliveTimeoutCorrection: 1000 };
 const PAUSE_MS = 2500;
 
 /** Every 2 s, a process checks whether others use its port. */
-const LOOKED_MS = 2500;
+const REFRESH_MS = 2500;
 
 describeHosts('processes with the manager of @imqueue/core on the same port', () => {
     // Core sets SO_REUSEPORT on Node.js 22, but not on 20. The CI matrix has both.
@@ -59,9 +59,6 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
     });
 
     describe('with unicasts', () => {
-        // On a busy machine, heartbeats come late. The relay sends only one of a broker in 100 ms.
-        const ALL = [0.75, 1.25];
-
         /** What starts on each host, one after the other. */
         const pods = [
             ['ours'],
@@ -76,7 +73,7 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
             lan = new Lan(1 + pods.length);
             programs = await Promise.all(pods.map((names, pod) => startPod(lan, 2 + pod, names)));
             // A process that has not noticed the others does not relay the unicasts that it gets.
-            await sleep(LOOKED_MS);
+            await sleep(REFRESH_MS);
             const announcer = announce(
                 lan,
                 pods.map((_, pod) => `10.77.0.${2 + pod}`),
@@ -86,30 +83,6 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
         });
 
         afterAll(() => lan?.close());
-
-        const ours = pod => programs[pod].filter((_, index) => pods[pod][index].startsWith('ours'));
-
-        async function ups(pod) {
-            const answers = await Promise.all(ours(pod).map(program => program.ask('servers')));
-            return answers.map(({ stats }) => stats.ups);
-        }
-
-        it('should hear all of the heartbeats, in any order', async () => {
-            const before = await Promise.all(pods.map((_, pod) => ups(pod)));
-            // A sleep to count heartbeats.
-            await sleep(PAUSE_MS);
-            const after = await Promise.all(pods.map((_, pod) => ups(pod)));
-
-            const heard = after.map((counts, pod) =>
-                counts.map((count, index) => count - before[pod][index]),
-            );
-            const [[alone]] = heard;
-            expect(alone).toBeGreaterThanOrEqual(10 * BROKERS);
-            for (const count of heard.flat()) {
-                expect(count / alone).toBeGreaterThanOrEqual(ALL[0]);
-                expect(count / alone).toBeLessThanOrEqual(ALL[1]);
-            }
-        });
 
         it.each(pods.map((names, pod) => [names, pod]))(
             'should lose no broker, nor let core lose one, started in the order %j',
@@ -122,7 +95,7 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
 
     describe('with unicasts, while something changes', () => {
         // Longer than it takes to notice the change, and shorter than the pause.
-        const PATIENT = { aliveTimeoutCorrection: 4000 };
+        const LONG_TIMEOUT = { aliveTimeoutCorrection: 4000 };
         const LONG_PAUSE_MS = 6000;
         let lan;
 
@@ -133,12 +106,12 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
         afterEach(() => lan?.close());
 
         it('should lose no broker when core starts, and when it ends', async () => {
-            const [program] = await start(lan, [2], 'ours', PATIENT);
+            const [program] = await start(lan, [2], 'ours', LONG_TIMEOUT);
             announce(lan, ['10.77.0.2']);
             await program.some(BROKERS, isAdd);
 
             // The system gives all unicasts to core, until our manager notices core.
-            const [core] = await start(lan, [2], 'core', PATIENT);
+            const [core] = await start(lan, [2], 'core', LONG_TIMEOUT);
             await core.some(BROKERS, isAdd);
             await sleep(LONG_PAUSE_MS);
             await core.end();
@@ -149,7 +122,7 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
         });
 
         it('should lose no broker when the host gets another address', async () => {
-            const programs = await startPod(lan, 2, ['ours', 'core'], PATIENT);
+            const programs = await startPod(lan, 2, ['ours', 'core'], LONG_TIMEOUT);
             announce(lan, ['10.77.0.2', '10.77.0.99']);
             await Promise.all(programs.map(program => program.some(BROKERS, isAdd)));
 

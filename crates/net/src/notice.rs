@@ -68,9 +68,11 @@ pub enum NoticeCode {
     /// No broker was found in time.
     NothingHeard,
     /// The system forbids `recvmmsg`.
-    OneAtATime,
+    RecvmmsgDenied,
     /// A task panicked, and was restarted.
     Panicked,
+    /// The event loop cannot watch the socket, so it is polled.
+    Polling,
     /// The socket failed, and will be reopened.
     ReceiveFailed,
     /// Announcements can be sent again.
@@ -105,8 +107,9 @@ impl NoticeCode {
             Self::LongInterval => "longInterval",
             Self::NameChanged => "nameChanged",
             Self::NothingHeard => "nothingHeard",
-            Self::OneAtATime => "oneAtATime",
+            Self::RecvmmsgDenied => "recvmmsgDenied",
             Self::Panicked => "panicked",
+            Self::Polling => "polling",
             Self::ReceiveFailed => "receiveFailed",
             Self::Recovered => "recovered",
             Self::RelayFailed => "relayFailed",

@@ -15,7 +15,7 @@ const FILES = '/run/secrets/kubernetes.io/serviceaccount';
 
 const PODS = /^\/api\/v1\/namespaces\/([^/]+)\/pods$/;
 
-const NONSENSE = {
+const MALFORMED = {
     empty: ['application/json', ''],
     html: ['text/html', '<html><body>Please log in to the hotel network</body></html>\n'],
     json: ['application/json', '{"kind": "PodList", "metadata": {\n'],
@@ -58,7 +58,7 @@ class KubernetesApi {
      */
     static async start(options) {
         const api = new KubernetesApi(options);
-        await api.comeBack();
+        await api.listen();
         return api;
     }
 
@@ -136,17 +136,9 @@ class KubernetesApi {
      * @param {string} verb
      * @param {object} error
      * @param {number} error.code
-     * @param {string} [error.message]
-     * @param {number} [error.retryAfter] - seconds, for the header
-     * @param {number} [error.times] - how many requests fail; by default all until `restore`
      */
-    fail(verb, { code, message = 'on request', reason = 'Unknown', retryAfter, times = Infinity }) {
-        this.#break(verb, times, response => {
-            if (retryAfter !== undefined) {
-                response.setHeader('Retry-After', retryAfter);
-            }
-            refuse(response, code, reason, message);
-        });
+    fail(verb, { code }) {
+        this.#break(verb, Infinity, response => refuse(response, code, 'Unknown', 'on request'));
     }
 
     /** Answers that the service account has no permission. */
@@ -168,9 +160,9 @@ class KubernetesApi {
         });
     }
 
-    /** Answers with nonsense: `empty`, `html`, `json` that is incomplete, or another `kind`. */
-    nonsense(verb, what, times) {
-        const [type, body] = NONSENSE[what];
+    /** Answers with a malformed body: `empty`, `html`, `json` that is incomplete, or another `kind`. */
+    sendMalformed(verb, what, times) {
+        const [type, body] = MALFORMED[what];
         this.#break(verb, times, response => {
             response.writeHead(200, { 'Content-Type': type });
             response.end(body);
@@ -183,7 +175,7 @@ class KubernetesApi {
     }
 
     /** Starts an answer, and closes the connection before its end. */
-    breakOff(verb, times) {
+    truncate(verb, times) {
         this.#break(verb, times, response => {
             response.writeHead(200, { 'Content-Type': 'application/json' });
             response.write('{"kind":"PodList","apiVersion":"v1",', () => {
@@ -205,23 +197,13 @@ class KubernetesApi {
         }
     }
 
-    /** Sends open watches the current version, from which the next watch can continue. */
-    bookmark() {
-        this.#watches.forEach(watch => watch.bookmark());
-    }
-
     /** Breaks the connections of open watches. */
-    cut() {
-        this.#watches.forEach(watch => watch.cut());
-    }
-
-    /** Sends nothing more to open watches, and does not end them. */
-    mute() {
-        this.#watches.forEach(watch => watch.mute());
+    destroySockets() {
+        this.#watches.forEach(watch => watch.destroySocket());
     }
 
     /** Sends a line to open watches that is no event. */
-    sendNonsense(text = '<html>') {
+    sendMalformedLine(text = '<html>') {
         this.#watches.forEach(watch => watch.write(`${text}\n`));
     }
 
@@ -262,7 +244,7 @@ class KubernetesApi {
     }
 
     /** Stops listening, and closes all connections. */
-    async goAway() {
+    async stopListening() {
         const closed = once(this.#server, 'close');
         this.#server.close();
         this.#disconnect();
@@ -270,7 +252,7 @@ class KubernetesApi {
     }
 
     /** Listens again, on the same port. */
-    async comeBack() {
+    async listen() {
         this.#server.listen(this.#port, this.#addresses[0]);
         await once(this.#server, 'listening');
         this.#port = this.#server.address().port;
@@ -278,7 +260,7 @@ class KubernetesApi {
 
     async close() {
         if (this.#server.listening) {
-            await this.goAway();
+            await this.stopListening();
         }
         rmSync(this.files, { recursive: true });
     }

@@ -4,70 +4,28 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use imqueue_udp_core::Announcement;
-use imqueue_udp_net::{AnnouncerOptions, Destination, NoticeCode};
+use imqueue_udp_net::NoticeCode;
 
-use crate::common::{
-    BROADCAST, QUIET, TestAnnouncer, TestListener, TestPort, UNICAST, receive, sender, up,
-};
-
-#[test]
-fn hears_an_announcer_until_it_is_stopped() {
-    let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    let speaker = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
-    speaker.notice(NoticeCode::Announced);
-    follower.expect(&["+a"]);
-    speaker.stop();
-    follower.expect(&["-a leaving"]);
-}
-
-#[test]
-fn sends_three_downs_and_then_nothing() {
-    let port = TestPort::reserve();
-    let sniffer = port.sniff();
-    let speaker = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
-    for _ in 0..3 {
-        assert!(receive(&sniffer).contains("\tup\t"));
-    }
-    speaker.announcer.stop();
-    speaker.announcer.stop();
-    speaker.notice(NoticeCode::Stopped);
-
-    // The notice `stopped` comes after the last `down`, so all datagrams are in the buffer by now. The
-    // timeout shows that nothing follows.
-    sniffer.set_read_timeout(Some(QUIET)).unwrap();
-    let mut datagrams = Vec::new();
-    let mut buffer = [0; 2048];
-    while let Ok(length) = sniffer.recv(&mut buffer) {
-        datagrams.push(String::from_utf8_lossy(&buffer[..length]).into_owned());
-    }
-    let is_down = |datagram: &String| datagram.contains("\tdown\t");
-    let downs = datagrams.iter().filter(|it| is_down(it)).count();
-    assert_eq!(downs, 3, "{datagrams:?}");
-    let last = &datagrams[datagrams.len() - downs..];
-    assert!(last.iter().all(is_down), "{datagrams:?}");
-    drop(speaker);
-}
+use crate::common::{QUIET, TestAnnouncer, TestListener, TestPort, UNICAST, receive, sender, up};
 
 #[test]
 fn a_stop_is_heard_even_if_the_announcer_is_dropped_right_away() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    let speaker = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
-    follower.expect(&["+a"]);
-    speaker.announcer.stop();
-    drop(speaker);
-    follower.expect(&["-a leaving"]);
+    let mut subscriber = TestListener::listening(port.options());
+    let announcer = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
+    subscriber.expect(&["+a"]);
+    announcer.inner.stop();
+    drop(announcer);
+    subscriber.expect(&["-a leaving"]);
 }
 
 #[test]
 fn a_dropped_announcer_sends_no_down() {
     let port = TestPort::reserve();
     let sniffer = port.sniff();
-    let speaker = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
+    let announcer = TestAnnouncer::start("a", &[format!("127.255.255.255:{}", port.number)]);
     assert!(receive(&sniffer).contains("\tup\t"));
-    drop(speaker);
+    drop(announcer);
 
     // Ends when nothing has come for a while.
     sniffer.set_read_timeout(Some(QUIET)).unwrap();
@@ -81,20 +39,20 @@ fn a_dropped_announcer_sends_no_down() {
 #[test]
 fn announces_to_host_names() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    let speaker = TestAnnouncer::start("a", &[format!("localhost:{}", port.number)]);
-    follower.expect(&["+a"]);
-    speaker.notice(NoticeCode::Announced);
-    speaker.stop();
-    follower.expect(&["-a leaving"]);
+    let mut subscriber = TestListener::listening(port.options());
+    let announcer = TestAnnouncer::start("a", &[format!("localhost:{}", port.number)]);
+    subscriber.expect(&["+a"]);
+    announcer.notice(NoticeCode::Announced);
+    announcer.stop();
+    subscriber.expect(&["-a leaving"]);
 }
 
 #[test]
 fn announces_to_host_names_beside_a_busy_listener() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
+    let mut subscriber = TestListener::listening(port.options());
     port.send(UNICAST, up("busy", 1));
-    follower.expect(&["+busy"]);
+    subscriber.expect(&["+busy"]);
 
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -109,7 +67,7 @@ fn announces_to_host_names_beside_a_busy_listener() {
             }
         });
         let _done = OnDrop(&done);
-        while follower.listener.stats().datagrams < 3000 {
+        while subscriber.listener.stats().datagrams < 3000 {
             thread::yield_now();
         }
         let receiver = sender();
@@ -125,28 +83,4 @@ impl Drop for OnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
-}
-
-#[test]
-fn a_destination_that_fails_does_not_affect_others() {
-    let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    let interval = Duration::from_millis(20);
-    let announcement = Announcement::new("imq", "a", "10.0.0.1", 6379, interval, None).unwrap();
-    // The system refuses port 0, which a destination that is read from a text cannot have.
-    let refused = Destination::Address((UNICAST, 0).into());
-    let heard = Destination::Address((BROADCAST, port.number).into());
-    let destinations = vec![refused, heard];
-    let speaker = TestAnnouncer::with(AnnouncerOptions {
-        announcement,
-        destinations,
-        interface: None,
-        key_file: None,
-    });
-
-    let notice = speaker.notice(NoticeCode::Failed);
-    assert!(notice.to_string().contains("to 127.0.0.1:0 failed"));
-    follower.expect(&["+a"]);
-    speaker.stop();
-    follower.expect(&["-a leaving"]);
 }

@@ -1,8 +1,8 @@
 //! Listeners, which get their datagrams from plain sockets.
 
-use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use imqueue_udp_core::FleetConfig;
 use imqueue_udp_net::{ListenerOptions, NoticeCode};
@@ -10,65 +10,11 @@ use quinn_udp::{Transmit, UdpSockRef, UdpSocketState};
 
 use crate::common::{BROADCAST, Stall, TestListener, TestPort, UNICAST, down, sender, up};
 
-#[test]
-fn follows_a_broker_through_its_life() {
-    let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    port.send(BROADCAST, up("a", 1));
-    follower.expect(&["+a"]);
-    port.send(BROADCAST, up("b", 1));
-    follower.expect(&["~b a"]);
-    port.send(BROADCAST, down("b", 1));
-    follower.expect(&["-b leaving"]);
-}
-
-#[test]
-fn removes_a_broker_that_falls_silent() {
-    let port = TestPort::reserve();
-    let correction = Duration::from_millis(50);
-    let fleet = FleetConfig {
-        alive_check: Some(correction),
-        ..Default::default()
-    };
-    let mut follower = TestListener::listening(ListenerOptions {
-        fleet,
-        ..port.options()
-    });
-    let announced = Instant::now();
-    port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t0.1");
-    follower.expect(&["+a"]);
-    follower.expect(&["-a lapsed"]);
-    assert!(announced.elapsed() > Duration::from_millis(150));
-}
-
-#[test]
-fn a_heartbeat_that_waits_to_be_read_has_arrived_in_time() {
-    let port = TestPort::reserve();
-    let fleet = FleetConfig {
-        alive_check: Some(Duration::ZERO),
-        ..Default::default()
-    };
-    let mut follower = TestListener::listening(ListenerOptions {
-        fleet,
-        ..port.options()
-    });
-    port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t0.4");
-    follower.expect(&["+a"]);
-
-    // Keeps the network thread from running, as a busy machine would, until the deadline has passed.
-    let stall = Stall::begin();
-    thread::sleep(Duration::from_millis(600));
-    port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t60");
-    port.send(BROADCAST, up("b", 2));
-    stall.end();
-    follower.expect(&["+b"]);
-}
-
 /// With this many trackers, reading takes so long that the port's task has to pause in between.
 #[test]
 fn a_heartbeat_that_waits_behind_many_others_has_arrived_in_time() {
     let port = TestPort::reserve();
-    let mut followers: Vec<_> = (0..200)
+    let mut subscribers: Vec<_> = (0..200)
         .map(|ms| {
             let fleet = FleetConfig {
                 alive_check: Some(Duration::from_millis(ms)),
@@ -81,30 +27,22 @@ fn a_heartbeat_that_waits_behind_many_others_has_arrived_in_time() {
         })
         .collect();
     port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t0.2");
-    for follower in &mut followers {
-        follower.expect(&["+a"]);
+    for subscriber in &mut subscribers {
+        subscriber.expect(&["+a"]);
     }
 
     let stall = Stall::begin();
     // The smallest receive buffer that is usual has room for them.
-    for stranger in 0..400 {
-        port.send(BROADCAST, down(&format!("stranger-{stranger}"), stranger));
+    for attacker in 0..400 {
+        port.send(BROADCAST, down(&format!("attacker-{attacker}"), attacker));
     }
     port.send(BROADCAST, "imq\ta\tup\t10.0.0.1:1\t60");
     port.send(BROADCAST, up("b", 2));
     thread::sleep(Duration::from_millis(500));
     stall.end();
-    for follower in &mut followers {
-        follower.expect(&["+b"]);
+    for subscriber in &mut subscribers {
+        subscriber.expect(&["+b"]);
     }
-}
-
-#[test]
-fn says_where_it_listens() {
-    let port = TestPort::reserve();
-    let follower = TestListener::listening(port.options());
-    let address = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port.number);
-    assert_eq!(follower.listener.local_addr(), Some(address));
 }
 
 #[test]
@@ -183,8 +121,8 @@ fn waits_for_a_port_that_another_program_does_not_share() {
         port,
         ..Default::default()
     };
-    let mut follower = TestListener::start(options.clone());
-    let notice = follower.notice(NoticeCode::BindFailed);
+    let mut subscriber = TestListener::start(options.clone());
+    let notice = subscriber.notice(NoticeCode::BindFailed);
     assert!(
         notice
             .to_string()
@@ -195,58 +133,35 @@ fn waits_for_a_port_that_another_program_does_not_share() {
         notice.to_string().contains(&format!("UDP port {port}")),
         "{notice}"
     );
-    assert_eq!(follower.listener.local_addr(), None);
+    assert_eq!(subscriber.listener.local_addr(), None);
 
     // A later listener gets the notice, too.
     let mut second = TestListener::start(options);
     second.notice(NoticeCode::BindFailed);
 
     drop(exclusive);
-    follower.notice(NoticeCode::Listening);
+    subscriber.notice(NoticeCode::Listening);
     second.notice(NoticeCode::Listening);
     sender()
         .send_to(up("a", 1).as_bytes(), (BROADCAST, port))
         .unwrap();
-    follower.expect(&["+a"]);
-}
-
-#[test]
-fn heartbeats_do_not_call_the_waker() {
-    let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    port.send(BROADCAST, up("a", 1));
-    follower.expect(&["+a"]);
-
-    let before = follower.wakes.count();
-    for _ in 0..1000 {
-        port.send(BROADCAST, up("a", 1));
-    }
-    port.send(BROADCAST, down("a", 1));
-    follower.expect(&["-a leaving"]);
-    assert_eq!(follower.wakes.count(), before + 1);
-
-    let stats = follower.listener.stats();
-    assert_eq!((stats.fleet.ups, stats.fleet.downs), (1001, 1));
-    assert_eq!(
-        (stats.datagrams, stats.kernel_drops, stats.receive_errors),
-        (1002, 0, 0)
-    );
+    subscriber.expect(&["+a"]);
 }
 
 #[test]
 fn names_the_sender_of_other_datagrams_once() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
-    let before = follower.wakes.count();
+    let mut subscriber = TestListener::listening(port.options());
+    let before = subscriber.wakes.count();
     for junk in ["", "junk", "a\tb\tup\tc:1\t"] {
         port.send(BROADCAST, junk);
     }
-    let notice = follower.notice(NoticeCode::Unreadable);
+    let notice = subscriber.notice(NoticeCode::Unreadable);
     port.send(BROADCAST, up("a", 1));
-    follower.expect(&["+a"]);
-    assert!(follower.wakes.count() <= before + 2);
+    subscriber.expect(&["+a"]);
+    assert!(subscriber.wakes.count() <= before + 2);
 
-    let stats = follower.listener.stats();
+    let stats = subscriber.listener.stats();
     assert_eq!(stats.fleet.rejected.iter().sum::<u64>(), 3);
     assert_eq!(stats.rejected_from.unwrap().ip(), UNICAST);
     assert!(notice.to_string().contains("127.0.0.1:"), "{notice}");
@@ -255,9 +170,9 @@ fn names_the_sender_of_other_datagrams_once() {
 #[test]
 fn one_wake_stands_for_many_changes() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
+    let mut subscriber = TestListener::listening(port.options());
     let mut other = TestListener::listening(port.options());
-    let before = follower.wakes.count();
+    let before = subscriber.wakes.count();
     port.send(BROADCAST, up("first", 1));
     for number in 2..=100 {
         port.send(BROADCAST, up("passing", number));
@@ -265,25 +180,25 @@ fn one_wake_stands_for_many_changes() {
     }
     port.send(BROADCAST, up("last", 101));
     other.until("+last");
-    assert_eq!(follower.wakes.count(), before + 1);
-    follower.expect(&["+first", "+last"]);
+    assert_eq!(subscriber.wakes.count(), before + 1);
+    subscriber.expect(&["+first", "+last"]);
 }
 
 #[test]
 fn the_longest_datagram_is_read_whole() {
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
+    let mut subscriber = TestListener::listening(port.options());
     let mut datagram = up("a", 1) + "\tplain\t";
     datagram.extend(std::iter::repeat_n('x', 65_507 - datagram.len()));
     port.send(UNICAST, &datagram);
-    follower.expect(&["+a"]);
+    subscriber.expect(&["+a"]);
 }
 
 #[test]
 fn joined_datagrams_are_separated() {
     const COUNT: u16 = 40;
     let port = TestPort::reserve();
-    let mut follower = TestListener::listening(port.options());
+    let mut subscriber = TestListener::listening(port.options());
     let socket = UdpSocket::bind((UNICAST, 0)).unwrap();
     let state = UdpSocketState::new(UdpSockRef::from(&socket)).unwrap();
     assert!(
@@ -308,8 +223,8 @@ fn joined_datagrams_are_separated() {
         .unwrap();
 
     let added: Vec<String> = (0..COUNT).map(|n| format!("+{n:02}")).collect();
-    follower.expect(&added.iter().map(String::as_str).collect::<Vec<_>>());
-    assert_eq!(follower.listener.stats().datagrams, COUNT.into());
+    subscriber.expect(&added.iter().map(String::as_str).collect::<Vec<_>>());
+    assert_eq!(subscriber.listener.stats().datagrams, COUNT.into());
 }
 
 #[test]

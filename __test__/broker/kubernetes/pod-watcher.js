@@ -4,7 +4,6 @@ const { execFileSync } = require('node:child_process');
 const { join } = require('node:path');
 
 const { TEST_OPTIONS } = require('../../../scripts/build-broker.js');
-const { monotonicNow } = require('../../../testing/workload/wait.js');
 const { Program } = require('../../helpers/program.js');
 const { ROOT } = require('../../helpers/run-node.js');
 
@@ -27,7 +26,7 @@ function podsProgram() {
 }
 
 /** The example program of crates/kubernetes. It follows the pods of a {@link KubernetesApi}. */
-class Follower {
+class PodWatcher {
     #program;
 
     /**
@@ -45,18 +44,18 @@ class Follower {
             watch: 1000,
             ...options,
         };
-        return new Follower([podsProgram(), JSON.stringify(all)], process.env);
+        return new PodWatcher([podsProgram(), JSON.stringify(all)], process.env);
     }
 
     /** Starts it as in a pod, where it has to find the API itself. */
     static startInPod(api, options = {}) {
         const line = api.inPod([podsProgram(), JSON.stringify(options)]);
-        return new Follower(line, { ...process.env, ...api.env });
+        return new PodWatcher(line, { ...process.env, ...api.env });
     }
 
     /** Starts it where there is neither a service account nor an API. */
     static startOutside() {
-        return new Follower([podsProgram()], { PATH: process.env.PATH });
+        return new PodWatcher([podsProgram()], { PATH: process.env.PATH });
     }
 
     constructor(line, env) {
@@ -73,13 +72,13 @@ class Follower {
     }
 
     /** All lines of its log, each with its level. */
-    get said() {
+    get log() {
         return this.#program.lines
             .filter(isNotice)
             .map(({ level, message }) => `${level}: ${message}`);
     }
 
-    /** Waits until the last reported list has exactly these addresses. Resolves with the time. */
+    /** Waits until the last reported list has exactly these addresses. */
     async reports(addresses, deadline) {
         const wanted = JSON.stringify(addresses);
         await this.#program.line(
@@ -89,11 +88,10 @@ class Follower {
                 line === this.#program.lines.findLast(isChange),
             deadline,
         );
-        return monotonicNow();
     }
 
     /** Resolves with the first line of its log that matches. */
-    async says(pattern, deadline) {
+    async logged(pattern, deadline) {
         const { level, message } = await this.#program.line(
             line => isNotice(line) && pattern.test(line.message),
             deadline,
@@ -102,7 +100,7 @@ class Follower {
     }
 
     /** Resolves once `count` lines of its log match. */
-    async saysOften(count, pattern, deadline) {
+    async loggedTimes(count, pattern, deadline) {
         await this.#program.some(
             count,
             line => isNotice(line) && pattern.test(line.message),
@@ -111,12 +109,12 @@ class Follower {
     }
 
     status() {
-        return this.#program.ask('status');
+        return this.#program.request('status');
     }
 
     /** Stops the library, and starts it again in the same process. */
     restart() {
-        return this.#program.ask('again');
+        return this.#program.request('again');
     }
 
     /** Lets it end. Resolves with the time that the library needed for that, in ms. */
@@ -136,4 +134,4 @@ class Follower {
 const isChange = ({ event }) => event === 'changed';
 const isNotice = ({ event }) => event === 'notice';
 
-module.exports = { Follower, podsProgram };
+module.exports = { PodWatcher, podsProgram };
