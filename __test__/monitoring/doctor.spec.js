@@ -140,7 +140,7 @@ async function doctor({ run }, args, how) {
 /** Resolves with the report of `doctor`, and the counts of the client. */
 function examine(
     { before, env, load, make, manager, queue, rate = 50, readers, redis },
-    patienceMs,
+    timeoutMs,
 ) {
     return withFleet({ ...FLEET, args: redis ?? FLEET.args }, async world => {
         const args = ['--expect', 3, '--wait', 4];
@@ -159,10 +159,10 @@ function examine(
         await make?.({ ...world, args, workload });
         const report = await doctor(world, args, { env });
 
-        if (!patienceMs) {
+        if (!timeoutMs) {
             return { report };
         }
-        await workload.client.call('finish', patienceMs);
+        await workload.client.call('finish', timeoutMs);
         return { report, calls: await workload.client.call('stats') };
     });
 }

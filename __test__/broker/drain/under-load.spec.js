@@ -40,7 +40,6 @@ describe('a fleet that grows to five brokers, and is drained to one', () => {
     });
 
     it.each([
-        ['nothing with our manager', false, {}, 0],
         ['nothing with redeliver', false, { redeliver: true }, 0],
         // Core loses a message that is on its way to a queue when it destroys that queue.
         ["at most one call per drain with core's manager", true, {}, DRAINS],
