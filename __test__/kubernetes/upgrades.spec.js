@@ -69,6 +69,14 @@ describe('an upgrade', () => {
         });
     });
 
+    it('is refused if it ends a rotation that has not switched', async () => {
+        await fleet.upgrade('auth.rotation=add');
+        const { message } = await fleet.upgrade('auth.rotation=done').catch(error => error);
+
+        expect(message).toContain('comes switch');
+        await fleet.upgrade(`auth.rotation=done,${/forceRevision=\d+/.exec(message)}`);
+    });
+
     it('rotates an existing Secret', async () => {
         const old = await fleet.secret();
 

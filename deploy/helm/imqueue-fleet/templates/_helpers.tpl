@@ -34,7 +34,7 @@ imqueue-fleet: {{ quote .Release.Name }}
 
 {{/*
 The workload that `persistence.enabled` asks for, and then the other one, as JSON.
-`replicas` and `ready` are those in the cluster, or 0.
+`replicas` and `ready` are those in the cluster, or 0. The extra pod of a rollout does not count.
 */}}
 {{- define "fleet.workloads" -}}
 {{- $workloads := list (dict "kind" "Deployment" "component" "broker") (dict "kind" "StatefulSet" "component" "broker-aof") }}
@@ -42,7 +42,7 @@ The workload that `persistence.enabled` asks for, and then the other one, as JSO
   {{- $_ := set . "name" (print $.Release.Name "-" .component) }}
   {{- $live := lookup "apps/v1" .kind $.Release.Namespace .name }}
   {{- $_ = set . "replicas" (dig "spec" "replicas" 0 $live) }}
-  {{- $_ = set . "ready" (dig "status" "readyReplicas" 0 $live) }}
+  {{- $_ = set . "ready" (dig "status" "readyReplicas" 0 $live | min .replicas) }}
 {{- end }}
 {{- ternary (reverse $workloads) $workloads .Values.persistence.enabled | toJson }}
 {{- end }}

@@ -25,7 +25,7 @@
     {{- $old := get $broker.annotations . }}
     {{- $new := get $next . }}
     {{- if and $old $new (not (and (contains (trunc 4 $old) $new) (contains (trunc 4 $new) $old))) }}
-      {{- $problems = append $problems "Old and new brokers would not accept each other's password or key. If the Secret was changed, restore it. Then rotate in three upgrades: auth.rotation=add, switch, done. After each, wait until the old brokers are gone. For auth.existingSecret, see docs/security.md." }}
+      {{- $problems = append $problems "Old and new brokers would not accept each other's password or key. During a rotation, wait until the old brokers are gone. Otherwise restore the Secret, and rotate in three upgrades: auth.rotation=add, switch, done. For auth.existingSecret, see docs/security.md." }}
     {{- end }}
   {{- end }}
   {{- if ne (get .annotations "imqueue-fleet/tls") (get $next "imqueue-fleet/tls") }}
@@ -57,6 +57,9 @@
 {{- /* Services must have followed one step of a rotation before the next one. */}}
 {{- $secret := lookup "v1" "Secret" .Release.Namespace (include "fleet.secretName" .) | dig "metadata" "annotations" dict }}
 {{- $step := get $secret "imqueue-fleet/rotation" }}
+{{- if and (eq $step "add") (eq .Values.auth.rotation "done") }}
+  {{- $problems = append $problems "After auth.rotation=add comes switch. With done, the old password and key would stay." }}
+{{- end }}
 {{- if and (has $step (list "add" "switch")) (ne $step .Values.auth.rotation) }}
   {{- range $services }}
     {{- if lt .creationTimestamp (get $secret "imqueue-fleet/since") }}
