@@ -102,6 +102,15 @@ it.each(['', ...SWITCHES, ...PAIRS, ALL])(
     },
 );
 
+it.each([
+    'enabled=true',
+    'alerts.enabled=true,alerts.labels=null,podMonitor.labels=null,podAnnotations=null',
+    'podAnnotations.kubectl\\.kubernetes\\.io/default-container=announcer',
+    'redis.image=alpine-team/redis:7',
+])('accepts %s', values => {
+    render(values);
+});
+
 it('keeps two releases apart', () => {
     const [blue, green] = [render(ALL, 'blue'), render(ALL, 'green')];
     const ids = [...blue, ...green].map(
@@ -141,6 +150,9 @@ it.each([
     ['persistance.enabled=true', 'persistance'],
     ['persistence.enabled=true,redis.maxmemory=2gb', 'persistence.size'],
     ['redis.cpu=fast', 'cpu'],
+    ['redis.cpu=0.0', 'cpu'],
+    ['redis.image=redis:5', '6.2'],
+    ['redis.maxmemory=64gb', 'drainTimeout'],
     ['redis.image=redis:8-alpine', 'glibc'],
     ['redis.maxmemory=1Gi', 'maxmemory'],
     ['redis.maxmemory=1mb', 'at least 32mb'],

@@ -67,8 +67,16 @@ class Fleet {
         return 'tls.enabled=true,tls.existingSecret=tls,tls.serverName=brokers';
     }
 
-    startUpgrade(values) {
-        return this.namespace.helm('upgrade', this.name, CHART, '--reuse-values', '--set', values);
+    startUpgrade(values, ...flags) {
+        return this.namespace.helm(
+            'upgrade',
+            this.name,
+            CHART,
+            '--reuse-values',
+            '--set',
+            values,
+            ...flags,
+        );
     }
 
     async upgrade(values) {

@@ -55,6 +55,26 @@ describe('an upgrade', () => {
         await fleet.upgrade('persistence.enabled=false,persistence.migrate=false');
     });
 
+    it('is refused if it removes brokers that are not ready', async () => {
+        const pods = await fleet.brokers();
+        const replicaOf = (...args) =>
+            Promise.all(
+                pods.map(pod =>
+                    namespace.kubectl('exec', pod, '--', 'redis-cli', 'REPLICAOF', ...args),
+                ),
+            );
+
+        await replicaOf('127.0.0.1', 1);
+        await namespace.kubectl(
+            'wait',
+            'deployment/fleet-broker',
+            '--for=jsonpath={.status.unavailableReplicas}=2',
+            '--timeout=2m',
+        );
+        await expect(fleet.upgrade('persistence.enabled=true')).rejects.toThrow('would stop');
+        await replicaOf('NO', 'ONE');
+    });
+
     it.each(['password', 'keys'])('by hand halts if the Secret has new %s', async entry => {
         const old = await fleet.secret();
 
@@ -145,6 +165,13 @@ describe('a fleet with all switches', () => {
             `${apps.name} would lose`,
         ));
 
+    it('refuses another CA', async () => {
+        const entries = ['ca.crt', 'tls.crt', 'tls.key'].map(name => `--from-literal=${name}=-`);
+
+        await namespace.kubectl('create', 'secret', 'generic', 'other', ...entries);
+        await expect(fleet.upgrade('tls.existingSecret=other')).rejects.toThrow('another CA');
+    });
+
     it('changes from Redis to Valkey', () =>
         workload.expectNoLoss(async () => {
             await fleet.redis(() => ['BGREWRITEAOF']);
@@ -153,6 +180,36 @@ describe('a fleet with all switches', () => {
 
     it('keeps its backlog when all broker pods are deleted', () =>
         fleet.expectBacklogKept(0.15, () => fleet.kubectl('delete', 'pods')));
+
+    it('refuses to end a migration while the messages do not fit', async () => {
+        // As if the Metrics Server had measured it. The autoscaler overwrites that at times.
+        const measure = averageValue => {
+            const containerResource = {
+                container: 'redis',
+                current: { averageValue },
+                name: 'memory',
+            };
+            const status = { currentMetrics: [{ containerResource, type: 'ContainerResource' }] };
+            return namespace.kubectl(
+                'patch',
+                'hpa',
+                'fleet-broker',
+                'fleet-broker-aof',
+                '--subresource=status',
+                '-p',
+                JSON.stringify({ status }),
+            );
+        };
+
+        await fleet.upgrade('persistence.migrate=true');
+        await eventually(async () => {
+            await measure('40000000500m');
+            await expect(
+                fleet.startUpgrade('persistence.migrate=false', '--dry-run=server'),
+            ).rejects.toThrow('use 160 MB');
+        }, 60_000);
+        await measure('10M');
+    });
 
     it('switches persistence off, and from the module to the sidecar', () =>
         workload.expectNoLoss(async () => {

@@ -37,7 +37,7 @@ persistence:
   size: 4Gi
   storageClass: ""
 
-# Services need @imqueue/core 3.5 or newer. A running fleet cannot change these values.
+# Services need @imqueue/core 3.5 or newer. A running fleet cannot switch TLS, or change its CA or serverName.
 tls:
   enabled: false
   # A Secret with tls.crt, tls.key and ca.crt. After a renewal by the same CA, run `kubectl rollout restart`

@@ -27,7 +27,7 @@ resources:
 {{- with $root := first . }}
 {{- $annotations := include "fleet.podAnnotations" . | fromYaml }}
 {{- $module := eq .Values.announcer "module" }}
-{{- $server := ternary "valkey" "redis" (contains "valkey" (base .Values.redis.image)) }}
+{{- $server := ternary "valkey" "redis" (contains "valkey" .Values.redis.image) }}
 {{- $cli := print $server "-cli" (ternary ", --tls, --insecure" "" .Values.tls.enabled) }}
 {{- $maxmemory := include "fleet.mebibytes" .Values.redis.maxmemory }}
 {{- $memory := add 64 $maxmemory (div $maxmemory (ternary 1 2 $persistent)) -}}
@@ -36,10 +36,10 @@ metadata:
     {{- $labels | nindent 4 }}
     {{ include "fleet.memberLabel" . }}
   annotations:
-    {{- toYaml $annotations | nindent 4 }}
-    imqueue-fleet/maxmemory: {{ .Values.redis.maxmemory }}
-    kubectl.kubernetes.io/default-container: redis
-    cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: programs
+    {{- dict "imqueue-fleet/maxmemory" .Values.redis.maxmemory
+             "kubectl.kubernetes.io/default-container" "redis"
+             "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "programs"
+        | merge $annotations | toYaml | nindent 4 }}
 spec:
   {{- include "fleet.podSettings" . | nindent 2 }}
   serviceAccountName: {{ .Release.Name }}-broker
@@ -149,10 +149,11 @@ spec:
               - |
                 exec >/proc/1/fd/1 2>&1 # the log of the container
                 {{- if $persistent }}
-                # If the others have no room, the messages wait on the volume.
-                /imqueue/imq-announcer drain --dry-run
+                # It does not wait for room: the AOF keeps the rest. The second run stops the senders.
+                /imqueue/imq-announcer drain --timeout {{ .Values.drainTimeout }} || /imqueue/imq-announcer drain --stopping --timeout 5
+                {{- else }}
+                /imqueue/imq-announcer drain --stopping --timeout {{ .Values.drainTimeout }}
                 {{- end }}
-                exec /imqueue/imq-announcer drain --stopping --timeout {{ .Values.drainTimeout }}
       resources:
         requests: {cpu: {{ quote .Values.redis.cpu }}, memory: {{ $memory }}Mi}
         limits: {memory: {{ $memory }}Mi}

@@ -45,6 +45,10 @@ A fingerprint has four hex digits, like the name of a key in the logs: too few t
   {{- range $list }}{{ $fingerprints = sha256sum . | trunc 4 | append $fingerprints }}{{ end }}
   {{- $_ := set $annotations (print "imqueue-fleet/" $name) (join " " $fingerprints) }}
 {{- end }}
-{{- $tls := print .Values.tls.existingSecret "/" .Values.tls.serverName }}
-{{- set $annotations "imqueue-fleet/tls" (ternary $tls "off" .Values.tls.enabled) | toYaml }}
+{{- $tls := "off" }}
+{{- if .Values.tls.enabled }}
+  {{- $authority := lookup "v1" "Secret" .Release.Namespace .Values.tls.existingSecret | dig "data" "ca.crt" "" }}
+  {{- $tls = print .Values.tls.serverName " " (sha256sum $authority | trunc 8) }}
+{{- end }}
+{{- set $annotations "imqueue-fleet/tls" $tls | toYaml }}
 {{- end }}

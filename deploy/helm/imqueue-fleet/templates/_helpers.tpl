@@ -47,6 +47,16 @@ The workload that `persistence.enabled` asks for, and then the other one, as JSO
 {{- ternary (reverse $workloads) $workloads .Values.persistence.enabled | toJson }}
 {{- end }}
 
+{{/* The memory of a workload, as its autoscaler measured it. 0 without metrics. Takes the root context and the workload. */}}
+{{- define "fleet.usedBytes" -}}
+{{- $average := "0" }}
+{{- range lookup "autoscaling/v2" "HorizontalPodAutoscaler" (first .).Release.Namespace (last .).name | dig "status" "currentMetrics" list }}
+  {{- if eq (dig "containerResource" "name" "" .) "memory" }}{{ $average = .containerResource.current.averageValue }}{{ end }}
+{{- end }}
+{{- $unit := get (dict "" 1 "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9) (regexFind "[mkMG]" $average) }}
+{{- mulf (regexFind "[0-9]+" $average) $unit (last .).replicas }}
+{{- end }}
+
 {{- define "fleet.podSettings" -}}
 automountServiceAccountToken: false
 # A Service named `redis` or `imq-announcer` would add variables that look like settings.

@@ -29,7 +29,7 @@
     {{- end }}
   {{- end }}
   {{- if ne (get .annotations "imqueue-fleet/tls") (get $next "imqueue-fleet/tls") }}
-    {{- $problems = append $problems "With other tls values, old brokers cannot drain into new ones. Install a second release, start your services on it too, and move the clients. Uninstall this one when its queues are empty." }}
+    {{- $problems = append $problems "With other tls values or another CA, old brokers cannot drain into new ones. Install a second release, start your services on it too, and move the clients. Uninstall this one when its queues are empty." }}
   {{- end }}
   {{- $old := get .annotations "imqueue-fleet/maxmemory" }}
   {{- if lt (include "fleet.mebibytes" $.Values.redis.maxmemory | int) (include "fleet.mebibytes" $old | int) }}
@@ -41,10 +41,22 @@
 {{- $workloads := include "fleet.workloads" . | fromJsonArray }}
 {{- $wanted := first $workloads }}
 {{- $other := last $workloads }}
-{{- if and (not .Values.persistence.migrate) (lt $wanted.ready $other.ready) }}
-  {{- $problems = append $problems (printf "The %v brokers of %s would stop, but %s has %v ready. Upgrade with persistence.migrate=true, wait until it has as many (autoscaling.minReplicas), and upgrade with persistence.migrate=false." $other.ready $other.name $wanted.name $wanted.ready) }}
+{{- /* A broker that is not ready has messages too. Only a workload that never started may just go. */}}
+{{- $leaving := 0 }}
+{{- range $brokers }}
+  {{- if and (not $.Values.persistence.migrate) (eq (get .labels "app.kubernetes.io/component") $other.component) }}
+    {{- $leaving = int $other.replicas }}
+  {{- end }}
 {{- end }}
-{{- if lt (int .Values.autoscaling.maxReplicas) (max $wanted.ready $other.ready) }}
+{{- if lt (int $wanted.ready) $leaving }}
+  {{- $problems = append $problems (printf "The %v brokers of %s would stop, but %s has %v ready. Upgrade with persistence.migrate=true, wait until it has as many (autoscaling.minReplicas), and upgrade with persistence.migrate=false." $leaving $other.name $wanted.name $wanted.ready) }}
+{{- else if $leaving }}
+  {{- $used := addf (include "fleet.usedBytes" (list $ $wanted)) (include "fleet.usedBytes" (list $ $other)) }}
+  {{- if gt $used (mulf 0.85 1048576 $wanted.ready (include "fleet.mebibytes" .Values.redis.maxmemory)) }}
+    {{- $problems = append $problems (printf "The brokers use %.0f MB, too much for %s alone. Raise autoscaling.minReplicas first." (divf $used 1e6) $wanted.name) }}
+  {{- end }}
+{{- end }}
+{{- if lt (int .Values.autoscaling.maxReplicas) (max $wanted.replicas $other.replicas) }}
   {{- $problems = append $problems (printf "autoscaling.maxReplicas is %v, but more brokers run. %s" .Values.autoscaling.maxReplicas $checkRoom) }}
 {{- end }}
 

@@ -9,7 +9,11 @@
   {{- fail (printf "autoscaling.minReplicas (%v) is above autoscaling.maxReplicas (%v)." .autoscaling.minReplicas .autoscaling.maxReplicas) }}
 {{- else if lt $maxmemory 32 }}
   {{- fail (printf "redis.maxmemory is %s. It must be at least 32mb." .redis.maxmemory) }}
-{{- else if contains "alpine" .redis.image }}
+{{- else if gt $maxmemory (mul 50 .drainTimeout) }}
+  {{- fail (printf "drainTimeout is %v. Allow at least 1 s for each 50 MB of redis.maxmemory (%s)." .drainTimeout .redis.maxmemory) }}
+{{- else if regexMatch `^redis:([1-5]|6\.0)\b` (base .redis.image) }}
+  {{- fail (printf "redis.image is %s. It must be Redis 6.2 or newer." .redis.image) }}
+{{- else if contains "alpine" (base .redis.image) }}
   {{- fail (printf "redis.image is %s, but drain needs glibc. Use an image based on Debian." .redis.image) }}
 {{- else if and (or .persistence.enabled .persistence.migrate) (lt (include "fleet.mebibytes" .persistence.size | int) (mul 3 $maxmemory)) }}
   {{- fail (printf "persistence.size is %s. An AOF rewrite needs three times redis.maxmemory (%s)." .persistence.size .redis.maxmemory) }}

@@ -6,7 +6,7 @@ kind: PodMonitor
 metadata:
   name: {{ quote .Release.Name }}
   namespace: {{ quote .Release.Namespace }}
-  labels: {{- merge dict $labels .Values.podMonitor.labels | toYaml | nindent 4 }}
+  labels: {{- merge dict $labels (.Values.podMonitor.labels | default dict) | toYaml | nindent 4 }}
 spec:
   selector:
     matchLabels: {{- toYaml $labels | nindent 6 }}
@@ -19,7 +19,7 @@ kind: PrometheusRule
 metadata:
   name: {{ quote .Release.Name }}
   namespace: {{ quote .Release.Namespace }}
-  labels: {{- merge dict $labels .Values.alerts.labels | toYaml | nindent 4 }}
+  labels: {{- merge dict $labels (.Values.alerts.labels | default dict) | toYaml | nindent 4 }}
 {{- /* Each rule sees only this fleet. The operator names the job after the PodMonitor. */}}
 {{- $job := printf "job=\"%s/%s\"" .Release.Namespace .Release.Name }}
 {{- $alerts := .Files.Get "files/alerts.yaml" | fromYaml }}
