@@ -75,6 +75,14 @@ describe('an upgrade', () => {
         await replicaOf('NO', 'ONE');
     });
 
+    it('is refused if it ends a rotation that has not switched', async () => {
+        await fleet.upgrade('auth.rotation=add');
+        const { message } = await fleet.upgrade('auth.rotation=done').catch(error => error);
+
+        expect(message).toContain('comes switch');
+        await fleet.upgrade(`auth.rotation=done,${/forceRevision=\d+/.exec(message)}`);
+    });
+
     it.each(['password', 'keys'])('by hand halts if the Secret has new %s', async entry => {
         const old = await fleet.secret();
 
@@ -87,14 +95,6 @@ describe('an upgrade', () => {
             });
             await writeSecret('fleet-auth', old);
         });
-    });
-
-    it('is refused if it ends a rotation that has not switched', async () => {
-        await fleet.upgrade('auth.rotation=add');
-        const { message } = await fleet.upgrade('auth.rotation=done').catch(error => error);
-
-        expect(message).toContain('comes switch');
-        await fleet.upgrade(`auth.rotation=done,${/forceRevision=\d+/.exec(message)}`);
     });
 
     it('rotates an existing Secret', async () => {

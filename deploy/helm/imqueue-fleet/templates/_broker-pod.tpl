@@ -62,10 +62,10 @@ spec:
           {{- if include "fleet.online" . }}
           check() {
             echo "$3" | grep -q "$(printf %s "$2" | sha256sum | cut -c1-4)" && return
-            echo "Running brokers do not accept the $1 in the Secret {{ include "fleet.secretName" . }}. Restore it, and rotate it as docs/security.md says."
+            echo "The $1 in the Secret {{ include "fleet.secretName" . }} is not that of the last helm upgrade. Restore it, and rotate it as docs/security.md says."
             exit 1
           }
-          check password "$IMQ_ANNOUNCER_PASSWORD" {{ get $annotations "imqueue-fleet/passwords" | quote }}
+          check password "$IMQ_ANNOUNCER_PASSWORD" {{ get $annotations "imqueue-fleet/passwords" | trunc 4 | quote }}
           check key "$(sed 's/^\s*//; s/\s*$//' "$IMQ_FLEET_KEY_FILE" | grep -m1 '^[^#]')" {{ get $annotations "imqueue-fleet/keys" | quote }}
           {{- end }}
           cp -f /usr/local/bin/imq-announcer /usr/local/lib/unicaster.so /imqueue/
