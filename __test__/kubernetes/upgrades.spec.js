@@ -203,7 +203,7 @@ describe('a fleet with all switches', () => {
 
         await fleet.upgrade('persistence.migrate=true');
         await eventually(async () => {
-            await measure('40000000500m');
+            await measure('39063Ki');
             await expect(
                 fleet.startUpgrade('persistence.migrate=false', '--dry-run=server'),
             ).rejects.toThrow('use 160 MB');

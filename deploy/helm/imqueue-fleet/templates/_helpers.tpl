@@ -53,7 +53,7 @@ The workload that `persistence.enabled` asks for, and then the other one, as JSO
 {{- range lookup "autoscaling/v2" "HorizontalPodAutoscaler" (first .).Release.Namespace (last .).name | dig "status" "currentMetrics" list }}
   {{- if eq (dig "containerResource" "name" "" .) "memory" }}{{ $average = .containerResource.current.averageValue }}{{ end }}
 {{- end }}
-{{- $unit := get (dict "" 1 "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9) (regexFind "[mkMG]" $average) }}
+{{- $unit := get (dict "" 1 "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824) (regexFind "[A-Za-z]+" $average) }}
 {{- mulf (regexFind "[0-9]+" $average) $unit (last .).replicas }}
 {{- end }}
 
