@@ -78,7 +78,7 @@ describeHosts('sidecars on several hosts', () => {
         const other = await fixture.recorder(2);
         await fixture.redis(4);
         const announcer = await fixture.sidecar(4, ['broadcast']);
-        await announcer.logged(/ERROR .*not announced: no network interface.*--advertise/);
+        await announcer.logged(/WARN .*not announced: no network interface.*--advertise/);
 
         fixture.lan.plug(4, 0);
         await other.up({ address: '10.77.0.4:6379' });
@@ -90,7 +90,7 @@ describeHosts('sidecars on several hosts', () => {
         const sidecar = await fixture.sidecar(1, ['broadcast', '--redis', '10.77.0.1']);
         const up = await other.up({ address: '10.77.0.1:6379' });
         fixture.lan.setLink(1, 0, 'down');
-        await sidecar.logged(/ERROR .*not announced: no network interface/);
+        await sidecar.logged(/WARN .*not announced: no network interface/);
 
         fixture.lan.setLink(1, 0, 'up');
         await other.up({ address: '10.77.0.1:6379' }, up.at + 1000);
@@ -129,7 +129,7 @@ describeHosts('sidecars on several hosts', () => {
         const down = await other.down({ id: up.id }, up.at);
         await broker.call('CONFIG', 'SET', 'bind', '*');
         const again = await other.up({ address: '10.77.0.1:6379' }, down.at);
-        expect(again.id).not.toBe(up.id);
+        expect(again.id).toBe(up.id);
     });
 
     it('should announce only on the networks on which the Redis listens', async () => {
@@ -164,7 +164,7 @@ describeHosts('sidecars on several hosts', () => {
         expect(again.at - last.at).toBeGreaterThan(1000);
     });
 
-    it('should announce `down` if the host of Redis is not reachable for a second', async () => {
+    it('should pause heartbeats, and send no `down`, while the host of Redis is unreachable', async () => {
         const other = await fixture.recorder(3);
         await fixture.redis(1);
         const announcer = await fixture.sidecar(2, [
@@ -179,13 +179,13 @@ describeHosts('sidecars on several hosts', () => {
         const up = await other.up();
         const gone = monotonicNow();
         fixture.lan.setLink(1, 0, 'down');
-        const down = await other.down({ id: up.id });
-        // The connection stays open.
-        expect(down.at - gone).toBeLessThan(1750);
-        await announcer.logged(/it has not replied for 1s/);
+        await announcer.logged(/not announced: it has not replied for 1s/);
+        // A sleep to prove that no heartbeat follows.
+        await sleep(2000);
+        expect(other.heard.at(-1).at - gone).toBeLessThan(1750);
 
         fixture.lan.setLink(1, 0, 'up');
-        const again = await other.up({}, down.at, 15_000);
-        expect(again.id).not.toBe(up.id);
+        await other.up({ id: up.id }, monotonicNow(), 15_000);
+        expect(other.heard.filter(({ type }) => type === 'down')).toEqual([]);
     });
 });
