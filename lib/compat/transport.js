@@ -20,6 +20,14 @@ const PROBLEMS = {
     ERR_OUTCOME_UNKNOWN: 'a broker did not confirm a message for',
 };
 
+/** A script, so that no other sender writes between LLEN and LPOS. A full Redis would refuse MULTI. */
+const POSITIONS_SCRIPT = `
+local length, positions = redis.call('LLEN', KEYS[1]), {}
+for index, packet in ipairs(ARGV) do
+    positions[index] = length - (redis.call('LPOS', KEYS[1], packet) or length)
+end
+return positions`;
+
 /**
  * Runs the router of one cluster: with the clock, and on the writers of core.
  *
@@ -68,7 +76,7 @@ class RedisTransport {
     poll(request, { asksNextDue, key, packets }, onResult) {
         const writer = this.#writerFor(request);
         /** @type {import('../routing/types.js').PollResult} */
-        const result = { indexes: [] };
+        const result = {};
 
         // Callbacks keep the order of the replies. `Promise.all` would let later writes overtake.
         if (asksNextDue) {
@@ -80,13 +88,11 @@ class RedisTransport {
                 onSuccess(([, score = Infinity]) => (result.nextDue = Number(score))),
             );
         }
-        packets.forEach(packet =>
-            writer.lpos(
-                key,
-                packet,
-                onSuccess(index => result.indexes.push(index)),
-            ),
-        );
+        if (packets.length > 0) {
+            const onPositions = onSuccess(positions => (result.positions = positions));
+
+            writer.eval(POSITIONS_SCRIPT, 1, key, ...packets, onPositions);
+        }
         writer.llen(key, (/** @type {Error | null} */ error, /** @type {number} */ length) => {
             this.#settle(request, error);
             onResult({ ...result, length }, now());

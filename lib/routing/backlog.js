@@ -103,18 +103,18 @@ class Backlog {
      * @param {PollResult} result
      * @param {{ asked: Entry[], now: number, sentAt: number }} poll - it asked for the marker and the newest entry
      */
-    #onPollResult({ indexes, length, nextDue = -Infinity }, { asked, now, sentAt }) {
+    #onPollResult({ length, nextDue = -Infinity, positions = [] }, { asked, now, sentAt }) {
         const newest = asked.at(-1);
+        const [markerPosition, newestPosition = markerPosition] = positions;
+        const scanned = length && markerPosition ? length - markerPosition : 0;
 
-        this.pollAt = now + pollDelay(indexes[0] ?? 0, asked[0]?.message.packet.length ?? 0);
+        this.pollAt = now + pollDelay(scanned, asked[0]?.message.packet.length ?? 0);
         if (length === undefined) {
             return;
         }
-        if (newest && indexes.length === asked.length) {
-            this.#advance(
-                newest,
-                indexes.map(index => positionFromTail(index, length)),
-            );
+        if (newest && positions.length > 0) {
+            this.#followMarker(markerPosition);
+            this.#setMarker(newest, newestPosition);
         }
         // These have left the sorted set, so they are in the list, or were.
         const due = countWhile(this.#delayed, one => score(one) < nextDue);
@@ -130,23 +130,33 @@ class Backlog {
         return countWhile(this.#delayed, one => isBefore(one, message));
     }
 
+    /** The entries up to the marker have moved as far as it has. */
+    #followMarker(/** @type {number} */ position) {
+        if (this.#marker) {
+            const pops = this.#marker.position - position;
+            // `imq-announcer drain` can put messages back in front of ours. That moves all of them.
+            const count = pops < 0 ? Infinity : this.#entries.lastIndexOf(this.#marker) + 1;
+
+            this.#entries.slice(0, count).forEach(entry => (entry.position -= pops));
+        }
+    }
+
     /**
      * @param {Entry} newest
-     * @param {number[]} positions - of the marker and of `newest`; one number if they are the same
+     * @param {number} position
      */
-    #advance(newest, [markerPosition, newestPosition = markerPosition]) {
+    #setMarker(newest, position) {
         const entries = this.#entries;
-        const lastMoved = this.#marker ? entries.lastIndexOf(this.#marker) : -1;
-        const pops = this.#marker ? this.#marker.position - markerPosition : 0;
 
-        newest.position = newestPosition;
+        newest.position = position;
+        // Each entry is ahead of the next one.
         for (let index = entries.lastIndexOf(newest) - 1; index >= 0; index -= 1) {
-            // `pops` is negative if a drain has put messages in front of ours.
-            const moved = entries[index].position - (index <= lastMoved ? pops : Math.min(pops, 0));
-
-            entries[index].position = Math.min(moved, entries[index + 1].position - 1);
+            entries[index].position = Math.min(
+                entries[index].position,
+                entries[index + 1].position - 1,
+            );
         }
-        this.#marker = newestPosition > 0 ? newest : undefined;
+        this.#marker = position > 0 ? newest : undefined;
     }
 
     /**
@@ -170,11 +180,6 @@ class Backlog {
             this.#popped = { at: now, count };
         }
     }
-}
-
-/** LPOS counts from the head. A message that it does not find has the position 0. */
-function positionFromTail(/** @type {number | null} */ index, /** @type {number} */ length) {
-    return length - (index ?? length);
 }
 
 /** The more a poll has cost, the later comes the next. */

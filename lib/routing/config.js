@@ -8,6 +8,7 @@
  *
  *     skipAfter  <  slowAfter      <  redeliverAfter  <  writeTimeout
  *     skipped       circuit opens     written again      the sender gets an error
+ *                                   (`redeliver`)      (by default)
  */
 exports.CONFIG = Object.freeze({
     /** Between two calls of `tick`, while there is work. Timeouts are up to two ticks late. */
@@ -44,10 +45,12 @@ exports.CONFIG = Object.freeze({
     pollByteRate: 2000,
     /** LPOS walks the list. Polls slow down to stay below so many elements for each ms. */
     pollScanRate: 50,
-    /** A broker that replies to nothing for so long has lost its messages. Also the pause if all refuse them. */
+    /** A broker that replies to nothing for so long has lost its messages. */
     redeliverAfter: 1000,
     /** The same for a broker that closed our connections. It returns with its next heartbeat. */
     reconnectWithin: 2000,
+    /** The backoff if all brokers refuse a redelivery. */
+    retryAfter: 1000,
     /** How many messages are written again in one tick. */
     redeliverBatch: 1000,
     /** A message whose write ends so often with a closed connection may be the cause. It fails. */

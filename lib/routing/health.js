@@ -10,7 +10,7 @@ const { CONFIG } = require('./config.js');
 class Health {
     /** Only the long queues, by key. @type {Map<string, { at: number, length: number }>} */
     #lengths = new Map();
-    /** The pending requests are a linked list. @type {Request | undefined} */
+    /** The pending requests are a linked list: each send reads the oldest. @type {Request | undefined} */
     #newest;
     /** @type {Request | undefined} */
     #oldest;
@@ -58,7 +58,9 @@ class Health {
             this.#oldest = ended.next;
             ended.next = undefined;
         }
-        this.#newest = this.#oldest && this.#newest;
+        if (!this.#oldest) {
+            this.#newest = undefined;
+        }
     }
 
     /** The pending requests that were sent before this time, oldest first. */

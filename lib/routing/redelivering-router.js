@@ -85,7 +85,14 @@ class RedeliveringRouter extends Router {
     tick(now) {
         const connected = this.targets.filter(target => target.isConnected);
 
-        connected.forEach(target => this.#check(target, now));
+        for (const target of connected) {
+            if (this.#isSilent(target) && this.hasAlternative(target, now)) {
+                this.orphanAllOn(target.endpoint);
+                this.stopWaitingFor(target, Infinity);
+            } else {
+                this.#poll(target, now);
+            }
+        }
         if (connected.length > 0) {
             for (const [endpoint, { connectedAt }] of this.#stores) {
                 if (this.readUntil - connectedAt > CONFIG.reconnectWithin) {
@@ -157,51 +164,51 @@ class RedeliveringRouter extends Router {
     onNoBroker(message, cause) {
         if (message.isRedelivery && this.#outbox.has(message)) {
             this.#orphans.add(message);
-            this.#retryAt = this.readUntil + CONFIG.redeliverAfter;
+            this.#retryAt = this.readUntil + CONFIG.retryAfter;
         } else {
             this.#outbox.delete(message);
             super.onNoBroker(message, cause);
         }
     }
 
+    /** A broker that is only slow still replies to something. */
+    #isSilent(/** @type {Target} */ { health }) {
+        const since = Math.max(health.waitingSince, health.lastReplyAt);
+
+        return this.readUntil - since > CONFIG.redeliverAfter;
+    }
+
     /**
-     * Gives up on a broker that is silent, and polls one that is not.
+     * Asks a broker which of our messages were taken, for the backlogs that have waited longest.
      *
      * @param {Target} target
      * @param {number} now
      */
-    #check(target, now) {
-        const { endpoint, health } = target;
-        const silence = this.readUntil - Math.max(health.waitingSince, health.lastReplyAt);
-        const store = this.#stores.get(endpoint);
+    #poll(target, now) {
+        const store = this.#stores.get(target.endpoint);
 
-        if (silence > CONFIG.redeliverAfter && this.hasAlternative(target, now)) {
-            this.orphanAllOn(endpoint);
-            this.stopWaitingFor(target, Infinity);
-        } else if (store) {
-            let polls = 0;
-
-            store.connectedAt = now;
-            for (const [name, backlog] of store.backlogs) {
-                if (backlog.isEmpty) {
-                    store.backlogs.delete(name);
-                } else if (now >= backlog.pollAt && polls++ < CONFIG.pollBatch) {
-                    // To the end of the line.
-                    store.backlogs.delete(name);
-                    store.backlogs.set(name, backlog);
-                    this.transport.poll(this.begin(target, now), ...backlog.poll(now));
-                }
-            }
-            if (store.backlogs.size === 0) {
-                this.#stores.delete(endpoint);
-            }
+        if (!store) {
+            return;
         }
+        const { backlogs } = store;
+
+        store.connectedAt = now;
+        backlogs.forEach((backlog, name) => backlog.isEmpty && backlogs.delete(name));
+        if (backlogs.size === 0) {
+            this.#stores.delete(target.endpoint);
+        }
+        [...backlogs.values()]
+            .filter(backlog => backlog.pollAt <= now)
+            .toSorted((a, b) => a.pollAt - b.pollAt)
+            .slice(0, CONFIG.pollBatch)
+            .forEach(backlog => this.transport.poll(this.begin(target, now), ...backlog.poll(now)));
     }
 
     #redeliver(/** @type {number} */ now) {
-        for (const message of now < this.#retryAt
-            ? []
-            : [...this.#orphans].slice(0, CONFIG.redeliverBatch)) {
+        if (now < this.#retryAt) {
+            return;
+        }
+        for (const message of [...this.#orphans].slice(0, CONFIG.redeliverBatch)) {
             this.#orphans.delete(message);
             message.refusedBy = undefined;
             super.send(message, now);

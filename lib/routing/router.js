@@ -292,32 +292,33 @@ class Router {
     #leastBad({ isRedelivery, refusedBy }, now) {
         const { targets } = this;
         const start = this.#turn++;
-        let best;
-        let bestLag = 0;
         // A redelivery can wait for a better broker.
-        let bestRank = isRedelivery ? RANK.hung : Infinity;
+        const worstRank = isRedelivery ? RANK.leaving : RANK.disconnected;
 
-        for (let step = 0; step < targets.length; step += 1) {
-            const target = targets[(start + step) % targets.length];
-            const lag = Math.max(this.#horizon - target.health.waitingSince, CONFIG.skipAfter);
-            const rank = this.#rank(target, now);
+        return targets
+            .map((_, step) => targets[(start + step) % targets.length])
+            .map(target => ({
+                // Below `skipAfter`, all lags count as equal.
+                lag: Math.max(this.#lagOf(target), CONFIG.skipAfter),
+                rank: this.#rank(target, now),
+                target,
+            }))
+            .filter(({ rank, target }) => rank <= worstRank && !refusedBy?.includes(target))
+            .toSorted((a, b) => a.rank - b.rank || a.lag - b.lag)
+            .at(0)?.target;
+    }
 
-            if (
-                (rank === bestRank ? lag < bestLag : rank < bestRank) &&
-                !refusedBy?.includes(target)
-            ) {
-                [best, bestLag, bestRank] = [target, lag, rank];
-            }
-        }
-        return best;
+    #lagOf(/** @type {Target} */ { health }) {
+        return this.#horizon - health.waitingSince;
     }
 
     /**
      * @param {Target} target
      * @param {number} now
      */
-    #rank({ health, isConnected, isLeaving }, now) {
-        const lag = this.#horizon - health.waitingSince;
+    #rank(target, now) {
+        const { health, isConnected, isLeaving } = target;
+        const lag = this.#lagOf(target);
         const circuit = health.circuit.state(now);
 
         if (!isConnected) {

@@ -1,4 +1,8 @@
 // What routing works with. It does no I/O, and gets the time as an argument, in ms.
+// "Core" is @imqueue/core. A cluster is one of its queues, with all the brokers that it uses.
+//
+// Read config.js, circuit-breaker.js, health.js and router.js, in this order.
+// The other three files run only with the option `redeliver`: start at redelivering-router.js.
 
 import type { Health } from './health.js';
 
@@ -56,8 +60,8 @@ export interface Poll {
 
 /** A part is missing if it was not asked, or if Redis refused it. */
 export interface PollResult {
-    /** For each packet: its index from the head, or `null` if it is not in the list. */
-    indexes: (number | null)[];
+    /** For each packet, at one instant: after how many pops it is taken. 0 if it is not in the list. */
+    positions?: number[];
     /** The lowest score. `Infinity` if there is no delayed message. */
     nextDue?: number;
     /** Asked last. */
@@ -67,7 +71,7 @@ export interface PollResult {
 /** Does the I/O for a router, and later calls its `onReply`, `onRefused` or `onClosed` for each request. */
 export interface Transport {
     write(request: Request, message: Message): void;
-    /** `onResult` runs in the order of the broker's replies. */
+    /** `onResult` runs in the order of the broker's replies, and also if the connection closes. */
     poll(request: Request, poll: Poll, onResult: (result: PollResult, now: number) => void): void;
     fail(
         message: Message,

@@ -113,18 +113,18 @@ class Simulation {
     poll(request, { packets }, onResult) {
         const execute = () => () => {
             const { delayed, list } = request.target;
-            const indexes = packets
-                .map(packet => list.toReversed().findIndex(one => one.packet === packet))
-                .map(index => (index < 0 ? null : index));
+            const positions = packets.map(
+                packet => 1 + list.findLastIndex(one => one.packet === packet),
+            );
             const nextDue = Math.min(...delayed.map(one => one.delay.dueAt));
 
             this.router.onReply(request, this.now);
-            onResult({ indexes, length: list.length, nextDue }, this.now);
+            onResult({ length: list.length, nextDue, positions }, this.now);
         };
 
         request.target.commands.push({
             execute,
-            onClosed: () => onResult({ indexes: [] }, this.now),
+            onClosed: () => onResult({}, this.now),
             request,
         });
     }

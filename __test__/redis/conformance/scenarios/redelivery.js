@@ -105,6 +105,25 @@ exports['redeliver: eight senders share a backlog when their broker is killed'] 
     { brokers: 1 },
 );
 
+exports['redeliver: another sender writes between the commands of a poll'] = scenario(
+    async (world, broker) => {
+        const { writer } = (await sendBacklog(world)).imqs[0];
+        const llen = writer.llen.bind(writer);
+        let polls = 0;
+
+        // Fewer each time, which must not look as if our messages had moved.
+        writer.llen = (key, callback) => {
+            writer.lpush(key, Array(Math.max(50 - 5 * polls++, 1)).fill('other'), () => {});
+            return llen(key, callback);
+        };
+        await world.expect('ten polls', () => polls > 10);
+        await broker.kill();
+        await broker.start();
+        await consume(world);
+    },
+    { brokers: 1 },
+);
+
 exports['redeliver: a broker with a backlog becomes a replica'] = scenario(
     async (world, broker) => {
         const sender = await sendBacklog(world);
