@@ -36,8 +36,6 @@ const LOSS_MEMORY_MS = 60_000;
 const brokers = new Map();
 /** @type {WeakMap<Client, Broker>} */
 const watched = new WeakMap();
-/** Readers with a PING that waits behind their blocking read. @type {WeakSet<Client>} */
-const pingedReaders = new WeakSet();
 
 /**
  * What this process knows about a broker. All clusters share it, as they share core's writer.
@@ -48,8 +46,9 @@ const pingedReaders = new WeakSet();
 class Broker {
     /** How often in a row we could not connect. */
     #failures;
+    /** The writer that has asked for `runId` since it connected. @type {Client | undefined} */
+    #identifiedBy;
     #isChecking = false;
-    #isIdentified = false;
     #isMonitored = false;
     /** Earlier heartbeats do not show that it is back. */
     #retryAt = 0;
@@ -108,10 +107,10 @@ class Broker {
         this.health = previous?.health ?? new Health(notifyCircuitChange.bind(undefined, endpoint));
     }
 
-    /** Asks for `runId`, once. If Redis does not tell, each return counts as a restart. */
+    /** Asks for `runId`, once for each connection. If Redis does not tell, each reconnect counts as a restart. */
     identify(/** @type {Client} */ writer) {
-        if (!this.#isIdentified) {
-            this.#isIdentified = true;
+        if (this.#identifiedBy !== writer) {
+            this.#identifiedBy = writer;
             writer.info('server', (/** @type {unknown} */ _, info = '') => {
                 this.runId = /run_id:(\w+)/.exec(info)?.[1] ?? Symbol('unknown');
             });
@@ -150,6 +149,9 @@ class Broker {
             Object.values(one.connections).includes(client),
         );
 
+        if (client === this.#identifiedBy) {
+            this.#identifiedBy = undefined;
+        }
         if (users.length === 0) {
             return false;
         }
@@ -217,7 +219,7 @@ class Broker {
         }
     }
 
-    /** Sends PING on all connections. Resolves with whether one has a reply in time. */
+    /** Writes to all connections. Resolves with whether one replies to PING in time. */
     async #ping() {
         const readers = new Set([...this.users].map(user => user.connections.reader));
         const replies = [];
@@ -225,9 +227,10 @@ class Broker {
         for (const client of this.#clients()) {
             if (!readers.has(client)) {
                 replies.push(ping(client).then(hasReplied => hasReplied || Promise.reject()));
-            } else if (isOpen(client) && !pingedReaders.has(client)) {
-                pingedReaders.add(client);
-                ping(client).then(() => pingedReaders.delete(client));
+            } else if (isOpen(client)) {
+                // PINGs would pile up behind its blocking read. Redis ignores an empty line, but a
+                // host that has rebooted resets the connection.
+                client.stream.write('\r\n');
             }
         }
         return withTimeout(PING_TIMEOUT_MS, Promise.any(replies)).catch(() => false);

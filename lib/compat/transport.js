@@ -77,6 +77,17 @@ class RedisTransport {
         const writer = this.#writerFor(request);
         /** @type {import('../routing/types.js').PollResult} */
         const result = {};
+        const { endpoint } = request.target;
+        /** @type {(use: (reply: any) => unknown) => (error: Error | null, reply: unknown) => void} */
+        const onSuccess = use => (error, reply) => {
+            if (!error) {
+                use(reply);
+            } else if (isErrorReply(error)) {
+                const message = `${endpoint} refuses a poll, which "redeliver" needs: ${errorText(error)}`;
+
+                this.#cluster.logger.report('warn', 'pollRefused', message);
+            }
+        };
 
         // Callbacks keep the order of the replies. `Promise.all` would let later writes overtake.
         if (asksNextDue) {
@@ -93,9 +104,17 @@ class RedisTransport {
 
             writer.eval(POSITIONS_SCRIPT, 1, key, ...packets, onPositions);
         }
+        // Nobody can read from a replica, and its first sync deletes all that it has.
+        writer.info(
+            'replication',
+            onSuccess(
+                info => info.includes('role:slave') && this.#redelivery?.orphanAllOn(endpoint),
+            ),
+        );
         writer.llen(key, (/** @type {Error | null} */ error, /** @type {number} */ length) => {
             this.#settle(request, error);
-            onResult({ ...result, length }, now());
+            onSuccess(() => (result.length = length))(error, length);
+            onResult(result, now());
         });
     }
 
@@ -198,10 +217,6 @@ class RedisTransport {
             this.router.onReply(request, now(), length);
         } else if (isErrorReply(error)) {
             this.router.onRefused(request, now(), error);
-            if (error.message.startsWith('READONLY')) {
-                // Nobody can read from a replica, and its first sync deletes all that it has.
-                this.#redelivery?.orphanAllOn(request.target.endpoint);
-            }
         } else {
             this.router.onClosed(request, error);
         }
@@ -229,11 +244,6 @@ class RedisTransport {
             this.#keepTicking();
         }
     }
-}
-
-/** A callback for ioredis that ignores errors. */
-function onSuccess(/** @type {(reply: any) => unknown} */ use) {
-    return (/** @type {Error | null} */ error, /** @type {unknown} */ reply) => error ?? use(reply);
 }
 
 exports.RedisTransport = RedisTransport;

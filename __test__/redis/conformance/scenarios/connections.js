@@ -162,3 +162,26 @@ exports['the ACL user that opened the shared writer is deleted'] = {
         await world.send(queue);
     },
 };
+
+exports['a host reboots after an earlier check of an idle reader'] = {
+    brokers: 0,
+    control: false,
+    async run(world) {
+        const { broker, proxy } = await world.remoteBroker();
+        const queue = await world.queue({ brokers: [broker] });
+        const { writer } = queue.imqs[0];
+
+        await world.expect('a blocking read', async () =>
+            (await broker.call('CLIENT', 'LIST')).includes('flags=b'),
+        );
+        writer.stream.destroy();
+        await new Promise(resolve => writer.once('ready', resolve));
+        proxy.reboot();
+        await world.expect(
+            'no connection',
+            async () => (await world.connections(broker, 'reader')).length === 0,
+        );
+        await writer.ping().catch(() => {});
+        await world.push(broker, 10);
+    },
+};

@@ -124,15 +124,35 @@ exports['redeliver: another sender writes between the commands of a poll'] = sce
     { brokers: 1 },
 );
 
-exports['redeliver: a broker with a backlog becomes a replica'] = scenario(
+exports['redeliver: a broker becomes a replica while its sender is idle'] = scenario(
     async (world, broker) => {
-        const sender = await sendBacklog(world);
-
+        await sendBacklog(world);
         await broker.call('REPLICAOF', '127.0.0.1', 1);
-        while (total(world.manager, 'refused') === 0 && world.sent < 1000) {
-            await world.send(sender);
-            await sender.queueLength().catch(() => {});
-        }
         await consume(world);
     },
 );
+
+exports['redeliver: a host reboots, and leaves a half-open reader'] = scenario(
+    async world => {
+        const { broker, proxy } = await world.remoteBroker();
+        const { writer } = (await sendBacklog(world, { brokers: [broker] })).imqs[0];
+
+        // So that the idle reader has been checked once before.
+        writer.stream.destroy();
+        await new Promise(resolve => writer.once('ready', resolve));
+        proxy.reboot();
+        proxy.partition();
+        await broker.kill();
+        await broker.start();
+        proxy.heal();
+        await consume(world, { brokers: [broker] });
+    },
+    { brokers: 0 },
+);
+
+exports['redeliver: an ACL forbids the script of a poll'] = scenario(async (world, broker) => {
+    await broker.call('ACL', 'SETUSER', 'default', '-eval');
+    await sendBacklog(world);
+    await world.expect('a warning', () => /refuses a poll.*NOPERM/.test(world.warnings));
+    await consume(world);
+});
