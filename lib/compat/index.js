@@ -28,13 +28,13 @@ const { wrapClass } = require('./wrap.js');
  */
 const FIXES = [
     require('./fixes/unhandled-errors.js'),
-    require('./fixes/signal-handlers.js'),
     require('./fixes/shared-connections.js'),
     require('./fixes/closed-connection.js'),
     require('./fixes/stalled-reader.js'),
     require('./fixes/missing-watcher.js'),
     require('./fixes/failed-election.js'),
     require('./fixes/shutdown.js'),
+    require('./fixes/signal-handlers.js'),
     require('./fixes/deleted-messages.js'),
     require('./fixes/early-cleanup.js'),
     require('./fixes/failed-start.js'),

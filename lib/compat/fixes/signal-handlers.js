@@ -14,19 +14,25 @@ const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGABRT'];
 function apply(/** @type {import('../adapter.js').QueueAdapter} */ { queue }) {
     /** @type {NodeJS.SignalsListener[]} */
     let handlers = [];
+    let hadHandlers = queue.signalsInitialized;
 
-    Object.defineProperty(queue, 'signalsInitialized', {
-        configurable: true,
-        get: () => handlers.length > 0,
-        // The queue sets this right after it has added its handlers.
-        set() {
+    // The queue calls this right after it has added its handlers.
+    wrap(queue, 'initWatcher', initWatcher => () => {
+        if (queue.signalsInitialized && !hadHandlers) {
             handlers = SIGNALS.flatMap(name => process.listeners(name).slice(-1));
-        },
+            hadHandlers = true;
+        }
+        return initWatcher();
     });
     wrap(queue, 'destroy', destroy => async (...args) => {
         await destroy(...args);
         handlers.splice(0).forEach((handler, index) => process.off(SIGNALS[index], handler));
+        hadHandlers = queue.signalsInitialized = false;
     });
 }
 
-module.exports = { apply, needs: ['destroy', 'signalsInitialized'], onlyCore2: true };
+module.exports = {
+    apply,
+    needs: ['destroy', 'initWatcher', 'signalsInitialized'],
+    onlyCore2: true,
+};

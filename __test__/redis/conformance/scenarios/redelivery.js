@@ -135,17 +135,17 @@ exports['redeliver: a broker becomes a replica while its sender is idle'] = scen
 exports['redeliver: a host reboots, and leaves a half-open reader'] = scenario(
     async world => {
         const { broker, proxy } = await world.remoteBroker();
-        const { writer } = (await sendBacklog(world, { brokers: [broker] })).imqs[0];
+        const { reader } = (await sendBacklog(world, { brokers: [broker] })).imqs[0];
 
-        // So that the idle reader has been checked once before.
-        writer.stream.destroy();
-        await new Promise(resolve => writer.once('ready', resolve));
+        // The writer is back before the reader is reset, so the broker never counts as lost.
+        reader.stream.cork();
         proxy.reboot();
         proxy.partition();
         await broker.kill();
         await broker.start();
         proxy.heal();
         await consume(world, { brokers: [broker] });
+        reader.stream.uncork();
     },
     { brokers: 0 },
 );
