@@ -19,6 +19,21 @@ const HANDOVER_MS = 100;
 function apply(/** @type {QueueAdapter} */ { queue }) {
     wrapClass(queue, 'destroyWriter', destroyWriter);
     wrapClass(queue, 'destroyWatcher', destroyWatcher);
+    wrapClass(queue, 'readSafe', readSafe);
+}
+
+/**
+ * We drop the writer of a lost broker. If the reader of a queue without a manager reconnects first,
+ * its read loop would end for good.
+ *
+ * @type {Parameters<typeof wrapClass>[2]}
+ */
+function readSafe(queue, original, args) {
+    if (queue.reader && !queue.writer && !queue.destroyed && !QueueAdapter.of(queue)) {
+        // Core logs a failure, and tries again.
+        queue.connect('writer', queue.options).catch(() => {});
+    }
+    return original(...args);
 }
 
 /** @type {Parameters<typeof wrapClass>[2]} */
@@ -66,5 +81,13 @@ function otherUsers(queue, client) {
 
 module.exports = {
     apply,
-    needs: ['destroyWatcher', 'destroyWriter', 'initWatcher', 'watchOwner', 'watcher', 'writer'],
+    needs: [
+        'destroyWatcher',
+        'destroyWriter',
+        'initWatcher',
+        'readSafe',
+        'watchOwner',
+        'watcher',
+        'writer',
+    ],
 };

@@ -261,6 +261,8 @@ exports['a Redis that a plain queue shares restarts without its announcer'] = {
         });
 
         plain.on('error', () => {});
+        // A longer backoff, so that its reader is back before the writer.
+        plain.reconnectAttempts.writer = 1;
         await broker.kill();
         await broker.start({ announce: false });
         await world.push(broker, 10);
