@@ -76,9 +76,10 @@ describeServers('the module promoter', server => {
         await broker.call('CONFIG', 'SET', 'timeout', '0').catch(() => {});
         const { at: upAt } = await fixture.recorder.up({ address: broker.address });
 
-        const { at: ready } = await broker.logged('Ready to accept connections');
-        // The test may read the line of the log a little late.
-        expect(upAt).toBeGreaterThan(ready - 20);
+        // Redis' own timestamp, in whole ms: the test may read the line much later.
+        const { text } = await broker.logged('Ready to accept connections');
+        const ready = monotonicNow() - Date.now() + Date.parse(/ (.+?) \*/.exec(text)[1]);
+        expect(upAt).toBeGreaterThan(ready - 2);
         expect(upAt).toBeLessThan(ready + FOLLOWED_MS);
     });
 
