@@ -38,7 +38,8 @@ describe('ten thousand managers, one after the other', () => {
                 };
             }
             (async () => {
-                await cycle(1000);
+                // The JIT and the heap grow by about 10 MB before they level off.
+                await cycle(10_000);
                 const before = measure();
                 await cycle(10_000);
                 console.log(JSON.stringify([before, measure()]));
