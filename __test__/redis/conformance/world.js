@@ -203,6 +203,17 @@ class World {
         }
     }
 
+    /** Waits until a queue hears the events of a broker. Core listens only after the reply to SUBSCRIBE. */
+    async subscribed(queue, broker) {
+        const isListening = ({ options, subscription }) =>
+            options.port === broker.port && subscription?.listenerCount('message');
+
+        await this.expect(
+            'a subscription',
+            async () => (await this.count(broker, 'subscribe')) && queue.imqs.some(isListening),
+        );
+    }
+
     /** How often a broker has run a command. */
     async count(broker, command = 'lpush') {
         const stats = await broker.call('INFO', 'commandstats');

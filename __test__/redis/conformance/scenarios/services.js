@@ -240,7 +240,7 @@ exports['a new queue subscribes right after its start'] = {
 
         await subscriber.start();
         await subscriber.subscribe('News', world.receive);
-        await world.expect('a subscription', () => world.count(broker, 'subscribe'));
+        await world.subscribed(subscriber, broker);
         world.traffic(() => world.publish(publisher));
         await world.flow();
         const error = await subscriber.subscribe('Other', () => {}).catch(reason => reason);
@@ -260,7 +260,7 @@ exports['a subscriber with two handlers gets a new broker'] = {
         await queue.subscribe('News', () => {});
         await broker.kill();
         await broker.start();
-        await world.expect('a subscription', () => world.count(broker, 'subscribe'));
+        await world.subscribed(queue, broker);
         world.traffic(() => world.publish(queue));
         await world.flow();
     },

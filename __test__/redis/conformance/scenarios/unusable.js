@@ -54,11 +54,13 @@ for (const [what, [open, cause]] of Object.entries(PORTS)) {
 exports['a subscriber that is not started hears of a closed port'] = {
     brokers: 0,
     async run(world) {
-        await world.createQueue().subscribe('News', world.receive);
+        const queue = world.createQueue();
+
+        await queue.subscribe('News', world.receive);
         await world.announce(await freeTcpPort());
         const broker = await world.fleet.add();
 
-        await world.expect('a subscription', () => world.count(broker, 'subscribe'));
+        await world.subscribed(queue, broker);
         await broker.call('PUBLISH', 'imq:News', JSON.stringify(world.message()));
     },
 };
@@ -71,7 +73,7 @@ exports['a broker is full when a service starts'] = {
         const queue = world.createQueue();
 
         await Promise.all([queue.start(), queue.subscribe('News', world.receive)]);
-        await world.expect('a subscription', () => world.count(broker, 'subscribe'));
+        await world.subscribed(queue, broker);
         await world.publish(queue);
     },
 };
