@@ -14,7 +14,7 @@ const { publishEvent } = require('./diagnostics.js');
 const { ThrottledLogger, errorText } = require('./logger.js');
 const { Subscription } = require('./native/subscription.js');
 const { readManagerOptions } = require('./options.js');
-const { Outbox } = require('./routing/outbox.js');
+const { Outbox } = require('./routing/redelivery/outbox.js');
 const { after } = require('./time.js');
 
 /** @typedef {import('./cluster-sync.js').Cluster} Cluster */
@@ -177,12 +177,12 @@ class ClusterManager extends EventEmitter {
     #currentStats() {
         const endpoints = [...this.#syncs.values()].flatMap(sync => sync.endpoints);
         const brokers = [...new Set(endpoints)].map(endpoint => [endpoint, brokerStats(endpoint)]);
-        const { bytes, forgotten, redelivered, size: messages } = this.#outbox;
+        const { bytes, forgotten, messages, redelivered } = this.#outbox;
 
         return {
             ...this.#subscription?.stats(),
             brokers: Object.fromEntries(brokers.filter(([, stats]) => stats)),
-            outbox: { bytes, forgotten, messages, redelivered },
+            outbox: { bytes, forgotten, messages: messages.size, redelivered },
         };
     }
 

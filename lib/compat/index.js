@@ -18,7 +18,7 @@ const { wrapClass } = require('./wrap.js');
  * @typedef {object} CompatOptions - what the clusters of a manager share
  * @property {import('../logger.js').ThrottledLogger} logger
  * @property {import('./broker.js').CircuitListener} onCircuitChange
- * @property {import('../routing/outbox.js').Outbox} [outbox] - with the option `redeliver`
+ * @property {import('../routing/redelivery/outbox.js').Outbox} [outbox] - with the option `redeliver`
  */
 
 /**

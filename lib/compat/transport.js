@@ -4,12 +4,12 @@
 const { errorText } = require('../logger.js');
 const { probeTcp } = require('../probe-tcp.js');
 const { CONFIG } = require('../routing/config.js');
-const { RedeliveringRouter } = require('../routing/redelivering-router.js');
+const { Redelivery } = require('../routing/redelivery/index.js');
 const { Router } = require('../routing/router.js');
 const { after, now } = require('../time.js');
 const { isErrorReply } = require('./connection.js');
 
-/** @import { Request, Transport } from '../routing/types.js' */
+/** @import { Listener, Request, Transport } from '../routing/types.js' */
 /** @import { Cluster, QueueAdapter } from './adapter.js' */
 
 /** Each cluster starts with another broker, also in different processes. */
@@ -31,34 +31,33 @@ return positions`;
 /**
  * Runs the router of one cluster: with the clock, and on the writers of core.
  *
+ * @implements {Listener}
  * @implements {Transport}
  */
 class RedisTransport {
     #cluster;
     #isTicking = false;
-    /** The router, if the option `redeliver` is on. */
     #redelivery;
 
     /**
      * @param {Cluster} cluster
-     * @param {import('../routing/outbox.js').Outbox} [outbox]
+     * @param {import('../routing/redelivery/outbox.js').Outbox} [outbox]
      */
     constructor(cluster, outbox) {
         this.#cluster = cluster;
         this.#redelivery =
-            outbox && new RedeliveringRouter(cluster.adapters, this, outbox, firstTurn++);
-        /** @type {Router} */
-        this.router = this.#redelivery ?? new Router(cluster.adapters, this, firstTurn++);
+            outbox && new Redelivery(outbox, cluster.adapters, this, this, firstTurn++);
+        this.router =
+            this.#redelivery?.router ?? new Router(cluster.adapters, this, this, firstTurn++);
+        /** Takes the messages of core. */
+        this.sender = this.#redelivery ?? this.router;
     }
 
     /** @type {Transport['write']} */
-    write(request, { callback, delay, key, packet }) {
+    write(request, { delay, key, packet }) {
         const writer = this.#writerFor(request);
         const onReply = (/** @type {Error | null} */ error, /** @type {number} */ length) => {
             this.#settle(request, error, delay ? undefined : length);
-            if (!error) {
-                callback(null);
-            }
         };
 
         if (delay) {
@@ -108,7 +107,7 @@ class RedisTransport {
         writer.info(
             'replication',
             onSuccess(
-                info => info.includes('role:slave') && this.#redelivery?.orphanAllOn(endpoint),
+                info => info.includes('role:slave') && this.#redelivery?.onBrokerLost(endpoint),
             ),
         );
         writer.llen(key, (/** @type {Error | null} */ error, /** @type {number} */ length) => {
@@ -118,8 +117,13 @@ class RedisTransport {
         });
     }
 
-    /** @type {Transport['fail']} */
-    fail({ callback, key }, code, cause, target) {
+    /** @type {Listener['onWritten']} */
+    onWritten({ callback }) {
+        callback(null);
+    }
+
+    /** @type {Listener['onFailed']} */
+    onFailed({ callback, key }, code, cause, target) {
         // The handler of the application may throw, or send again.
         process.nextTick(
             callback,
@@ -149,7 +153,7 @@ class RedisTransport {
         const leftAt = now();
 
         if (this.router.pending > 0) {
-            after(CONFIG.writeTimeout, () => this.router.stopWaitingFor(adapter, leftAt));
+            after(CONFIG.writeTimeout, () => this.router.failPending(adapter, leftAt));
         }
     }
 
@@ -160,7 +164,7 @@ class RedisTransport {
             const error = await probeTcp(queue.options, 0);
 
             if (error?.code === 'ECONNREFUSED') {
-                this.#redelivery.orphanAllOn(endpoint);
+                this.#redelivery.onBrokerLost(endpoint);
             }
         }
     }
@@ -238,9 +242,9 @@ class RedisTransport {
             // A queue that is not started has no connection to a new broker.
             adapters.forEach(adapter => adapter.isClosing || adapter.openWriter());
         }
-        this.router.tick(now());
+        this.sender.tick(now());
         this.#isTicking = false;
-        if (!this.router.isIdle) {
+        if (!this.sender.isIdle) {
             this.#keepTicking();
         }
     }

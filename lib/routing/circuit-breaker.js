@@ -4,6 +4,7 @@
 const { CONFIG } = require('./config.js');
 
 /** @typedef {import('../../index.js').CircuitCause} Cause */
+/** @typedef {(isOpen: boolean, cause: Cause) => void} OnChange - a failed trial is no change */
 
 /**
  * The circuit breaker of one broker (Nygard, "Release It!"). One failure opens it. After a while it
@@ -17,8 +18,7 @@ class CircuitBreaker {
     /** Why it is not closed. @type {Cause | undefined} */
     cause;
 
-    /** @param {(isOpen: boolean, cause: Cause) => void} onChange - a failed trial is no change */
-    constructor(onChange) {
+    constructor(/** @type {OnChange} */ onChange) {
         this.#onChange = onChange;
     }
 
@@ -29,10 +29,7 @@ class CircuitBreaker {
         return now < this.#trialAt ? 'open' : 'half-open';
     }
 
-    /**
-     * @param {Cause} cause
-     * @param {number} now
-     */
+    /** @type {(cause: Cause, now: number) => void} */
     onFailure(cause, now) {
         const state = this.state(now);
 
@@ -50,8 +47,8 @@ class CircuitBreaker {
     }
 
     /**
-     * @param {number} sentAt - of the request; one from before the trial proves nothing
-     * @param {number} now
+     * A request from before the trial proves nothing.
+     * @type {(sentAt: number, now: number) => void}
      */
     onSuccess(sentAt, now) {
         const { cause } = this;

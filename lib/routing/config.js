@@ -1,60 +1,48 @@
 // @ts-check
 'use strict';
 
-/**
- * All timings and limits of routing. Times are in ms.
- *
- * A broker that stops replying passes them in this order:
- *
- *     skipAfter  <  slowAfter      <  redeliverAfter  <  writeTimeout
- *     skipped       circuit opens     written again      the sender gets an error
- *                                   (`redeliver`)      (by default)
- */
+/** All timings (ms) and limits of routing. */
 exports.CONFIG = Object.freeze({
-    /** Between two calls of `tick`, while there is work. Timeouts are up to two ticks late. */
+    /** How often the timeouts are checked. They are up to two ticks late. */
     tickInterval: 50,
 
-    /** A broker that lags so far behind the others is skipped until it replies. */
+    // A broker that stops replying passes these in order.
+    /** It lags so far behind the others: it is skipped until it replies. */
     skipAfter: 10,
-    /** A request that waits so long opens the circuit, if another broker was fast meanwhile. */
+    /** It lags so far: its circuit opens. */
     slowAfter: 300,
-    /** A reply within this time is fast. Well below `slowAfter`, so that equal brokers never differ by that. */
-    fastWithin: 150,
-    /** After this time without a reply, the outcome of a write is unknown. */
+    /** With `redeliver`: it replies to nothing for so long, so its messages are written again. */
+    redeliverAfter: 1000,
+    /** Without `redeliver`: the sender gets an error. */
     writeTimeout: 5000,
 
     /** How long a circuit stays open. It doubles each time, up to `maxOpenFor`. */
     openFor: 2000,
-    /** Also the longest time until a broker that has recovered gets its share again. */
     maxOpenFor: 8000,
     /** A circuit that stays closed so long starts with `openFor` again. */
     resetAfter: 10_000,
 
-    /** A queue with more messages is long: a broker on which it is shorter gets the next one. */
+    /** If a queue has more messages, the shortest among `choices` brokers gets the next one. */
     longQueue: 8,
-    /** How long the length of a queue counts. */
-    lengthTtl: 250,
-    /** How many brokers are compared then. A constant, so that a large fleet costs no more. */
     choices: 3,
+    /** How long the length of a queue is remembered. */
+    lengthTtl: 250,
 
-    /** With `redeliver`: between two polls of a queue. Duplicates after a crash grow with it. */
+    // The rest is for `redeliver`.
+    /** Between two polls of a queue. Duplicates after a crash grow with it. */
     pollInterval: 200,
-    /** How many queues of a broker are polled in one tick. */
-    pollBatch: 25,
-    /** LPOS sends a whole packet. Polls slow down to stay below so many bytes for each ms. */
+    /** Polls slow down to stay below so many bytes, and so many scanned messages, for each ms. */
     pollByteRate: 2000,
-    /** LPOS walks the list. Polls slow down to stay below so many elements for each ms. */
     pollScanRate: 50,
-    /** A broker that replies to nothing for so long has lost its messages. */
-    redeliverAfter: 1000,
-    /** The same for a broker that closed our connections. It returns with its next heartbeat. */
+    /** The most polls of one broker, and the most redeliveries, in one tick. */
+    pollBatch: 25,
+    redeliverBatch: 1000,
+    /** A broker that stays disconnected so long has lost its messages. */
     reconnectWithin: 2000,
     /** The backoff if all brokers refuse a redelivery. */
     retryAfter: 1000,
-    /** How many messages are written again in one tick. */
-    redeliverBatch: 1000,
-    /** A message whose write ends so often with a closed connection may be the cause. It fails. */
-    maxUnknownOutcomes: 10,
+    /** A message that is lost so often may be the cause. Its next unconfirmed write fails. */
+    maxLosses: 10,
     /** A consumer remembers at least so many messages, to drop their duplicates. */
     recentMessages: 50_000,
 });

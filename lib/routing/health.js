@@ -4,25 +4,22 @@
 const { CircuitBreaker } = require('./circuit-breaker.js');
 const { CONFIG } = require('./config.js');
 
-/** @typedef {import('./types.js').Request} Request */
+/** @import { Request } from './types.js' */
 
 /** What the replies of one broker say about it. All clusters of a process share this. */
 class Health {
+    /** The pending requests are a linked list, since each send reads the oldest. @type {Request | undefined} */
+    #oldest;
+    /** @type {Request | undefined} */
+    #newest;
+    #lastWriteAt = -Infinity;
     /** Only the long queues, by key. @type {Map<string, { at: number, length: number }>} */
     #lengths = new Map();
-    /** The pending requests are a linked list: each send reads the oldest. @type {Request | undefined} */
-    #newest;
-    /** @type {Request | undefined} */
-    #oldest;
     counters = { circuitOpens: 0, redelivered: 0, refused: 0, unknown: 0, written: 0 };
-    /** When the newest request with a fast reply was sent. */
-    fastSentAt = -Infinity;
     lastReplyAt = -Infinity;
-    #lastWriteAt = -Infinity;
-    /** How many requests wait for a reply. */
     pending = 0;
 
-    /** @param {ConstructorParameters<typeof CircuitBreaker>[0]} onCircuitChange */
+    /** @param {import('./circuit-breaker.js').OnChange} onCircuitChange */
     constructor(onCircuitChange) {
         this.circuit = new CircuitBreaker((isOpen, cause) => {
             this.counters.circuitOpens += Number(isOpen);
@@ -63,20 +60,17 @@ class Health {
         }
     }
 
-    /** The pending requests that were sent before this time, oldest first. */
-    *sentBefore(/** @type {number} */ time) {
+    /** The pending requests that were sent before this time. */
+    sentBefore(/** @type {number} */ time) {
+        const requests = [];
+
         for (let one = this.#oldest; one && one.sentAt < time; one = one.next) {
-            if (one.isPending) {
-                yield one;
-            }
+            requests.push(one);
         }
+        return requests.filter(one => one.isPending);
     }
 
-    /**
-     * @param {string} key
-     * @param {number} length - the reply to LPUSH
-     * @param {number} now
-     */
+    /** @type {(key: string, length: number, now: number) => void} */
     setLength(key, length, now) {
         if (length > CONFIG.longQueue) {
             this.#lengths.set(key, { at: now, length });
@@ -85,11 +79,7 @@ class Health {
         }
     }
 
-    /**
-     * @param {string} key
-     * @param {number} now
-     * @returns {number} 0 unless the queue was long a moment ago
-     */
+    /** 0 unless the queue was long a moment ago. @type {(key: string, now: number) => number} */
     lengthOf(key, now) {
         const known = this.#lengths.size > 0 && this.#lengths.get(key);
 

@@ -1,55 +1,60 @@
-// What routing works with. It does no I/O, and gets the time as an argument, in ms.
-// "Core" is @imqueue/core. A cluster is one of its queues, with all the brokers that it uses.
-//
-// Read config.js, circuit-breaker.js, health.js and router.js, in this order.
-// The other three files run only with the option `redeliver`: start at redelivering-router.js.
-
 import type { Health } from './health.js';
 
-/** A packet of core. It is the same on any broker, and so is the id of its call. */
+/** A packet of `@imqueue/core`. It is the same on any broker, and so is the id of its call. */
 export interface Message {
-    /** The key of its list. */
+    /** Of its queue, a Redis list. */
     key: string;
     packet: string;
-    delay?: {
-        /** Its score in the sorted set: when it is due, in ms since 1970. */
-        score: number;
-        /** The same time, on the clock of routing. */
-        dueAt: number;
-        /** The key whose expiry wakes the watcher. */
-        timerKey: string;
-    };
-    /** Core's callback, which passes an error to the sender. */
+    /** It waits in a sorted set until `score`, in ms since 1970. `dueAt` is the same on our clock. */
+    delay?: { dueAt: number; score: number; timerKey: string };
     callback(error: Error | null): void;
-    /** The brokers that have refused it. */
     refusedBy?: Target[];
-    /** Whether it is written again. */
-    isRedelivery?: boolean;
-    unknownOutcomes?: number;
+    /** Only with `redeliver`: whether it is in the outbox, and how often in a row it was lost. */
+    isKept?: boolean;
+    losses?: number;
 }
 
-/** A broker of one cluster. */
+/** A broker, as one cluster (a `ClusteredRedisQueue`) sees it. */
 export interface Target {
     readonly endpoint: string;
     readonly health: Health;
     readonly isConnected: boolean;
     readonly isLeaving: boolean;
-    /** Differs after a restart of Redis. With `redeliver`, it is known before the reply to a write or a poll. */
+    /** Changes when Redis restarts. Only with `redeliver`. */
     readonly runId: unknown;
 }
 
 /** A command that was sent to a broker. */
 export interface Request {
-    /** What it writes, until we give up on its reply. */
+    /** Missing if it writes none, or if we have given up on its reply. */
     message: Message | undefined;
     router: object;
-    target: Target;
     sentAt: number;
+    target: Target;
+    /** For the linked list in `Health`. */
     isPending: boolean;
     next: Request | undefined;
 }
 
-/** A question about one queue. */
+/** Does the I/O. Ends the requests to a broker in their order, by the router's `onReply`, `onRefused` or `onClosed`. */
+export interface Transport {
+    write(request: Request, message: Message): void;
+    /** `onResult` also runs if the connection closes. */
+    poll(request: Request, poll: Poll, onResult: (result: PollResult, now: number) => void): void;
+    /** In each tick while a broker is past `writeTimeout`. Its connections may be dead. */
+    onWriteTimeout(target: Target, hasAlternative: boolean): void;
+}
+
+/** A router makes one of these calls for each `send`. A redelivery is another `send`. */
+export interface Listener {
+    /** `length` is the reply to LPUSH. */
+    onWritten(message: Message, request: Request, now: number, length?: number): void;
+    onFailed(message: Message, code: ErrorCode, cause: Error, target?: Target): void;
+}
+
+export type ErrorCode = 'ERR_NO_BROKER' | 'ERR_OUTCOME_UNKNOWN';
+
+/** Only with `redeliver`: a question about one queue. */
 export interface Poll {
     key: string;
     /** Where in the list are these? */
@@ -66,19 +71,4 @@ export interface PollResult {
     nextDue?: number;
     /** Asked last. */
     length?: number;
-}
-
-/** Does the I/O for a router, and later calls its `onReply`, `onRefused` or `onClosed` for each request. */
-export interface Transport {
-    write(request: Request, message: Message): void;
-    /** `onResult` runs in the order of the broker's replies, and also if the connection closes. */
-    poll(request: Request, poll: Poll, onResult: (result: PollResult, now: number) => void): void;
-    fail(
-        message: Message,
-        code: 'ERR_NO_BROKER' | 'ERR_OUTCOME_UNKNOWN',
-        cause: Error,
-        target?: Target,
-    ): void;
-    /** A broker is past its timeout. Its connections may be dead. */
-    onWriteTimeout(target: Target, hasAlternative: boolean): void;
 }

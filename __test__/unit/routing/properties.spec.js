@@ -12,6 +12,7 @@ const ACTIONS = {
     sendDelayed: (world, _, size) => times(size, (__, index) => world.send(1 + (index % 4) * 100)),
     othersSend: (_, broker, size) => times(10 * size, () => broker.list.push({})),
     fill: (_, broker) => (broker.isFull = !broker.isFull),
+    forbidScripts: (_, broker) => (broker.forbidsScripts = !broker.forbidsScripts),
     freeze: (_, broker) => (broker.isFrozen = !broker.isFrozen),
     leave: (_, broker) => (broker.isLeaving = !broker.isLeaving),
     slowDown: (_, broker, size) => (broker.latency = size ** 2),
@@ -52,7 +53,7 @@ function afterAnyFaults(options, check) {
             });
         }
         world.run(3000);
-        expect([world.router.isIdle, world.outbox.bytes]).toEqual([true, 0]);
+        expect([world.sender.isIdle, world.outbox.bytes]).toEqual([true, 0]);
         check(world);
     });
 

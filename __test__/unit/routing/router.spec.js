@@ -27,7 +27,7 @@ describe('a healthy fleet is used evenly, and no circuit opens', () => {
         world.brokers.forEach(() => world.send());
         world.now += ms;
         // The timer runs before the replies are read.
-        world.router.tick(world.now);
+        world.sender.tick(world.now);
         world.run(5);
 
         expect(world.load(300)).toEqual([20, 20, 20]);
@@ -103,7 +103,7 @@ describe('a router', () => {
         broker.isFrozen = true;
         world.send();
         world.run(100);
-        world.router = new Router(world.brokers, world);
+        world.sender = new Router(world.brokers, world, world);
 
         expect(world.load(5)).toEqual([0, 1, 0]);
     });
@@ -148,6 +148,23 @@ describe('with redeliver', () => {
         expect(consumed(2)).toBeLessThan(200);
     });
 
+    test.each([
+        ['messages among those of others', 0, 7],
+        ['delayed messages with one due time', 100, 0],
+    ])('a crash after a burst of %s repeats less than its last second', (_, delayMs, others) => {
+        for (let count = 0; count < 1000; count += 1) {
+            world.send(delayMs);
+            world.sendAsOthers(broker, others);
+        }
+        broker.pops = 1 + others;
+        world.run(4000);
+        world.restart(broker);
+        world.run(6000);
+
+        expect(consumed(0)).toBe(0);
+        expect(consumed(2)).toBeLessThan(200);
+    });
+
     test('an overdue message that enters the list late hides no other', () => {
         broker.pops = 0;
         world.send(10);
@@ -171,6 +188,31 @@ describe('with redeliver', () => {
         other.isFull = false;
         holder.isFrozen = true;
         world.run(4000);
+
+        expect(consumed(1)).toBe(20);
+    });
+
+    test('after an outage of the sender, a broker that reconnects last keeps its messages', () => {
+        world = new Simulation(2, { redeliver: true });
+        world.brokers.forEach(one => (one.pops = 0));
+        world.load(100);
+        world.brokers.forEach(one => (one.isConnected = false));
+        world.run(5000);
+        for (const one of world.brokers) {
+            Object.assign(one, { isConnected: true, pops: Infinity });
+            world.run(1000);
+        }
+
+        expect(consumed(1)).toBe(20);
+    });
+
+    test('a connection that closes before Redis has told its id is no restart', () => {
+        broker.pops = 0;
+        world.load(100);
+        Object.assign(broker, { isFrozen: true, runId: undefined });
+        world.run(1000, () => world.reset(broker));
+        Object.assign(broker, { isFrozen: false, pops: Infinity, runId: 1 });
+        world.run(1000);
 
         expect(consumed(1)).toBe(20);
     });

@@ -2,8 +2,8 @@
 
 const { CONFIG } = require('../../../lib/routing/config.js');
 const { Health } = require('../../../lib/routing/health.js');
-const { Outbox } = require('../../../lib/routing/outbox.js');
-const { RedeliveringRouter } = require('../../../lib/routing/redelivering-router.js');
+const { Outbox } = require('../../../lib/routing/redelivery/outbox.js');
+const { Redelivery } = require('../../../lib/routing/redelivery/index.js');
 const { Router } = require('../../../lib/routing/router.js');
 
 const STEP_MS = 5;
@@ -34,9 +34,13 @@ class Simulation {
             runId: 1,
         }));
         this.outbox = new Outbox(limit, () => {});
-        this.router = redeliver
-            ? new RedeliveringRouter(this.brokers, this, this.outbox)
-            : new Router(this.brokers, this);
+        this.sender = redeliver
+            ? new Redelivery(this.outbox, this.brokers, this, this)
+            : new Router(this.brokers, this, this);
+    }
+
+    get router() {
+        return this.sender.router ?? this.sender;
     }
 
     send(delayMs) {
@@ -53,8 +57,15 @@ class Simulation {
         };
 
         this.messages.push(message);
-        this.router.send(message, this.now);
+        this.sender.send(message, this.now);
         return message;
+    }
+
+    /** Their writes arrive right after our last one. */
+    sendAsOthers(broker, count) {
+        const execute = () => () => broker.list.push(...Array.from({ length: count }, () => ({})));
+
+        broker.commands.push({ execute, request: { sentAt: this.now } });
     }
 
     /** Lets time pass. Returns how many messages each broker has confirmed meanwhile. */
@@ -66,9 +77,9 @@ class Simulation {
             eachStep();
             this.now += STEP_MS;
             this.brokers.filter(broker => !broker.isFrozen).forEach(broker => this.#work(broker));
-            if (this.now >= this.#tickAt && !this.router.isIdle) {
+            if (this.now >= this.#tickAt && !this.sender.isIdle) {
                 this.#tickAt = this.now + CONFIG.tickInterval;
-                this.router.tick(this.now);
+                this.sender.tick(this.now);
             }
         }
         return written().map((count, index) => count - before[index]);
@@ -112,8 +123,8 @@ class Simulation {
 
     poll(request, { packets }, onResult) {
         const execute = () => () => {
-            const { delayed, list } = request.target;
-            const positions = packets.map(
+            const { delayed, forbidsScripts, list } = request.target;
+            const positions = (forbidsScripts ? [] : packets).map(
                 packet => 1 + list.findLastIndex(one => one.packet === packet),
             );
             const nextDue = Math.min(...delayed.map(one => one.delay.dueAt));
@@ -129,7 +140,9 @@ class Simulation {
         });
     }
 
-    fail(message, code, cause) {
+    onWritten() {}
+
+    onFailed(message, code, cause) {
         message.errors.push(`${code}: ${cause.message}`);
     }
 

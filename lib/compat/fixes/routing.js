@@ -17,7 +17,7 @@ const sends = new WeakMap();
 function apply(/** @type {QueueAdapter} */ { cluster, queue }) {
     if (!sends.has(cluster)) {
         // Only `send` sees our writer. The real one is shared with other clusters.
-        const writer = new RoutingWriter(cluster.transport.router);
+        const writer = new RoutingWriter(cluster.transport.sender);
 
         sends.set(cluster, queue.send.bind(Object.create(queue, { writer: { value: writer } })));
     }
@@ -42,24 +42,24 @@ function isAvailable() {
 
     // As in core, a queue without a writer connects with its first message.
     return (
-        adapter?.cluster.transport.router.isHealthy(adapter, now()) ||
+        adapter?.cluster.transport.router.balancer.isHealthy(adapter, now()) ||
         (!this.writer && !adapter?.isLeaving)
     );
 }
 
 /** The three commands of core's `send`. */
 class RoutingWriter {
-    #router;
+    #sender;
     /** A delayed message between its ZADD and its SET. */
     #scheduled = { score: 0, key: '', packet: '' };
 
-    constructor(/** @type {import('../../routing/router.js').Router} */ router) {
-        this.#router = router;
+    constructor(/** @type {import('../transport.js').RedisTransport['sender']} */ sender) {
+        this.#sender = sender;
     }
 
     /** @type {(key: string, packet: string, callback: Message['callback']) => void} */
     lpush(key, packet, callback) {
-        this.#router.send({ callback, key, packet }, now());
+        this.#sender.send({ callback, key, packet }, now());
     }
 
     /** @type {(key: string, score: number, packet: string, callback: Message['callback']) => void} */
@@ -74,7 +74,7 @@ class RoutingWriter {
         const { score, key, packet } = this.#scheduled;
         const delay = { dueAt: now() + score - Date.now(), score, timerKey };
 
-        this.#router.send({ callback: rest.at(-1), delay, key, packet }, now());
+        this.#sender.send({ callback: rest.at(-1), delay, key, packet }, now());
     }
 }
 

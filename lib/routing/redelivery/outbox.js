@@ -1,20 +1,19 @@
 // @ts-check
 'use strict';
 
-/** @import { Message } from './types.js' */
-/** @typedef {{ dropForgotten(): void }} Owner */
+/** @import { Message } from '../types.js' */
 
 /** An estimate of the objects around a packet, core's callback among them. */
 const OVERHEAD_BYTES = 800;
 /** A full outbox shrinks to this part of its limit, so that it need not do that for each message. */
 const SHRINK_TO = 0.9;
 
-/** The messages that the senders of one manager keep for redelivery, up to a limit in bytes. */
+/** Counts the messages that a manager keeps for redelivery. Above its limit, it forgets the oldest. */
 class Outbox {
     #limit;
-    /** Oldest first. @type {Map<Message, { bytes: number, owner: Owner }>} */
-    #messages = new Map();
     #onOverflow;
+    /** Their bytes, oldest first. @type {Map<Message, number>} */
+    messages = new Map();
     bytes = 0;
     forgotten = 0;
     redelivered = 0;
@@ -28,23 +27,11 @@ class Outbox {
         this.#onOverflow = onOverflow;
     }
 
-    get size() {
-        return this.#messages.size;
-    }
-
-    has(/** @type {Message | undefined} */ message) {
-        return message !== undefined && this.#messages.has(message);
-    }
-
-    /**
-     * @param {Message} message
-     * @param {Owner} owner - is called after some of its messages were forgotten
-     */
-    add(message, owner) {
-        const { packet } = message;
+    add(/** @type {Message} */ message) {
+        const { length } = message.packet;
         // Outside ASCII, V8 may need two bytes for each character.
         const bytes =
-            packet.length * (Buffer.byteLength(packet) > packet.length ? 2 : 1) + OVERHEAD_BYTES;
+            OVERHEAD_BYTES + length * (Buffer.byteLength(message.packet) > length ? 2 : 1);
 
         if (bytes > this.#limit) {
             this.#count(1);
@@ -53,28 +40,27 @@ class Outbox {
         if (this.bytes + bytes > this.#limit) {
             this.#shrink(SHRINK_TO * this.#limit - bytes);
         }
-        this.#messages.set(message, { bytes, owner });
+        message.isKept = true;
+        this.messages.set(message, bytes);
         this.bytes += bytes;
     }
 
     delete(/** @type {Message} */ message) {
-        this.bytes -= this.#messages.get(message)?.bytes ?? 0;
-        this.#messages.delete(message);
+        message.isKept = false;
+        this.bytes -= this.messages.get(message) ?? 0;
+        this.messages.delete(message);
     }
 
     #shrink(/** @type {number} */ bytes) {
-        const { size } = this;
-        const owners = new Set();
+        const { size } = this.messages;
 
-        for (const [message, { owner }] of this.#messages) {
+        for (const message of this.messages.keys()) {
             if (this.bytes <= bytes) {
                 break;
             }
             this.delete(message);
-            owners.add(owner);
         }
-        owners.forEach(owner => owner.dropForgotten());
-        this.#count(size - this.size);
+        this.#count(size - this.messages.size);
     }
 
     #count(/** @type {number} */ forgotten) {

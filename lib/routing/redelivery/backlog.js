@@ -1,9 +1,9 @@
 // @ts-check
 'use strict';
 
-const { CONFIG } = require('./config.js');
+const { CONFIG } = require('../config.js');
 
-/** @import { Message, Poll, PollResult } from './types.js' */
+/** @import { Message, Poll, PollResult } from '../types.js' */
 /** @typedef {{ message: Message, position: number }} Entry - it is taken after `position` more pops, at the latest */
 
 /**
@@ -16,6 +16,7 @@ const { CONFIG } = require('./config.js');
  *     poll 1:  head [ . B . . A . ] tail    A has position 2. B, the marker, has 5
  *     poll 2:  head [ C . . B . ] tail      B has 2, so 3 were popped, and A is gone. C is the marker
  *
+ * The marker is always our own message: that of another sender could be huge.
  * Delayed messages wait in a sorted set, and enter the list in their own order. So they need a
  * backlog of their own.
  */
@@ -77,9 +78,10 @@ class Backlog {
         }
     }
 
-    keepOnly(/** @type {(message: Message) => boolean} */ isKept) {
-        this.#delayed = this.#delayed.filter(isKept);
-        this.#entries = this.#entries.filter(entry => isKept(entry.message));
+    /** Lets go of the messages that the outbox has forgotten. */
+    prune() {
+        this.#delayed = this.#delayed.filter(message => message.isKept);
+        this.#entries = this.#entries.filter(entry => entry.message.isKept);
         this.#popped.count = 0;
     }
 
