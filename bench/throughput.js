@@ -37,6 +37,8 @@ const SUBJECTS = {
 
 /** The second control shows the noise. */
 const CPU_SUBJECTS = { ...SUBJECTS, 'discoveryOnly again': SUBJECTS.discoveryOnly };
+/** Two processes with the same code differ by up to a tenth, for as long as they live. */
+const CPU_RUNS = 24;
 
 /** Starts throughput-process.js. */
 function startProcess(fleet, options) {
@@ -104,61 +106,78 @@ async function scaling() {
     judge('with a weak third broker against 2', routed[WEAK] / routed[2], { min: 0.9 });
 }
 
-/** For each round: the µs of each subject. */
-async function cpuPerMessage(brokers) {
-    const fleet = await startFleet({ brokers, interval: 1 });
-    const children = Object.values(CPU_SUBJECTS).map(options => startProcess(fleet, options));
-    const rounds = [];
+/** The µs of each subject, in new processes. `first` starts and runs first, which is an advantage. */
+async function cpuPerMessage(fleet, first) {
+    const subjects = Object.values(CPU_SUBJECTS).map(options => ({ options, samples: [] }));
+    const inTurn = [...subjects.slice(first), ...subjects.slice(0, first)];
+    const children = inTurn.map(({ options }) => startProcess(fleet, options));
 
     for (const broker of fleet.brokers) {
         await waitForReaders(broker, children.length);
     }
-    while (rounds.length < 65) {
-        rounds.push([]);
-        for (const child of children) {
-            rounds.at(-1).push(await child.run('cpuPerMessage', 1000));
+    // This warms up the JIT.
+    await Promise.all(children.map(child => child.run('cpuPerMessage', 20_000)));
+    for (let round = 0; round < 30; round += 1) {
+        for (const [index, child] of children.entries()) {
+            inTurn[index].samples.push(await child.run('cpuPerMessage', 500));
         }
     }
     await Promise.all(children.map(child => child.kill()));
-    await fleet.stop();
-    // The first ones warm up the JIT.
-    return rounds.slice(25);
+    return subjects.map(({ samples }) => median(samples));
+}
+
+/** The mean, and about its 95 % confidence interval: two standard errors. */
+function estimate(values) {
+    const mean = values.reduce((sum, one) => sum + one) / values.length;
+    const squares = values.reduce((sum, one) => sum + (one - mean) ** 2, 0);
+
+    return { error: 2 * Math.sqrt(squares / (values.length - 1) / values.length), mean };
 }
 
 async function cpu() {
-    const ratios = new Map();
+    const names = Object.keys(CPU_SUBJECTS);
+    const costs = [];
 
     console.log(
-        '\nCPU time of Node.js to send and receive a message, in µs. Median of 200 rounds in 5 processes\n',
+        `\nCPU time of Node.js to send and receive a message, in µs. Mean of ${CPU_RUNS} runs; this takes 12 minutes\n`,
     );
-    printHeader(['brokers', ...Object.keys(CPU_SUBJECTS)]);
+    printHeader(['brokers', ...names, 'cost of routing']);
     for (const brokers of [3, 100]) {
-        const rounds = [];
+        const fleet = await startFleet({ brokers, interval: 1 });
+        const runs = [];
 
-        // Two processes with the same code differ by up to a tenth, for as long as they live.
-        for (let set = 0; set < 5; set += 1) {
-            rounds.push(...(await cpuPerMessage(brokers)));
+        while (runs.length < CPU_RUNS) {
+            runs.push(await cpuPerMessage(fleet, runs.length % names.length));
         }
+        await fleet.stop();
+        const cost = estimate(
+            runs.map(([control, routing, , again]) => (2 * routing) / (control + again)),
+        );
+
+        costs.push(cost);
         printRow([
             brokers,
-            ...rounds[0].map((_, column) => median(rounds.map(one => one[column])).toFixed(1)),
+            ...names.map((_, column) => estimate(runs.map(run => run[column])).mean.toFixed(1)),
+            `${(100 * (cost.mean - 1)).toFixed(1)} ± ${(100 * cost.error).toFixed(1)} %`,
         ]);
-        ratios.set(
-            brokers,
-            median(rounds.map(([control, routing, , again]) => (2 * routing) / (control + again))),
-        );
     }
+    const [few, many] = costs;
+
     console.log();
-    ratios.forEach((ratio, brokers) =>
-        judge(`routing against discoveryOnly, ${brokers} brokers`, ratio, { max: 1.1 }),
+    judge('routing against discoveryOnly, 3 brokers', few.mean, { max: 1.1 });
+    judge('routing against discoveryOnly, 100 brokers', many.mean, { max: 1.1 });
+    judge(
+        'growth from 3 to 100 brokers, beyond the noise',
+        many.mean - few.mean - Math.hypot(few.error, many.error),
+        { max: 0 },
     );
 }
 
-function judge(what, ratio, { max = Infinity, min = 0 }) {
+function judge(what, ratio, { max = Infinity, min = -Infinity }) {
     const holds = ratio >= min && ratio <= max;
 
     console.log(
-        `${what}: ${ratio.toFixed(2)} (${min ? `at least ${min}` : `at most ${max}`}: ${holds ? 'holds' : 'MISSED'})`,
+        `${what}: ${ratio.toFixed(2)} (${min > 0 ? `at least ${min}` : `at most ${max}`}: ${holds ? 'holds' : 'MISSED'})`,
     );
     process.exitCode ||= Number(!holds);
 }

@@ -214,7 +214,7 @@ describe('with redeliver', () => {
         Object.assign(broker, { isFrozen: false, pops: Infinity, runId: 1 });
         world.run(1000);
 
-        expect(consumed(1)).toBe(20);
+        expect([consumed(1), world.outbox.redelivered]).toEqual([20, 0]);
     });
 
     test('a full outbox forgets the oldest, and counts them', () => {
