@@ -11,8 +11,8 @@ beforeAll(async () => {
 });
 
 afterAll(async () => {
-    await Promise.all([client.destroy(), service.destroy()]);
-    await fleet.stop();
+    await Promise.all([client?.destroy(), service?.destroy()]);
+    await fleet?.stop();
 });
 
 test('doubles a number', async () => {
