@@ -106,7 +106,7 @@ async function scaling() {
     judge('with a weak third broker against 2', routed[WEAK] / routed[2], { min: 0.9 });
 }
 
-/** The µs of each subject, in new processes. `first` starts and runs first, which is an advantage. */
+/** The µs of each subject, in new processes. `first` takes the first turn, since the order may matter. */
 async function cpuPerMessage(fleet, first) {
     const subjects = Object.values(CPU_SUBJECTS).map(options => ({ options, samples: [] }));
     const inTurn = [...subjects.slice(first), ...subjects.slice(0, first)];

@@ -41,7 +41,7 @@ exports.CONFIG = Object.freeze({
     reconnectWithin: 2000,
     /** The backoff if all brokers refuse a redelivery. */
     retryAfter: 1000,
-    /** A message that is lost so often may be the cause. Its next unconfirmed write fails. */
+    /** A message that is lost so often in a row may be the cause. Its next unconfirmed write fails. */
     maxLosses: 10,
     /** A consumer remembers at least so many messages, to drop their duplicates. */
     recentMessages: 50_000,

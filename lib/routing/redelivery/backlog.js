@@ -11,12 +11,12 @@ const { CONFIG } = require('../config.js');
  *
  * A list is FIFO. So if it has the length L, only our last L messages can be in it. That says
  * little if others share a long list. Then each poll locates our newest message, the marker. How
- * far it has moved by the next poll is how far all older ones have moved.
+ * far it has moved by the next poll is how far all older ones have moved. Another sender's message
+ * would make a simpler marker, but it could be huge.
  *
  *     poll 1:  head [ . B . . A . ] tail    A has position 2. B, the marker, has 5
  *     poll 2:  head [ C . . B . ] tail      B has 2, so 3 were popped, and A is gone. C is the marker
  *
- * The marker is always our own message: that of another sender could be huge.
  * Delayed messages wait in a sorted set, and enter the list in their own order. So they need a
  * backlog of their own.
  */

@@ -34,6 +34,7 @@ class Redelivery {
     /** @type {Set<Message>} */
     #lost = new Set();
     #retryAt = -Infinity;
+    /** The outbox's count at the last `#prune`. */
     #forgotten = 0;
 
     /**
