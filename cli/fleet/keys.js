@@ -56,7 +56,7 @@ function isReplyQueue(/** @type {string} */ key) {
 
 /** Whether a value begins like a message of core: JSON, gzip or zstd. */
 function isMessage(/** @type {string} */ value) {
-    return /^(\{"id":"[^"]*","(message|from)":|\x1f\x8b|\x28\xb5\x2f\xfd)/.test(value);
+    return /^(\{"id":"[^"]*","(message|from)":|\x1f\x8b|ZKLUv\/)/.test(value);
 }
 
 module.exports = {

@@ -379,7 +379,7 @@ fn listing(parser: &clap::Command, matches: &ArgMatches) -> Option<String> {
             "print-config" => return None,
             "password" => "***".to_owned(),
             "redis" => value
-                .parse::<crate::client::RedisUrl>()
+                .parse::<imqueue_redis::RedisUrl>()
                 .ok()?
                 .addr
                 .to_string(),

@@ -5,7 +5,6 @@
 #![forbid(unsafe_code)]
 
 mod cli;
-mod client;
 mod drain;
 mod log;
 mod settings;

@@ -6,12 +6,12 @@ use std::net::Ipv6Addr;
 use imqueue_broker::RESPONSE_TIMEOUT;
 use imqueue_broker::settings::{DEFAULT_INTERVAL, port};
 use imqueue_kubernetes::{ApiServer, PodsOptions};
+use imqueue_redis::{ConnectionAddr, ConnectionInfo, Password, REDIS_PORT, RedisUrl, TlsOptions};
 use imqueue_udp_core::{Announcement, FleetConfig, Signatures, Transport};
 use imqueue_udp_net::{Destination, KeyFile, ListenerOptions};
 use thiserror::Error;
 
 use crate::cli::{Command, DrainArgs, FleetArgs, PodArgs, RedisArgs, SidecarArgs};
-use crate::client::{ConnectionAddr, ConnectionInfo, Password, REDIS_PORT, RedisUrl, TlsOptions};
 use crate::drain::{Discovery, DrainOptions};
 use crate::sidecar::{Advertiser, Audience, SidecarOptions};
 
@@ -154,7 +154,8 @@ fn connection_info(args: RedisArgs) -> Result<ConnectionInfo, ConfigError> {
     let uses_tls = args.tls.unwrap_or(url.uses_tls);
     match &url.addr {
         ConnectionAddr::Tcp(host, _) if uses_tls => {
-            drop(tls.connector(host).map_err(|error| invalid("TLS", error))?)
+            let connector = tls.load().and_then(|tls| tls.connector(host));
+            connector.map_err(|error| invalid("TLS", error))?;
         }
         ConnectionAddr::Tcp(..) if tls != TlsOptions::default() => {
             return Err(invalid(

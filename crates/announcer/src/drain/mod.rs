@@ -23,6 +23,7 @@ use std::process::ExitCode;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use imqueue_redis::{ConnectionInfo, with_timeout};
 use imqueue_udp_net::StartError;
 use indicatif::HumanBytes;
 use thiserror::Error;
@@ -34,7 +35,6 @@ use self::peers::Peers;
 use self::plan::{Fill, Key, Move, Origin, Plan, QUIET_PERIOD, Reclaim};
 use self::source::{Phase, RESPONSE_TIMEOUT, Source, SourceError};
 use self::target::CHECK_TIMEOUT;
-use crate::client::{ConnectionInfo, with_timeout};
 use crate::log::{self, PROGRESS};
 use crate::signals::Signals;
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use backon::ExponentialBackoff;
 use futures_util::future::join_all;
+use imqueue_redis::{ConnectionAddr, ConnectionInfo, backoff};
 use imqueue_udp_core::{Change, Signatures, Transport};
 use imqueue_udp_net::{Level, Listener, ListenerOptions, StartError};
 use tokio::task::JoinSet;
@@ -13,7 +14,6 @@ use tokio::task::JoinSet;
 use super::plan::{Capacity, Fill, choose};
 use super::source::Batch;
 use super::target::{Target, TargetError};
-use crate::client::{ConnectionAddr, ConnectionInfo, backoff};
 use crate::log;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);

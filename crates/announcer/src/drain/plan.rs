@@ -5,7 +5,9 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::time::Duration;
 
-use super::keys::{ClientName, KeyType, Layout};
+use imqueue_redis::keys::{ClientName, Lease};
+
+use super::keys::{KeyType, Layout};
 
 /// Redis is empty only if nothing has arrived for this time. Even a service that has missed every `down`
 /// notices by then that the heartbeats have stopped.
@@ -93,11 +95,12 @@ impl Plan {
             let (destination, origin) = match Layout::parse(&key.name, key.key_type) {
                 Some(Layout::Staged(original)) => (original, Origin::Staged),
                 Some(Layout::Queue(queue)) if is_ours(queue) => (&*key.name, Origin::Queue),
-                Some(Layout::Lease {
+                Some(Layout::Lease(Lease {
                     queue,
                     owner,
                     expiry,
-                }) if is_ours(queue) => {
+                    ..
+                })) if is_ours(queue) => {
                     let has_worker = clients.is_none()
                         || owner.map_or(read.contains(queue), |it| owners.contains(it));
                     let is_reclaimed = match reclaim {

@@ -3,14 +3,15 @@
 use std::time::{Duration, Instant};
 
 use imqueue_broker::drain::{INDEX_KEY, LEAVING_KEY, LOCK_KEY, STAGED_PREFIX, recover_args};
+use imqueue_redis::keys::{ClientName, is_message};
+use imqueue_redis::{ClientError, Connection, ConnectionInfo, with_timeout};
 use redis::{Cmd, FromRedisValue, InfoDict, ToRedisArgs, cmd};
 use thiserror::Error;
 use tracing::warn;
 use uuid::Uuid;
 
-use super::keys::{ClientName, KeyType, is_message};
+use super::keys::KeyType;
 use super::plan::{Key, Move, Origin, batch_cost};
-use crate::client::{ClientError, Connection, ConnectionInfo, with_timeout};
 use crate::log;
 
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use imqueue_broker::drain::LEAVING_KEY;
+use imqueue_redis::keys::{DELAYED_SUFFIX, timer_key};
+use imqueue_redis::{ClientError, Connection, ConnectionInfo, with_timeout};
 use redis::{InfoDict, pipe};
 use thiserror::Error;
 
-use super::keys::{KeyType, timer_key};
+use super::keys::KeyType;
 use super::plan::{Capacity, timers};
 use super::source::{Batch, Phase, RESPONSE_TIMEOUT};
-use crate::client::{ClientError, Connection, ConnectionInfo, with_timeout};
 
 /// Shorter than the timeout of a write: to give up here makes no duplicates.
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -101,11 +102,12 @@ impl Target {
             KeyType::SortedSet => {
                 let members: Vec<_> = batch.scores.iter().zip(&batch.messages).collect();
                 commands.cmd("ZADD").arg(key).arg(members);
+                let queue = key.strip_suffix(DELAYED_SUFFIX).unwrap_or(key);
                 let now = imqueue_udp_net::unix_millis();
                 for due in timers(batch.scores.iter().filter_map(|it| it.parse().ok()), now) {
                     commands
                         .cmd("SET")
-                        .arg((timer_key(key, due), "", "PX", due - now));
+                        .arg((timer_key(queue, due), "", "PX", due - now));
                 }
             }
         }

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use imqueue_broker::{Broker, HealthStatus};
 use imqueue_kubernetes::{Mode, Pods, PodsEvent, PodsOptions};
+use imqueue_redis::ConnectionInfo;
 use imqueue_udp_core::Transport;
 use imqueue_udp_net::{Destination, Level};
 use thiserror::Error;
@@ -27,7 +28,6 @@ pub(crate) use self::advertise::Advertiser;
 use self::advertise::DesiredState;
 use self::metrics::Snapshot;
 use self::probe::{Probe, ProbeResult};
-use crate::client::ConnectionInfo;
 use crate::log::{self, Changes};
 use crate::signals::Signals;
 

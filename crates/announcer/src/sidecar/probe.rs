@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use imqueue_broker::drain::{LEAVING_KEY, RECOVERY_INTERVAL, recover_args, recovery_report};
 use imqueue_broker::{HealthStatus, broker_id};
+use imqueue_redis::{ClientError, Connection, ConnectionInfo, backoff, with_timeout};
 use imqueue_udp_net::Level;
 use redis::{InfoDict, Value, cmd};
 use tokio::sync::watch;
@@ -12,7 +13,6 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 use uuid::Uuid;
 
-use crate::client::{ClientError, Connection, ConnectionInfo, backoff, with_timeout};
 use crate::log;
 
 const RETRY_DELAY: Duration = Duration::from_millis(50);

@@ -7,22 +7,29 @@ use std::{fmt, fs, io};
 
 use thiserror::Error;
 
-use super::tls::TlsOptions;
+use crate::tls::TlsOptions;
 
-pub(crate) const REDIS_PORT: u16 = 6379;
+/// The default port of Redis.
+pub const REDIS_PORT: u16 = 6379;
 
-#[derive(Clone)]
-pub(crate) struct ConnectionInfo {
-    pub(crate) addr: ConnectionAddr,
-    pub(crate) user: Option<String>,
-    pub(crate) password: Option<Password>,
-    pub(crate) uses_tls: bool,
-    pub(crate) tls: TlsOptions,
+/// All that is needed to open a [`Connection`](crate::Connection).
+#[derive(Clone, Debug)]
+pub struct ConnectionInfo {
+    /// Where the Redis listens.
+    pub addr: ConnectionAddr,
+    /// The ACL user. `None`: the default user.
+    pub user: Option<String>,
+    /// `None`: no login.
+    pub password: Option<Password>,
+    /// Whether `tls` applies.
+    pub uses_tls: bool,
+    /// The certificates.
+    pub tls: TlsOptions,
 }
 
 impl ConnectionInfo {
     /// The same settings for another broker. A heartbeat can switch TLS on, but never off.
-    pub(crate) fn for_peer(&self, addr: ConnectionAddr, announces_tls: bool) -> Self {
+    pub fn for_peer(&self, addr: ConnectionAddr, announces_tls: bool) -> Self {
         Self {
             addr,
             uses_tls: self.uses_tls || announces_tls,
@@ -31,16 +38,18 @@ impl ConnectionInfo {
     }
 }
 
+/// Where a Redis listens.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) enum ConnectionAddr {
+pub enum ConnectionAddr {
     /// A name or an IP address, IPv6 without brackets.
     Tcp(String, u16),
+    /// A Unix socket.
     Unix(PathBuf),
 }
 
 impl ConnectionAddr {
     /// Whether only this host can reach it.
-    pub(crate) fn is_local(&self) -> bool {
+    pub fn is_local(&self) -> bool {
         match self {
             Self::Unix(_) => true,
             Self::Tcp(host, _) => match host.parse::<IpAddr>() {
@@ -61,15 +70,24 @@ impl fmt::Display for ConnectionAddr {
     }
 }
 
+/// The password of a Redis.
 #[derive(Clone)]
-pub(crate) enum Password {
+pub enum Password {
+    /// The password itself.
     Text(String),
+    /// A file that is read for each login.
     File(PathBuf),
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Password(..)")
+    }
 }
 
 impl Password {
     /// Line breaks at the end of a file do not belong to the password.
-    pub(crate) fn read(&self) -> io::Result<String> {
+    pub fn read(&self) -> io::Result<String> {
         match self {
             Self::Text(text) => Ok(text.clone()),
             Self::File(path) => match fs::read_to_string(path) {
@@ -81,17 +99,22 @@ impl Password {
 }
 
 /// The value of `--redis`.
-pub(crate) struct RedisUrl {
-    pub(crate) addr: ConnectionAddr,
-    pub(crate) uses_tls: bool,
-    pub(crate) user: Option<String>,
-    pub(crate) password: Option<String>,
+#[expect(missing_debug_implementations, reason = "it has a password")]
+pub struct RedisUrl {
+    /// Where the Redis listens.
+    pub addr: ConnectionAddr,
+    /// Whether the scheme is `rediss`.
+    pub uses_tls: bool,
+    /// The ACL user.
+    pub user: Option<String>,
+    /// Without percent-encoding.
+    pub password: Option<String>,
 }
 
 /// It does not show the text, which may contain a password.
 #[derive(Debug, Error)]
 #[error("expected host:port, redis://user:password@host:port, rediss://... or unix:///path")]
-pub(crate) struct InvalidUrl;
+pub struct InvalidUrl;
 
 impl FromStr for RedisUrl {
     type Err = InvalidUrl;

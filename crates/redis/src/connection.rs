@@ -14,37 +14,47 @@ use redis::{
 };
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::info::{ConnectionAddr, ConnectionInfo};
+use crate::{ConnectionAddr, ConnectionInfo, Tls};
 
 /// Anybody can announce a server whose reply never ends, and the `redis` crate would buffer all of it.
 const MAX_REPLY_BYTES: usize = 256 * 1024;
 
+/// Why a connection or a command failed.
 #[derive(Debug, Error)]
-pub(crate) enum ClientError {
+pub enum ClientError {
     /// An error reply.
     #[error("{code} {detail}")]
-    Reply { code: String, detail: String },
+    Reply {
+        /// Its first word, such as `NOAUTH`.
+        code: String,
+        /// The rest.
+        detail: String,
+    },
+    /// The peer was silent for this time.
     #[error("no reply in {0:?}")]
     Timeout(Duration),
+    /// The peer has closed the connection.
     #[error("the connection was closed")]
     Closed,
+    /// The reply is malformed, or too long.
     #[error("the reply did not come from a Redis")]
     Protocol,
+    /// The socket or TLS has failed.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
 impl ClientError {
     /// Whether this is an error reply that begins with this word.
-    pub(crate) fn is(&self, word: &str) -> bool {
+    pub fn is(&self, word: &str) -> bool {
         matches!(self, Self::Reply { code, .. } if code == word)
     }
 
     /// Whether the ACL, `rename-command` or a proxy forbids this one command.
-    pub(crate) fn is_forbidden(&self) -> bool {
+    pub fn is_forbidden(&self) -> bool {
         let text = self.to_string().to_lowercase();
         self.is("NOPERM")
             || text.contains("unknown command")
@@ -70,28 +80,53 @@ impl From<RedisError> for ClientError {
     }
 }
 
-pub(crate) struct Connection {
+/// TCP, with or without TLS.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// Prepares a new socket for Redis. With `tls`, this includes the handshake, which checks the certificate
+/// of `host`.
+pub async fn secure(
+    socket: TcpStream,
+    host: &str,
+    tls: Option<&Tls>,
+) -> io::Result<Box<dyn Stream>> {
+    socket.set_nodelay(true)?;
+    let Some(tls) = tls else {
+        return Ok(Box::new(socket));
+    };
+    let (connector, name) = tls.connector(host).map_err(io::Error::other)?;
+    Ok(Box::new(connector.connect(name, socket).await?))
+}
+
+/// A connection for one request at a time. It is not reopened.
+#[derive(Debug)]
+pub struct Connection {
     client: MultiplexedConnection,
     /// The task that owns the stream. It is aborted when this is dropped.
     driver: JoinSet<()>,
     /// How many more bytes the current reply may have.
     budget: Arc<AtomicUsize>,
-    pub(crate) max_reply_bytes: usize,
+    /// A longer reply closes the connection.
+    pub max_reply_bytes: usize,
 }
 
 impl Connection {
-    pub(crate) async fn open(info: &ConnectionInfo) -> Result<Self, ClientError> {
+    /// Connects and logs in.
+    pub async fn open(info: &ConnectionInfo) -> Result<Self, ClientError> {
         let mut connection = match &info.addr {
-            ConnectionAddr::Unix(path) => Self::over(UnixStream::connect(path).await?).await?,
+            #[cfg(unix)]
+            ConnectionAddr::Unix(path) => {
+                Self::over(tokio::net::UnixStream::connect(path).await?).await?
+            }
+            #[cfg(not(unix))]
+            ConnectionAddr::Unix(_) => return Err(io::Error::from(ErrorKind::Unsupported).into()),
             ConnectionAddr::Tcp(host, port) => {
                 let stream = TcpStream::connect((host.as_str(), *port)).await?;
-                stream.set_nodelay(true)?;
-                if info.uses_tls {
-                    let (connector, name) = info.tls.connector(host).map_err(io::Error::other)?;
-                    Self::over(connector.connect(name, stream).await?).await?
-                } else {
-                    Self::over(stream).await?
-                }
+                let tls = info.uses_tls.then(|| info.tls.load()).transpose();
+                let tls = tls.map_err(io::Error::other)?;
+                Self::over(secure(stream, host, tls.as_ref()).await?).await?
             }
         };
         // The crate's own login would hide the error reply.
@@ -121,16 +156,14 @@ impl Connection {
         })
     }
 
-    pub(crate) async fn query<T: FromRedisValue>(
-        &mut self,
-        command: &Cmd,
-    ) -> Result<T, ClientError> {
+    /// Runs a command. An error reply is [`ClientError::Reply`].
+    pub async fn query<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, ClientError> {
         self.budget.store(self.max_reply_bytes, Relaxed);
         Ok(command.query_async(&mut self.client).await?)
     }
 
     /// Returns `None` if the command is forbidden.
-    pub(crate) async fn query_if_allowed<T: FromRedisValue>(
+    pub async fn query_if_allowed<T: FromRedisValue>(
         &mut self,
         command: &Cmd,
     ) -> Result<Option<T>, ClientError> {
@@ -141,7 +174,7 @@ impl Connection {
     }
 
     /// Fails if any reply is an error.
-    pub(crate) async fn pipeline<T: FromRedisValue>(
+    pub async fn pipeline<T: FromRedisValue>(
         &mut self,
         commands: &Pipeline,
     ) -> Result<T, ClientError> {
@@ -150,12 +183,13 @@ impl Connection {
     }
 
     /// Waits until the other side closes the connection.
-    pub(crate) async fn closed(&mut self) {
+    pub async fn closed(&mut self) {
         self.driver.join_next().await;
     }
 }
 
-pub(crate) async fn with_timeout<T, E: From<ClientError>>(
+/// Fails with [`ClientError::Timeout`] if the request takes longer.
+pub async fn with_timeout<T, E: From<ClientError>>(
     time: Duration,
     request: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
@@ -165,7 +199,7 @@ pub(crate) async fn with_timeout<T, E: From<ClientError>>(
 }
 
 /// Endless delays between attempts. They double up to eight times the first. Jitter adds up to 100 %.
-pub(crate) fn backoff(first: Duration) -> ExponentialBackoff {
+pub fn backoff(first: Duration) -> ExponentialBackoff {
     let delays = ExponentialBuilder::new()
         .with_min_delay(first)
         .with_max_delay(8 * first);

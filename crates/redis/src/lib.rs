@@ -1,0 +1,11 @@
+//! What the transport, the sidecar and the drain share: how to connect to a Redis, and the format of
+//! its keys. docs/protocol.md describes that format.
+
+mod connection;
+mod info;
+pub mod keys;
+mod tls;
+
+pub use connection::{ClientError, Connection, Stream, backoff, secure, with_timeout};
+pub use info::{ConnectionAddr, ConnectionInfo, InvalidUrl, Password, REDIS_PORT, RedisUrl};
+pub use tls::{Tls, TlsError, TlsOptions, TlsPem};

@@ -1,0 +1,248 @@
+//! TLS to a Redis.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::crypto::ring;
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{
+    ClientConfig, DigitallySignedStruct, InconsistentKeys, RootCertStore, SignatureScheme,
+};
+use thiserror::Error;
+use tokio_rustls::TlsConnector;
+
+type Certificates = Vec<CertificateDer<'static>>;
+
+/// Settings in files. Load them for each connection, so that certificates may be renewed while a
+/// program runs.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct TlsOptions {
+    /// The certificate authorities to trust. `None`: those of the system.
+    pub ca: Option<PathBuf>,
+    /// The client certificate with its chain, and its private key.
+    pub client: Option<(PathBuf, PathBuf)>,
+    /// The name in the certificates of all servers. `None`: the host of each.
+    pub name: Option<String>,
+}
+
+/// The same settings as texts in PEM, as Node.js has them.
+#[expect(missing_debug_implementations, reason = "it has a private key")]
+pub struct TlsPem {
+    /// The certificate authorities to trust.
+    pub ca: String,
+    /// The client certificate with its chain, and its private key.
+    pub client: Option<(String, String)>,
+    /// The name in the certificates of all servers. `None`: the host of each.
+    pub name: Option<String>,
+    /// If false, any certificate of a server is accepted.
+    pub verifies: bool,
+}
+
+/// Why TLS cannot be used.
+#[derive(Debug, Error)]
+pub enum TlsError {
+    /// The name for the certificate of a server is invalid.
+    #[error("{0:?} must be a host name or an IP address")]
+    Name(String),
+    /// This file or option cannot be read as PEM.
+    #[error("{0}: {1}")]
+    Pem(String, pem::Error),
+    /// This file or option has no certificate.
+    #[error("{0}: it has no usable certificate")]
+    Empty(String),
+    /// There is no file of authorities, and the system has none.
+    #[error("this system has no trusted certificates: set --tls-ca")]
+    NoneTrusted,
+    /// The client certificate in this file or option does not fit its key.
+    #[error("{0}: {1}")]
+    Certificate(String, rustls::Error),
+    /// rustls refuses the settings.
+    #[error(transparent)]
+    Protocol(#[from] rustls::Error),
+}
+
+/// Settings that are ready for use.
+#[derive(Clone, Debug)]
+pub struct Tls {
+    config: Arc<ClientConfig>,
+    name: Option<String>,
+}
+
+impl TlsOptions {
+    /// Reads the files. The error names the one that cannot be used.
+    pub fn load(&self) -> Result<Tls, TlsError> {
+        let label = |path: &Path| path.display().to_string();
+        let read = |path: &Path| {
+            let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
+            certificates(&label(path), read)
+        };
+        let verifier = match &self.ca {
+            Some(path) => Verifier::new(read(path)?, true).ok_or(TlsError::Empty(label(path))),
+            None => Verifier::new(rustls_native_certs::load_native_certs().certs, true)
+                .ok_or(TlsError::NoneTrusted),
+        };
+        let client = self.client.as_ref().map(|(certificate, key)| {
+            let chain = read(certificate)?;
+            let key = PrivateKeyDer::from_pem_file(key).map_err(|it| TlsError::Pem(label(key), it));
+            identity(&label(certificate), chain, key?)
+        });
+        Tls::new(verifier?, client.transpose()?, self.name.clone())
+    }
+}
+
+impl TlsPem {
+    /// Parses the texts. The error names the option that cannot be used.
+    pub fn load(&self) -> Result<Tls, TlsError> {
+        let read = |label, text: &str| {
+            certificates(
+                label,
+                CertificateDer::pem_slice_iter(text.as_bytes()).collect(),
+            )
+        };
+        let verifier = Verifier::new(read("tls.ca", &self.ca)?, self.verifies)
+            .ok_or(TlsError::Empty("tls.ca".into()));
+        let client = self.client.as_ref().map(|(certificate, key)| {
+            let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
+                .map_err(|error| TlsError::Pem("tls.key".into(), error));
+            identity("tls.cert", read("tls.cert", certificate)?, key?)
+        });
+        Tls::new(verifier?, client.transpose()?, self.name.clone())
+    }
+}
+
+impl Tls {
+    fn new(
+        verifier: Verifier,
+        client: Option<CertifiedKey>,
+        name: Option<String>,
+    ) -> Result<Self, TlsError> {
+        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let config = Arc::new(match client {
+            Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
+            None => builder.with_no_client_auth(),
+        });
+        Ok(Self { config, name })
+    }
+
+    /// A connector, and the name that the certificate of this host must have.
+    pub fn connector(&self, host: &str) -> Result<(TlsConnector, ServerName<'static>), TlsError> {
+        let name = self.name.as_deref().unwrap_or(host).to_owned();
+        let name = ServerName::try_from(name.clone()).or(Err(TlsError::Name(name)))?;
+        Ok((Arc::clone(&self.config).into(), name))
+    }
+}
+
+fn certificates(
+    label: &str,
+    read: Result<Certificates, pem::Error>,
+) -> Result<Certificates, TlsError> {
+    match read {
+        Ok(list) if list.is_empty() => Err(TlsError::Empty(label.to_owned())),
+        read => read.map_err(|error| TlsError::Pem(label.to_owned(), error)),
+    }
+}
+
+/// rustls cannot parse a certificate of X.509 version 1, but Redis can. So only a sure mismatch fails.
+fn identity(
+    label: &str,
+    chain: Certificates,
+    key: PrivateKeyDer<'static>,
+) -> Result<CertifiedKey, TlsError> {
+    let failed = |error| TlsError::Certificate(label.to_owned(), error);
+    let key = ring::sign::any_supported_type(&key).map_err(failed)?;
+    let identity = CertifiedKey::new(chain, key);
+    match identity.keys_match() {
+        Err(error) if error == InconsistentKeys::KeyMismatch.into() => Err(failed(error)),
+        _ => Ok(identity),
+    }
+}
+
+/// The usual checks. As OpenSSL does, it also accepts a trusted certificate as that of the server itself.
+#[derive(Debug)]
+struct Verifier {
+    usual: Arc<WebPkiServerVerifier>,
+    trusted: Certificates,
+    verifies: bool,
+}
+
+impl Verifier {
+    /// Returns `None` if none of the certificates is usable.
+    fn new(trusted: Certificates, verifies: bool) -> Option<Self> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(trusted.iter().cloned());
+        let provider = Arc::new(ring::default_provider());
+        let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
+        Some(Self {
+            usual: usual.build().ok()?,
+            trusted,
+            verifies,
+        })
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        match self
+            .usual
+            .verify_server_cert(certificate, chain, name, ocsp, now)
+        {
+            Err(_) if !self.verifies => Ok(ServerCertVerified::assertion()),
+            // webpki checks the dates before this, and the name after it.
+            Err(error)
+                if format!("{error:?}").contains("CaUsedAsEndEntity")
+                    && self.trusted.contains(certificate) =>
+            {
+                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+                Ok(ServerCertVerified::assertion())
+            }
+            result => result,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        match self.verifies {
+            true => self
+                .usual
+                .verify_tls12_signature(message, certificate, signature),
+            false => Ok(HandshakeSignatureValid::assertion()),
+        }
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        match self.verifies {
+            true => self
+                .usual
+                .verify_tls13_signature(message, certificate, signature),
+            false => Ok(HandshakeSignatureValid::assertion()),
+        }
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.usual.supported_verify_schemes()
+    }
+}
