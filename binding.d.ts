@@ -70,5 +70,96 @@ export declare class Listener {
   close(): void
 }
 
+/** Carries messages from its constructor until `close`. A method with a `request` id is answered by `onDone`. */
+export declare class Transport {
+  /** Starts without any broker. */
+  constructor(environment: Environment, options: TransportOptions)
+  /** Passes on what the source says about a broker. */
+  setBroker(host: string, port: number, presence: 'up' | 'silent' | 'down' | 'banned'): void
+  /** Returns whether the sender should wait for `onAccepted` or `onFailed`. A delay (in ms) needs the id. */
+  send(sender: number, ticket: number, isTracked: boolean, key: string, packet: string, delay: number, id?: string | undefined | null): boolean
+  /** This turn of the event loop sends nothing more. */
+  endTurn(): void
+  /** Whether a message would be written now. */
+  isAvailable(): boolean
+  /** Answers `onMessages`: the first `count` were handed to handlers. */
+  dispatched(batch: number, count: number, isFast: boolean): void
+  /** Ends the lease of a message. Unless it is done, it stays in Redis and expires. */
+  release(batch: number, index: number, isDone: boolean): void
+  /** Waits for the writers of the known brokers. */
+  connect(request: number): void
+  /** Starts to read a queue. */
+  read(request: number, consumer: number, queue: string, options: ReadOptions): void
+  /** Subscribes a queue to a channel. */
+  subscribe(request: number, consumer: number, queue: string, channel: string): void
+  /** Ends what `read` or `subscribe` has started. */
+  closeConsumer(request: number, consumer: number): void
+  /** Waits for the messages of a sender that ends. */
+  flush(request: number, sender: number): void
+  /** Publishes an event. `settleTime` is in ms. */
+  publish(request: number, channel: string, payload: string, fansOut: boolean, settleTime: number): void
+  /** Counts the waiting messages of a queue. */
+  queueLength(request: number, queue: string): void
+  /** Deletes the messages of a queue. */
+  clear(request: number, queue: string): void
+  /** Ends all consumers, and flushes for at most `limit` ms. */
+  shutDown(request: number, limit: number): void
+  /** Like `shutDown`, but it blocks. */
+  shutDownNow(limit: number): void
+  /** Calls a method of the sink for each event since the last call. None of them may throw. */
+  takeEvents(sink: import('./lib/native/types.js').TransportSink): void
+  /** Calls `each` with every counter. Those of the outbox have no endpoint. */
+  stats(each: (endpoint: string | null, name: string, value: number | string) => void): void
+  /** Lets go of the transport. If it still runs, it shuts down in the background. */
+  close(): void
+}
+
+/** The text inside a zstd frame. */
+export declare function decompressZstd(frame: Uint8Array): string
+
+/** How a queue is read. Times are in ms. */
+export interface ReadOptions {
+  /** Of all keys. */
+  prefix: string
+  /** Only with `safeDelivery`. */
+  leaseTtl?: number
+  /** Only with `cleanup`. */
+  cleanupFilter?: string
+  /** Between two searches for abandoned leases and keys. */
+  sweepInterval: number
+}
+
+/** Certificates and keys are PEM. */
+export interface TlsOptions {
+  /** The authorities to trust. */
+  ca: string
+  /** Of this client. */
+  cert?: string
+  /** Of this client, not encrypted. */
+  key?: string
+  /** The name in the certificates of all brokers. */
+  servername?: string
+  /** Whether the certificates of brokers are checked. */
+  rejectUnauthorized: boolean
+}
+
+/** What all queues of a transport share. */
+export interface TransportOptions {
+  /** This process, as `pid:N:host:NAME`. */
+  owner: string
+  /** The key of the queue that the writers are named after. */
+  firstQueue: string
+  /** The ACL user. */
+  username?: string
+  /** Its password. */
+  password?: string
+  /** Without it, connections are plain. */
+  tls?: TlsOptions
+  /** With it, messages are redelivered. */
+  outboxBytes?: number
+  /** How long a message waits for a broker, in ms. */
+  sendTimeout: number
+}
+
 /** The version of this binary. `lib/native/load.js` refuses a binary of another version. */
 export declare const VERSION: string

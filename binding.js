@@ -838,4 +838,6 @@ module.exports = nativeBinding
 module.exports.Announcer = nativeBinding.Announcer
 module.exports.Environment = nativeBinding.Environment
 module.exports.Listener = nativeBinding.Listener
+module.exports.Transport = nativeBinding.Transport
+module.exports.decompressZstd = nativeBinding.decompressZstd
 module.exports.VERSION = nativeBinding.VERSION

@@ -90,8 +90,8 @@ export interface RustUDPClusterManagerOptions {
     useAliveCheck: boolean;
 
     /**
-     * Has no effect. It exists so that your options for core's manager still work. This package installs no
-     * signal handlers, and yours run as always.
+     * Has no effect. It exists so that your options for core's manager still work. The option
+     * `handleSignals` of a queue does apply: see docs/compatibility.md.
      *
      * @defaultValue true
      */
@@ -168,11 +168,11 @@ export interface RustUDPClusterManagerOptions {
     passive: boolean;
 
     /**
-     * Whether to leave the inside of `@imqueue/core` alone. The manager then only calls `add`, `remove` and `find`
+     * Whether to leave the messages to `@imqueue/core`. The manager then only calls `add`, `remove` and `find`
      * of a cluster, as core's own manager does.
      *
      * @remarks
-     * This switches off routing, and all fixes in docs/compatibility.md.
+     * This switches off the transport: failover, batches, and all that docs/compatibility.md lists.
      *
      * @defaultValue false
      */
@@ -191,7 +191,7 @@ export interface RustUDPClusterManagerOptions {
     redeliver: boolean;
 
     /**
-     * The limit of the outbox, for all queues of this manager: an integer from 1024 to 2^32. A message counts with its
+     * The limit of the outbox, for all queues of this manager with the same login: an integer from 1024 to 2^32. A message counts with its
      * packet and 800 bytes. Above the limit, the oldest are forgotten: they stay on their broker, without a backup.
      *
      * @defaultValue 64,000,000
@@ -355,11 +355,14 @@ export interface ClusterStats {
     /** Routing, by `host:port`, for the brokers that its queues have now. Empty with `discoveryOnly`. */
     brokers: Record<string, BrokerStats>;
 
+    /** The queues that get discovery only although that option is off: the reason, by the name of the queue. */
+    discoveryOnly: Record<string, string>;
+
     /** With `redeliver`: what is kept now, and how many messages were ever forgotten (`maxOutboxBytes`) or redelivered. */
     outbox: { messages: number; bytes: number; forgotten: number; redelivered: number };
 }
 
-/** What this process has sent to one broker. The counters start at 0 again if no queue uses it for a while. */
+/** What this manager has sent to one broker. The counters start at 0 again if no queue uses it for a while. */
 export interface BrokerStats {
     /** `closed`: it gets its share. `open`: only if all others are worse. `half-open`: the next write decides. */
     circuit: 'closed' | 'open' | 'half-open';
@@ -392,7 +395,7 @@ export interface CircuitCause {
 export interface SendError extends Error {
     /**
      * `ERR_NO_BROKER`: the message was not written, so it is safe to send it again.
-     * `ERR_OUTCOME_UNKNOWN`: its broker did not reply in 5 s, or the connection closed. It may still arrive.
+     * `ERR_OUTCOME_UNKNOWN`: its broker was silent for 5 s, or the connection closed. It may still arrive.
      */
     code: 'ERR_NO_BROKER' | 'ERR_OUTCOME_UNKNOWN';
     cause: Error;
@@ -402,7 +405,7 @@ export interface SendError extends Error {
  * Why a broker left the fleet:
  *
  * - `leaving`: it announced that it leaves.
- * - `lapsed`: its heartbeats stopped. Queues still use it while it answers.
+ * - `lapsed`: its heartbeats stopped. Queues still read it while it answers.
  * - `replaced`: another broker now uses its address, and the option `name` excludes that broker.
  * - `unauthenticated`: it signs with a key that was removed from the key file.
  */
@@ -475,7 +478,7 @@ export interface DiagnosticsMessages {
 
 /**
  * Service discovery for the Redis brokers of an @imqueue fleet, by UDP heartbeats. A drop-in replacement for
- * `UDPClusterManager` of `@imqueue/core`, 2.x and 3.x.
+ * `UDPClusterManager` of `@imqueue/core`, 2.x and 3.x. It also carries the messages of its queues, in place of core.
  *
  * @remarks
  * It listens as soon as it is created, and keeps the process alive until {@link destroy}, the

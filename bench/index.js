@@ -7,8 +7,9 @@ const { spawnSync } = require('node:child_process');
 const { join } = require('node:path');
 
 const BENCHMARKS = {
+    calls: 'calls a second, CPU time and latency, against core alone',
     failover: 'calls that are lost or late while a broker is bad',
-    throughput: 'messages a second by the number of brokers, and the CPU cost of routing',
+    throughput: 'messages a second by the number of brokers',
     drain: 'how long a drain takes for a million messages',
     discovery: 'startup time, and the CPU cost of heartbeats',
     scale: 'what one broker and one service cost in a large fleet',

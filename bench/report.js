@@ -59,4 +59,14 @@ function writeChart(file, { rows, series, title }) {
     console.log(`\nChart: ${file}`);
 }
 
-module.exports = { printHeader, printRow, writeChart };
+/** Prints whether a ratio meets its target. If not, the exit code is 1. */
+function judge(what, ratio, { max = Infinity, min = -Infinity }) {
+    const holds = ratio >= min && ratio <= max;
+
+    console.log(
+        `${what}: ${ratio.toFixed(2)} (${min > 0 ? `at least ${min}` : `at most ${max}`}: ${holds ? 'holds' : 'MISSED'})`,
+    );
+    process.exitCode ||= Number(!holds);
+}
+
+module.exports = { judge, printHeader, printRow, writeChart };

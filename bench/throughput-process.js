@@ -12,52 +12,26 @@ const name = `Bench${process.pid}`;
 const logger = { log() {}, info() {}, warn() {}, error() {} };
 const manager = new RustUDPClusterManager({ ...JSON.parse(process.argv[2]), logger });
 const queue = new core.ClusteredRedisQueue(name, { clusterManagers: [manager], logger });
-let onMessage;
+let received = 0;
 
-/** Each message that arrives is followed by the next. Resolves when `total` have arrived. */
-async function circulate(inFlight, total, progress = { received: 0 }) {
-    const done = new Promise(resolve => {
-        onMessage = () => {
-            if (++progress.received + inFlight <= total) {
-                queue.send(name, MESSAGE);
-            } else if (progress.received === total) {
-                resolve();
-            }
-        };
-    });
-
+async function messagesPerSecond(inFlight) {
     for (let sent = 0; sent < inFlight; sent += 1) {
         await queue.send(name, MESSAGE);
     }
-    await done;
+    await sleep(2500);
+    const [start, before] = [monotonicNow(), received];
+
+    await sleep(4000);
+    return Math.round((1000 * (received - before)) / (monotonicNow() - start));
 }
-
-const commands = {
-    async messagesPerSecond(inFlight) {
-        const progress = { received: 0 };
-
-        circulate(inFlight, Infinity, progress);
-        await sleep(2500);
-        const [start, before] = [monotonicNow(), progress.received];
-
-        await sleep(4000);
-        return Math.round((1000 * (progress.received - before)) / (monotonicNow() - start));
-    },
-
-    async cpuPerMessage(total) {
-        const before = process.cpuUsage();
-
-        await circulate(20, total);
-        const { system, user } = process.cpuUsage(before);
-
-        return (system + user) / total;
-    },
-};
 
 // Core 2.x adds signal handlers for each broker.
 process.setMaxListeners(0);
 process.on('disconnect', () => process.exit());
-process.on('message', async ({ argument, command }) =>
-    process.send(await commands[command](argument)),
-);
-queue.on('message', () => onMessage()).start();
+process.on('message', async inFlight => process.send(await messagesPerSecond(inFlight)));
+// Each message that arrives is followed by the next.
+queue.on('message', () => {
+    received += 1;
+    queue.send(name, MESSAGE);
+});
+queue.start();

@@ -22,7 +22,7 @@ function brokerTable(/** @type {Snapshot} */ { brokers }, width = Infinity) {
         MEMORY:
             usedBytes && `${megabytes(usedBytes)}${maxBytes ? `/${megabytes(maxBytes)}` : ''} MB`,
         WAITING: broker.waiting,
-        'MESSAGES/S': broker.rate,
+        'WRITES/S': broker.rate,
         WRITES: isWritable === null ? null : isWritable ? 'yes' : 'no',
         CONNECTIONS: broker.connections,
         PING: pingMs && `${pingMs.toFixed(1)} ms`,

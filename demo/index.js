@@ -1,21 +1,42 @@
 'use strict';
 
-// `npm run demo`: a client calls a service while real brokers join, leave, crash, fill up and freeze.
+// `npm run demo`: compares the speed with core alone. Then a client calls a service while real brokers join, leave, crash, fill up and freeze.
 // `npm run demo -- --scale`: the fleet follows the load. Both exit with 1 if a call has failed.
 
 const { parseArgs } = require('node:util');
 
 const ensureRedis = require('../testing/ensure-redis.js');
 const { startFleet } = require('../testing/index.js');
+const { startEcho } = require('../testing/workload/echo.js');
 const { coreVersion } = require('../testing/workload/imqueue.js');
 const { startWorkload, waitForReaders } = require('../testing/workload/index.js');
 const { Timeline } = require('./timeline.js');
+
+async function compareSpeed() {
+    console.log('Calls a second of an rpc service, with three brokers and 256 calls in flight:');
+    for (const [name, manager] of [['@imqueue/core alone'], ['with this package', {}]]) {
+        const fleet = await startFleet({ brokers: 3 });
+        const echo = await startEcho(fleet, manager);
+
+        // The first run warms up the JIT.
+        await echo.run({ inFlight: 256, ms: 1000 });
+        const { rate } = await echo.run({ inFlight: 256, ms: 1500 });
+
+        console.log(`${Math.round(rate).toLocaleString('en').padStart(9)}  ${name}`);
+        await echo.close();
+        await fleet.stop();
+    }
+    console.log();
+}
 
 async function main() {
     const { values } = parseArgs({ options: { scale: { type: 'boolean' } } });
     const scenario = values.scale ? require('./scale.js') : require('./failover.js');
 
     ensureRedis();
+    if (!values.scale) {
+        await compareSpeed();
+    }
     const fleet = await startFleet(scenario.fleetOptions());
     const workload = await startWorkload({ manager: { port: fleet.port } });
     await Promise.all(fleet.brokers.map(broker => waitForReaders(broker)));

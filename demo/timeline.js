@@ -24,7 +24,7 @@ class Timeline {
         console.log(`${seconds.toFixed(1).padStart(5)} s  ${text}`);
     }
 
-    /** Measures the traffic for some seconds, and prints it. Returns the messages/s by broker. */
+    /** Measures the traffic for some seconds, and prints it. Returns the writes/s by broker. */
     async watch(seconds) {
         const before = await this.#sample();
         await sleep(seconds * 1000);
@@ -41,7 +41,7 @@ class Timeline {
             `${this.name(broker)} ${count || '-'}`.padEnd(7),
         );
 
-        this.print(`${calls} calls/s answered    messages/s: ${columns.join('').trimEnd()}`);
+        this.print(`${calls} calls/s answered    writes/s: ${columns.join('').trimEnd()}`);
         return rates;
     }
 

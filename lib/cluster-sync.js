@@ -1,10 +1,9 @@
 // @ts-check
 'use strict';
 
-const { CoreCompat } = require('./compat/index.js');
 const { errorText } = require('./logger.js');
 const { endpointOf } = require('./server.js');
-const { isPromise, now, sleep, withTimeout } = require('./time.js');
+const { isPromise, sleep, withTimeout } = require('./time.js');
 
 /** @typedef {import('./server.js').Server} Server */
 /** @typedef {import('../index.js').RemovalReason} RemovalReason */
@@ -23,7 +22,6 @@ const { isPromise, now, sleep, withTimeout } = require('./time.js');
  * @property {string} endpoint
  * @property {number} steps - how many steps are running
  * @property {ServerRecord} [record] - what the cluster got, while it has the broker
- * @property {import('./compat/adapter.js').QueueAdapter} [adapter] - of its queue
  * @property {RemovalReason} [leftBecause] - why it left the fleet, until it is back
  * @property {RemovalReason} [removedBecause] - the last such reason that we have acted on
  */
@@ -44,7 +42,8 @@ const RETRY_MS = 3000;
 const CALL_TIMEOUT_MS = 10_000;
 
 /**
- * Keeps the brokers of one cluster in step with the fleet, by its `add`, `remove` and `find`.
+ * Keeps the brokers of one cluster in step with the fleet, by its `add`, `remove` and `find`. This is
+ * only for `discoveryOnly`, and for clusters that are not core's.
  *
  * `#sync` compares what the fleet says about a broker with what the cluster has, and does the next
  * step. A step that takes time calls `#sync` again when it ends.
@@ -52,29 +51,23 @@ const CALL_TIMEOUT_MS = 10_000;
 class ClusterSync {
     #attached = true;
     #cluster;
-    #compat;
     #fleet;
     #logger;
+    #onQueue;
     /** By endpoint. @type {Map<string, Member>} */
     #members = new Map();
 
     /**
      * @param {Cluster} cluster - what `init` was called with
      * @param {import('./native/subscription.js').Subscription} fleet - the brokers that announce themselves
-     * @param {import('./compat/index.js').CompatOptions & { discoveryOnly: boolean }} options
+     * @param {import('./logger.js').ThrottledLogger} logger
+     * @param {(name: string) => void} onQueue - the cluster has made a queue of core for a broker
      */
-    constructor(cluster, fleet, options) {
+    constructor(cluster, fleet, logger, onQueue) {
         this.#cluster = cluster;
-        this.#compat = options.discoveryOnly
-            ? undefined
-            : new CoreCompat(options, endpoint => this.#lost(endpoint));
         this.#fleet = fleet;
-        this.#logger = options.logger;
-    }
-
-    /** The brokers that the cluster has, or should have. */
-    get endpoints() {
-        return [...this.#members.keys()];
+        this.#logger = logger;
+        this.#onQueue = onQueue;
     }
 
     /** A broker announces itself, for the first time or again. */
@@ -100,11 +93,6 @@ class ClusterSync {
         }
     }
 
-    /** A broker announces itself under a new id. */
-    restarted(/** @type {string} */ endpoint) {
-        this.#members.get(endpoint)?.adapter?.onAnnounced();
-    }
-
     /** Removes the brokers that are kept without heartbeats. */
     dropSilent() {
         for (const { endpoint, leftBecause } of this.#members.values()) {
@@ -118,15 +106,13 @@ class ClusterSync {
     reconcile() {
         for (const member of this.#members.values()) {
             this.#sync(member);
-            member.adapter?.repair();
         }
     }
 
     /** Stops updating the cluster, which keeps its brokers. */
-    detach({ isDestroyed = false } = {}) {
+    detach() {
         this.#attached = false;
         this.#members.clear();
-        this.#compat?.detach(isDestroyed);
     }
 
     #sync(/** @type {Member} */ member) {
@@ -136,7 +122,7 @@ class ClusterSync {
         const server = this.#fleet.known.get(member.endpoint);
 
         if (!this.#isInCluster(member)) {
-            member.adapter = member.record = undefined;
+            member.record = undefined;
         }
         if (server) {
             if (!member.record || member.leftBecause) {
@@ -169,19 +155,15 @@ class ClusterSync {
      * @param {Server} server
      */
     #add(member, server) {
-        const compat = this.#compat;
-        const returned = compat?.whenReturned(member.endpoint, () => this.#heartbeat(member));
-
-        if (returned) {
-            this.#runStep(member, returned);
-            return;
-        }
         const { found, record } = this.#lookUp(server);
         const add = () => (found && !member.leftBecause ? found : this.#cluster.add(record));
 
-        this.#call('add', member, compat ? () => compat.add(server, add) : add, result => {
-            member.adapter?.onAnnounced();
-            member.adapter = compat?.adopt(member.endpoint, result);
+        this.#call('add', member, add, result => {
+            const queue = Object.values(result ?? {}).find(one => typeof one?.send === 'function');
+
+            if (queue) {
+                this.#onQueue(String(queue.name));
+            }
             member.record ??= record;
             member.removedBecause = undefined;
             // It may have left again while it was added.
@@ -192,48 +174,26 @@ class ClusterSync {
     }
 
     /**
-     * A broker that may still run is kept while it is healthy: by us, or else by a core that can.
+     * A broker that may still run is kept while it is healthy, by a core that can do that.
      *
      * @param {Member} member
      * @param {ServerRecord} record
      */
     #remove(member, record) {
-        const { adapter, leftBecause } = member;
+        const { leftBecause } = member;
         const removal = leftBecause && REMOVALS[leftBecause];
 
-        if (adapter && removal) {
-            member.removedBecause = leftBecause;
-            adapter.keepWhileHealthy(removal);
-            return;
-        }
         // A `down` has no interval.
         const down = removal?.leaving ? /** @type {const} */ ({ type: 'down', timeout: 0 }) : {};
         const remove = () => this.#cluster.remove({ ...record, ...down }, removal);
 
-        adapter?.beforeRemove();
         this.#call('remove', member, remove, () => {
             member.removedBecause = leftBecause;
             if (!removal || !this.#cluster.find) {
-                member.adapter = member.record = undefined;
+                member.record = undefined;
             }
             this.#sync(member);
         });
-    }
-
-    /** Removes a broker that this process cannot reach. `#sync` adds it again when it is back. */
-    #lost(/** @type {string} */ endpoint) {
-        const member = this.#members.get(endpoint);
-
-        if (member?.record) {
-            member.leftBecause = undefined;
-            this.#remove(member, member.record);
-        }
-    }
-
-    #heartbeat(/** @type {Member} */ { endpoint }) {
-        const server = this.#attached ? this.#fleet.known.get(endpoint) : undefined;
-
-        return server && { ...server, lastSeen: now() - this.#fleet.silence(server) };
     }
 
     #isInCluster(/** @type {Member} */ { record }) {

@@ -95,10 +95,10 @@ class ThrottledLogger {
         this.write(level, code, message);
     }
 
-    /** Writes a line, unless there ever was one with this code. @type {Report} */
-    once(level, code, message) {
-        if (!this.#written.has(code)) {
-            this.#written.add(code);
+    /** Writes a line, unless there ever was one with this code and subject. @type {ThrottledLogger['report']} */
+    once(level, code, message, subject = '') {
+        if (!this.#written.has(code + subject)) {
+            this.#written.add(code + subject);
             this.write(level, code, message);
         }
     }
@@ -163,4 +163,21 @@ function errorText(error, { stack = false } = {}) {
     }
 }
 
-module.exports = { ThrottledLogger, errorText, oneLine };
+/**
+ * Calls code of the user. If it throws, that becomes an uncaught exception, but only after our own work.
+ *
+ * @template {unknown[]} Arguments
+ * @param {(...args: Arguments) => unknown} call
+ * @param {Arguments} args
+ */
+function callUser(call, ...args) {
+    try {
+        call(...args);
+    } catch (error) {
+        process.nextTick(() => {
+            throw error;
+        });
+    }
+}
+
+module.exports = { ThrottledLogger, callUser, errorText, oneLine };

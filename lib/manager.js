@@ -8,14 +8,14 @@ const { clearInterval, setInterval } = require('node:timers');
 
 const validate = require('./validate.js');
 const { ClusterSync } = require('./cluster-sync.js');
-const { brokerStats } = require('./compat/index.js');
-const { oldCoreAdvice } = require('./compat/old-core.js');
 const { publishEvent } = require('./diagnostics.js');
-const { ThrottledLogger, errorText } = require('./logger.js');
+const { ThrottledLogger, callUser, errorText } = require('./logger.js');
 const { Subscription } = require('./native/subscription.js');
+const { oldCoreAdvice } = require('./old-core.js');
 const { readManagerOptions } = require('./options.js');
-const { Outbox } = require('./routing/redelivery/outbox.js');
+const { takeOver } = require('./placeholder.js');
 const { after } = require('./time.js');
+const { TransportPool } = require('./transport-pool.js');
 
 /** @typedef {import('./cluster-sync.js').Cluster} Cluster */
 
@@ -27,7 +27,7 @@ const UNUSED_AFTER_MS = 5000;
 const UNUSED =
     'Pass it as `clusterManagers: [manager]`. If you did, run `npm ls @imqueue/core`:' +
     ' core 1.x ignores this option, so override it with 2.0.26 or newer.' +
-    ' @imqueue/job ignores it, too: give it a fixed `cluster`, or see docs/troubleshooting.md';
+    ' @imqueue/job ignores it, too: see docs/troubleshooting.md';
 
 /** The cluster manager. Its public side is documented in index.d.ts. */
 class ClusterManager extends EventEmitter {
@@ -37,15 +37,18 @@ class ClusterManager extends EventEmitter {
     /** @type {object | undefined} */
     #finalStats;
     #logger;
-    #outbox;
+    /** @type {TransportPool | undefined} */
+    #pool;
     /** @type {NodeJS.Timeout | undefined} */
     #reconcileTimer;
     #referenced = true;
     #settings;
     /** @type {Subscription | undefined} */
     #subscription;
-    /** @type {Map<Cluster, ClusterSync>} */
+    /** A cluster whose messages a transport carries needs no sync. @type {Map<Cluster, ClusterSync | undefined>} */
     #syncs = new Map();
+    /** Why core carries the messages of a cluster itself. @type {Map<Cluster, { queue: string, reason: string }>} */
+    #obstacles = new Map();
 
     /**
      * @param {import('./native/bridge.js').NativeBridge} bridge
@@ -57,10 +60,6 @@ class ClusterManager extends EventEmitter {
 
         this.#bridge = bridge;
         this.#logger = new ThrottledLogger(logger, 'RustUDPClusterManager');
-        this.#outbox = new Outbox(settings.maxOutboxBytes, count => {
-            const message = `the outbox is full (option "maxOutboxBytes"): ${count} messages are not redelivered if their broker crashes`;
-            this.#logger.report('warn', 'outboxFull', message);
-        });
         this.#settings = settings;
         warnings.forEach(warning => this.#logger.write('warn', 'option', warning));
         this.#listen();
@@ -101,7 +100,8 @@ class ClusterManager extends EventEmitter {
         const attached = this.clusters.find(one => one === cluster || one.id === id);
 
         if (attached) {
-            this.#syncs.get(attached)?.detach({ isDestroyed: true });
+            this.#syncs.get(attached)?.detach();
+            this.#obstacles.delete(attached);
             this.#syncs.delete(attached);
         }
         if (this.#syncs.size === 0) {
@@ -138,6 +138,7 @@ class ClusterManager extends EventEmitter {
             clearInterval(this.#reconcileTimer);
             this.#forEachSync(sync => sync.detach());
             this.#syncs.clear();
+            this.#obstacles.clear();
             this.#logger.flush();
             this.#closed = Promise.resolve().then(() => this.#notify('close'));
         }
@@ -175,19 +176,17 @@ class ClusterManager extends EventEmitter {
     }
 
     #currentStats() {
-        const endpoints = [...this.#syncs.values()].flatMap(sync => sync.endpoints);
-        const brokers = [...new Set(endpoints)].map(endpoint => [endpoint, brokerStats(endpoint)]);
-        const { bytes, forgotten, messages, redelivered } = this.#outbox;
+        const obstacles = [...this.#obstacles.values()].map(({ queue, reason }) => [queue, reason]);
 
         return {
             ...this.#subscription?.stats(),
-            brokers: Object.fromEntries(brokers.filter(([, stats]) => stats)),
-            outbox: { bytes, forgotten, messages: messages.size, redelivered },
+            ...this.#pool?.stats(),
+            discoveryOnly: Object.fromEntries(obstacles),
         };
     }
 
-    /** @type {import('./compat/broker.js').CircuitListener} */
-    #onCircuitChange = (endpoint, isOpen, cause) => {
+    /** @type {import('./native/transport.js').Owner['onCircuit']} */
+    #onCircuit = (endpoint, isOpen, cause) => {
         const event = isOpen ? 'circuitOpen' : 'circuitClose';
         const change = isOpen
             ? 'circuit opened, other brokers are preferred'
@@ -197,7 +196,7 @@ class ClusterManager extends EventEmitter {
             this.#logger.report(
                 isOpen ? 'warn' : 'info',
                 event,
-                `${endpoint}: ${change} (${errorText(cause.message)})`,
+                `${endpoint}: ${change} (${cause.message})`,
                 endpoint,
             );
             this.#notify(event, validate.readEndpoint(endpoint), { ...cause });
@@ -205,14 +204,29 @@ class ClusterManager extends EventEmitter {
     };
 
     #listen() {
+        const { maxOutboxBytes, redeliver } = this.#settings;
+        /** @param {(user: ClusterSync | TransportPool) => void} call */
+        const tell = call => {
+            call(pool);
+            this.#forEachSync(call);
+        };
+
         this.#subscription = new Subscription(this.#bridge, this.#settings, {
-            joined: endpoint => this.#forEachSync(sync => sync.joined(endpoint)),
-            left: (endpoint, reason) => this.#forEachSync(sync => sync.left(endpoint, reason)),
-            restarted: endpoint => this.#forEachSync(sync => sync.restarted(endpoint)),
-            keyRemoved: () => this.#forEachSync(sync => sync.dropSilent()),
+            joined: endpoint => tell(user => user.joined(endpoint)),
+            left: (endpoint, reason) => tell(user => user.left(endpoint, reason)),
+            restarted: endpoint => pool.joined(endpoint),
+            keyRemoved: () => tell(user => user.dropSilent()),
             notify: (event, ...args) => this.#notify(event, ...args),
             log: (...line) => this.#logger.write(...line),
         });
+        const pool = new TransportPool(this.#subscription, {
+            bridge: this.#bridge,
+            logger: this.#logger,
+            onCircuit: this.#onCircuit,
+            outboxBytes: redeliver ? maxOutboxBytes : undefined,
+        });
+
+        this.#pool = pool;
         if (this.#referenced) {
             this.ref();
         }
@@ -224,18 +238,30 @@ class ClusterManager extends EventEmitter {
      * @param {Subscription} subscription
      */
     #attach(cluster, subscription) {
-        const sync = new ClusterSync(cluster, subscription, {
-            discoveryOnly: this.#settings.discoveryOnly,
-            logger: this.#logger,
-            onCircuitChange: this.#onCircuitChange,
-            outbox: this.#settings.redeliver ? this.#outbox : undefined,
-        });
+        const pool = this.#settings.discoveryOnly ? undefined : this.#pool;
+        const { isCarried, obstacle } = pool ? takeOver(cluster, pool) : {};
 
         if (this.#syncs.size === 0) {
             this.#reconcileTimer = setInterval(
                 () => this.#forEachSync(one => one.reconcile()),
                 RECONCILE_INTERVAL_MS,
             ).unref();
+        }
+        if (isCarried) {
+            this.#syncs.set(cluster, undefined);
+            return;
+        }
+        const sync = new ClusterSync(cluster, subscription, this.#logger, queue => {
+            if (pool && !this.#obstacles.has(cluster)) {
+                this.#fallBack(cluster, {
+                    queue,
+                    reason: 'this version of @imqueue/core is not recognised',
+                });
+            }
+        });
+
+        if (obstacle) {
+            this.#fallBack(cluster, obstacle);
         }
         this.#syncs.set(cluster, sync);
         // The constructor of the queue that calls `init` has to finish before it can take brokers.
@@ -244,9 +270,22 @@ class ClusterManager extends EventEmitter {
         });
     }
 
+    /** @type {(cluster: Cluster, obstacle: { queue: string, reason: string }) => void} */
+    #fallBack(cluster, obstacle) {
+        const { queue, reason } = obstacle;
+
+        this.#obstacles.set(cluster, obstacle);
+        this.#logger.once(
+            'warn',
+            'discoveryOnly',
+            `the queue ${queue} gets discovery only, without failover and batches: ${reason}`,
+            reason,
+        );
+    }
+
     /** A cluster that is detached meanwhile ignores the call. */
     #forEachSync(/** @type {(sync: ClusterSync) => void} */ call) {
-        [...this.#syncs.values()].forEach(call);
+        [...this.#syncs.values()].forEach(sync => sync && call(sync));
     }
 
     /**
@@ -258,13 +297,7 @@ class ClusterManager extends EventEmitter {
      */
     #notify(event, ...args) {
         publishEvent(this, event, args);
-        try {
-            this.emit(event, ...args);
-        } catch (error) {
-            process.nextTick(() => {
-                throw error;
-            });
-        }
+        callUser(() => this.emit(event, ...args));
     }
 }
 

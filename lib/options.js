@@ -118,7 +118,7 @@ function readManagerOptions(given) {
 
     if (options.redeliver && options.discoveryOnly) {
         throw new RangeError(
-            'option "redeliver" needs routing, which "discoveryOnly" switches off',
+            'option "redeliver" needs the transport, which "discoveryOnly" switches off',
         );
     }
     if (aliveCheck === undefined && given?.useAliveCheck === undefined) {

@@ -6,7 +6,7 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { RustUDPClusterManager } = require('../index.js');
-const { oldCoreAdvice } = require('../lib/compat/old-core.js');
+const { oldCoreAdvice } = require('../lib/old-core.js');
 const { readOptions } = require('../lib/options.js');
 const { now, sleep } = require('../lib/time.js');
 const validate = require('../lib/validate.js');

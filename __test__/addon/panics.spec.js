@@ -40,7 +40,7 @@ describe('a panic of a native function', () => {
     });
 
     it('should be caught in each function that JavaScript can call', () => {
-        const attributes = ['announcer', 'environment', 'listener'].flatMap(file => {
+        const attributes = ['announcer', 'environment', 'listener', 'transport'].flatMap(file => {
             const source = readFileSync(join(ROOT, 'src', `${file}.rs`), 'utf8');
             return [...source.matchAll(/#\[napi(\([^\]]*\))?\]\s+pub fn (\w+)/g)];
         });

@@ -2,7 +2,7 @@
 
 const { runNode, runScript } = require('../helpers/run-node.js');
 
-const timeout = 60_000;
+const timeout = 90_000;
 jest.setTimeout(timeout);
 
 describe('npm run demo', () => {
@@ -10,6 +10,7 @@ describe('npm run demo', () => {
         const { code, stderr, stdout } = await runNode(['demo'], { timeout });
 
         expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
+        expect(stdout).toMatch(/[\d,]+ {2}@imqueue\/core alone\n +[\d,]+ {2}with this package/);
         expect(stdout).toMatch(/A \d+ +B - +C \d+ +D \d+\n\nCalls answered: \d{4}/);
     });
 

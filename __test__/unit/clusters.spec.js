@@ -291,7 +291,9 @@ describe('a cluster', () => {
         harness.listener.adds(aServer(1), aServer(2)).wake();
         await passes(120_000);
 
-        expect(harness.logger.warn.mock.calls).toEqual([[expect.stringContaining('need: imq.')]]);
+        expect(harness.logger.warn.mock.calls).toEqual([
+            [expect.stringContaining('gets discovery only')],
+        ]);
     });
 
     it('should be missed, with advice, by a manager that never gets one', async () => {

@@ -348,6 +348,7 @@ describe('RustUDPClusterManager', () => {
 
             expect(manager.stats()).toEqual({
                 brokers: {},
+                discoveryOnly: {},
                 outbox: { bytes: 0, forgotten: 0, messages: 0, redelivered: 0 },
                 ups: 2,
                 rejected: { interval: 1, name: 0 },

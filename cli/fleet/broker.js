@@ -143,7 +143,7 @@ class Broker {
     }
 }
 
-/** Core writes each message by LPUSH. */
+/** Counts writes: core sends one message with each LPUSH, and our transport a batch. */
 function received(/** @type {import('./poller.js').Reading} */ { info }) {
     return info ? Number(/^calls=(\d+)/.exec(info.cmdstat_lpush)?.[1] ?? 0) : null;
 }

@@ -3,9 +3,8 @@
 
 const { Redis } = require('ioredis');
 
-const { guardParser } = require('../../lib/compat/connection.js');
 const { oneLine } = require('../../lib/logger.js');
-const { probeTcp } = require('../../lib/probe-tcp.js');
+const { probeTcp } = require('./probe-tcp.js');
 const { withTimeout } = require('../../lib/time.js');
 
 /** @typedef {{ host: string, port: number }} Endpoint */
@@ -68,7 +67,7 @@ class Connection {
             tls,
         });
         this.client.on('error', error => (this.#error ??= error));
-        guardParser(this.client);
+        this.client.on('connect', () => guardParser(this.client.stream));
     }
 
     static async open(/** @type {Endpoint} */ endpoint, /** @type {Access} */ access) {
@@ -131,6 +130,26 @@ class Connection {
         }
         return settled.value;
     }
+}
+
+/**
+ * Anybody can announce a server that is no Redis. Some replies make the parser of ioredis throw, which would
+ * end the process. This closes the connection instead.
+ */
+function guardParser(/** @type {import('node:net').Socket} */ socket) {
+    const emit = socket.emit.bind(socket);
+
+    socket.emit = (/** @type {string} */ event, /** @type {unknown[]} */ ...args) => {
+        try {
+            return emit(event, ...args);
+        } catch (/** @type {any} */ error) {
+            if (event !== 'data') {
+                throw error;
+            }
+            socket.destroy(new Error(`this is no Redis: ${error.message}`));
+            return true;
+        }
+    };
 }
 
 /**

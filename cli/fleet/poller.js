@@ -3,7 +3,7 @@
 
 const { randomUUID } = require('node:crypto');
 
-const { probeTcp } = require('../../lib/probe-tcp.js');
+const { probeTcp } = require('./probe-tcp.js');
 const { now } = require('../../lib/time.js');
 const { BrokerError, Connection, fallback } = require('./connection.js');
 const { DRAIN_INDEX, DRAIN_LOCK, parseConnectionName, parseKey } = require('./keys.js');

@@ -36,7 +36,7 @@ export interface BrokerView {
     connections: number | null;
     /** Messages since Redis started. */
     received: number | null;
-    /** Messages a second. */
+    /** Writes a second. Each has one message, or a batch. */
     rate: number | null;
     waiting: number | null;
 }

@@ -11,7 +11,7 @@ const { setImmediate } = require('node:timers');
 /**
  * Connects the native thread with the event loop of this JavaScript thread.
  *
- * Native code calls `#wake` when it has events. Then each user (a manager or an announcer) fetches
+ * Native code calls `#wake` when it has events. Then each user (a manager, an announcer or a transport) fetches
  * its own. The native side exists only while there are users.
  */
 class NativeBridge {
@@ -28,6 +28,11 @@ class NativeBridge {
     /** @param {() => Binding} loadBinding - returns the native binding, or throws */
     constructor(loadBinding) {
         this.#loadBinding = loadBinding;
+    }
+
+    /** A bridge with wakeups of its own. */
+    fork() {
+        return new NativeBridge(this.#loadBinding);
     }
 
     /** How often native code called JavaScript. */

@@ -135,7 +135,7 @@ class WorkloadProcess {
     }
 }
 
-/** How many messages were written to a broker since its start, without the delayed ones. */
+/** How many LPUSH a broker has run since its start. At a low rate, each has one message. */
 async function countMessages(broker) {
     const info = await broker.call('INFO', 'commandstats');
     return Number(/cmdstat_lpush:calls=(\d+)/.exec(info)?.[1] ?? 0);
@@ -143,7 +143,8 @@ async function countMessages(broker) {
 
 /** Resolves when so many queues read from a broker. A workload has two. */
 function waitForReaders(broker, count = 2, timeout = undefined) {
-    const readers = async () => (await broker.call('CLIENT', 'LIST')).match(/cmd=(brpop|blmove)/g);
+    const readers = async () =>
+        (await broker.call('CLIENT', 'LIST')).match(/:reader:.* cmd=(b?rpop|b?lmove)/g);
     return waitFor(async () => (await readers())?.length >= count, timeout);
 }
 

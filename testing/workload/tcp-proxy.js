@@ -10,6 +10,8 @@ class TcpProxy {
     #target;
     /** Added to each reply, in ms. */
     latency = 0;
+    /** The most bytes a second that each connection carries to the broker. */
+    uplink = Infinity;
     isPartitioned = false;
 
     /** @param {{ host: string, port: number }} target */
@@ -42,6 +44,20 @@ class TcpProxy {
         }
     }
 
+    /** The present connections whose names have this part carry nothing any more, not even their end. */
+    blackhole(part) {
+        this.#named(part).forEach(link => (link.isBlackhole = true));
+    }
+
+    /** Resets the connections whose names have this part. What is on its way is lost. */
+    reset(part) {
+        this.#named(part).forEach(({ client }) => client.resetAndDestroy());
+    }
+
+    #named(part) {
+        return [...this.#links].filter(link => link.greeting?.includes(part));
+    }
+
     close() {
         this.#server.close();
         this.#links.forEach(({ client, server }) => [client, server].map(one => one.destroy()));
@@ -50,7 +66,8 @@ class TcpProxy {
     #accept(client) {
         const server = connect(this.#target);
         const link = { client, held: [], isHalfOpen: false, server };
-        const pass = deliver => (this.isPartitioned ? link.held.push(deliver) : deliver());
+        const pass = deliver =>
+            link.isBlackhole || (this.isPartitioned ? link.held.push(deliver) : deliver());
         const reply = deliver => {
             if (!link.isHalfOpen) {
                 pass(() => (this.latency > 0 ? setTimeout(deliver, this.latency) : deliver()));
@@ -58,9 +75,14 @@ class TcpProxy {
         };
 
         this.#links.add(link);
-        client.on('data', data =>
-            pass(() => (link.isHalfOpen ? client.resetAndDestroy() : server.write(data))),
-        );
+        client.on('data', data => {
+            link.greeting ??= data.toString();
+            pass(() => (link.isHalfOpen ? client.resetAndDestroy() : server.write(data)));
+            if (this.uplink < Infinity) {
+                client.pause();
+                setTimeout(() => client.resume(), (1000 * data.length) / this.uplink);
+            }
+        });
         client.on('close', () => pass(() => this.#links.delete(link) && server.end()));
         server.on('data', data => reply(() => client.write(data)));
         server.on('close', () => reply(() => client.end()));

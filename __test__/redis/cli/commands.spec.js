@@ -5,7 +5,7 @@ const { once } = require('node:events');
 const { tmpdir } = require('node:os');
 const { Redis } = require('ioredis');
 
-const { probeTcp } = require('../../../lib/probe-tcp.js');
+const { probeTcp } = require('../../../cli/fleet/probe-tcp.js');
 const { waitFor } = require('../../../testing/workload/wait.js');
 const { COMMAND, RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
 const { counterReaches } = require('../../helpers/events.js');

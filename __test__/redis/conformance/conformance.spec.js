@@ -23,7 +23,8 @@ async function run(name, kind) {
     );
 
     rmSync(TMPDIR, { force: true, recursive: true });
-    if (code !== 0) {
+    // The transport survives a panic, so only this shows one.
+    if (code !== 0 || stderr.includes('panicked')) {
         throw new Error(`the run of "${kind}" ended with ${signal ?? code}:\n${stderr}`);
     }
     return JSON.parse(stdout.trim().split('\n').at(-1));
@@ -66,8 +67,11 @@ describe(`on core ${coreVersion}`, () => {
             expect(ours).toMatchObject({ crashes: [], problems: [] });
             expect(ours.duplicated).toBeLessThanOrEqual(ours.allowedDuplicates);
             expect(ours.sent).toBeGreaterThan(0);
-            // This is stricter than "no more than the control".
             expect(ours.lost).toBeLessThanOrEqual(inFlight);
+            // What is in flight at a fault is chance. Beyond that, we are never worse than the control.
+            expect(ours.lost + ours.duplicated).toBeLessThanOrEqual(
+                control ? control.lost + control.duplicated + Math.ceil(inFlight / 2) : Infinity,
+            );
         },
         TIMEOUT_MS + 5000,
     );

@@ -30,7 +30,7 @@ async function main(name, kind) {
     });
     await run(world, ...fleet.brokers).catch(error => world.problems.push(error.stack));
     await world.settle(settleTimeout);
-    if (world.isControl) {
+    if (world.isControl || world.hasStockQueue) {
         process.exit();
     }
     // With our manager, the process has to end by itself.

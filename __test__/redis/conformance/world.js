@@ -1,7 +1,8 @@
 'use strict';
 
-const { fork } = require('node:child_process');
+const { fork, spawn } = require('node:child_process');
 const { once } = require('node:events');
+const { readFileSync, readdirSync, readlinkSync } = require('node:fs');
 
 const { Announcer, RustUDPClusterManager } = require('../../../index.js');
 const imqueue = require('../../../testing/workload/imqueue.js');
@@ -22,6 +23,23 @@ function createManager(kind, { logger = SILENT, ...given }) {
         : new imqueue.core.UDPClusterManager(options);
 }
 
+/** Whether this process has a TCP connection, in JavaScript or in the addon. */
+function hasConnections() {
+    const target = file => {
+        try {
+            return readlinkSync(`/proc/self/fd/${file}`);
+        } catch {
+            return '';
+        }
+    };
+    const own = new Set(readdirSync('/proc/self/fd').map(target));
+    const sockets = readFileSync('/proc/self/net/tcp', 'utf8')
+        .split('\n')
+        .map(line => line.trim().split(/ +/));
+
+    return sockets.some(fields => own.has(`socket:[${fields[9]}]`));
+}
+
 /** What a scenario works with: a real fleet, real queues, and a count of their messages. */
 class World {
     #cleanups = [];
@@ -31,6 +49,7 @@ class World {
     #sources = [];
     allowedDuplicates = 0;
     duplicated = 0;
+    hasStockQueue = false;
     /** What the scenario expected, and did not get. */
     problems = [];
     sent = 0;
@@ -84,9 +103,44 @@ class World {
 
         await queue.start();
         await this.connected(brokers, `${name}:reader`);
-        // The first call had no broker to wait for.
+        // The first call may have had no broker to wait for.
         await queue.start().catch(() => {});
         return queue;
+    }
+
+    /** A started queue of core alone. */
+    async stockQueue(name, options) {
+        const cluster = this.fleet.brokers.map(({ host, port }) => ({ host, port }));
+        const queue = new imqueue.core.ClusteredRedisQueue(name, {
+            cluster,
+            logger: SILENT,
+            ...options,
+        });
+
+        // Core 2.x cannot close all its connections.
+        this.hasStockQueue = true;
+        await queue.on('message', this.receive).start();
+        return queue;
+    }
+
+    /** A program whose body has a `queue` with our manager, which is not started, and `messages`. */
+    script(body, { messages = [], name = 'Sender' }) {
+        return `const { SILENT, createManager } = require(${JSON.stringify(__filename)});
+            const { core } = require(${JSON.stringify(require.resolve('../../../testing/workload/imqueue.js'))});
+            const manager = createManager('ours', { port: ${this.fleet.port} });
+            const queue = new core.ClusteredRedisQueue('${name}', { clusterManagers: [manager], logger: SILENT });
+            const messages = ${JSON.stringify(messages)};
+            (async () => { ${body} })();`;
+    }
+
+    /** Runs a `script` in another process. */
+    process(body, settings) {
+        const child = spawn(process.execPath, ['--eval', this.script(body, settings)], {
+            stdio: ['ignore', 'pipe', 'inherit', 'ipc'],
+        });
+
+        this.defer(() => child.kill('SIGKILL'));
+        return child;
     }
 
     /** An rpc service in this process. */
@@ -153,6 +207,10 @@ class World {
         this.#sources.push(setInterval(action, 10));
     }
 
+    stopTraffic() {
+        this.#sources.forEach(clearInterval);
+    }
+
     /** Lets the traffic send so many more messages. */
     async flow(count = 30) {
         const end = this.sent + count;
@@ -185,10 +243,10 @@ class World {
         return { announcer: await this.announce(proxy.port), broker, proxy };
     }
 
-    /** The ids of the connections of core whose names have this part. */
+    /** The ids of the connections of queues whose names have this part. */
     async connections(broker, part = '') {
         const clients = (await broker.call('CLIENT', 'LIST')).matchAll(
-            /^id=(\d+) .*? name=(imq\S+)/gm,
+            /^id=(\d+) .*? name=(\S+:pid:\S+)/gm,
         );
 
         return [...clients].filter(([, , name]) => name.includes(part)).map(([, id]) => id);
@@ -203,18 +261,25 @@ class World {
         }
     }
 
-    /** Waits until a queue hears the events of a broker. Core listens only after the reply to SUBSCRIBE. */
-    async subscribed(queue, broker) {
-        const isListening = ({ options, subscription }) =>
-            options.port === broker.port && subscription?.listenerCount('message');
+    /** Waits until no queue uses a broker. Core's manager does not say when. */
+    async dropped({ port }) {
+        await (this.isControl
+            ? sleep(1.5 * LAPSE_MS)
+            : this.expect(
+                  'it is dropped',
+                  () => !this.manager.stats().brokers[`127.0.0.1:${port}`],
+              ));
+    }
 
+    /** Waits until a broker has a subscriber. */
+    async subscribed(broker) {
         await this.expect(
             'a subscription',
-            async () => (await this.count(broker, 'subscribe')) && queue.imqs.some(isListening),
+            async () => (await broker.call('PUBSUB', 'CHANNELS', 'imq:News')).length,
         );
     }
 
-    /** How often a broker has run a command. */
+    /** How often a broker has run a command. A batch of messages is one LPUSH. */
     async count(broker, command = 'lpush') {
         const stats = await broker.call('INFO', 'commandstats');
 
@@ -251,8 +316,8 @@ class World {
     }
 
     /** Waits for a promise, which has to resolve. */
-    async resolves(what, promise) {
-        const timeout = sleep(this.isControl ? 2000 : 10_000, false, { ref: false });
+    async resolves(what, promise, ms = this.isControl ? 2000 : 10_000) {
+        const timeout = sleep(ms, false, { ref: false });
 
         this.check(
             `${what} resolves`,
@@ -272,9 +337,9 @@ class World {
         return thing;
     }
 
-    async destroy(thing) {
+    async destroy(thing, ms) {
         this.#owned.delete(thing);
-        await this.resolves('destroy()', thing.destroy());
+        await this.resolves('destroy()', thing.destroy(), ms);
     }
 
     defer(cleanup) {
@@ -283,20 +348,22 @@ class World {
 
     /** Stops the traffic, and waits until no message has arrived for so many ms. */
     async settle(settleTimeout) {
-        this.#sources.forEach(clearInterval);
+        this.stopTraffic();
         for (let before = Infinity; this.lost > 0 && this.lost < before;) {
             before = this.lost;
             await waitFor(() => this.lost < before, settleTimeout).catch(() => {});
         }
     }
 
-    /** Destroys all queues. They must leave no socket that would keep the process running. */
+    /** Destroys all queues. They must leave no connection. */
     async close() {
         await Promise.all([...this.#owned].map(thing => this.destroy(thing)));
-        const hasSockets = () => process.getActiveResourcesInfo().includes('TCPSocketWrap');
 
         await Promise.all(this.#cleanups.map(cleanup => cleanup()));
-        await this.expect('no socket stays open', () => !hasSockets());
+        await this.expect(
+            'no socket stays open',
+            () => process.platform !== 'linux' || !hasConnections(),
+        );
         await this.manager.destroy();
         await this.fleet.stop();
     }

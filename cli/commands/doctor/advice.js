@@ -57,8 +57,7 @@ function advise(code, { port }) {
             ? `Give this pod the label that the brokers select, and allow ${port}/udp in each NetworkPolicy: ${DOCS}/troubleshooting.md`
             : `For development, run ${cli('dev')} or ${cli('announce HOST:PORT')}. If brokers run, open ${port}/udp in the firewall: ${DOCS}/troubleshooting.md`,
         otherName: `Correct --name. ${cli('brokers')} shows the names`,
-        overdue:
-            'If their broker takes writes, no watcher moves them. Restart a consumer, and give it this manager',
+        overdue: 'No consumer moves them. Start one, or restart it and give it this manager',
         passwordMissing: 'Set REDIS_PASSWORD here, and the option "password" in your services',
         passwordWrong: 'Check REDIS_PASSWORD and REDIS_USERNAME. All brokers need the same',
         portHeld: `Stop the program that this shows: sudo lsof -i udp:${port}`,

@@ -62,8 +62,14 @@ async function* delayedMessage({ call, key, prefix, subscriber }) {
         // An invalid value shows whether a service could set it, and changes nothing.
         const refusal = await call('CONFIG SET', 'notify-keyspace-events', '?').catch(String);
         yield !hasWatcher && /invalid/i.test(refusal)
-            ? warning('keyspaceEvents', 'sends no expiry events until a service switches them on')
-            : error('keyspaceEvents', 'sends no expiry events: delayed messages are late or stuck');
+            ? warning(
+                  'keyspaceEvents',
+                  'sends no expiry events, which stock services need, until one switches them on',
+              )
+            : error(
+                  'keyspaceEvents',
+                  'sends no expiry events: the delayed messages of stock services are late or stuck',
+              );
     }
 }
 

@@ -62,7 +62,11 @@ function collectMetrics(/** @type {import('../../fleet/types.js').Snapshot} */ s
     perBroker('memory_used_bytes', 'used_memory of Redis', it => it.usedBytes);
     perBroker('memory_max_bytes', 'maxmemory of Redis, if it is set', it => it.maxBytes || null);
     perBroker('connections', 'Connected clients', it => it.connections);
-    perBroker('messages_total', 'Messages since Redis started', it => it.received);
+    perBroker(
+        'writes_total',
+        'Writes to queues since Redis started, each of one or more messages',
+        it => it.received,
+    );
 
     for (const [field, name, help] of QUEUE_METRICS) {
         /** @type {Sample[]} */

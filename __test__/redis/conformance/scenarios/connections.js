@@ -2,12 +2,15 @@
 
 // Somebody else closes connections. The brokers stay.
 
+const { connect } = require('node:net');
+
+const { sleep } = require('../../../../testing/workload/wait.js');
+
 /** Starts messages, delayed messages and events. Returns the queue. */
 async function startTraffic(world, broker, options) {
     const queue = await world.queue(options);
 
     await queue.subscribe('News', world.receive);
-    await world.connected([broker], 'watcher');
     world.traffic(() =>
         world.sent % 3 === 2 ? world.publish(queue) : world.send(queue, world.sent % 3),
     );
@@ -26,12 +29,11 @@ for (const [channel, safeDelivery] of [
     ['writer'],
     ['reader'],
     ['reader', true],
-    ['watcher'],
     ['subscription'],
 ]) {
     exports[`the ${channel} is closed${safeDelivery ? ', with safeDelivery' : ''}`] = {
         brokers: 1,
-        inFlight: channel === 'watcher' ? 0 : 6,
+        inFlight: safeDelivery ? 0 : 6,
         async run(world, broker) {
             await startTraffic(world, broker, { safeDelivery, safeDeliveryTtl: 60_000 });
             const before = await world.connections(broker);
@@ -67,11 +69,13 @@ exports['Redis closes idle connections'] = {
         const subscriber = await world.queue();
 
         await subscriber.subscribe('News', world.receive);
-        const [writer] = await world.connections(broker, 'writer');
+        // A queue that only waits keeps its connections busy enough. This one shows that Redis closes others.
+        const idle = connect(broker.port, broker.host).resume();
 
         world.traffic(() => broker.call('PUBLISH', 'imq:News', JSON.stringify(world.message())));
         await world.flow(400);
-        world.check('a timeout', !(await world.connections(broker)).includes(writer));
+        world.check('a timeout', idle.destroyed);
+        await world.send(subscriber);
     },
 };
 
@@ -136,9 +140,8 @@ exports['channels are forbidden for a while'] = {
         await broker.call('ACL', 'SETUSER', 'default', 'resetchannels');
         await world.expect('a warning', () => /NOPERM/.test(world.warnings));
         await broker.call('ACL', 'SETUSER', 'default', 'allchannels');
-        await world.expect(
-            'a subscription',
-            async () => (await world.count(broker, 'subscribe')) > 1,
+        await world.expect('a subscription', async () =>
+            (await broker.call('PUBSUB', 'CHANNELS')).includes('imq:News'),
         );
         await world.publish(queue);
     },
@@ -153,35 +156,118 @@ exports['the ACL user that opened the shared writer is deleted'] = {
 
         await world.destroy(old);
         await broker.call('ACL', 'DELUSER', 'old');
-        await world.expect('a writer', () =>
-            queue.queueLength().then(
-                () => true,
-                () => false,
-            ),
-        );
+        await world.connected([broker], 'writer');
         await world.send(queue);
     },
 };
 
-exports['a host reboots after an earlier check of an idle reader'] = {
+exports['a host reboots under an idle reader, after its writer was closed'] = {
     brokers: 0,
     control: false,
     async run(world) {
         const { broker, proxy } = await world.remoteBroker();
-        const queue = await world.queue({ brokers: [broker] });
-        const { writer } = queue.imqs[0];
 
-        await world.expect('a blocking read', async () =>
-            (await broker.call('CLIENT', 'LIST')).includes('flags=b'),
-        );
-        writer.stream.destroy();
-        await new Promise(resolve => writer.once('ready', resolve));
+        await world.queue({ brokers: [broker] });
+        await close(world, broker, 'writer');
+        await world.connected([broker], 'writer');
+        const before = await world.connections(broker);
+
         proxy.reboot();
         await world.expect(
-            'no connection',
-            async () => (await world.connections(broker, 'reader')).length === 0,
+            'its connections have gone',
+            async () => !(await world.connections(broker)).some(id => before.includes(id)),
         );
-        await writer.ping().catch(() => {});
         await world.push(broker, 10);
+    },
+    settleTimeout: 6000,
+};
+
+for (const channel of ['reader', 'subscription', 'writer']) {
+    exports[`a firewall swallows all packets of the ${channel}`] = {
+        brokers: 0,
+        control: false,
+        settleTimeout: 10_000,
+        async run(world) {
+            const { broker, proxy } = await world.remoteBroker();
+            const queue = await world.queue({ brokers: [broker] });
+
+            await queue.subscribe('News', world.receive);
+            proxy.blackhole(`:${channel}:`);
+            const closed = await close(world, broker, channel);
+
+            await world.expect(
+                'a new one',
+                async () =>
+                    (await world.connections(broker, channel)).some(id => !closed.includes(id)),
+                15_000,
+            );
+            await world.subscribed(broker);
+            await world.expect(
+                'it is used',
+                () => Object.values(world.manager.stats().brokers)[0].pending === 0,
+            );
+            await world.send(queue);
+            await world.publish(queue);
+        },
+    };
+}
+
+exports['a reader with a backlog is reset ten times, with safeDelivery'] = {
+    brokers: 0,
+    settleTimeout: 7000,
+    async run(world) {
+        const { broker, proxy } = await world.remoteBroker();
+
+        proxy.latency = 5;
+        await world.queue({ brokers: [broker], safeDelivery: true, safeDeliveryTtl: 60_000 });
+        for (let round = 0; round < 10; round += 1) {
+            await world.connected([broker], 'reader');
+            await world.push(broker, 200);
+            await sleep(3);
+            proxy.reset(':reader:');
+        }
+    },
+};
+
+exports['an ACL forbids RPOP, CLIENT and INFO'] = {
+    args: [
+        '--user',
+        'app',
+        'on',
+        '>secret',
+        '~*',
+        '&*',
+        '+@all',
+        '-rpop',
+        '-client',
+        '-info',
+        '-config',
+    ],
+    brokers: 1,
+    control: false,
+    async run(world, broker) {
+        const options = { brokers: [], password: 'secret', username: 'app' };
+
+        for (let round = 0; round < 3; round += 1) {
+            const queue = await world.queue(options);
+
+            await world.push(broker, 100);
+            await world.send(queue, 50);
+            await (round < 2 && world.destroy(queue));
+        }
+    },
+};
+
+exports['delayed messages are on time after a reboot'] = {
+    brokers: 1,
+    control: false,
+    async run(world, broker) {
+        const queue = await world.queue();
+
+        await broker.kill();
+        await broker.start();
+        await world.connected([broker], 'reader');
+        await world.send(queue, 300);
+        await world.expect('within a second', () => world.lost === 0, 1000);
     },
 };

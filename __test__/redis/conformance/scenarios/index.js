@@ -14,11 +14,16 @@
 
 /** By name. @type {Record<string, Scenario>} */
 exports.SCENARIOS = {
+    // One of these takes a minute, so they start first.
+    ...require('./stock-peers.js'),
     ...require('./services.js'),
     ...require('./connections.js'),
     ...require('./membership.js'),
     ...require('./unusable.js'),
     ...require('./routing.js'),
     ...require('./redelivery.js'),
+    ...require('./slow-links.js'),
+    ...require('./processes.js'),
+    ...require('./tls.js'),
     ...require('./other-cores.js'),
 };

@@ -3,6 +3,7 @@
 // Brokers join, leave, crash and restart.
 
 const imqueue = require('../../../../testing/workload/imqueue.js');
+const { sleep } = require('../../../../testing/workload/wait.js');
 const { LAPSE_MS } = require('../world.js');
 
 /** So many messages take longer than a lapse. */
@@ -72,12 +73,34 @@ exports['the only broker announces down, and goes on'] = {
 };
 
 exports['the heartbeats of a healthy broker stop'] = {
-    async run(world, broker) {
+    async run(world, broker, other) {
         await startTraffic(world);
         await broker.silence();
         await world.flow(PAST_LAPSE);
+        const writes = await world.count(broker);
+
+        await world.flow(50);
+        // A new process would never read there.
+        world.check('it gets no messages', (await world.count(broker)) === writes);
         await world.push(broker, 20);
+        await world.expect('it is read', async () => (await broker.call('LLEN', 'imq:Work')) === 0);
+        await other.stop();
         await world.used(broker);
+    },
+};
+
+exports['one sidecar is down, and a client is redeployed'] = {
+    brokers: 3,
+    async run(world, broker) {
+        await world.service();
+        await broker.silence();
+        await world.expect('it has lapsed', () => (world.manager.servers?.length ?? 2) === 2);
+        // Core's manager does not say when.
+        await (world.isControl && sleep(1.5 * LAPSE_MS));
+        const client = await world.client({ clusterManagers: [world.createManager()] });
+
+        world.traffic(() => world.call(client));
+        await world.flow(120);
     },
 };
 
@@ -150,12 +173,13 @@ for (const [brokers, which] of [
     }
 }
 
-exports['a broker of the fixed list is announced, and killed'] = {
-    inFlight: 6,
-    async run(world, broker) {
+exports['a broker of the fixed list is announced too'] = {
+    async run(world, broker, other) {
         await startTraffic(world, { cluster: [{ host: broker.host, port: broker.port }] });
-        await broker.kill();
+        await other.stop();
         await world.flow(100);
+        // Core carries the messages of that entry, and 2.x cannot close all its connections.
+        world.hasStockQueue = true;
     },
 };
 
@@ -165,7 +189,7 @@ exports['the host of a broker reboots without closing a connection'] = {
         const { announcer, broker, proxy } = await world.remoteBroker();
 
         await world.queue();
-        await world.connected([broker], 'watcher');
+        await world.connected([broker], 'reader');
         announcer.abort();
         proxy.reboot();
         await broker.kill();
@@ -186,7 +210,10 @@ exports['a foreign Redis takes an address with half-open connections'] = {
         announcer.abort();
         await world.flow(10);
         proxy.reboot();
-        await broker.call('CONFIG', 'RESETSTAT');
+        proxy.partition();
+        await broker.kill();
+        await broker.start({ announce: false });
+        proxy.heal();
         await world.flow(200);
         world.check('no message for it', (await world.count(broker)) === 0);
     },
@@ -199,8 +226,8 @@ exports['a broker hangs without heartbeats, and returns'] = {
         await queue.subscribe('News', world.receiveEvent);
         broker.freeze();
         await broker.silence();
+        await world.dropped(broker);
         await world.resolves('publish()', queue.publish(world.message(), 'News'));
-        await world.expect('it is dropped', () => queue.imqs.length === 1);
         world.traffic(() => world.send(queue));
         broker.resume();
         await broker.announce();
@@ -238,7 +265,7 @@ exports['a queue is stopped while it has no broker'] = {
         const queue = await world.queue();
 
         await broker.stop();
-        await world.expect('it is dropped', () => queue.imqs.length === 0);
+        await world.dropped(broker);
         await queue.stop();
         await broker.start();
         await world.send(queue);
@@ -261,8 +288,6 @@ exports['a Redis that a plain queue shares restarts without its announcer'] = {
         });
 
         plain.on('error', () => {});
-        // A longer backoff, so that its reader is back before the writer.
-        plain.reconnectAttempts.writer = 1;
         await broker.kill();
         await broker.start({ announce: false });
         await world.push(broker, 10);

@@ -105,18 +105,17 @@ exports['redeliver: eight senders share a backlog when their broker is killed'] 
     { brokers: 1 },
 );
 
-exports['redeliver: another sender writes between the commands of a poll'] = scenario(
+exports['redeliver: another sender writes between the polls'] = scenario(
     async (world, broker) => {
-        const { writer } = (await sendBacklog(world)).imqs[0];
-        const llen = writer.llen.bind(writer);
-        let polls = 0;
+        await sendBacklog(world);
+        const polls = await world.count(broker, 'llen');
+        let round = 0;
 
         // Fewer each time, which must not look as if our messages had moved.
-        writer.llen = (key, callback) => {
-            writer.lpush(key, Array(Math.max(50 - 5 * polls++, 1)).fill('other'), () => {});
-            return llen(key, callback);
-        };
-        await world.expect('ten polls', () => polls > 10);
+        await world.expect('ten polls', async () => {
+            await broker.call('LPUSH', 'imq:Work', ...Array(Math.max(50 - round++, 1)).fill('{}'));
+            return (await world.count(broker, 'llen')) > polls + 20;
+        });
         await broker.kill();
         await broker.start();
         await consume(world);
@@ -135,17 +134,16 @@ exports['redeliver: a broker becomes a replica while its sender is idle'] = scen
 exports['redeliver: a host reboots, and leaves a half-open reader'] = scenario(
     async world => {
         const { broker, proxy } = await world.remoteBroker();
-        const { reader } = (await sendBacklog(world, { brokers: [broker] })).imqs[0];
 
-        // The writer is back before the reader is reset, so the broker never counts as lost.
-        reader.stream.cork();
+        await sendBacklog(world, { brokers: [broker] });
+        // The reader is never reset.
+        proxy.blackhole(':reader:');
         proxy.reboot();
         proxy.partition();
         await broker.kill();
         await broker.start();
         proxy.heal();
         await consume(world, { brokers: [broker] });
-        reader.stream.uncork();
     },
     { brokers: 0 },
 );

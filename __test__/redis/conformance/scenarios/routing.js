@@ -127,8 +127,10 @@ exports['a broker is frozen for good'] = {
         const send = () => queue.send('Work', world.message(), 0, ({ code }) => codes.push(code));
 
         broker.freeze();
-        // One for each broker, before routing can know.
-        await Promise.all([send(), send()]);
+        // One batch for each broker, before routing can know.
+        await send();
+        await new Promise(setImmediate);
+        await send();
         world.traffic(send);
         await world.resolves('publish()', queue.publish({}, 'News'));
         await world.expect(
@@ -142,15 +144,54 @@ exports['a broker is frozen for good'] = {
     },
 };
 
+exports['queueLength() answers while a broker hangs, and is dropped'] = {
+    control: false,
+    async run(world, broker, other) {
+        const queue = world.createQueue();
+
+        await world.queue({ name: 'Other' });
+        await world.push(other, 3);
+        broker.freeze();
+        await broker.silence();
+        for (let scrape = 0; scrape < 5; scrape += 1) {
+            world.check('it counts the others', (await queue.queueLength()) === 3);
+        }
+        await world.dropped(broker);
+        await queue.start();
+    },
+};
+
+exports['a key of the wrong type opens no circuit'] = {
+    brokers: 3,
+    control: false,
+    async run(world, ...brokers) {
+        const queue = await world.queue();
+        const errors = [];
+
+        await Promise.all(brokers.map(broker => broker.call('SET', 'imq:Bad', '')));
+        await Promise.all(brokers.slice(1).map(broker => broker.call('SET', 'imq:Partly', '')));
+        world.traffic(() => queue.send('Partly', world.message()));
+        await queue.send('Bad', {}, 0, error => errors.push(error));
+        await world.queue({ name: 'Partly' });
+        await world.expect('an error', () => errors.length > 0);
+        world.check(
+            'it names the cause',
+            errors[0].code === 'ERR_NO_BROKER' && /WRONGTYPE/.test(errors[0].message),
+        );
+        world.check('no circuit', !/circuit opened.*WRONGTYPE/.test(world.warnings));
+    },
+};
+
 exports['a partition ends before the broker has seen us leave'] = {
     brokers: 1,
     async run(world) {
         const { announcer, broker, proxy } = await world.remoteBroker();
-        const queue = await world.queue();
 
+        await world.queue();
+        await world.connected([broker], 'reader');
         proxy.partition();
         announcer.abort();
-        await world.expect('it is dropped', () => queue.imqs.length === 1);
+        await world.dropped(proxy);
         await world.push(broker, 5);
         proxy.heal();
         await announcer.start();

@@ -39,10 +39,9 @@ for (const [how, end] of Object.entries({
 })) {
     exports[`a service with delayed calls ${how}`] = {
         settleTimeout: 0,
-        async run(world, ...brokers) {
+        async run(world) {
             const old = await world.serviceProcess();
 
-            await world.connected(brokers, 'watcher');
             await world.serviceProcess();
             const client = await world.client();
 
@@ -50,17 +49,7 @@ for (const [how, end] of Object.entries({
             times(100, () => world.call(client, 3000));
             await world.resolves('a call', client.double(0));
             old[end]();
-            await world.expect(
-                'a new watcher',
-                async () => {
-                    await sleep(100);
-                    return (
-                        world.lost === 0 &&
-                        (await world.connections(brokers[0], 'watcher')).length > 0
-                    );
-                },
-                13_000,
-            );
+            await world.expect('all are answered', () => world.lost === 0, 13_000);
         },
     };
 }
@@ -73,6 +62,7 @@ exports['a reply reaches a new broker before its client'] = {
             cleanupFilter: '*:client',
             safeDelivery: true,
             safeDeliveryTtl: 100,
+            watcherCheckDelay: 100,
         };
         const service = await world.queue(options);
 
@@ -80,7 +70,7 @@ exports['a reply reaches a new broker before its client'] = {
         const scans = await world.count(broker, 'scan');
 
         await world.expect(
-            'some rounds of the watcher',
+            'some rounds of cleanup',
             async () => (await world.count(broker, 'scan')) > scans + 6,
         );
         await world.queue({ name: 'Slow-0:client' });
@@ -177,7 +167,7 @@ exports['the manager is destroyed before its queue'] = {
     },
 };
 
-exports['clear() and the end of a client delete their queues'] = {
+exports['clear() deletes a queue, and destroy() does not'] = {
     brokers: 1,
     async run(world, broker) {
         const names = ['Other', 'CalculatorClient-host-0:client'];
@@ -188,11 +178,7 @@ exports['clear() and the end of a client delete their queues'] = {
         await other.clear();
         await world.destroy(replies);
         world.check('clear() deletes', !(await exists(names[0])));
-        // Core 3.x leaves that to its `cleanup`.
-        world.check(
-            'a client deletes',
-            !imqueue.coreVersion.startsWith('2.') || !(await exists(names[1])),
-        );
+        world.check('destroy() does not', await exists(names[1]));
         await world.send(await world.queue());
     },
 };
@@ -240,12 +226,29 @@ exports['a new queue subscribes right after its start'] = {
 
         await subscriber.start();
         await subscriber.subscribe('News', world.receive);
-        await world.subscribed(subscriber, broker);
+        await world.subscribed(broker);
         world.traffic(() => world.publish(publisher));
         await world.flow();
         const error = await subscriber.subscribe('Other', () => {}).catch(reason => reason);
 
         world.check('a second channel is refused', error instanceof TypeError);
+    },
+};
+
+exports['handlers subscribe before there is a broker, and one of them twice'] = {
+    brokers: 0,
+    control: false,
+    async run(world) {
+        const queue = await world.queue();
+        const counts = [0, 0];
+        const [first, second] = counts.map((_, index) => () => (counts[index] += 1));
+
+        await Promise.all(
+            [first, second, second, world.receive].map(one => queue.subscribe('News', one)),
+        );
+        await world.subscribed(await world.fleet.add());
+        await times(10, () => world.publish(queue));
+        await world.expect('each gets all', () => `${counts}` === '10,20');
     },
 };
 
@@ -260,7 +263,7 @@ exports['a subscriber with two handlers gets a new broker'] = {
         await queue.subscribe('News', () => {});
         await broker.kill();
         await broker.start();
-        await world.subscribed(queue, broker);
+        await world.subscribed(broker);
         world.traffic(() => world.publish(queue));
         await world.flow();
     },

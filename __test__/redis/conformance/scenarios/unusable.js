@@ -38,7 +38,6 @@ for (const [what, [open, cause]] of Object.entries(PORTS)) {
 
             await queue.subscribe('News', () => {});
             world.traffic(() => world.send(queue));
-            // The first broker of a process is the hardest case: core starts it before we see its queue.
             await world.announce(port);
             await world.flow(10);
             await world.used(await world.fleet.add());
@@ -60,7 +59,7 @@ exports['a subscriber that is not started hears of a closed port'] = {
         await world.announce(await freeTcpPort());
         const broker = await world.fleet.add();
 
-        await world.subscribed(queue, broker);
+        await world.subscribed(broker);
         await broker.call('PUBLISH', 'imq:News', JSON.stringify(world.message()));
     },
 };
@@ -73,7 +72,7 @@ exports['a broker is full when a service starts'] = {
         const queue = world.createQueue();
 
         await Promise.all([queue.start(), queue.subscribe('News', world.receive)]);
-        await world.subscribed(queue, broker);
+        await world.subscribed(broker);
         await world.publish(queue);
     },
 };

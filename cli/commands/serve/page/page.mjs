@@ -110,7 +110,7 @@ function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queue
             Broker: broker.address,
             Memory: memory(broker),
             State: broker.fault ? `${broker.state}: ${broker.fault.message}` : broker.state,
-            'Messages/s': number(broker.rate),
+            'Writes/s': number(broker.rate),
             Connections: number(broker.connections),
             Ping: broker.pingMs ? `${broker.pingMs.toFixed(1)} ms` : '?',
             Name: broker.name,

@@ -1,0 +1,84 @@
+'use strict';
+
+// All brokers are healthy, and more is sent than their links carry.
+
+const MBIT = 125_000;
+
+/** Returns a started queue, whose errors are problems. Its consumer is beside the brokers. */
+async function overSlowLinks(world, rates) {
+    const remotes = await Promise.all(rates.map(() => world.remoteBroker()));
+    const brokers = remotes.map(({ broker }) => broker);
+    const queue = await world.queue({ brokers, name: 'Sender' });
+
+    remotes.forEach(({ proxy }, index) => (proxy.uplink = rates[index]));
+    return {
+        queue,
+        send: bytes =>
+            queue.send('Work', { ...world.message(), text: 'x'.repeat(bytes) }, 0, error =>
+                world.check(`no ${error.message}`, false),
+            ),
+        async count() {
+            for (const broker of brokers) {
+                const script =
+                    "local all = {} for _, packet in ipairs(redis.call('LRANGE', KEYS[1], 0, -1)) do all[#all + 1] = tonumber(packet:match('\"number\":(%d+)')) end redis.call('DEL', KEYS[1]) return all";
+
+                (await broker.call('EVAL', script, 1, 'imq:Work')).forEach(number =>
+                    world.receive({ number }),
+                );
+            }
+            return world.lost === 0;
+        },
+    };
+}
+
+for (const redeliver of [false, true]) {
+    const scenario = run => ({
+        brokers: 0,
+        control: !redeliver,
+        manager: redeliver ? { redeliver } : {},
+        run,
+        settleTimeout: 0,
+    });
+    const mode = redeliver ? ', with redeliver' : '';
+
+    exports[`slow links: 400 messages of 100 kB, then destroy()${mode}`] = scenario(async world => {
+        const { count, queue, send } = await overSlowLinks(world, [20 * MBIT, 20 * MBIT]);
+
+        for (let sent = 0; sent < 400; sent += 1) {
+            await send(100_000);
+        }
+        await world.destroy(queue, 30_000);
+        await count();
+    });
+
+    exports[`slow links: 30 messages of 1 MB at once, and one link is much slower${mode}`] =
+        scenario(async world => {
+            const { count, send } = await overSlowLinks(world, [25 * MBIT, 8 * MBIT]);
+
+            await Promise.all(Array.from({ length: 30 }, () => send(1_000_000)));
+            await world.expect('all arrive', count, 30_000);
+        });
+
+    exports[`slow links: one message of 16 MB${mode}`] = scenario(async world => {
+        const { count, send } = await overSlowLinks(world, [16 * MBIT, 16 * MBIT]);
+
+        await send(16_000_000);
+        await world.expect('it arrives', count, 30_000);
+        world.check('one write', world.isControl || world.manager.stats().outbox.redelivered === 0);
+    });
+}
+
+exports['send() waits while too much is unsent'] = {
+    brokers: 0,
+    control: false,
+    async run(world) {
+        const { count, send } = await overSlowLinks(world, [200 * MBIT]);
+
+        for (let sent = 0; sent < 60; sent += 1) {
+            await send(1_000_000);
+        }
+        await count();
+        world.check('most of it has left', world.lost < 25);
+        await world.expect('all arrive', count);
+    },
+};

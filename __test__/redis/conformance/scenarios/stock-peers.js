@@ -1,0 +1,175 @@
+'use strict';
+
+// A stock queue shares the brokers, as during each migration. It has a fixed list, and no manager.
+
+const { sleep } = require('../../../../testing/workload/wait.js');
+
+const LEASES = { safeDelivery: true, safeDeliveryTtl: 60_000 };
+const LOGIN = { password: 'secret', username: 'app' };
+
+const SETUPS = {
+    plain: {},
+    gzip: { options: { useGzip: true } },
+    safeDelivery: { options: LEASES },
+    'an own prefix': { options: { prefix: 'shop:eu' } },
+    'an ACL user': {
+        args: ['--user', 'app', 'on', '>secret', '~imq:*', '&*', '+@all'],
+        options: LOGIN,
+        prepare: broker => broker.call('ACL', 'SETUSER', 'default', '-@write', '-@pubsub'),
+    },
+};
+
+for (const [name, { args, options, prepare }] of Object.entries(SETUPS)) {
+    exports[`stock peer: messages, delays and events in both directions, ${name}`] = {
+        args,
+        control: false,
+        settleTimeout: 7000,
+        async run(world, ...brokers) {
+            await Promise.all(brokers.map(broker => prepare?.(broker)));
+            const ours = await world.queue({ ...options, name: 'Ours' });
+            const stock = await world.stockQueue('Stock', options);
+
+            for (const [sender, receiver] of [
+                [ours, stock],
+                [stock, ours],
+            ]) {
+                receiver.on('message', ({ sentAt, text, delay }, id, from) => {
+                    world.check(
+                        'its text, id and sender',
+                        text === 'ü€😀' && id.length === 36 && from === sender.name,
+                    );
+                    world.check('it is not early', Date.now() >= sentAt + delay);
+                });
+                await receiver.subscribe(receiver.name, world.receiveEvent);
+                for (let count = 0; count < 40; count += 1) {
+                    const delay = (count % 2) * 300;
+
+                    await sender.send(
+                        receiver.name,
+                        { ...world.message(), delay, sentAt: Date.now(), text: 'ü€😀' },
+                        delay,
+                    );
+                    await sender.publish(world.message(), receiver.name);
+                }
+            }
+        },
+    };
+}
+
+for (const [sender, receiver] of [
+    ['queue', 'stockQueue'],
+    ['queue', 'queue'],
+]) {
+    exports[
+        `a sender ends before its delayed messages are due, for ${receiver === 'queue' ? 'us' : 'a stock peer'}`
+    ] = {
+        control: false,
+        settleTimeout: 2500,
+        async run(world) {
+            const producer = await world[sender]({
+                clusterManagers: [world.createManager()],
+                name: 'Producer',
+            });
+
+            await (receiver === 'queue' ? world.queue() : world.stockQueue('Work'));
+            for (let count = 0; count < 20; count += 1) {
+                await world.send(producer, 500);
+            }
+            await world.destroy(producer);
+        },
+    };
+}
+
+exports['stock peer: its cleanup spares the queues of our clients'] = {
+    brokers: 1,
+    control: false,
+    async run(world, broker) {
+        const cleanup = {
+            cleanup: true,
+            cleanupFilter: '*:client*',
+            safeDeliveryTtl: 100,
+            watcherCheckDelay: 100,
+        };
+        const client = await world.queue({ name: 'Ours-0:client' });
+
+        await client.send('Ours-0:client', world.message(), 2000);
+        await broker.call('LPUSH', 'imq:Gone-0:client', '{}');
+        await world.stockQueue('Stock', cleanup);
+        await world.expect(
+            'a cleanup',
+            async () => !(await broker.call('EXISTS', 'imq:Gone-0:client')),
+        );
+    },
+};
+
+exports['stock peer: our cleanup takes only what has had no owner for a minute'] = {
+    brokers: 1,
+    control: false,
+    async run(world, broker) {
+        const exists = name => broker.call('EXISTS', `imq:${name}`);
+
+        await world.stockQueue('Stock-0:client');
+        await broker.call('ZADD', 'imq:Stock-0:client:delayed', Date.now() + 1e6, '{}');
+        await Promise.all(
+            ['Gone-0:client', 'Backlog'].map(name => broker.call('LPUSH', `imq:${name}`, '{}')),
+        );
+        const queue = await world.queue({
+            cleanup: true,
+            cleanupFilter: '*:client*',
+            watcherCheckDelay: 500,
+        });
+        const start = performance.now();
+
+        await queue.send('Late-0:client', world.message());
+        await world.expect('half a minute', () => performance.now() - start > 30_000, 40_000);
+        await world.queue({ name: 'Late-0:client' });
+        await world.expect('a cleanup', async () => !(await exists('Gone-0:client')), 40_000);
+        world.check('not before a minute', performance.now() - start > 59_000);
+        world.check(
+            'the rest stays',
+            (await exists('Stock-0:client:delayed')) && (await exists('Backlog')),
+        );
+    },
+};
+
+exports['abandoned leases of all cores go back to their own queue'] = {
+    brokers: 1,
+    control: false,
+    settleTimeout: 6000,
+    async run(world, broker) {
+        const [past, future] = [Date.now() - 1000, Date.now() + 1e6];
+        const lease = (key, message) =>
+            broker.call(
+                'LPUSH',
+                `imq:A-0:client:worker:${key}`,
+                JSON.stringify({ from: 'B', id: key, message }),
+            );
+
+        await lease(`a:${past}`, world.message());
+        await lease(`b:pid:1:host:dead:${future}`, world.message());
+        await lease(`c:${future}`, {});
+        await world.queue({ ...LEASES, name: 'A-0:client', watcherCheckDelay: 200 });
+        await world.expect('both arrive', () => world.lost === 0);
+        world.check(
+            'a running one stays',
+            await broker.call('EXISTS', `imq:A-0:client:worker:c:${future}`),
+        );
+    },
+};
+
+exports['a lease lasts for as long as its handler'] = {
+    brokers: 1,
+    control: false,
+    async run(world, broker) {
+        const options = { safeDelivery: true, safeDeliveryTtl: 1000, watcherCheckDelay: 100 };
+        const queue = await world.queue(options);
+        const leases = async () => (await broker.call('KEYS', 'imq:Work:worker:*')).length;
+        let isRunning = true;
+
+        queue.on('message', () => sleep(5000).then(() => (isRunning = false)));
+        await world.send(queue);
+        await world.expect('it runs', () => world.lost === 0);
+        await world.expect('its lease goes', async () => (await leases()) === 0);
+        world.check('only after the handler', !isRunning);
+    },
+};

@@ -1,0 +1,118 @@
+'use strict';
+
+// Calls of a real rpc service over three brokers: core alone with a fixed list, against our transport.
+// Client and service are two processes. Draws docs/calls.svg, and exits with 1 if a target is missed.
+//
+//   --rounds N   the median of so many runs, in turns. Default: 5
+
+const { readFileSync, readdirSync } = require('node:fs');
+const { join } = require('node:path');
+const { parseArgs } = require('node:util');
+
+const ensureRedis = require('../testing/ensure-redis.js');
+const { startFleet } = require('../testing/index.js');
+const { startEcho } = require('../testing/workload/echo.js');
+const { coreVersion } = require('../testing/workload/imqueue.js');
+const { median } = require('../testing/workload/median.js');
+const { judge, printHeader, printRow, writeChart } = require('./report.js');
+
+const SUBJECTS = { 'core alone': undefined, ours: {}, 'ours with redeliver': { redeliver: true } };
+
+/** Calls have 200 bytes, unless `bytes` is set. */
+const LOADS = {
+    '256 in flight': { inFlight: 256 },
+    '16 in flight': { inFlight: 16 },
+    '1,000 a second': { rate: 1000 },
+    'one at a time': { inFlight: 1 },
+    '100 kB, 16 in flight': { bytes: 100_000, inFlight: 16 },
+};
+
+/** The load, the figure, its label, and the target for ours against core alone. */
+const ROWS = [
+    ['256 in flight', 'rate', 'calls a second', { min: 4 }],
+    ['256 in flight', 'redis', 'CPU of Redis, µs', { max: 0.2 }],
+    ['16 in flight', 'rate', 'calls a second'],
+    ['1,000 a second', 'eventLoop', 'CPU on the event loop, µs', { max: 0.7 }],
+    ['1,000 a second', 'node', 'CPU of all threads, µs'],
+    ['one at a time', 'latency', 'median latency, ms', { max: 1.3 }],
+    ['100 kB, 16 in flight', 'rate', 'calls a second', { min: 1 }],
+];
+
+/** The CPU time of these processes in µs: of their main threads, or of all. */
+function cpuTime(pids, threadsOf = pid => readdirSync(`/proc/${pid}/task`)) {
+    const files = pids.flatMap(pid =>
+        threadsOf(pid).map(thread => `/proc/${pid}/task/${thread}/schedstat`),
+    );
+
+    return files.reduce((sum, file) => sum + Number.parseInt(readFileSync(file, 'utf8')) / 1000, 0);
+}
+
+/** The figures of each load. CPU time is for one call, client and service together. */
+async function measure(manager) {
+    const fleet = await startFleet({ brokers: 3, interval: 1 });
+    const echo = await startEcho(fleet, manager);
+    const cpu = () => [
+        cpuTime(echo.pids),
+        cpuTime(echo.pids, pid => [pid]),
+        cpuTime(fleet.brokers.map(broker => broker.pid)),
+    ];
+    const results = {};
+
+    // This warms up the JIT.
+    await echo.run({ inFlight: 64, ms: 2000 });
+    for (const [name, load] of Object.entries(LOADS)) {
+        const before = cpu();
+        const result = await echo.run({ ...load, ms: 3000 });
+        const [node, eventLoop, redis] = cpu().map(
+            (time, index) => (time - before[index]) / result.calls,
+        );
+
+        results[name] = { ...result, eventLoop, node, redis };
+    }
+    await echo.close();
+    await fleet.stop();
+    return results;
+}
+
+async function main() {
+    const { rounds = '5' } = parseArgs({ options: { rounds: { type: 'string' } } }).values;
+    const runs = Object.values(SUBJECTS).map(() => []);
+
+    if (!/^[1-9]\d*$/.test(rounds)) {
+        throw new Error(`--rounds must be a positive integer, got ${rounds}`);
+    }
+    ensureRedis();
+    console.log(
+        `Core ${coreVersion}, Node.js ${process.version}. Median of ${rounds} runs, a minute each\n`,
+    );
+    while (runs[0].length < Number(rounds)) {
+        for (const [index, manager] of Object.values(SUBJECTS).entries()) {
+            runs[index].push(await measure(manager));
+        }
+    }
+    const figures = (load, figure) =>
+        runs.map(all => Number(median(all.map(one => one[load][figure])).toPrecision(3)));
+
+    printHeader(['load', 'figure', ...Object.keys(SUBJECTS)]);
+    ROWS.forEach(([load, figure, label]) =>
+        printRow([load, label, ...figures(load, figure).map(one => one.toLocaleString('en'))]),
+    );
+    writeChart(join(__dirname, '..', 'docs', 'calls.svg'), {
+        rows: ROWS.filter(([, figure]) => figure === 'rate').map(([load]) => [
+            load,
+            figures(load, 'rate'),
+        ]),
+        series: Object.keys(SUBJECTS),
+        title: `Calls a second of an rpc service (three brokers, two cores, core ${coreVersion})`,
+    });
+    for (const [load, figure, label, target] of ROWS.filter(row => row[3])) {
+        const [control, ours] = figures(load, figure);
+
+        judge(`${load}, ${label}, against core alone`, ours / control, target);
+    }
+}
+
+main().catch(error => {
+    console.error(`bench: ${error.message}`);
+    process.exit(2);
+});

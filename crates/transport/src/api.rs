@@ -1,0 +1,210 @@
+//! What a [`Transport`](crate::Transport) takes, and what it answers. Its user chooses all ids.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use imqueue_redis::{Password, Tls};
+use imqueue_udp_net::Level;
+
+use crate::{Cause, CircuitState, Config, Counters, Failure, OutboxStats, Presence};
+
+/// What all queues of a transport share.
+#[derive(Debug)]
+pub struct Settings {
+    /// The timings and limits of routing.
+    pub routing: Config,
+    /// This process, as `pid:N:host:NAME`.
+    pub owner: String,
+    /// The key of the queue that the writers are named after.
+    pub first_queue: String,
+    /// The ACL user. `None`: the default user.
+    pub user: Option<String>,
+    /// Without a user and a password, there is no login.
+    pub password: Option<Password>,
+    /// `None`: plain TCP. An error is the cause for which each connection fails.
+    pub tls: Option<Result<Tls, String>>,
+}
+
+/// How a queue is read.
+#[derive(Debug)]
+pub struct QueueOptions {
+    /// The first part of all keys, without its colon.
+    pub prefix: String,
+    /// With `safeDelivery`: for how long a lease lasts without a renewal.
+    pub lease_ttl: Option<Duration>,
+    /// With `cleanup`: the pattern of the keys, without the prefix.
+    pub cleanup_filter: Option<String>,
+    /// Between two searches for abandoned leases and keys.
+    pub sweep_interval: Duration,
+}
+
+/// What a consumer takes from all brokers.
+#[derive(Debug)]
+pub enum ConsumerKind {
+    /// The messages of its queue.
+    Reader(QueueOptions),
+    /// The events of this channel.
+    Subscriber(String),
+}
+
+/// A message that is to be sent.
+#[derive(Debug)]
+pub struct Outgoing {
+    /// The id of its sender, for [`Request::Flush`].
+    pub sender: u32,
+    /// Names it in events.
+    pub ticket: u64,
+    /// Whether its sender wants to know that it is confirmed.
+    pub is_tracked: bool,
+    /// The key of its queue.
+    pub key: String,
+    /// As it is written to Redis.
+    pub packet: String,
+    /// The delay, and the id inside the packet.
+    pub delay: Option<(Duration, String)>,
+}
+
+/// An event that is to be published.
+#[derive(Debug)]
+pub struct Publication {
+    /// With its prefix.
+    pub channel: String,
+    /// As it is written to Redis.
+    pub payload: String,
+    /// Whether it goes to all brokers, instead of one.
+    pub fans_out: bool,
+    /// Brokers that are known for this time are preferred.
+    pub settle_time: Duration,
+}
+
+/// Commands take effect in their order.
+#[derive(Debug)]
+pub enum Command {
+    /// What the source says about the broker at this host and port. After [`Event::Lost`], it has to say
+    /// `Up` again. An `Up` for a known broker checks its connection.
+    Source(String, u16, Presence),
+    /// Answers [`Event::Messages`]. No more is read from that broker before this.
+    Dispatched {
+        /// Its id.
+        batch: u64,
+        /// So many were handed to handlers. The rest goes back to the front of the queue.
+        count: usize,
+        /// Whether the next batch may be larger.
+        is_fast: bool,
+    },
+    /// The handlers of a leased message have ended.
+    Release {
+        /// The id of its batch, and its index there.
+        lease: (u64, usize),
+        /// If false, the lease stays in Redis and expires.
+        is_done: bool,
+    },
+    /// [`Event::Done`] with this id follows, exactly once.
+    Request(u64, Request),
+}
+
+/// No request waits for a broker that is silent.
+#[derive(Debug)]
+pub enum Request {
+    /// Waits until the known brokers have a writer.
+    Connect,
+    /// Starts the consumer with this id, for the queue with this key. Waits for its connections.
+    Open(u32, String, ConsumerKind),
+    /// Ends a consumer. Waits until it has put back what was not dispatched.
+    Close(u32),
+    /// Waits until the messages of this sender are confirmed or have failed.
+    Flush(u32),
+    /// Fails with [`Failure::NoBroker`] if all brokers refuse it, and with [`Failure::OutcomeUnknown`] if
+    /// none confirms it.
+    Publish(Publication),
+    /// Counts the waiting messages of the queue with this key.
+    Length(String),
+    /// Deletes the waiting and the delayed messages of the queue with this key.
+    Clear(String),
+    /// Ends all consumers, and flushes for at most this time. The messages that are left then fail.
+    Shutdown(Duration),
+}
+
+/// What has happened.
+#[derive(Debug)]
+pub enum Event {
+    /// A batch was read. Answer with [`Command::Dispatched`].
+    Messages {
+        /// The id of the reader.
+        consumer: u32,
+        /// A new id.
+        batch: u64,
+        /// The broker, as `host:port`.
+        endpoint: Arc<str>,
+        /// Oldest first.
+        packets: Vec<Bytes>,
+    },
+    /// The subscriber with this id got an event.
+    Published(u32, Bytes),
+    /// The message with this ticket no longer waits: its first write begins.
+    Accepted(u64),
+    /// Brokers have confirmed the tracked messages with these tickets.
+    Confirmed(Vec<u64>),
+    /// Messages were not confirmed, or were lost after that.
+    Failed {
+        /// Of those that are tracked or still waited for.
+        tickets: Vec<u64>,
+        /// How many they are.
+        count: usize,
+        /// Whether they may still arrive.
+        failure: Failure,
+        /// Their queue, and their broker if they had one.
+        target: String,
+        /// For people.
+        cause: String,
+    },
+    /// The request with this id has ended. Only [`Request::Length`] has a result other than 0.
+    Done(u64, Result<u64, (Failure, String)>),
+    /// The Redis at this endpoint has ended, cannot be reached, or was banned.
+    Lost(Arc<str>),
+    /// The circuit of the broker at this endpoint has opened (true) or closed (false).
+    Circuit(Arc<str>, bool, Cause),
+    /// Redis refuses what a consumer needs.
+    ConsumerFailed {
+        /// Its id.
+        consumer: u32,
+        /// The name that core gives to this step in its `error` event.
+        step: &'static str,
+        /// For people.
+        message: String,
+    },
+    /// A line for the log.
+    Log {
+        /// How bad it is.
+        level: Level,
+        /// The kind of line, for programs.
+        code: &'static str,
+        /// Lines with different subjects are throttled separately.
+        subject: Arc<str>,
+        /// For people. It may contain any text of a broker.
+        message: String,
+    },
+}
+
+/// The counters of a transport.
+#[derive(Debug, Default)]
+pub struct Stats {
+    /// In no particular order.
+    pub brokers: Vec<BrokerStats>,
+    /// All zero without an outbox.
+    pub outbox: OutboxStats,
+}
+
+/// The counters of one broker.
+#[derive(Debug)]
+pub struct BrokerStats {
+    /// `host:port`.
+    pub endpoint: Arc<str>,
+    /// Whether it gets its share.
+    pub circuit: CircuitState,
+    /// How many requests wait for its reply.
+    pub pending: usize,
+    /// What was sent to it.
+    pub counters: Counters,
+}

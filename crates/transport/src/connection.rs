@@ -1,0 +1,226 @@
+//! A pipelined connection to a Redis, which knows how far its bytes have got. It is never reopened, so no
+//! command is repeated.
+
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use imqueue_redis::keys::ClientName;
+use imqueue_redis::{Stream, secure};
+use redis::{Cmd, cmd};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::Settings;
+use crate::resp::{Malformed, Reply};
+
+/// Enough for three attempts of TCP. A new connection is faster than its next ones.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Anybody can announce a server whose reply never ends. These are the limits before and after the login.
+const MAX_GREETING_BYTES: usize = 256 * 1024;
+const MAX_REPLY_BYTES: usize = 2_000_000_000;
+
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(15))
+    .with_interval(Duration::from_secs(5));
+
+/// Where a connection leads, and its name there.
+#[derive(Clone, Copy)]
+pub(crate) struct Target<'a> {
+    pub(crate) host: &'a str,
+    pub(crate) port: u16,
+    pub(crate) queue: &'a str,
+    pub(crate) channel: &'a str,
+}
+
+pub(crate) struct Connection {
+    stream: Box<dyn Stream>,
+    #[cfg(target_os = "linux")]
+    descriptor: std::os::fd::RawFd,
+    input: BytesMut,
+    output: BytesMut,
+    max_reply_bytes: usize,
+    /// How many bytes the stream has taken.
+    pub(crate) written: u64,
+    /// How many bytes the stream has given.
+    pub(crate) received: u64,
+}
+
+impl Connection {
+    /// Connects, logs in, and returns the reply to a first command, which may be an error.
+    pub(crate) async fn open(
+        target: Target<'_>,
+        settings: &Settings,
+        first: &Cmd,
+    ) -> io::Result<(Self, Reply)> {
+        let tls = settings.tls.clone().transpose().map_err(io::Error::other)?;
+        let connect = TcpStream::connect((target.host, target.port));
+        let socket = within(CONNECT_TIMEOUT, "no answer", connect).await?;
+        SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
+
+        within(HANDSHAKE_TIMEOUT, "not ready", async {
+            let mut connection = Self {
+                #[cfg(target_os = "linux")]
+                descriptor: std::os::fd::AsRawFd::as_raw_fd(&socket),
+                stream: secure(socket, target.host, tls.as_ref()).await?,
+                input: BytesMut::new(),
+                output: BytesMut::new(),
+                max_reply_bytes: MAX_GREETING_BYTES,
+                written: 0,
+                received: 0,
+            };
+            let name = ClientName::format(target.queue, target.channel, &settings.owner);
+            let reply = connection.log_in(settings, &name, first).await?;
+            connection.max_reply_bytes = MAX_REPLY_BYTES;
+            Ok((connection, reply))
+        })
+        .await
+    }
+
+    async fn log_in(&mut self, settings: &Settings, name: &str, first: &Cmd) -> io::Result<Reply> {
+        let logs_in = settings.user.is_some() || settings.password.is_some();
+        if logs_in {
+            let password = settings
+                .password
+                .as_ref()
+                .map(imqueue_redis::Password::read);
+            self.send(
+                cmd("AUTH")
+                    .arg(&settings.user)
+                    .arg(password.transpose()?.unwrap_or_default()),
+            );
+        }
+        self.send(&cmd("PING"));
+        self.send(cmd("CLIENT").arg("SETNAME").arg(name));
+        self.send(first);
+
+        // As in core, a password that Redis does not need is no error.
+        if logs_in
+            && let Reply::Error(error) = self.reply().await?
+            && !error.contains("without any password configured")
+        {
+            return Err(io::Error::other(error));
+        }
+        match self.reply().await? {
+            Reply::Text(text) if text == "PONG" => {}
+            Reply::Error(error)
+                if error.starts_with("NOPERM") || error.contains("unknown command") => {}
+            Reply::Error(error) => return Err(io::Error::other(error)),
+            _ => return Err(no_redis()),
+        }
+        // Redis refuses a name with a space, and an ACL may refuse any.
+        self.reply().await?;
+        self.reply().await
+    }
+
+    /// Buffers a command. It leaves while somebody waits for a reply.
+    pub(crate) fn send(&mut self, command: &Cmd) {
+        let packed = Bytes::from(command.get_packed_command());
+        if self.output.is_empty() {
+            self.output = packed.into();
+        } else {
+            self.output.extend_from_slice(&packed);
+        }
+    }
+
+    /// How many bytes were ever passed to [`send`](Self::send).
+    pub(crate) fn queued(&self) -> u64 {
+        self.written + self.output.len() as u64
+    }
+
+    /// About how many bytes the peer has acknowledged. Outside Linux: how many the system has taken.
+    pub(crate) fn delivered(&self) -> u64 {
+        #[cfg(target_os = "linux")]
+        {
+            let mut unacknowledged: libc::c_int = 0;
+            // SAFETY: `stream` keeps the descriptor open, and this request writes one `int`.
+            unsafe { libc::ioctl(self.descriptor, libc::TIOCOUTQ, &raw mut unacknowledged) };
+            self.written.saturating_sub(unacknowledged as u64)
+        }
+        #[cfg(not(target_os = "linux"))]
+        self.written
+    }
+
+    /// The next reply. If the future is dropped, nothing is lost.
+    pub(crate) async fn reply(&mut self) -> io::Result<Reply> {
+        poll_fn(|context| self.poll_reply(context)).await
+    }
+
+    pub(crate) fn poll_reply(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Reply>> {
+        // After a failed write, the replies that have arrived still count. One may name the cause.
+        let write_error = match self.poll_flush(context) {
+            Poll::Ready(Err(error)) => Some(error),
+            _ => None,
+        };
+        loop {
+            if let Some(reply) = Reply::take(&mut self.input).map_err(|Malformed| no_redis())? {
+                if self.input.is_empty() {
+                    // An idle connection keeps no buffer.
+                    self.input = BytesMut::new();
+                }
+                return Poll::Ready(Ok(reply));
+            }
+            if self.input.len() > self.max_reply_bytes {
+                return Poll::Ready(Err(no_redis()));
+            }
+            let mut chunk = [MaybeUninit::uninit(); 128 * 1024];
+            let mut chunk = ReadBuf::uninit(&mut chunk);
+            match (
+                Pin::new(&mut self.stream).poll_read(context, &mut chunk)?,
+                chunk.filled(),
+            ) {
+                (Poll::Pending, _) => {
+                    return write_error.map_or(Poll::Pending, |it| Poll::Ready(Err(it)));
+                }
+                (_, []) => return Poll::Ready(Err(io::Error::other("the connection was closed"))),
+                (_, bytes) => {
+                    self.received += bytes.len() as u64;
+                    self.input.extend_from_slice(bytes);
+                }
+            }
+        }
+    }
+
+    fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.output.is_empty() {
+            let count = ready!(Pin::new(&mut self.stream).poll_write(context, &self.output))?;
+            if count == 0 {
+                return Poll::Ready(Err(ErrorKind::WriteZero.into()));
+            }
+            self.written += count as u64;
+            self.output.advance(count);
+        }
+        self.output = BytesMut::new();
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+}
+
+/// Names an error as users of Node.js know it.
+pub(crate) fn describe(error: &io::Error) -> String {
+    match error.kind() {
+        ErrorKind::ConnectionRefused => "ECONNREFUSED".into(),
+        ErrorKind::ConnectionReset => "ECONNRESET".into(),
+        _ => error.to_string(),
+    }
+}
+
+fn no_redis() -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, "this is no Redis, or it uses TLS")
+}
+
+async fn within<T>(
+    time: Duration,
+    problem: &str,
+    step: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    let late = |_| io::Error::new(ErrorKind::TimedOut, format!("{problem} in {time:?}"));
+    timeout(time, step).await.map_err(late)?
+}

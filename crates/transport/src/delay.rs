@@ -1,0 +1,111 @@
+//! Moves due messages from the sorted set of a queue into its list. Any number of processes may do that at
+//! once: the sender does it on time, and a reader does it in case the sender has ended.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use imqueue_redis::keys::delayed_key;
+use imqueue_udp_net::unix_millis;
+use redis::Cmd;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use crate::resp::Reply;
+use crate::worker::Worker;
+use crate::writer::{Broker, command};
+
+/// The first command writes nothing, but a full Redis then allows the others. Redis does not roll a script
+/// back, so messages are copied before they are deleted. The reply is that of [`ask_next_due`].
+const MOVE_DUE: &str = "local waiting, queue = KEYS[1], KEYS[2]
+redis.call('ZREMRANGEBYRANK', waiting, 1, 0)
+local due = redis.call('ZRANGEBYSCORE', waiting, '-inf', ARGV[1], 'LIMIT', 0, 500)
+if due[1] then
+  redis.call('LPUSH', queue, unpack(due))
+  redis.call('ZREMRANGEBYRANK', waiting, 0, #due - 1)
+end
+return redis.call('ZRANGE', waiting, 0, 0, 'WITHSCORES')";
+
+/// The sender's clock may be stepped while it waits.
+const MAX_SLEEP: Duration = Duration::from_secs(10);
+
+pub(crate) fn ask_next_due(queue: &str) -> Cmd {
+    command("ZRANGE", (delayed_key(queue), 0, 0, "WITHSCORES"))
+}
+
+pub(crate) fn move_due(queue: &str) -> Cmd {
+    command(
+        "EVAL",
+        (MOVE_DUE, 2, delayed_key(queue), queue, unix_millis()),
+    )
+}
+
+/// An ACL may allow scripts only by their hash, as core runs them. This command returns that hash.
+pub(crate) fn load_script() -> Cmd {
+    command("SCRIPT", ("LOAD", MOVE_DUE))
+}
+
+pub(crate) fn move_due_by_hash(queue: &str, hash: &str) -> Cmd {
+    command(
+        "EVALSHA",
+        (hash, 2, delayed_key(queue), queue, unix_millis()),
+    )
+}
+
+/// The lowest score, in ms since 1970. `u64::MAX` if there is no delayed message, and `None` for an error.
+pub(crate) fn next_due(reply: &Reply) -> Option<u64> {
+    match reply {
+        Reply::Array(items) if items.is_empty() => Some(u64::MAX),
+        _ => Some(reply.items().get(1)?.text()?.parse::<f64>().ok()?.ceil() as u64),
+    }
+}
+
+/// When the delayed messages that we have sent to one queue on one broker are due.
+#[derive(Default)]
+pub(crate) struct Timer {
+    first: Cell<u64>,
+    last: Cell<u64>,
+    changed: Notify,
+}
+
+/// A broker has confirmed a message with this score.
+pub(crate) fn schedule(worker: &Rc<Worker>, broker: &Rc<Broker>, queue: &Rc<str>, score: u64) {
+    let mut timers = broker.timers.borrow_mut();
+    let timer = timers.entry(Rc::clone(queue)).or_insert_with(|| {
+        let timer = Rc::new(Timer {
+            first: Cell::new(score),
+            ..Timer::default()
+        });
+        let (queue, running) = (Rc::clone(queue), Rc::clone(&timer));
+        worker.spawn_for(broker, async move |worker, broker| {
+            running.run(worker, broker, &queue).await;
+            broker.timers.borrow_mut().remove(&queue);
+        });
+        timer
+    });
+    timer.last.set(timer.last.get().max(score));
+    if score < timer.first.get() {
+        timer.first.set(score);
+        timer.changed.notify_one();
+    }
+}
+
+impl Timer {
+    /// If Redis refuses, it gives up. The readers go on trying, and report the cause.
+    async fn run(&self, worker: &Worker, broker: &Broker, queue: &str) {
+        while self.first.get() <= self.last.get() && broker.connected(worker).await {
+            let time_left = Duration::from_millis(self.first.get().saturating_sub(unix_millis()));
+            if !time_left.is_zero() {
+                timeout(time_left.min(MAX_SLEEP), self.changed.notified())
+                    .await
+                    .ok();
+                continue;
+            }
+            // Messages that are confirmed meanwhile lower it again.
+            let first = self.first.replace(u64::MAX);
+            let reply = broker.call_one(worker, &move_due(queue)).await;
+            let next = reply.map_or(first, |reply| next_due(&reply).unwrap_or(u64::MAX));
+            self.first.set(self.first.get().min(next));
+        }
+    }
+}

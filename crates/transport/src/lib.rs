@@ -1,0 +1,52 @@
+//! Carries the messages of @imqueue services over a fleet of Redis brokers, on a thread of its own.
+//!
+//! A [`Transport`] takes [`Command`]s, and answers with [`Event`]s. It does not know where its brokers come
+//! from: a source tells it by [`Command::Source`]. docs/protocol.md has the format in Redis.
+//!
+//! | file | what it does |
+//! | --- | --- |
+//! | `api.rs`, `handle.rs` | commands and events, and how they cross between the threads |
+//! | `worker.rs` | executes the commands, and what the router decides |
+//! | `routing/` | decides which broker gets a message, without I/O |
+//! | `writer.rs` | the one connection to a broker that all queues write to |
+//! | `reader.rs`, `pubsub.rs` | the connections of one queue: messages, and events |
+//! | `delay.rs`, `lease.rs`, `sweep.rs` | delayed messages, `safeDelivery`, and `cleanup` |
+//! | `connection.rs`, `resp.rs` | sockets, login, and the replies of Redis |
+
+mod api;
+mod connection;
+mod consumer;
+mod delay;
+mod handle;
+mod lease;
+mod pubsub;
+mod reader;
+mod resp;
+mod routing;
+mod sweep;
+mod worker;
+mod writer;
+
+use std::io::{self, Read};
+
+pub use api::{
+    BrokerStats, Command, ConsumerKind, Event, Outgoing, Publication, QueueOptions, Request,
+    Settings, Stats,
+};
+pub use handle::Transport;
+pub use routing::{Cause, CircuitState, Config, Counters, Failure, OutboxStats, Presence};
+
+/// Decompresses a zstd frame (RFC 8878). Node.js can do that only from version 22.15.
+///
+/// # Errors
+///
+/// The frame is malformed, or its content is longer than the 512 MB that Redis allows for a message.
+pub fn decompress_zstd(frame: &[u8]) -> io::Result<Vec<u8>> {
+    let decoder = ruzstd::decoding::StreamingDecoder::new(frame).map_err(io::Error::other)?;
+    let mut content = Vec::new();
+    let limit = resp::MAX_BULK_BYTES as u64;
+    match decoder.take(limit).read_to_end(&mut content)? as u64 {
+        length if length < limit => Ok(content),
+        _ => Err(io::Error::other("the content is too long")),
+    }
+}

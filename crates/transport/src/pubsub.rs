@@ -1,0 +1,174 @@
+//! Events: a publisher uses one broker, and a subscriber listens to all.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use redis::{Cmd, cmd};
+use tokio::select;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::connection::Connection;
+use crate::consumer::{Consumer, Link};
+use crate::resp::Reply;
+use crate::worker::Worker;
+use crate::writer::{Broker, CallError, command};
+use crate::{Event, Failure, Publication};
+
+/// An idle subscription gets a PING after this time.
+const PING_INTERVAL: Duration = Duration::from_secs(5);
+
+/// At the end of a subscription, the events that are on their way have this time.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// While the user has not taken so many bytes of events, the rest waits in Redis.
+const MAX_UNTAKEN_BYTES: usize = 32_000_000;
+
+type Published = Result<u64, (Failure, String)>;
+
+pub(crate) async fn publish(worker: &Worker, event: &Publication) -> Published {
+    let (config, publish) = (
+        &worker.settings.routing,
+        command("PUBLISH", (&event.channel, &event.payload)),
+    );
+    let (mut refused_by, mut refusal) = (Vec::new(), None);
+    // A new process may not have heard of a broker yet.
+    let deadline = Instant::now() + config.ping_timeout;
+    loop {
+        let picked =
+            worker.route(|router, now| router.pick_for_event(&refused_by, event.settle_time, now));
+        let Some(broker) = picked.and_then(|id| worker.broker(id)) else {
+            match refusal {
+                Some(refusal) => return Err(refusal),
+                None if Instant::now() > deadline => {
+                    return Err((Failure::OutcomeUnknown, worker.last_failure()));
+                }
+                None => sleep(config.tick_interval).await,
+            }
+            continue;
+        };
+        if event.fans_out {
+            return publish_to_all(worker, &publish).await;
+        }
+        match publish_to(worker, Rc::clone(&broker), &publish).await {
+            Err(failure @ (Failure::NoBroker, _)) => refusal = Some(failure),
+            result => return result,
+        }
+        refused_by.push(broker.id);
+    }
+}
+
+/// One confirmation is enough, since a subscriber listens to all brokers.
+async fn publish_to_all(worker: &Worker, publish: &Cmd) -> Published {
+    let brokers = worker.brokers().into_iter();
+    let mut results =
+        FuturesUnordered::from_iter(brokers.map(|it| publish_to(worker, it, publish)));
+    let mut failure = (Failure::NoBroker, worker.last_failure());
+    while let Some(result) = results.next().await {
+        match result {
+            Err(next) if failure.0 == Failure::NoBroker => failure = next,
+            Err(_) => {}
+            confirmed => return confirmed,
+        }
+    }
+    Err(failure)
+}
+
+async fn publish_to(worker: &Worker, broker: Rc<Broker>, publish: &Cmd) -> Published {
+    let limit = worker.settings.routing.write_timeout;
+    let failed = |failure, cause: &str| Err((failure, format!("{}: {cause}", broker.endpoint)));
+    match broker
+        .unless_silent(worker, limit, broker.call_one(worker, publish))
+        .await
+    {
+        Some(Ok(Reply::Error(error))) => failed(Failure::NoBroker, &error),
+        Some(Ok(_)) => Ok(0),
+        Some(Err(CallError::NotSent)) => failed(Failure::NoBroker, "not connected"),
+        Some(Err(CallError::Unknown)) => {
+            failed(Failure::OutcomeUnknown, "the connection was closed")
+        }
+        None => failed(Failure::OutcomeUnknown, "no reply"),
+    }
+}
+
+/// Returns when the connection has closed or is given up, or when the consumer has ended.
+pub(crate) async fn listen(
+    worker: &Worker,
+    consumer: &Consumer,
+    link: &Link,
+    mut connection: Connection,
+    subscribed: &Reply,
+) {
+    if let Some(error) = subscribed.error() {
+        let message = format!(
+            "{}: {} cannot subscribe: {error}",
+            link.broker.endpoint, consumer.queue
+        );
+        return worker.emit(Event::ConsumerFailed {
+            consumer: consumer.id,
+            step: "OnSubscribe",
+            message,
+        });
+    }
+    let listening = async {
+        loop {
+            let received = connection.received;
+            if timeout(PING_INTERVAL, forward(worker, consumer, &mut connection))
+                .await
+                .is_ok()
+            {
+                return;
+            }
+            if connection.received == received
+                && !is_alive(worker, consumer, link, &mut connection).await
+            {
+                return;
+            }
+        }
+    };
+    if consumer.unless_ended(link, listening).await.is_none() && !link.life.is_cancelled() {
+        connection.send(&cmd("QUIT"));
+        timeout(CLOSE_TIMEOUT, forward(worker, consumer, &mut connection))
+            .await
+            .ok();
+    }
+}
+
+/// False if it has closed, or stays silent although its broker replies on another connection.
+async fn is_alive(
+    worker: &Worker,
+    consumer: &Consumer,
+    link: &Link,
+    connection: &mut Connection,
+) -> bool {
+    let (received, limit) = (connection.received, worker.settings.routing.ping_timeout);
+    connection.send(&cmd("PING"));
+    if timeout(limit, forward(worker, consumer, connection))
+        .await
+        .is_ok()
+    {
+        return false;
+    }
+    if connection.received > received || worker.mailbox.published_bytes() > MAX_UNTAKEN_BYTES {
+        return true;
+    }
+    select! {
+        () = forward(worker, consumer, connection) => false,
+        () = link.broker.replied_a_while_ago(worker) => connection.received > received,
+    }
+}
+
+/// Passes events to the user until the connection closes.
+async fn forward(worker: &Worker, consumer: &Consumer, connection: &mut Connection) {
+    while let Ok(reply) = connection.reply().await {
+        if let [kind, _, Reply::Text(payload)] = reply.items()
+            && kind.text() == Some("message")
+        {
+            worker.emit(Event::Published(consumer.id, payload.clone()));
+        }
+        while worker.mailbox.published_bytes() > MAX_UNTAKEN_BYTES {
+            sleep(worker.settings.routing.tick_interval).await;
+        }
+    }
+}

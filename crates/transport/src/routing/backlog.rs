@@ -1,0 +1,234 @@
+//! The messages of one sender that may still be in one list of one broker.
+//!
+//! A list is FIFO. So if it has the length L, only our last L messages can be in it. That says little if
+//! others share a long list. Then each poll locates our newest message, the marker. How far it has moved
+//! by the next poll is how far all older ones have moved. Another sender's message would make a simpler
+//! marker, but it could be huge.
+//!
+//! ```text
+//! poll 1:  head [ . B . . A . ] tail    A has position 2. B, the marker, has 5
+//! poll 2:  head [ C . . B . ] tail      B has 2, so 3 were popped, and A is gone. C is the marker
+//! ```
+//!
+//! Delayed messages wait in a sorted set, and enter the list in their own order. So they need a backlog
+//! of their own.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::outbox::Outbox;
+use super::{Config, Message, Time};
+
+/// A question about one queue.
+#[derive(Debug)]
+pub(crate) struct Poll {
+    pub(crate) key: Rc<str>,
+    /// Where in the list are these?
+    pub(crate) packets: Vec<Bytes>,
+    /// When is the next delayed message due?
+    pub(crate) asks_next_due: bool,
+}
+
+/// A part is missing if it was not asked, or if Redis refused it.
+#[derive(Debug, Default)]
+pub(crate) struct PollResult {
+    /// For each packet, at one instant: after how many pops it is taken. 0 if it is not in the list.
+    pub(crate) positions: Vec<i64>,
+    /// The lowest score. `u64::MAX` if there is no delayed message.
+    pub(crate) next_due: Option<u64>,
+    /// Asked last.
+    pub(crate) length: Option<u64>,
+    /// Nobody can read from a replica, and its first sync deletes all that it has.
+    pub(crate) is_replica: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Entry {
+    message: Rc<Message>,
+    /// It is taken after so many more pops, at the latest.
+    position: i64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    /// In the order of the sorted set.
+    delayed: VecDeque<Rc<Message>>,
+    /// Oldest first.
+    entries: VecDeque<Entry>,
+    marker: Option<Entry>,
+    /// The newest message when the pending poll was sent.
+    next_marker: Option<Rc<Message>>,
+    polled_length: u64,
+    /// So many entries had left the list at this time.
+    popped: (usize, Option<Time>),
+    /// `None` while a poll is pending.
+    pub(super) poll_at: Option<Time>,
+}
+
+impl Backlog {
+    pub(super) fn new(poll_at: Time) -> Self {
+        Self {
+            poll_at: Some(poll_at),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.entries.is_empty() && self.delayed.is_empty() && self.poll_at.is_some()
+    }
+
+    pub(super) fn into_messages(self) -> impl Iterator<Item = Rc<Message>> {
+        self.entries
+            .into_iter()
+            .map(|it| it.message)
+            .chain(self.delayed)
+    }
+
+    /// Whether we would know the order of the list. Not if a delayed message sorts before one that is due
+    /// already: that one may have left the sorted set first.
+    pub(super) fn can_order(&self, message: &Message, now: Time) -> bool {
+        let next = self.delayed.get(self.rank(message));
+        next.and_then(|it| it.delay.as_ref())
+            .is_none_or(|it| it.due_at > now)
+    }
+
+    pub(super) fn add_delayed(&mut self, message: Rc<Message>) {
+        self.delayed.insert(self.rank(&message), message);
+    }
+
+    /// LPUSH has put these into a list that then had this length.
+    pub(super) fn add(&mut self, messages: &[Rc<Message>], length: u64) {
+        // Others share the list, so the next poll needs a marker.
+        if length as usize > self.entries.len() + messages.len() {
+            self.polled_length = length;
+        }
+        let positions = length as i64 + 1 - messages.len() as i64..;
+        let kept = messages
+            .iter()
+            .cloned()
+            .zip(positions)
+            .filter(|(it, _)| it.is_kept());
+        self.entries
+            .extend(kept.map(|(message, position)| Entry { message, position }));
+    }
+
+    /// Lets go of the messages that the outbox has forgotten.
+    pub(super) fn prune(&mut self) {
+        let popped = self.entries.iter().take(self.popped.0);
+        self.popped.0 = popped.filter(|it| it.message.is_kept()).count();
+        self.delayed.retain(|it| it.is_kept());
+        self.entries.retain(|it| it.message.is_kept());
+    }
+
+    /// Asks for the marker, and for the newest entry if that is another one.
+    pub(super) fn poll(&mut self, key: Rc<str>) -> Poll {
+        let newest = self.entries.back().filter(|_| self.polled_length > 0);
+        let mut asked = Vec::from_iter(newest.and(self.marker.as_ref()).into_iter().chain(newest));
+        asked.dedup_by(|a, b| Rc::ptr_eq(&a.message, &b.message));
+        let packets = asked.iter().map(|it| it.message.packet.clone()).collect();
+
+        self.next_marker = newest.map(|it| Rc::clone(&it.message));
+        self.poll_at = None;
+        Poll {
+            key,
+            packets,
+            asks_next_due: !self.delayed.is_empty(),
+        }
+    }
+
+    /// Call [`release`](Self::release) afterwards, if the result has a length.
+    pub(super) fn on_poll_result(&mut self, result: &PollResult, now: Time, config: &Config) {
+        let newest = self.next_marker.take();
+        // The more a poll has cost, the later comes the next.
+        let scanned = match (result.length, result.positions.first()) {
+            (Some(length), Some(position @ 1..)) => length.saturating_sub(*position as u64),
+            _ => 0,
+        };
+        let bytes = newest.as_ref().map_or(0, |it| it.packet.len() as u64);
+        let cost = (scanned / config.poll_scan_rate).max(bytes / config.poll_byte_rate);
+        self.poll_at = Some(now + config.poll_interval.max(Duration::from_millis(cost)));
+
+        let Some(length) = result.length else { return };
+        if let (Some(message), Some(first), Some(&position)) =
+            (newest, result.positions.first(), result.positions.last())
+        {
+            self.follow_marker(*first);
+            self.set_marker(Entry { message, position });
+        }
+        // These have left the sorted set, so they are in the list, or were.
+        let due = self
+            .delayed
+            .partition_point(|it| Some(score(it)) < result.next_due);
+        let position = length as i64;
+        self.entries.extend(
+            self.delayed
+                .drain(..due)
+                .map(|message| Entry { message, position }),
+        );
+        self.polled_length = length;
+    }
+
+    /// A request from `sent_at` has returned this length. Redis may die after a pop, and before it sends the
+    /// message to the consumer. So a message counts as taken only after one more round trip.
+    pub(super) fn release(&mut self, length: u64, sent_at: Time, now: Time, outbox: &mut Outbox) {
+        if Some(sent_at) > self.popped.1 {
+            for entry in self.entries.drain(..self.popped.0) {
+                outbox.remove(&entry.message);
+            }
+            let by_length = self.entries.len().saturating_sub(length as usize);
+            let by_position = self
+                .entries
+                .iter()
+                .take_while(|it| it.position <= 0)
+                .count();
+            self.popped = (by_length.max(by_position), Some(now));
+        }
+    }
+
+    /// Its place in the sorted set.
+    fn rank(&self, message: &Message) -> usize {
+        let place = (score(message), &message.packet);
+        self.delayed
+            .partition_point(|it| (score(it), &it.packet) < place)
+    }
+
+    fn index(&self, message: &Rc<Message>) -> Option<usize> {
+        self.entries
+            .iter()
+            .rposition(|it| Rc::ptr_eq(&it.message, message))
+    }
+
+    /// The entries up to the marker have moved as far as it has.
+    fn follow_marker(&mut self, position: i64) {
+        let Some(marker) = &self.marker else { return };
+        let pops = marker.position - position;
+        // A drain or a consumer can put messages back in front of ours. That moves all of them.
+        let count = match pops {
+            ..0 => usize::MAX,
+            _ => self.index(&marker.message).map_or(0, |index| index + 1),
+        };
+        self.entries
+            .iter_mut()
+            .take(count)
+            .for_each(|it| it.position -= pops);
+    }
+
+    fn set_marker(&mut self, marker: Entry) {
+        if let Some(index) = self.index(&marker.message) {
+            self.entries[index].position = marker.position;
+            // Each entry is ahead of the next one.
+            for index in (0..index).rev() {
+                let limit = self.entries[index + 1].position - 1;
+                self.entries[index].position = self.entries[index].position.min(limit);
+            }
+        }
+        self.marker = Some(marker).filter(|it| it.position > 0);
+    }
+}
+
+fn score(message: &Message) -> u64 {
+    message.delay.as_ref().map_or(0, |it| it.score)
+}

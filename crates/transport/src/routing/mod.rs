@@ -1,0 +1,87 @@
+//! Decides which broker gets a message. It does no I/O, and gets the time as an argument.
+//!
+//! | what happens to a write | what the router does |
+//! | --- | --- |
+//! | The broker confirms it | notes the round trip, and the length of the queue |
+//! | The broker replies with an error | writes to another broker. Opens the circuit, unless the request is at fault |
+//! | The reply is later than those of other brokers | skips the broker, and later opens its circuit |
+//! | The broker is silent, or the connection closes | reports an unknown outcome. Only a message in the outbox is written again |
+//!
+//! `router.rs` is this table. `balancer.rs` picks brokers, and `state.rs` says whether one is usable.
+//! `redelivery.rs`, `backlog.rs` and `outbox.rs` matter only with an outbox.
+
+mod backlog;
+mod balancer;
+mod broker;
+mod circuit;
+mod config;
+mod message;
+mod outbox;
+mod redelivery;
+mod router;
+mod state;
+#[cfg(test)]
+mod tests;
+
+use std::rc::Rc;
+
+pub(crate) use backlog::{Poll, PollResult};
+pub use broker::Counters;
+pub use circuit::{Cause, CircuitState};
+pub use config::Config;
+pub(crate) use message::{Delay, Message};
+pub use outbox::OutboxStats;
+pub(crate) use router::Router;
+pub use state::Presence;
+pub(crate) use state::{Input, State};
+
+/// The time since the router was made.
+pub(crate) type Time = std::time::Duration;
+
+/// It is never used again for another broker.
+pub(crate) type BrokerId = u64;
+
+/// Why a message was not confirmed.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Failure {
+    /// It was not written, so it is safe to send it again.
+    NoBroker,
+    /// It may still arrive.
+    OutcomeUnknown,
+}
+
+/// What the owner of a router has to do, in this order. Each `Write`, `Poll` and `Ping` is one request.
+#[derive(Debug)]
+pub(crate) enum Action {
+    Write(BrokerId, Vec<Rc<Message>>),
+    Poll(BrokerId, Poll),
+    Ping(BrokerId),
+    /// So many bytes no longer wait for their first write.
+    Dequeued(usize),
+    Confirmed(BrokerId, Vec<Rc<Message>>),
+    Failed {
+        messages: Vec<Rc<Message>>,
+        failure: Failure,
+        /// `None` if no broker could be tried.
+        cause: Option<String>,
+        broker: Option<BrokerId>,
+    },
+    StateChanged(BrokerId, State),
+    CircuitOpened(BrokerId, Cause),
+    CircuitClosed(BrokerId, Cause),
+    /// This broker has been silent for `write_timeout`, and no other one works.
+    AllHung(BrokerId),
+    /// The outbox was full, and has forgotten so many messages.
+    Forgotten(u64),
+}
+
+/// How a broker has answered its oldest request.
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    /// With the reply to LPUSH, or any number for a delayed message.
+    Written(u64),
+    /// A write got this error reply, so it surely did not happen.
+    Refused(String),
+    Polled(PollResult),
+    Other,
+}

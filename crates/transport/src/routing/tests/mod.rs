@@ -1,0 +1,241 @@
+//! The rules of routing, in virtual time. `PROPTEST_CASES` sets the number of random cases.
+
+mod properties;
+mod redelivery;
+mod simulation;
+
+use std::time::Duration;
+
+use self::simulation::World;
+use super::*;
+
+const OUTBOX: Option<usize> = Some(usize::MAX / 2);
+
+fn is_written_once(world: &World) -> bool {
+    world
+        .fates
+        .iter()
+        .all(|it| it.written == 1 && it.errors.is_empty())
+}
+
+#[test]
+fn a_healthy_fleet_is_used_evenly() {
+    for (count, latency) in [(1, 0), (3, 0), (100, 0), (3, 50), (3, 400)] {
+        let mut world = World::new(count, None);
+        world.brokers.iter_mut().for_each(|it| it.latency = latency);
+        world.load(1500);
+
+        assert_eq!(world.load(3000), vec![600 / count as u64; count]);
+        assert_eq!(world.circuit_changes, []);
+    }
+}
+
+#[test]
+fn a_stall_of_this_process_counts_against_no_broker() {
+    for (stall, outbox) in [(2000, OUTBOX), (6000, None)] {
+        let mut world = World::new(3, outbox);
+        world.load(300);
+        (0..3).for_each(|_| world.send());
+        world.now += stall;
+        // The timer runs before the replies are read.
+        world.route(Router::tick);
+        world.run(5);
+
+        assert_eq!(world.load(300), [20, 20, 20]);
+        assert_eq!(world.circuit_changes, []);
+        assert!(is_written_once(&world));
+    }
+}
+
+#[test]
+fn a_turn_is_spread_in_batches_of_32() {
+    let mut world = World::new(3, None);
+    world.send_many(70, None);
+    assert_eq!(world.run(5), [32, 32, 6]);
+}
+
+#[test]
+fn a_full_broker_is_tried_after_2_4_8_and_8_seconds() {
+    let mut world = World::new(3, None);
+    world.brokers[0].refusal = Some("OOM");
+    let refused = [1900, 4000, 8000, 8000, 1000].map(|time| {
+        world.load(time);
+        world.counters(0).refused
+    });
+    world.brokers[0].refusal = None;
+    world.load(8000);
+
+    assert_eq!(refused, [1, 2, 3, 4, 5]);
+    assert!(is_written_once(&world));
+    assert_eq!(world.circuit_changes, [(0, true), (0, false)]);
+}
+
+#[test]
+fn a_fault_of_the_request_opens_no_circuit() {
+    for error in [
+        "WRONGTYPE",
+        "NOPERM No permissions to access a key",
+        "ERR Protocol error: too big",
+    ] {
+        let mut world = World::new(3, None);
+        world.brokers[0].refusal = Some(error);
+        world.load(100);
+        world.run(20);
+
+        assert!(is_written_once(&world));
+        assert_eq!(world.circuit_changes, []);
+    }
+}
+
+#[test]
+fn a_frozen_broker_is_skipped_after_10_ms_and_its_messages_fail_after_5_s() {
+    let mut world = World::new(3, None);
+    let stuck = |world: &World| {
+        Vec::from_iter(
+            world
+                .fates
+                .iter()
+                .filter(|it| it.written == 0)
+                .map(|it| it.errors.clone()),
+        )
+    };
+    world.brokers[0].is_frozen = true;
+    world.load(4900);
+    assert_eq!(stuck(&world), [[], []]);
+    assert_eq!(world.circuit_changes, [(0, true)]);
+
+    world.load(300);
+    assert_eq!(
+        stuck(&world),
+        vec![[(Failure::OutcomeUnknown, "no reply in 5000 ms".to_owned())]; 2]
+    );
+}
+
+#[test]
+fn a_write_that_makes_progress_may_take_any_time() {
+    for outbox in [None, OUTBOX] {
+        let mut world = World::new(3, outbox);
+        (world.brokers[0].latency, world.brokers[0].shows_progress) = (60_000, true);
+        world.send();
+        world.run_with(60_100, |world| {
+            world.route(|router, now| router.close_sender(0, now));
+        });
+        assert!(is_written_once(&world));
+    }
+}
+
+#[test]
+fn short_queues_are_preferred() {
+    let mut world = World::new(3, None);
+    world.brokers[0].pops = 0;
+    // Nine make it long, and one more measures it every 250 ms.
+    assert!(world.load(2000)[0] <= 9 + 8);
+}
+
+#[test]
+fn if_all_refuse_the_sender_gets_the_cause_and_the_first_that_recovers_is_used() {
+    let mut world = World::new(3, None);
+    world.run(1500);
+    world
+        .brokers
+        .iter_mut()
+        .for_each(|it| it.refusal = Some("OOM"));
+    world.send();
+    world.run(20);
+    assert_eq!(
+        world.fates[0].errors,
+        [(Failure::NoBroker, "OOM".to_owned())]
+    );
+
+    world.brokers[2].refusal = None;
+    world.load(100);
+    world.run(20);
+    assert_eq!(world.counters(2).written, 20);
+}
+
+#[test]
+fn a_refused_message_waits_for_a_broker_that_is_about_to_connect() {
+    let mut world = World::new(2, None);
+    world.run(1500);
+    world.brokers[0].refusal = Some("OOM");
+    world.disconnect(1, 0, 0);
+    world.send();
+    world.run(1000);
+    world.tell(1, Input::Connected);
+    world.run(20);
+    assert!(is_written_once(&world));
+}
+
+#[test]
+fn the_fleet_stays_even_after_all_have_refused_one_message() {
+    let mut world = World::new(3, None);
+    world.run(1500);
+    world
+        .brokers
+        .iter_mut()
+        .for_each(|it| it.refusal = Some("OOM"));
+    world.send();
+    world.run(20);
+    world.brokers.iter_mut().for_each(|it| it.refusal = None);
+    assert_eq!(world.load(300), [20, 20, 20]);
+}
+
+#[test]
+fn a_silent_or_leaving_broker_is_used_only_if_no_other_works() {
+    for presence in [Presence::Silent, Presence::Down] {
+        let mut world = World::new(3, None);
+        world.tell(1, Input::Source(presence));
+        world.disconnect(2, 0, 0);
+        assert_eq!(world.load(4000), [800, 0, 0]);
+
+        world.brokers[0].is_frozen = true;
+        world.load(500);
+        assert_eq!(world.load(100), [0, 20, 0]);
+    }
+}
+
+#[test]
+fn a_broker_without_heartbeats_and_replies_is_dropped() {
+    let mut world = World::new(2, None);
+    world.brokers.iter_mut().for_each(|it| it.is_frozen = true);
+    world.tell(0, Input::Source(Presence::Silent));
+    world.run(3200);
+    assert_eq!(
+        [0, 1].map(|id| world.router.state(id)),
+        [State::Gone, State::Connected(Presence::Up)]
+    );
+}
+
+#[test]
+fn without_a_broker_a_message_waits_for_30_s_or_5_s_after_its_sender_has_ended() {
+    for (is_closing, time) in [(false, 30_000), (true, 5000)] {
+        let mut world = World::new(0, None);
+        world.send();
+        if is_closing {
+            assert!(!world.route(|router, now| router.close_sender(0, now)));
+        }
+        world.run(time);
+        assert_eq!(world.fates[0].errors, []);
+        world.run(150);
+        assert_eq!(world.fates[0].errors, [(Failure::NoBroker, String::new())]);
+    }
+}
+
+#[test]
+fn events_stay_with_a_settled_broker_until_it_hangs() {
+    let mut world = World::new(2, None);
+    let pick = |world: &mut World| {
+        world.route(|router, now| router.pick_for_event(&[], Duration::from_secs(7), now))
+    };
+    world.run(8000);
+    world.restart(0);
+    world.brokers[1].refusal = Some("OOM");
+    (0..2).for_each(|_| world.send());
+    world.run(10);
+    world.brokers[1].is_frozen = true;
+    world.route(|router, now| router.begin(1, 0, now));
+    world.run(100);
+    assert_eq!(pick(&mut world), Some(1));
+    world.run(400);
+    assert_eq!(pick(&mut world), Some(0));
+}

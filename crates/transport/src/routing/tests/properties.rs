@@ -1,0 +1,126 @@
+//! What holds after any faults, once all brokers have recovered.
+
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::simulation::World;
+use super::{Failure, Input, OUTBOX, Presence, State};
+
+/// It gets a broker, and a size from 0 to 20.
+type Fault = fn(&mut World, usize, usize);
+
+const FAULTS: [(&str, Fault); 14] = [
+    ("send", |world, _, size| {
+        (0..size).for_each(|_| world.send())
+    }),
+    ("send a batch", |world, _, size| {
+        world.send_many(3 * size, None)
+    }),
+    ("send delayed", |world, _, size| {
+        (0..size as i64).for_each(|it| world.send_many(1, Some(1 + it % 4 * 100)))
+    }),
+    ("others send", |world, at, size| {
+        world.others_send(at, 10 * size)
+    }),
+    ("fill", |world, at, _| {
+        world.brokers[at].refusal = world.brokers[at].refusal.xor(Some("OOM"))
+    }),
+    ("forbid scripts", |world, at, _| {
+        world.brokers[at].forbids_scripts ^= true
+    }),
+    ("freeze", |world, at, _| world.brokers[at].is_frozen ^= true),
+    // The first broker stays, so that a redelivery has somewhere to go.
+    ("announce", |world, at, size| {
+        let presence = [Presence::Up, Presence::Silent, Presence::Down][size % 3 * at.min(1)];
+        world.tell(at, Input::Source(presence));
+    }),
+    ("slow down", |world, at, size| {
+        world.brokers[at].latency = size.pow(2) as u64
+    }),
+    ("consume", World::consume),
+    ("consume steadily", |world, at, size| {
+        world.brokers[at].pops = size % 3
+    }),
+    ("reset", |world, at, size| world.reset(at, size, size % 3)),
+    ("disconnect", |world, at, size| {
+        world.disconnect(at, size, size % 3)
+    }),
+    ("restart", |world, at, _| world.restart(at)),
+];
+
+/// The number of brokers, and for each step: a fault, its broker, its size, and the time after it.
+type Plan = (usize, Vec<(&'static str, usize, usize, u64)>);
+
+fn plans() -> impl Strategy<Value = Plan> {
+    let pause = select(vec![0, 0, 5, 30, 250, 450, 1200, 5200]);
+    let step = (
+        select(FAULTS.map(|it| it.0).to_vec()),
+        0..3_usize,
+        0..=20_usize,
+        pause,
+    );
+    (1..=3_usize, prop::collection::vec(step, 0..30))
+}
+
+fn after(&(count, ref steps): &Plan, outbox: Option<usize>) -> World {
+    let mut world = World::new(count, outbox);
+    world.brokers.iter_mut().for_each(|it| it.pops = 0);
+    for &(name, broker, size, pause) in steps {
+        FAULTS.iter().find(|it| it.0 == name).unwrap().1(&mut world, broker % count, size);
+        world.run(pause);
+        assert!(world.router.outbox_stats().bytes <= outbox.unwrap_or(0));
+    }
+    for index in 0..count {
+        let broker = &mut world.brokers[index];
+        (
+            broker.is_frozen,
+            broker.refusal,
+            broker.latency,
+            broker.pops,
+        ) = (false, None, 0, usize::MAX);
+        world.tell(index, Input::Source(Presence::Up));
+        world.tell(index, Input::Connected);
+    }
+    world.run(3000);
+    assert_eq!(
+        (world.router.is_flushed(), world.router.outbox_stats().bytes),
+        (true, 0)
+    );
+    world
+}
+
+proptest! {
+    #[test]
+    fn each_message_is_written_once_or_its_sender_gets_one_error(plan in plans()) {
+        for fate in after(&plan, None).fates {
+            let is_right = matches!(
+                (fate.written, &fate.errors[..]),
+                (1, []) | (0, [(Failure::NoBroker, _)]) | (0 | 1, [(Failure::OutcomeUnknown, _)])
+            );
+            prop_assert!(is_right, "{fate:?}");
+        }
+    }
+
+    #[test]
+    fn each_broker_has_its_share_again_within_10_s(plan in plans()) {
+        let mut world = after(&plan, None);
+        world.load(7000);
+        let shares = world.load(300).into_iter().zip(0..);
+        let shares = Vec::from_iter(shares.filter(|(_, id)| world.router.state(*id) != State::Gone));
+        prop_assert!(shares.iter().all(|it| it.0 == 60 / shares.len() as u64), "{shares:?}");
+    }
+
+    #[test]
+    fn with_an_outbox_each_message_is_consumed_or_its_sender_gets_one_error(plan in plans()) {
+        for fate in after(&plan, OUTBOX).fates {
+            prop_assert!(fate.errors.len() == 1 || (fate.consumed > 0 && fate.errors.is_empty()), "{fate:?}");
+        }
+    }
+
+    #[test]
+    fn a_small_outbox_keeps_its_limit_and_drops_no_message_before_it_is_written(plan in plans()) {
+        for fate in after(&plan, Some(10_000)).fates {
+            prop_assert!(fate.errors.len() == 1 || (fate.written > 0 && fate.errors.is_empty()), "{fate:?}");
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! With an outbox.
+
+use super::simulation::World;
+use super::{Failure, Input};
+
+fn world(brokers: usize) -> World {
+    World::new(brokers, Some(1_000_000))
+}
+
+#[test]
+fn a_crash_under_a_shared_backlog_repeats_less_than_its_last_second() {
+    let mut world = world(1);
+    world.others_send(0, 5000);
+    world.brokers[0].pops = 8;
+    world.run_with(10_000, |world| {
+        world.others_send(0, 7);
+        world.send();
+    });
+    world.restart(0);
+    world.run(2000);
+    assert_eq!((world.consumed(0), world.consumed(2) < 200), (0, true));
+}
+
+#[test]
+fn a_crash_after_a_burst_repeats_less_than_its_last_second() {
+    for (delay, others) in [(None, 7), (Some(100), 0)] {
+        let mut world = world(1);
+        for _ in 0..1000 {
+            world.send_many(1, delay);
+            world.others_send(0, others);
+        }
+        world.brokers[0].pops = 1 + others;
+        world.run(4000);
+        world.restart(0);
+        world.run(6000);
+        assert_eq!((world.consumed(0), world.consumed(2) < 200), (0, true));
+    }
+}
+
+#[test]
+fn an_overdue_message_that_enters_the_list_late_hides_no_other() {
+    let mut world = world(1);
+    world.brokers[0].pops = 0;
+    world.send_many(1, Some(10));
+    world.run(50);
+    world.send_many(1, Some(-50));
+    world.run(2000);
+    world.restart(0);
+    world.brokers[0].pops = usize::MAX;
+    world.run(2000);
+    assert_eq!(world.consumed(1), 2);
+}
+
+#[test]
+fn a_quiet_sender_uses_a_broker_that_has_refused_its_last_message() {
+    let mut world = world(2);
+    (world.brokers[0].refusal, world.brokers[1].pops) = (Some("OOM"), 0);
+    world.load(100);
+    (world.brokers[0].refusal, world.brokers[1].is_frozen) = (None, true);
+    world.run(4000);
+    assert_eq!(world.consumed(1), 20);
+}
+
+#[test]
+fn after_an_outage_of_the_sender_a_broker_that_reconnects_last_keeps_its_messages() {
+    let mut world = world(2);
+    world.brokers.iter_mut().for_each(|it| it.pops = 0);
+    world.load(100);
+    (0..2).for_each(|index| world.disconnect(index, 0, 0));
+    world.run(5000);
+    for index in 0..2 {
+        world.tell(index, Input::Connected);
+        world.brokers[index].pops = usize::MAX;
+        world.run(1000);
+    }
+    assert_eq!(world.consumed(1), 20);
+}
+
+#[test]
+fn a_connection_that_closes_is_no_restart() {
+    let mut world = world(1);
+    world.brokers[0].pops = 0;
+    world.load(100);
+    world.run_with(1000, |world| world.reset(0, 0, 0));
+    world.brokers[0].pops = usize::MAX;
+    world.run(1000);
+    assert_eq!(
+        (world.consumed(1), world.router.outbox_stats().redelivered),
+        (20, 0)
+    );
+}
+
+#[test]
+fn a_full_outbox_forgets_the_oldest_and_counts_them() {
+    let mut world = world(1);
+    world.brokers[0].pops = 0;
+    world.load(10_000);
+    world.restart(0);
+    world.brokers[0].pops = usize::MAX;
+    world.run(2000);
+
+    let forgotten = world.router.outbox_stats().forgotten as usize;
+    assert!(forgotten > 0);
+    assert_eq!(world.consumed(0), forgotten);
+    assert_eq!(
+        world.fates.iter().position(|it| it.consumed > 0),
+        Some(forgotten)
+    );
+}
+
+#[test]
+fn the_only_broker_may_freeze_for_long_without_an_error_or_a_duplicate() {
+    let mut world = world(1);
+    world.brokers[0].is_frozen = true;
+    world.send();
+    world.run(20_000);
+    world.brokers[0].is_frozen = false;
+    world.run(1000);
+    assert_eq!(
+        (world.fates[0].consumed, world.fates[0].errors.len()),
+        (1, 0)
+    );
+}
+
+#[test]
+fn a_message_that_closes_each_connection_fails_in_the_end() {
+    let mut world = world(1);
+    world.brokers[0].latency = 10;
+    world.send();
+    world.run_with(2000, |world| world.reset(0, 0, 0));
+    assert_eq!(
+        world.fates[0].errors,
+        [(Failure::OutcomeUnknown, "closed".to_owned())]
+    );
+}

@@ -1,0 +1,301 @@
+//! A router and its brokers in virtual time. Times are in ms.
+
+use std::collections::VecDeque;
+use std::mem;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::super::*;
+
+const STEP: u64 = 5;
+
+/// What has happened to a message.
+#[derive(Debug, Default)]
+pub(super) struct Fate {
+    pub(super) written: u32,
+    pub(super) consumed: u32,
+    pub(super) errors: Vec<(Failure, String)>,
+}
+
+#[derive(Default)]
+pub(super) struct Redis {
+    /// With the time at which each was sent. `Err` is a write of so many messages by another sender.
+    commands: VecDeque<(u64, Result<Action, usize>)>,
+    delayed: Vec<Rc<Message>>,
+    /// Oldest first. `None` is a message of another sender.
+    pub(super) list: VecDeque<Option<Rc<Message>>>,
+    /// The error reply to each write.
+    pub(super) refusal: Option<&'static str>,
+    pub(super) is_frozen: bool,
+    pub(super) forbids_scripts: bool,
+    pub(super) latency: u64,
+    /// Whether bytes flow while a command waits for its latency.
+    pub(super) shows_progress: bool,
+    /// How many messages its consumers take in a step.
+    pub(super) pops: usize,
+}
+
+pub(super) struct World {
+    pub(super) router: Router,
+    pub(super) brokers: Vec<Redis>,
+    pub(super) fates: Vec<Fate>,
+    /// The broker, and whether its circuit has opened.
+    pub(super) circuit_changes: Vec<(BrokerId, bool)>,
+    pub(super) now: u64,
+}
+
+impl World {
+    pub(super) fn new(count: usize, outbox_bytes: Option<usize>) -> Self {
+        let mut world = Self {
+            router: Router::new(
+                Config {
+                    outbox_bytes,
+                    ..Config::default()
+                },
+                0,
+            ),
+            brokers: Vec::from_iter((0..count).map(|_| Redis {
+                pops: usize::MAX,
+                ..Redis::default()
+            })),
+            fates: Vec::new(),
+            circuit_changes: Vec::new(),
+            now: 0,
+        };
+        for index in 0..count {
+            world.route(Router::add_broker);
+            world.tell(index, Input::Connected);
+        }
+        world
+    }
+
+    pub(super) fn route<T>(&mut self, call: impl FnOnce(&mut Router, Time) -> T) -> T {
+        let result = call(&mut self.router, Duration::from_millis(self.now));
+        for action in mem::take(&mut self.router.actions) {
+            match action {
+                Action::Write(id, _) | Action::Poll(id, _) | Action::Ping(id) => {
+                    self.brokers[id as usize]
+                        .commands
+                        .push_back((self.now, Ok(action)));
+                }
+                Action::Failed {
+                    messages,
+                    failure,
+                    cause,
+                    ..
+                } => {
+                    for message in messages {
+                        self.fate(&message)
+                            .errors
+                            .push((failure, cause.clone().unwrap_or_default()));
+                    }
+                }
+                Action::StateChanged(id, State::Lost | State::Gone) => {
+                    self.brokers[id as usize].commands.clear()
+                }
+                Action::CircuitOpened(id, _) => self.circuit_changes.push((id, true)),
+                Action::CircuitClosed(id, _) => self.circuit_changes.push((id, false)),
+                _ => {}
+            }
+        }
+        result
+    }
+
+    pub(super) fn tell(&mut self, index: usize, input: Input) {
+        self.route(|router, now| router.transition(index as u64, input, now));
+    }
+
+    pub(super) fn send(&mut self) {
+        self.send_many(1, None);
+    }
+
+    /// In one turn of the event loop.
+    pub(super) fn send_many(&mut self, count: usize, delay: Option<i64>) {
+        let score = delay.map(|delay| self.now.saturating_add_signed(delay));
+        let messages = (self.fates.len()..).take(count).map(|number| Message {
+            key: "Work".into(),
+            packet: number.to_string().into(),
+            delay: score.map(|score| {
+                Box::new(Delay {
+                    score,
+                    due_at: Duration::from_millis(score),
+                    timer_key: String::new(),
+                })
+            }),
+            ..Message::default()
+        });
+        self.fates.extend((0..count).map(|_| Fate::default()));
+        self.route(|router, now| router.send(messages.map(Rc::new), now));
+    }
+
+    /// Their writes arrive right after our last one.
+    pub(super) fn others_send(&mut self, index: usize, count: usize) {
+        self.brokers[index]
+            .commands
+            .push_back((self.now, Err(count)));
+    }
+
+    pub(super) fn run(&mut self, time: u64) -> Vec<u64> {
+        self.run_with(time, |_| {})
+    }
+
+    /// With 200 messages a second.
+    pub(super) fn load(&mut self, time: u64) -> Vec<u64> {
+        self.run_with(time, Self::send)
+    }
+
+    /// Lets time pass. Returns how many messages each broker has confirmed meanwhile.
+    pub(super) fn run_with(&mut self, time: u64, mut each_step: impl FnMut(&mut Self)) -> Vec<u64> {
+        let written = |world: &Self| {
+            Vec::from_iter((0..world.brokers.len()).map(|it| world.counters(it).written))
+        };
+        let before = written(self);
+        for _ in 0..time / STEP {
+            each_step(self);
+            self.now += STEP;
+            for index in 0..self.brokers.len() {
+                if !self.brokers[index].is_frozen {
+                    self.work(index);
+                }
+            }
+            if self.now.is_multiple_of(50) {
+                self.route(Router::tick);
+            }
+        }
+        written(self)
+            .iter()
+            .zip(before)
+            .map(|(after, before)| after.saturating_sub(before))
+            .collect()
+    }
+
+    pub(super) fn counters(&self, index: usize) -> Counters {
+        let stats = self
+            .router
+            .stats(Time::ZERO)
+            .find(|it| it.0 == index as u64);
+        stats.map(|it| it.3).unwrap_or_default()
+    }
+
+    /// How many messages were consumed so often.
+    pub(super) fn consumed(&self, times: u32) -> usize {
+        self.fates.iter().filter(|it| it.consumed == times).count()
+    }
+
+    pub(super) fn consume(&mut self, index: usize, count: usize) {
+        let list = &mut self.brokers[index].list;
+        for message in Vec::from_iter(list.drain(..count.min(list.len())).flatten()) {
+            self.fate(&message).consumed += 1;
+        }
+    }
+
+    /// Closes the writer. Redis has run so many of the pending commands, and the last `unsent` have not left.
+    pub(super) fn disconnect(&mut self, index: usize, executed: usize, unsent: usize) {
+        let mut commands = mem::take(&mut self.brokers[index].commands);
+        commands.retain(|(_, it)| it.is_ok());
+        let unsent = unsent.min(commands.len().saturating_sub(executed));
+        for (_, command) in commands.into_iter().take(executed) {
+            self.execute(index, command);
+        }
+        self.route(|router, now| router.on_closed(index as u64, unsent, "closed", now));
+    }
+
+    pub(super) fn reset(&mut self, index: usize, executed: usize, unsent: usize) {
+        self.disconnect(index, executed, unsent);
+        self.tell(index, Input::Connected);
+    }
+
+    pub(super) fn restart(&mut self, index: usize) {
+        self.tell(index, Input::Source(Presence::Up));
+        self.disconnect(index, 0, 0);
+        self.brokers[index].list.clear();
+        self.brokers[index].delayed.clear();
+        for input in [Input::Dead, Input::Source(Presence::Up), Input::Connected] {
+            self.tell(index, input);
+        }
+    }
+
+    fn fate(&mut self, message: &Message) -> &mut Fate {
+        &mut self.fates[str::from_utf8(&message.packet)
+            .unwrap()
+            .parse::<usize>()
+            .unwrap()]
+    }
+
+    fn work(&mut self, index: usize) {
+        while let broker = &mut self.brokers[index]
+            && broker
+                .commands
+                .front()
+                .is_some_and(|(at, _)| at + broker.latency <= self.now)
+            && let Some((_, command)) = broker.commands.pop_front()
+        {
+            if let Some(outcome) = self.execute(index, command) {
+                self.route(|router, now| router.on_reply(index as u64, outcome, now));
+            }
+        }
+        if self.brokers[index].shows_progress {
+            self.route(|router, now| router.on_progress(index as u64, now));
+        }
+        let broker = &mut self.brokers[index];
+        broker
+            .delayed
+            .sort_by_key(|it| (score(it), it.packet.clone()));
+        let due = broker.delayed.partition_point(|it| score(it) <= self.now);
+        broker.list.extend(broker.delayed.drain(..due).map(Some));
+        let pops = broker.pops;
+        self.consume(index, pops);
+    }
+
+    fn execute(&mut self, index: usize, command: Result<Action, usize>) -> Option<Outcome> {
+        let broker = &mut self.brokers[index];
+        Some(match (command, broker.refusal) {
+            (Err(count), _) => {
+                broker.list.extend(vec![None; count]);
+                return None;
+            }
+            (Ok(Action::Write(..)), Some(error)) => Outcome::Refused(error.into()),
+            (Ok(Action::Write(_, messages)), None) => {
+                match messages[0].delay {
+                    Some(_) => broker.delayed.extend(messages.clone()),
+                    None => broker.list.extend(messages.iter().cloned().map(Some)),
+                }
+                let length = broker.list.len() as u64;
+                messages.iter().for_each(|it| self.fate(it).written += 1);
+                Outcome::Written(length)
+            }
+            (Ok(Action::Poll(_, poll)), _) => {
+                let position = |packet| {
+                    let index = broker
+                        .list
+                        .iter()
+                        .rposition(|it| it.as_ref().is_some_and(|it| it.packet == packet));
+                    index.map_or(0, |it| it as i64 + 1)
+                };
+                Outcome::Polled(PollResult {
+                    positions: poll
+                        .packets
+                        .iter()
+                        .filter(|_| !broker.forbids_scripts)
+                        .map(position)
+                        .collect(),
+                    next_due: poll.asks_next_due.then(|| {
+                        broker
+                            .delayed
+                            .iter()
+                            .map(|it| score(it))
+                            .min()
+                            .unwrap_or(u64::MAX)
+                    }),
+                    length: Some(broker.list.len() as u64),
+                    is_replica: false,
+                })
+            }
+            _ => Outcome::Other,
+        })
+    }
+}
+
+fn score(message: &Message) -> u64 {
+    message.delay.as_ref().map_or(0, |it| it.score)
+}

@@ -1,0 +1,215 @@
+//! Looks after what other processes have left on a broker: abandoned leases, and with `cleanup`, the keys of
+//! queues that nobody has any more. There is no election: each step may run in several processes at once.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use imqueue_redis::keys::{ClientName, Lease};
+use imqueue_udp_net::{Level, unix_millis};
+use redis::Cmd;
+use tokio::time::{Instant, sleep};
+
+use crate::resp::Reply;
+use crate::worker::Worker;
+use crate::writer::{Broker, command};
+use crate::{ConsumerKind, lease};
+
+/// While no queue is read, so often the options are looked at.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An owner that has only lost its connection, or has stalled with its broker, has this time to return.
+const LEASE_GRACE: Duration = Duration::from_secs(2);
+
+/// A new client may not have heard of this broker yet, and a busy one may not have connected.
+const CLEANUP_GRACE: Duration = Duration::from_secs(60);
+
+/// Between two pages of a SCAN, so that a large database costs its Redis little.
+const PAGE_DELAY: Duration = Duration::from_millis(20);
+
+/// Runs for as long as the broker lives.
+pub(crate) async fn run(worker: &Worker, broker: &Broker) {
+    let mut sweep = Sweep {
+        worker,
+        broker,
+        orphans: HashMap::new(),
+    };
+    while broker.connected(worker).await {
+        let (mut prefixes, mut patterns, mut interval) = (BTreeSet::new(), BTreeSet::new(), None);
+        for consumer in worker.consumers() {
+            let ConsumerKind::Reader(options) = &consumer.kind else {
+                continue;
+            };
+            let prefix = escape(&options.prefix);
+            patterns.extend(
+                options
+                    .cleanup_filter
+                    .as_ref()
+                    .map(|filter| format!("{prefix}:{filter}")),
+            );
+            prefixes.extend(options.lease_ttl.map(|_| prefix));
+            interval = Some(
+                options
+                    .sweep_interval
+                    .min(interval.unwrap_or(Duration::MAX)),
+            );
+        }
+        for prefix in prefixes {
+            sweep.return_leases(&prefix).await;
+        }
+        if sweep.clean_up(&patterns).await.is_none() {
+            // An owner may come and go while we cannot look.
+            sweep.orphans.clear();
+        }
+        sleep(interval.unwrap_or(IDLE_INTERVAL)).await;
+    }
+}
+
+/// Its steps return `None` if Redis has not answered.
+struct Sweep<'a> {
+    worker: &'a Worker,
+    broker: &'a Broker,
+    /// Since when each key has had no owner.
+    orphans: HashMap<String, Instant>,
+}
+
+impl Sweep<'_> {
+    /// A lease goes back to its queue if it has expired, or if its owner has no connection.
+    async fn return_leases(&self, prefix: &str) -> Option<()> {
+        let (seen_at, own) = (unix_millis(), Some(&*self.worker.settings.owner));
+        let keys = self.scan(&format!("{prefix}:*:worker:*")).await?;
+        let leases = keys
+            .iter()
+            .filter_map(|key| Some((key, Lease::parse(key)?)));
+        let leases =
+            Vec::from_iter(leases.filter(|(_, it)| it.expiry < seen_at || it.owner != own));
+        if leases.is_empty() {
+            return Some(());
+        }
+        sleep(LEASE_GRACE).await;
+        // CLIENT LIST is expensive, and most leases have ended by now.
+        let keys = Vec::from_iter(leases.iter().map(|(key, _)| key));
+        self.call(command("EXISTS", keys))
+            .await
+            .filter(|it| *it != Reply::Integer(0))?;
+        let clients = self.clients().await;
+        let is_gone = |owner| {
+            clients
+                .as_ref()
+                .is_some_and(|all| all.iter().all(|it| it.owner != owner))
+        };
+
+        let mut count = 0;
+        for (
+            key,
+            Lease {
+                queue,
+                owner,
+                expiry,
+                ..
+            },
+        ) in leases
+        {
+            if expiry < seen_at || owner.is_some_and(is_gone) {
+                count += usize::from(lease::put_back(self.worker, self.broker, key, queue).await);
+            }
+        }
+        if count > 0 {
+            let line = format!("{count} messages of abandoned leases are back in their queues");
+            self.worker
+                .log_about(self.broker, Level::Warn, "leasesReturned", line);
+        }
+        Some(())
+    }
+
+    async fn clean_up(&mut self, patterns: &BTreeSet<String>) -> Option<()> {
+        let mut keys = BTreeSet::new();
+        for pattern in patterns {
+            keys.extend(self.scan(pattern).await?);
+        }
+        keys.retain(|key| !key.ends_with(":watch:lock"));
+        if !keys.is_empty() {
+            let owned = BTreeSet::from_iter(self.clients().await?.into_iter().map(|it| it.queue));
+            // The keys of a queue begin with its own key.
+            keys.retain(|key| {
+                let mut ends = key.match_indices(':').map(|(at, _)| at).chain([key.len()]);
+                !ends.any(|end| owned.contains(&key[..end]))
+            });
+        }
+        let since = |key: &String| self.orphans.get(key).copied().unwrap_or_else(Instant::now);
+        self.orphans = keys
+            .into_iter()
+            .map(|key| (since(&key), key))
+            .map(|(at, key)| (key, at))
+            .collect();
+
+        let old = self
+            .orphans
+            .extract_if(|_, since| since.elapsed() >= CLEANUP_GRACE);
+        let old = Vec::from_iter(old.map(|(key, _)| key));
+        if let Some(example) = old.first()
+            && let Reply::Integer(count @ 1..) = self.call(command("DEL", &old)).await?
+        {
+            let line =
+                format!("cleanup has deleted {count} keys without an owner, such as {example}");
+            self.worker
+                .log_about(self.broker, Level::Info, "cleanedUp", line);
+        }
+        Some(())
+    }
+
+    async fn scan(&self, pattern: &str) -> Option<Vec<String>> {
+        let (mut keys, mut cursor) = (Vec::new(), "0".to_owned());
+        loop {
+            let reply = self
+                .call(command("SCAN", (&cursor, "MATCH", pattern, "COUNT", 1000)))
+                .await?;
+            let [next, page] = reply.items() else {
+                return None;
+            };
+            keys.extend(
+                page.items()
+                    .iter()
+                    .filter_map(Reply::text)
+                    .map(String::from),
+            );
+            next.text()?.clone_into(&mut cursor);
+            if cursor == "0" {
+                return Some(keys);
+            }
+            sleep(PAGE_DELAY).await;
+        }
+    }
+
+    /// `None` also if our own connection has no name there: then nobody may have one.
+    async fn clients(&self) -> Option<Vec<ClientName>> {
+        let list = self.call(command("CLIENT", "LIST")).await?;
+        let clients = ClientName::parse_list(&String::from_utf8_lossy(list.bytes()?));
+        clients
+            .iter()
+            .any(|it| it.owner == self.worker.settings.owner)
+            .then_some(clients)
+    }
+
+    async fn call(&self, command: Cmd) -> Option<Reply> {
+        let reply = self.broker.call_one(self.worker, &command).await.ok()?;
+        if let Some(error) = reply.error() {
+            let problem = format!("it refuses what \"cleanup\" or \"safeDelivery\" needs: {error}");
+            self.worker
+                .log_about(self.broker, Level::Warn, "sweepRefused", problem);
+            return None;
+        }
+        Some(reply)
+    }
+}
+
+/// Makes a text match only itself in a pattern of SCAN.
+fn escape(text: &str) -> String {
+    let escaped = text.chars().flat_map(|it| {
+        r"*?[]\"
+            .contains(it)
+            .then_some('\\')
+            .into_iter()
+            .chain([it])
+    });
+    escaped.collect()
+}

@@ -1,0 +1,287 @@
+// @ts-check
+'use strict';
+
+const { AsyncResource } = require('node:async_hooks');
+// Not the global one: fake timers in a service's tests would stop it.
+const { setImmediate } = require('node:timers');
+
+const { callUser, oneLine } = require('../logger.js');
+const { flushAtExit } = require('../process-end.js');
+const { Dispatcher } = require('./dispatcher.js');
+
+/** @import { Consumer, TransportSink } from './types.js' */
+/** @import { SendError } from '../../index.js' */
+/** @typedef {import('../../binding.js').Transport} Native */
+/** @typedef {{ resolve(value: any): void, reject(error: Error): void }} Resolvers */
+
+/**
+ * @typedef {object} Owner
+ * @property {import('../logger.js').ThrottledLogger} logger
+ * @property {(endpoint: string, isOpen: boolean, cause: import('../../index.js').CircuitCause) => void} onCircuit
+ * @property {(endpoint: string) => void} onLost - the source has to say `up` again
+ * @property {() => void} onUnused - it is about to close
+ */
+
+/** Handlers run in this context, so that they join the trace of no earlier caller. */
+const ROOT_CONTEXT = new AsyncResource('RustUDPClusterManager');
+
+// It still works, and Jest no longer lists it as an open handle.
+ROOT_CONTEXT.emitDestroy();
+
+/** Its queues have flushed by then, so this is only for the ends of leases. */
+const CLOSE_TIMEOUT_MS = 5000;
+
+const PROBLEMS = {
+    ERR_NO_BROKER: 'no broker took',
+    ERR_OUTCOME_UNKNOWN: 'a broker did not confirm',
+};
+
+/** One native transport: the connections of a manager's queues that have the same login. */
+class Transport {
+    #bridge;
+    /** By id. @type {Map<number, Consumer>} */
+    #consumers = new Map();
+    #dispatcher;
+    /** By ticket. @type {Map<number, (error: SendError) => void>} */
+    #errorHandlers = new Map();
+    #exitHook;
+    #hasAccepted = false;
+    #hasEvents = false;
+    #holds = 0;
+    #isScheduled = false;
+    #lastId = 0;
+    #openQueues = 0;
+    #owner;
+    /** The requests and the sends that wait, by id. @type {Map<number, Resolvers>} */
+    #waiting = new Map();
+    /** What the source has said, by endpoint. @type {Map<string, { host: string, port: number, presence: string }>} */
+    brokers = new Map();
+
+    /**
+     * @param {import('./bridge.js').NativeBridge} bridge - of its own, so that its events wake nobody else
+     * @param {import('../../binding.js').TransportOptions} options
+     * @param {Owner} owner
+     */
+    constructor(bridge, options, owner) {
+        this.#bridge = bridge;
+        this.#owner = owner;
+        this.native = bridge.add(this, (binding, native) => new binding.Transport(native, options));
+        this.#dispatcher = new Dispatcher(this.native);
+        this.#exitHook = flushAtExit(limit => {
+            this.#dispatcher.abort();
+            this.native.shutDownNow(limit);
+            this.native.takeEvents(this.#sink);
+        });
+    }
+
+    /**
+     * Keeps it open until the result is called. After the last hold, that resolves when it has closed.
+     *
+     * @param {{ isQueue?: boolean }} [options] - an open queue also keeps the process running, as its sockets do in core
+     */
+    hold({ isQueue = false } = {}) {
+        this.#holds += 1;
+        this.#openQueues += Number(isQueue);
+        this.#updateRef();
+        return async () => {
+            this.#holds -= 1;
+            this.#openQueues -= Number(isQueue);
+            this.#updateRef();
+            if (this.#holds === 0) {
+                this.#owner.onUnused();
+                await this.request(id => this.native.shutDown(id, CLOSE_TIMEOUT_MS));
+                this.#exitHook.remove();
+                this.native.close();
+                this.#bridge.remove(this);
+            }
+        };
+    }
+
+    /** @type {(broker: { endpoint: string, host: string, port: number }, presence: Parameters<Native['setBroker']>[2]) => void} */
+    setBroker({ endpoint, host, port }, presence) {
+        this.brokers.set(endpoint, { host, port, presence });
+        this.native.setBroker(host, port, presence);
+        this.#updateRef();
+    }
+
+    /**
+     * @param {number} sender - the id of a queue
+     * @param {{ delay: number, id: string, key: string, packet: string }} message
+     * @param {(error: SendError) => void} [onError]
+     * @returns {Promise<void> | undefined} if the message has to wait: it settles before its first write
+     */
+    send(sender, { delay, id, key, packet }, onError) {
+        const ticket = ++this.#lastId;
+        const delayedId = delay > 0 ? id : undefined;
+        const waits = this.native.send(
+            sender,
+            ticket,
+            Boolean(onError),
+            key,
+            packet,
+            delay,
+            delayedId,
+        );
+
+        if (onError) {
+            this.#errorHandlers.set(ticket, onError);
+        }
+        const accepted = waits ? this.#wait(ticket) : undefined;
+
+        this.#schedule();
+        this.#exitHook.flushIfExiting();
+        return accepted;
+    }
+
+    /** @type {Native['release']} */
+    release(batch, index, isDone) {
+        this.native.release(batch, index, isDone);
+        this.#schedule();
+    }
+
+    /**
+     * @param {(id: number) => void} call - starts a request of the native transport
+     * @returns {Promise<number>}
+     */
+    request(call) {
+        const id = ++this.#lastId;
+
+        call(id);
+        return this.#wait(id);
+    }
+
+    /** @type {(consumer: Consumer, call: (id: number) => void) => Promise<unknown>} */
+    openConsumer(consumer, call) {
+        this.#consumers.set(consumer.id, consumer);
+        return this.request(call);
+    }
+
+    async closeConsumer(/** @type {Consumer} */ consumer) {
+        await this.request(id => this.native.closeConsumer(id, consumer.id));
+        this.#consumers.delete(consumer.id);
+    }
+
+    /** The bridge calls this. */
+    fetchEvents() {
+        this.#hasEvents = true;
+        this.#schedule();
+        return false;
+    }
+
+    #schedule() {
+        if (!this.#isScheduled) {
+            this.#isScheduled = true;
+            ROOT_CONTEXT.runInAsyncScope(setImmediate, undefined, this.#turn);
+        }
+    }
+
+    #turn = () => {
+        this.#isScheduled = false;
+        if (this.#hasEvents) {
+            this.#hasEvents = false;
+            this.native.takeEvents(this.#sink);
+        }
+        // rpc notes a call only after its `send()` has resolved. So the reply waits for the next turn.
+        if (!this.#hasAccepted) {
+            this.#dispatcher.step();
+        }
+        this.#hasAccepted = false;
+        if (this.#dispatcher.isIdle) {
+            this.native.endTurn();
+        } else {
+            this.#schedule();
+        }
+    };
+
+    #wait(/** @type {number} */ id) {
+        return new Promise((resolve, reject) => {
+            this.#waiting.set(id, { reject, resolve });
+            this.#updateRef();
+        });
+    }
+
+    #endWait(/** @type {number} */ id) {
+        const resolvers = this.#waiting.get(id);
+
+        this.#waiting.delete(id);
+        this.#updateRef();
+        return resolvers;
+    }
+
+    #updateRef() {
+        if (this.#waiting.size > 0 || (this.#openQueues > 0 && this.brokers.size > 0)) {
+            this.#bridge.ref(this);
+        } else {
+            this.#bridge.unref(this);
+        }
+    }
+
+    /** @type {TransportSink} */
+    #sink = {
+        onMessages: (consumer, batch, endpoint, packets) =>
+            this.#dispatcher.add(this.#consumers.get(consumer), batch, endpoint, packets),
+        onPublished: (consumer, payload) =>
+            this.#consumers.get(consumer)?.receive(payload, '', 0, 0),
+        onAccepted: ticket => {
+            this.#hasAccepted = true;
+            this.#endWait(ticket)?.resolve(undefined);
+        },
+        onConfirmed: tickets => tickets.forEach(ticket => this.#errorHandlers.delete(ticket)),
+        onFailed: (tickets, count, code, target, cause) => {
+            const what = count > 1 ? `${count} messages` : 'a message';
+
+            // rpc sends its replies without an error handler.
+            this.#owner.logger.report(
+                'error',
+                'sendFailed',
+                sendError(code, `${what} for ${target}`, cause).message,
+                code,
+            );
+            tickets.forEach(ticket =>
+                this.#fail(ticket, sendError(code, `a message for ${target}`, cause)),
+            );
+        },
+        onDone: (request, result) => this.#endWait(request)?.resolve(result),
+        onRequestFailed: (request, code, cause) =>
+            this.#endWait(request)?.reject(sendError(code, 'an event', cause)),
+        onLost: endpoint => {
+            if (this.brokers.get(endpoint)?.presence === 'up') {
+                this.#owner.onLost(endpoint);
+            } else {
+                this.brokers.delete(endpoint);
+                this.#updateRef();
+            }
+        },
+        onCircuit: (endpoint, isOpen, reason, message) =>
+            this.#owner.onCircuit(endpoint, isOpen, { message: oneLine(message), reason }),
+        onConsumerFailed: (consumer, step, message) => {
+            this.#owner.logger.report('warn', 'queueFailed', oneLine(message), step);
+            this.#consumers.get(consumer)?.onError(new Error(oneLine(message)), step);
+        },
+        onLog: (level, code, subject, message) =>
+            this.#owner.logger.report(level, code, oneLine(message), subject),
+    };
+
+    /** Each sender gets one error: by its handler, or else as a rejection. */
+    #fail(/** @type {number} */ ticket, /** @type {SendError} */ error) {
+        const onError = this.#errorHandlers.get(ticket);
+        const waiting = this.#endWait(ticket);
+
+        this.#errorHandlers.delete(ticket);
+        if (onError) {
+            waiting?.resolve(undefined);
+            callUser(onError, error);
+        } else {
+            waiting?.reject(error);
+        }
+    }
+}
+
+/** @type {(code: SendError['code'], what: string, cause: string) => SendError} */
+function sendError(code, what, cause) {
+    const error = new Error(`${PROBLEMS[code]} ${what}: ${oneLine(cause)}`);
+
+    return Object.assign(error, { cause: new Error(oneLine(cause)), code });
+}
+
+exports.Transport = Transport;

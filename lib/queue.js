@@ -1,0 +1,404 @@
+// @ts-check
+'use strict';
+
+const { randomUUID } = require('node:crypto');
+
+const validate = require('./validate.js');
+const { callUser } = require('./logger.js');
+const { encode } = require('./packet.js');
+const { destroyAtSignal } = require('./process-end.js');
+const { Reader } = require('./reader.js');
+const { isPromise, now, sleep } = require('./time.js');
+
+/** @import { Consumer, CoreQueue } from './native/types.js' */
+/** @import { Transport } from './native/transport.js' */
+
+/** The defaults of the newest core, in ms. */
+const LEASE_TTL_MS = 300_000;
+const PUBLISH_SETTLE_MS = 7000;
+const SWEEP_INTERVAL_MS = 5000;
+const MIN_SWEEP_INTERVAL_MS = 100;
+
+/** For so long, a new queue counts as available while it connects. */
+const CONNECT_MS = 2000;
+/** After a call on a queue that is not open, its connections wait so long for the next one. */
+const LINGER_MS = 1000;
+
+/** Of queues and their consumers. The transport itself is 0. */
+let lastId = 0;
+
+/** The nine public methods of a queue of core, on a transport. docs/compatibility.md says what differs. */
+class Queue {
+    /** The consumers that are still closing. @type {Set<Promise<unknown>>} */
+    #closing = new Set();
+    #id = ++lastId;
+    #imq;
+    #key;
+    /** From the first start or subscription until `destroy()`. @type {{ at: number, close(): Promise<void>, transport: Transport } | undefined} */
+    #open;
+    #pool;
+    /** @type {{ consumer: Reader, ready: Promise<unknown> } | undefined} */
+    #reader;
+    /** The calls that were answered after `destroy()`. @type {Set<unknown>} */
+    #repliedTo = new Set();
+    /** @type {'new' | 'started' | 'stopped' | 'destroyed'} */
+    #state = 'new';
+    /** @type {{ channel: string, consumer: Consumer, handlers: Function[], ready: Promise<unknown> } | undefined} */
+    #subscription;
+
+    /**
+     * @param {CoreQueue} imq - has the name, the options and the listeners
+     * @param {import('./transport-pool.js').TransportPool} pool
+     */
+    constructor(imq, pool) {
+        this.#imq = imq;
+        this.#key = this.#keyOf(imq.name);
+        this.#pool = pool;
+        this.#watchListeners();
+    }
+
+    /** Core 3.x prefers a server that is available. That matters beside a fixed list or another manager. */
+    get available() {
+        const open = this.#open;
+
+        return (
+            open?.transport.native.isAvailable() ||
+            (this.#pool.hasBrokers && (!open || now() - open.at < CONNECT_MS))
+        );
+    }
+
+    async start() {
+        if (!this.#imq.name) {
+            throw new TypeError(
+                validate.mismatch(
+                    'the name of a queue',
+                    'a string that is not empty',
+                    this.#imq.name,
+                ),
+            );
+        }
+        const transport = this.#begin();
+
+        await (this.#reader?.ready ?? transport.request(id => transport.native.connect(id)));
+        return this.#imq;
+    }
+
+    async stop() {
+        this.#state = this.#state === 'destroyed' ? 'destroyed' : 'stopped';
+        this.#updateReader();
+        await Promise.all(this.#closing);
+        return this.#imq;
+    }
+
+    async destroy() {
+        const open = this.#open;
+
+        this.#state = 'destroyed';
+        this.#updateReader();
+        this.#endSubscription();
+        this.#open = undefined;
+        if (open) {
+            const { transport } = open;
+            const closed = Promise.all(this.#closing)
+                .then(() => transport.request(id => transport.native.flush(id, this.#id)))
+                .then(open.close);
+
+            this.#track(closed);
+        }
+        await Promise.all(this.#closing);
+    }
+
+    /**
+     * @param {string} to
+     * @param {any} message
+     * @param {number} [delay] - in ms
+     * @param {(error: Error) => void} [onError]
+     */
+    async send(to, message, delay, onError) {
+        const id = randomUUID();
+        const outgoing = {
+            delay: readDelay(delay),
+            id,
+            key: this.#keyOf(to),
+            packet: encode({ id, message, from: this.#imq.name }, this.#imq.options),
+        };
+
+        // As in core, the first message starts a queue.
+        if (this.#state === 'new') {
+            this.#begin();
+        } else if (this.#state === 'destroyed' && this.#imq.options.safeDelivery) {
+            this.#repliedTo.add(message?.to);
+        }
+        const accepted = this.#use(transport =>
+            transport.send(this.#id, outgoing, typeof onError === 'function' ? onError : undefined),
+        );
+
+        if (accepted) {
+            // A service of rpc 1.x would crash if the `send()` of its reply rejected. The log has the error.
+            await (outgoing.key.endsWith(':client') ? accepted.catch(() => {}) : accepted);
+        }
+        return id;
+    }
+
+    /**
+     * @param {unknown} data
+     * @param {string} [to] - the channel
+     */
+    async publish(data, to) {
+        const { publishFanOut, publishSettleTime } = this.#imq.options;
+        const [channel, payload] = [this.#keyOf(to || this.#imq.name), JSON.stringify(data) ?? ''];
+        const settleTime = toMs(publishSettleTime, PUBLISH_SETTLE_MS);
+
+        try {
+            await this.#request((native, id) =>
+                native.publish(id, channel, payload, Boolean(publishFanOut), settleTime),
+            );
+        } catch (error) {
+            const { code, message } = /** @type {import('../index.js').SendError} */ (error);
+
+            // Few services guard `publish()`, and in core it does not reject because a broker hangs.
+            if (code !== 'ERR_OUTCOME_UNKNOWN') {
+                throw error;
+            }
+            this.#pool.logger.report('error', 'publishFailed', `${channel}: ${message}`);
+            this.#report(error, 'OnPublish');
+        }
+    }
+
+    /**
+     * @param {string} channel
+     * @param {Function} handler
+     */
+    async subscribe(channel, handler) {
+        if (!channel) {
+            throw new TypeError(
+                validate.mismatch('the channel', 'a string that is not empty', channel),
+            );
+        }
+        const subscription = (this.#subscription ??= this.#newSubscription(channel));
+
+        if (subscription.channel !== channel) {
+            throw new TypeError(
+                `cannot subscribe to "${channel}": this queue has subscribed to "${subscription.channel}"`,
+            );
+        }
+        if (typeof handler === 'function') {
+            subscription.handlers.push(handler);
+        }
+        await subscription.ready;
+    }
+
+    async unsubscribe() {
+        await this.#endSubscription();
+    }
+
+    async clear() {
+        await this.#request((native, id) => native.clear(id, this.#key));
+        return this.#imq;
+    }
+
+    /** Counts what the brokers that reply have. */
+    async queueLength() {
+        return this.#request((native, id) => native.queueLength(id, this.#key));
+    }
+
+    #keyOf(/** @type {string} */ name) {
+        return `${this.#imq.options.prefix}:${name}`;
+    }
+
+    #begin() {
+        const transport = this.#connect();
+
+        this.#state = 'started';
+        this.#updateReader();
+        return transport;
+    }
+
+    #connect() {
+        if (!this.#open) {
+            const { options } = this.#imq;
+            const transport = this.#pool.get(this.#key, options);
+            const letGo = transport.hold({ isQueue: true });
+            const ignoreSignals =
+                options.handleSignals === false ? undefined : destroyAtSignal(() => this.destroy());
+
+            this.#open = { at: now(), close: () => letGo().then(ignoreSignals), transport };
+        }
+        return this.#open.transport;
+    }
+
+    /**
+     * Also works before `start()`, and for the reply of a handler that outlives `destroy()`.
+     *
+     * @template T
+     * @param {(transport: Transport) => T} call
+     */
+    #use(call) {
+        if (this.#open) {
+            return call(this.#open.transport);
+        }
+        const transport = this.#pool.get(this.#key, this.#imq.options);
+        const letGo = transport.hold();
+        const result = call(transport);
+
+        Promise.allSettled([result, transport.request(id => transport.native.flush(id, this.#id))])
+            .then(() => sleep(LINGER_MS))
+            .then(letGo);
+        return result;
+    }
+
+    /** @param {(native: Transport['native'], id: number) => void} call */
+    #request(call) {
+        return this.#use(transport => {
+            const letGo = transport.hold();
+
+            return transport.request(id => call(transport.native, id)).finally(letGo);
+        });
+    }
+
+    /** A queue is read only while it is started and has a listener. */
+    #updateReader() {
+        const transport = this.#open?.transport;
+        const isWanted = this.#state === 'started' && this.#imq.listenerCount('message') > 0;
+
+        if (transport && isWanted && !this.#reader) {
+            this.#reader = this.#newReader(transport);
+        } else if (transport && !isWanted && this.#reader) {
+            this.#reader.consumer.isClosed = true;
+            this.#track(transport.closeConsumer(this.#reader.consumer));
+            this.#reader = undefined;
+        }
+    }
+
+    #newReader(/** @type {Transport} */ transport) {
+        const { cleanup, cleanupFilter, prefix, safeDelivery, safeDeliveryTtl, watcherCheckDelay } =
+            this.#imq.options;
+        const options = {
+            cleanupFilter: cleanup ? String(cleanupFilter || '*') : undefined,
+            leaseTtl: safeDelivery ? toMs(safeDeliveryTtl, LEASE_TTL_MS) : undefined,
+            prefix: String(prefix),
+            sweepInterval: Math.max(
+                toMs(watcherCheckDelay, 0) || SWEEP_INTERVAL_MS,
+                MIN_SWEEP_INTERVAL_MS,
+            ),
+        };
+        const consumer = new Reader(++lastId, transport, {
+            dropsDuplicates: this.#pool.redelivers,
+            imq: this.#imq,
+            // From 3.5.2, core refuses the reply of such a handler. Another process has to run it again.
+            isDone: id => this.#state !== 'destroyed' || this.#repliedTo.delete(id),
+            key: this.#key,
+            report: (error, step, problem) => this.#report(error, step, problem),
+        });
+
+        return {
+            consumer,
+            ready: transport.openConsumer(consumer, id =>
+                transport.native.read(id, consumer.id, this.#key, options),
+            ),
+        };
+    }
+
+    /** `removeAllListeners()` also removes these two, so they are added again after each change. */
+    #watchListeners = () => {
+        for (const event of ['newListener', 'removeListener']) {
+            if (!this.#imq.listeners(event).includes(this.#onListenerChange)) {
+                this.#imq.on(event, this.#onListenerChange);
+            }
+        }
+        this.#updateReader();
+    };
+
+    #onListenerChange = () => {
+        Promise.resolve().then(this.#watchListeners);
+    };
+
+    #newSubscription(/** @type {string} */ channel) {
+        const transport = this.#connect();
+        /** @type {Function[]} */
+        const handlers = [];
+        const failed = (/** @type {unknown} */ error) =>
+            this.#report(error, 'OnSubscribe', `an event of "${channel}" was not handled`);
+        /** @type {Consumer} */
+        const consumer = {
+            id: ++lastId,
+            onError: (error, step) => this.#report(error, step),
+            receive: payload => {
+                for (const handler of [...handlers]) {
+                    try {
+                        // Each handler may change its object.
+                        const result = handler(JSON.parse(payload));
+
+                        if (isPromise(result)) {
+                            result.then(undefined, failed);
+                        }
+                    } catch (error) {
+                        failed(error);
+                    }
+                }
+            },
+        };
+        const ready = transport.openConsumer(consumer, id =>
+            transport.native.subscribe(id, consumer.id, this.#key, this.#keyOf(channel)),
+        );
+
+        return { channel, consumer, handlers, ready };
+    }
+
+    #endSubscription() {
+        const subscription = this.#subscription;
+
+        this.#subscription = undefined;
+        return (
+            subscription &&
+            this.#open &&
+            this.#track(this.#open.transport.closeConsumer(subscription.consumer))
+        );
+    }
+
+    #track(/** @type {Promise<unknown>} */ closed) {
+        this.#closing.add(closed);
+        return closed.then(() => this.#closing.delete(closed));
+    }
+
+    /**
+     * Emits `error` if somebody listens, with the name of the step, as core does.
+     *
+     * @param {unknown} error
+     * @param {string} step
+     * @param {string} [problem] - for the logger of the queue, unless the manager has logged it
+     */
+    #report(error, step, problem) {
+        const imq = this.#imq;
+
+        if (problem) {
+            callUser(() =>
+                (imq.options.logger ?? console).error(`${imq.name}: ${problem}:`, error),
+            );
+        }
+        if (imq.listenerCount('error') > 0) {
+            callUser(() => imq.emit('error', error, step));
+        }
+    }
+}
+
+/** A message that is due already needs no delay. */
+function readDelay(/** @type {unknown} */ delay) {
+    const ms = Number(delay || 0);
+
+    if (!(ms <= Number.MAX_SAFE_INTEGER / 2)) {
+        throw new RangeError(
+            validate.mismatch('the delay', 'a finite number of milliseconds', delay),
+        );
+    }
+    return ms;
+}
+
+/** Options often come from environment variables, so a text counts too. */
+function toMs(/** @type {unknown} */ value, /** @type {number} */ otherwise) {
+    const ms = Number(value ?? NaN);
+
+    return ms >= 0 ? Math.min(ms, 2 ** 40) : otherwise;
+}
+
+exports.Queue = Queue;

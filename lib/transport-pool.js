@@ -1,0 +1,184 @@
+// @ts-check
+'use strict';
+
+const { hostname } = require('node:os');
+
+const { Transport } = require('./native/transport.js');
+const { after, now } = require('./time.js');
+const tls = require('./tls.js');
+
+/** @import { QueueOptions } from './native/types.js' */
+/** @import { ClusterStats, RemovalReason } from '../index.js' */
+
+/**
+ * @typedef {object} PoolOptions
+ * @property {import('./native/bridge.js').NativeBridge} bridge
+ * @property {import('./logger.js').ThrottledLogger} logger
+ * @property {import('./native/transport.js').Owner['onCircuit']} onCircuit
+ * @property {number} [outboxBytes] - with the option `redeliver`
+ */
+
+/** @type {Record<RemovalReason, 'silent' | 'down' | 'banned'>} */
+const PRESENCES = {
+    lapsed: 'silent',
+    leaving: 'down',
+    replaced: 'banned',
+    unauthenticated: 'banned',
+};
+
+/** How often to look for a new heartbeat of a lost broker. */
+const RETURN_POLL_MS = 25;
+/** After the manager is destroyed, there are no heartbeats. A lost broker is tried again after this time. */
+const RETRY_MS = 1000;
+
+/** The transports of a manager, one for each login. It is also their source: it tells them of heartbeats. */
+class TransportPool {
+    /** What the outboxes of closed transports have counted. */
+    #closed = { forgotten: 0, redelivered: 0 };
+    #options;
+    #subscription;
+    /** By login. @type {Map<string, Transport>} */
+    #transports = new Map();
+
+    /**
+     * @param {import('./native/subscription.js').Subscription} subscription
+     * @param {PoolOptions} options
+     */
+    constructor(subscription, options) {
+        this.#options = options;
+        this.#subscription = subscription;
+        this.logger = options.logger;
+        this.redelivers = options.outboxBytes !== undefined;
+    }
+
+    get hasBrokers() {
+        return this.#subscription.known.size > 0;
+    }
+
+    /**
+     * The transport for a queue. Hold it at once.
+     *
+     * @param {string} key - of the queue
+     * @param {QueueOptions} options
+     */
+    get(key, options) {
+        const login = JSON.stringify([
+            options.username,
+            options.password,
+            options.tls || undefined,
+        ]);
+
+        return this.#transports.get(login) ?? this.#open(login, key, options);
+    }
+
+    /** A broker announces itself: for the first time, again, or under a new id. */
+    joined(/** @type {string} */ endpoint) {
+        const server = this.#subscription.known.get(endpoint);
+
+        this.#transports.forEach(transport => server && transport.setBroker(server, 'up'));
+    }
+
+    /** @type {(endpoint: string, reason: RemovalReason) => void} */
+    left(endpoint, reason) {
+        for (const transport of this.#transports.values()) {
+            const broker = transport.brokers.get(endpoint);
+
+            if (broker) {
+                transport.setBroker({ ...broker, endpoint }, PRESENCES[reason]);
+            }
+        }
+    }
+
+    /** Bans the brokers that are kept without heartbeats. */
+    dropSilent() {
+        for (const { brokers } of this.#transports.values()) {
+            brokers.forEach(
+                ({ presence }, endpoint) =>
+                    presence === 'up' || this.left(endpoint, 'unauthenticated'),
+            );
+        }
+    }
+
+    /** The sums over all transports. @returns {Pick<ClusterStats, 'brokers' | 'outbox'>} */
+    stats() {
+        const stats = { brokers: {}, outbox: { bytes: 0, messages: 0, ...this.#closed } };
+
+        this.#transports.forEach(transport => addStats(transport, stats));
+        return stats;
+    }
+
+    /** @type {(login: string, firstQueue: string, options: QueueOptions) => Transport} */
+    #open(login, firstQueue, { password, tls: tlsOptions, username }) {
+        const { bridge, logger, onCircuit, outboxBytes } = this.#options;
+        const options = {
+            firstQueue,
+            outboxBytes,
+            owner: `pid:${process.pid}:host:${hostname()}`,
+            password: password ? String(password) : undefined,
+            // Core 3.x has the same variable and default.
+            sendTimeout: Number(process.env.IMQ_SEND_INIT_TIMEOUT) || 30_000,
+            tls: tlsOptions
+                ? tls.nativeOptions(tlsOptions, text => logger.report('error', 'tls', text))
+                : undefined,
+            username: username ? String(username) : undefined,
+        };
+        const transport = new Transport(bridge.fork(), options, {
+            logger,
+            onCircuit,
+            onLost: endpoint => this.#awaitReturn(login, endpoint, now()),
+            onUnused: () => {
+                const { forgotten, redelivered } = addStats(transport, {
+                    brokers: {},
+                    outbox: this.#closed,
+                }).outbox;
+
+                this.#closed = { forgotten, redelivered };
+                this.#transports.delete(login);
+            },
+        });
+
+        this.#transports.set(login, transport);
+        this.#subscription.known.forEach(server => transport.setBroker(server, 'up'));
+        return transport;
+    }
+
+    /**
+     * Waits for a new heartbeat. An open port alone could be another Redis.
+     *
+     * @type {(login: string, endpoint: string, lostAt: number) => void}
+     */
+    #awaitReturn(login, endpoint, lostAt) {
+        const subscription = this.#subscription;
+        const [server, transport] = [subscription.known.get(endpoint), this.#transports.get(login)];
+
+        if (!server || !transport) {
+            return;
+        }
+        if (now() - lostAt > (subscription.isOpen ? subscription.silence(server) : RETRY_MS)) {
+            transport.setBroker(server, 'up');
+        } else {
+            after(RETURN_POLL_MS, () => this.#awaitReturn(login, endpoint, lostAt));
+        }
+    }
+}
+
+/**
+ * A broker's circuit counts as closed only if it is closed for each login.
+ *
+ * @param {Transport} transport
+ * @param {{ brokers: Record<string, Record<string, any>>, outbox: Record<string, any> }} stats
+ */
+function addStats(transport, stats) {
+    transport.native.stats((endpoint, name, value) => {
+        const group = endpoint === null ? stats.outbox : (stats.brokers[endpoint] ??= {});
+
+        if (typeof value === 'number') {
+            group[name] = (group[name] ?? 0) + value;
+        } else if (value !== 'closed' || !group[name]) {
+            group[name] = value;
+        }
+    });
+    return stats;
+}
+
+exports.TransportPool = TransportPool;

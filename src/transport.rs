@@ -1,0 +1,446 @@
+//! A transport, as JavaScript sees it. `crates/transport/src/api.rs` explains its commands and events.
+
+#![expect(
+    clippy::too_many_arguments,
+    reason = "an object would cost time for each message"
+)]
+
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use imqueue_redis::{Password, TlsPem};
+use imqueue_transport::{
+    self as transport, Cause, CircuitState, Command, Config, ConsumerKind, Event, Failure,
+    Outgoing, Presence, Publication, QueueOptions, Request, Settings,
+};
+use napi::bindgen_prelude::{FnArgs, Function, JsObjectValue, JsValuesTupleIntoVec, Object};
+use napi::{Env, JsString, Result};
+use napi_derive::napi;
+
+use crate::environment::{Environment, Owned};
+use crate::error::{failed, invalid};
+
+/// What all queues of a transport share.
+#[napi(object, object_to_js = false)]
+#[expect(missing_debug_implementations, reason = "it has a password")]
+pub struct TransportOptions {
+    /// This process, as `pid:N:host:NAME`.
+    pub owner: String,
+    /// The key of the queue that the writers are named after.
+    pub first_queue: String,
+    /// The ACL user.
+    pub username: Option<String>,
+    /// Its password.
+    pub password: Option<String>,
+    /// Without it, connections are plain.
+    pub tls: Option<TlsOptions>,
+    /// With it, messages are redelivered.
+    pub outbox_bytes: Option<i64>,
+    /// How long a message waits for a broker, in ms.
+    pub send_timeout: f64,
+}
+
+/// Certificates and keys are PEM.
+#[napi(object, object_to_js = false)]
+#[expect(missing_debug_implementations, reason = "it has a private key")]
+pub struct TlsOptions {
+    /// The authorities to trust.
+    pub ca: String,
+    /// Of this client.
+    pub cert: Option<String>,
+    /// Of this client, not encrypted.
+    pub key: Option<String>,
+    /// The name in the certificates of all brokers.
+    pub servername: Option<String>,
+    /// Whether the certificates of brokers are checked.
+    pub reject_unauthorized: bool,
+}
+
+/// How a queue is read. Times are in ms.
+#[napi(object, object_to_js = false)]
+#[derive(Debug)]
+pub struct ReadOptions {
+    /// Of all keys.
+    pub prefix: String,
+    /// Only with `safeDelivery`.
+    pub lease_ttl: Option<f64>,
+    /// Only with `cleanup`.
+    pub cleanup_filter: Option<String>,
+    /// Between two searches for abandoned leases and keys.
+    pub sweep_interval: f64,
+}
+
+/// Carries messages from its constructor until `close`. A method with a `request` id is answered by `onDone`.
+#[napi]
+pub struct Transport {
+    native: Rc<Owned<transport::Transport>>,
+}
+
+impl fmt::Debug for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Transport").finish_non_exhaustive()
+    }
+}
+
+#[napi]
+impl Transport {
+    /// Starts without any broker.
+    #[napi(constructor, catch_unwind)]
+    pub fn new(environment: &Environment, options: TransportOptions) -> Result<Self> {
+        let tls = options.tls.map(|tls| TlsPem {
+            ca: tls.ca,
+            client: (tls.cert.is_some() || tls.key.is_some())
+                .then(|| (tls.cert.unwrap_or_default(), tls.key.unwrap_or_default())),
+            name: tls.servername,
+            verifies: tls.reject_unauthorized,
+        });
+        let settings = Settings {
+            routing: Config {
+                outbox_bytes: options.outbox_bytes.map(|bytes| bytes as usize),
+                send_timeout: duration(options.send_timeout),
+                ..Config::default()
+            },
+            owner: options.owner,
+            first_queue: options.first_queue,
+            user: options.username,
+            password: options.password.map(Password::Text),
+            tls: tls.map(|tls| tls.load().map_err(|error| error.to_string())),
+        };
+        let native = transport::Transport::start(settings, environment.waker()).map_err(failed)?;
+        Ok(Self {
+            native: environment.own(native),
+        })
+    }
+
+    /// Passes on what the source says about a broker.
+    #[napi(
+        catch_unwind,
+        ts_args_type = "host: string, port: number, presence: 'up' | 'silent' | 'down' | 'banned'"
+    )]
+    pub fn set_broker(&self, host: String, port: u16, presence: String) -> Result<()> {
+        let presence = match &*presence {
+            "up" => Presence::Up,
+            "silent" => Presence::Silent,
+            "down" => Presence::Down,
+            "banned" => Presence::Banned,
+            other => return Err(invalid(format!("{other} is no presence"))),
+        };
+        self.command(Command::Source(host, port, presence));
+        Ok(())
+    }
+
+    /// Returns whether the sender should wait for `onAccepted` or `onFailed`. A delay (in ms) needs the id.
+    #[napi(catch_unwind)]
+    pub fn send(
+        &self,
+        sender: u32,
+        ticket: i64,
+        is_tracked: bool,
+        key: String,
+        packet: String,
+        delay: f64,
+        id: Option<String>,
+    ) -> bool {
+        let delay = id.map(|id| (duration(delay), id));
+        let message = Outgoing {
+            sender,
+            ticket: ticket as u64,
+            is_tracked,
+            key,
+            packet,
+            delay,
+        };
+        self.native.with(|it| it.send(message)).unwrap_or_default()
+    }
+
+    /// This turn of the event loop sends nothing more.
+    #[napi(catch_unwind)]
+    pub fn end_turn(&self) {
+        self.native.with(transport::Transport::end_turn);
+    }
+
+    /// Whether a message would be written now.
+    #[napi(catch_unwind)]
+    pub fn is_available(&self) -> bool {
+        self.native
+            .with(transport::Transport::is_available)
+            .unwrap_or_default()
+    }
+
+    /// Answers `onMessages`: the first `count` were handed to handlers.
+    #[napi(catch_unwind)]
+    pub fn dispatched(&self, batch: i64, count: u32, is_fast: bool) {
+        self.command(Command::Dispatched {
+            batch: batch as u64,
+            count: count as usize,
+            is_fast,
+        });
+    }
+
+    /// Ends the lease of a message. Unless it is done, it stays in Redis and expires.
+    #[napi(catch_unwind)]
+    pub fn release(&self, batch: i64, index: u32, is_done: bool) {
+        self.command(Command::Release {
+            lease: (batch as u64, index as usize),
+            is_done,
+        });
+    }
+
+    /// Waits for the writers of the known brokers.
+    #[napi(catch_unwind)]
+    pub fn connect(&self, request: i64) {
+        self.request(request, Request::Connect);
+    }
+
+    /// Starts to read a queue.
+    #[napi(catch_unwind)]
+    pub fn read(&self, request: i64, consumer: u32, queue: String, options: ReadOptions) {
+        let options = QueueOptions {
+            prefix: options.prefix,
+            lease_ttl: options.lease_ttl.map(duration),
+            cleanup_filter: options.cleanup_filter,
+            sweep_interval: duration(options.sweep_interval),
+        };
+        self.request(
+            request,
+            Request::Open(consumer, queue, ConsumerKind::Reader(options)),
+        );
+    }
+
+    /// Subscribes a queue to a channel.
+    #[napi(catch_unwind)]
+    pub fn subscribe(&self, request: i64, consumer: u32, queue: String, channel: String) {
+        self.request(
+            request,
+            Request::Open(consumer, queue, ConsumerKind::Subscriber(channel)),
+        );
+    }
+
+    /// Ends what `read` or `subscribe` has started.
+    #[napi(catch_unwind)]
+    pub fn close_consumer(&self, request: i64, consumer: u32) {
+        self.request(request, Request::Close(consumer));
+    }
+
+    /// Waits for the messages of a sender that ends.
+    #[napi(catch_unwind)]
+    pub fn flush(&self, request: i64, sender: u32) {
+        self.request(request, Request::Flush(sender));
+    }
+
+    /// Publishes an event. `settleTime` is in ms.
+    #[napi(catch_unwind)]
+    pub fn publish(
+        &self,
+        request: i64,
+        channel: String,
+        payload: String,
+        fans_out: bool,
+        settle_time: f64,
+    ) {
+        let event = Publication {
+            channel,
+            payload,
+            fans_out,
+            settle_time: duration(settle_time),
+        };
+        self.request(request, Request::Publish(event));
+    }
+
+    /// Counts the waiting messages of a queue.
+    #[napi(catch_unwind)]
+    pub fn queue_length(&self, request: i64, queue: String) {
+        self.request(request, Request::Length(queue));
+    }
+
+    /// Deletes the messages of a queue.
+    #[napi(catch_unwind)]
+    pub fn clear(&self, request: i64, queue: String) {
+        self.request(request, Request::Clear(queue));
+    }
+
+    /// Ends all consumers, and flushes for at most `limit` ms.
+    #[napi(catch_unwind)]
+    pub fn shut_down(&self, request: i64, limit: f64) {
+        self.request(request, Request::Shutdown(duration(limit)));
+    }
+
+    /// Like `shutDown`, but it blocks.
+    #[napi(catch_unwind)]
+    pub fn shut_down_now(&self, limit: f64) {
+        self.native.with(|it| it.shut_down_now(duration(limit)));
+    }
+
+    /// Calls a method of the sink for each event since the last call. None of them may throw.
+    #[napi(
+        catch_unwind,
+        ts_args_type = "sink: import('./lib/native/types.js').TransportSink"
+    )]
+    pub fn take_events(&self, env: &Env, sink: Object<'_>) -> Result<()> {
+        let events = self
+            .native
+            .with(transport::Transport::take_events)
+            .unwrap_or_default();
+        events
+            .into_iter()
+            .try_for_each(|event| deliver(env, &sink, event))
+    }
+
+    /// Calls `each` with every counter. Those of the outbox have no endpoint.
+    #[napi(
+        catch_unwind,
+        ts_args_type = "each: (endpoint: string | null, name: string, value: number | string) => void"
+    )]
+    pub fn stats(&self, each: Function<'_, FnArgs<StatArgs<'_>>, ()>) -> Result<()> {
+        use napi::Either::{A, B};
+
+        let transport::Stats { brokers, outbox } = self
+            .native
+            .with(transport::Transport::stats)
+            .unwrap_or_default();
+        for (name, value) in [
+            ("bytes", outbox.bytes as u64),
+            ("forgotten", outbox.forgotten),
+            ("messages", outbox.messages as u64),
+            ("redelivered", outbox.redelivered),
+        ] {
+            each.call((None, name, A(value as f64)).into())?;
+        }
+        for broker in brokers {
+            let (endpoint, counters) = (Some(broker.endpoint.to_string()), broker.counters);
+            let circuit = match broker.circuit {
+                CircuitState::Closed => "closed",
+                CircuitState::Open => "open",
+                CircuitState::HalfOpen => "half-open",
+            };
+            each.call((endpoint.clone(), "circuit", B(circuit)).into())?;
+            for (name, value) in [
+                ("circuitOpens", counters.circuit_opens),
+                ("pending", broker.pending as u64),
+                ("redelivered", counters.redelivered),
+                ("refused", counters.refused),
+                ("unknown", counters.unknown),
+                ("written", counters.written),
+            ] {
+                each.call((endpoint.clone(), name, A(value as f64)).into())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets go of the transport. If it still runs, it shuts down in the background.
+    #[napi(catch_unwind)]
+    pub fn close(&self) {
+        self.native.end();
+    }
+}
+
+impl Transport {
+    fn command(&self, command: Command) {
+        self.native.with(|it| it.command(command));
+    }
+
+    fn request(&self, id: i64, request: Request) {
+        self.command(Command::Request(id as u64, request));
+    }
+}
+
+/// `(endpoint, name, value)`.
+type StatArgs<'a> = (Option<String>, &'a str, napi::Either<f64, &'a str>);
+
+/// The text inside a zstd frame.
+#[napi(catch_unwind)]
+pub fn decompress_zstd(frame: &[u8]) -> Result<String> {
+    let content = transport::decompress_zstd(frame).map_err(failed)?;
+    String::from_utf8(content).map_err(failed)
+}
+
+fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> {
+    let text = |bytes: &[u8]| -> Result<JsString<'_>> {
+        // The strict check is much faster.
+        match str::from_utf8(bytes) {
+            Ok(text) => env.create_string(text),
+            Err(_) => env.create_string(String::from_utf8_lossy(bytes)),
+        }
+    };
+    let numbers = |tickets: Vec<u64>| Vec::from_iter(tickets.into_iter().map(|it| it as i64));
+    match event {
+        Event::Messages {
+            consumer,
+            batch,
+            endpoint,
+            packets,
+        } => {
+            let packets = packets
+                .iter()
+                .map(|it| text(it))
+                .collect::<Result<Vec<_>>>()?;
+            call(
+                sink,
+                "onMessages",
+                (consumer, batch as i64, &*endpoint, packets),
+            )
+        }
+        Event::Published(consumer, payload) => {
+            call(sink, "onPublished", (consumer, text(&payload)?))
+        }
+        Event::Accepted(ticket) => call(sink, "onAccepted", (ticket as i64,)),
+        Event::Confirmed(tickets) => call(sink, "onConfirmed", (numbers(tickets),)),
+        Event::Failed {
+            tickets,
+            count,
+            failure,
+            target,
+            cause,
+        } => call(
+            sink,
+            "onFailed",
+            (numbers(tickets), count as u32, code(failure), target, cause),
+        ),
+        Event::Done(request, Ok(result)) => call(sink, "onDone", (request as i64, result as i64)),
+        Event::Done(request, Err((failure, cause))) => call(
+            sink,
+            "onRequestFailed",
+            (request as i64, code(failure), cause),
+        ),
+        Event::Lost(endpoint) => call(sink, "onLost", (&*endpoint,)),
+        Event::Circuit(endpoint, is_open, cause) => {
+            let (reason, message) = match cause {
+                Cause::Refused(error) => ("refused", error),
+                Cause::Slow(time) => ("slow", format!("no reply in {} ms", time.as_millis())),
+            };
+            call(sink, "onCircuit", (&*endpoint, is_open, reason, message))
+        }
+        Event::ConsumerFailed {
+            consumer,
+            step,
+            message,
+        } => call(sink, "onConsumerFailed", (consumer, step, message)),
+        Event::Log {
+            level,
+            code,
+            subject,
+            message,
+        } => call(sink, "onLog", (level.as_str(), code, &*subject, message)),
+    }
+}
+
+fn call<Args>(sink: &Object<'_>, method: &str, args: Args) -> Result<()>
+where
+    FnArgs<Args>: JsValuesTupleIntoVec,
+{
+    let method: Function<'_, FnArgs<Args>, ()> = sink.get_named_property_unchecked(method)?;
+    method.call(args.into())
+}
+
+fn code(failure: Failure) -> &'static str {
+    match failure {
+        Failure::NoBroker => "ERR_NO_BROKER",
+        Failure::OutcomeUnknown => "ERR_OUTCOME_UNKNOWN",
+    }
+}
+
+fn duration(ms: f64) -> Duration {
+    Duration::from_millis(ms.ceil() as u64)
+}
