@@ -84,6 +84,8 @@ const OUTAGES = [
                         await redis.ping();
                     }),
                 ),
+            // Only core needs a watcher.
+            manager: { discoveryOnly: true },
             queue: { watcherCheckDelay: 0 },
         },
     ],

@@ -73,7 +73,7 @@ exports['redeliver: the outbox is full'] = scenario(
         const { bytes, forgotten, messages } = world.manager.stats().outbox;
 
         world.check('the limit holds', bytes <= 20_000 && forgotten + messages === 200);
-        world.check('a warning', /outbox is full/.test(world.warnings));
+        await world.expect('a warning', () => /outbox is full/.test(world.warnings));
         await consume(world);
     },
     { manager: { maxOutboxBytes: 20_000, redeliver: true } },
