@@ -77,15 +77,15 @@ export declare class Transport {
   /** Passes on what the source says about a broker. */
   setBroker(host: string, port: number, presence: 'up' | 'silent' | 'down' | 'banned'): void
   /** Returns whether the sender should wait for `onAccepted` or `onFailed`. A delay (in ms) needs the id. */
-  send(sender: number, ticket: number, isTracked: boolean, key: string, packet: string, delay: number, id?: string | undefined | null): boolean
+  send(sender: number, ticket: number, isTracked: boolean, key: string, packet: string, delay: number, id?: string | undefined | null, answers?: number | undefined | null): boolean
   /** This turn of the event loop sends nothing more. */
   endTurn(): void
   /** Whether a message would be written now. */
   isAvailable(): boolean
   /** Answers `onMessages`: the first `count` were handed to handlers. */
   dispatched(batch: number, count: number, isFast: boolean): void
-  /** Ends the lease of a message. Unless it is done, it stays in Redis and expires. */
-  release(batch: number, index: number, isDone: boolean): void
+  /** The handlers of a message have ended. Unless it is done, its lease stays in Redis. */
+  release(message: number, isDone: boolean): void
   /** Waits for the writers of the known brokers. */
   connect(request: number): void
   /** Starts to read a queue. */
@@ -94,8 +94,10 @@ export declare class Transport {
   subscribe(request: number, consumer: number, queue: string, channel: string): void
   /** Ends what `read` or `subscribe` has started. */
   closeConsumer(request: number, consumer: number): void
-  /** Waits for the messages of a sender that ends. */
-  flush(request: number, sender: number): void
+  /** Waits for all earlier messages. */
+  flush(request: number): void
+  /** Waits for the earlier messages of a sender that ends. */
+  closeSender(request: number, sender: number): void
   /** Publishes an event. `settleTime` is in ms. */
   publish(request: number, channel: string, payload: string, fansOut: boolean, settleTime: number): void
   /** Counts the waiting messages of a queue. */
@@ -123,6 +125,8 @@ export interface ReadOptions {
   prefix: string
   /** Only with `safeDelivery`. */
   leaseTtl?: number
+  /** The most handlers that run at once. */
+  concurrency?: number
   /** Only with `cleanup`. */
   cleanupFilter?: string
   /** Between two searches for abandoned leases and keys. */

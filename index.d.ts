@@ -197,6 +197,18 @@ export interface RustUDPClusterManagerOptions {
      * @defaultValue 64,000,000
      */
     maxOutboxBytes: number;
+
+    /**
+     * The most messages of one queue that are handled at once: an integer from 1 to 1,000,000. A message counts until
+     * the promises of its listeners have settled. The rest waits in Redis, for other consumers.
+     *
+     * @remarks
+     * It does not apply to the replies to an rpc client. A handler that calls its own service needs a second slot.
+     * Together with {@link discoveryOnly}, it throws a `RangeError`.
+     *
+     * @defaultValue no limit
+     */
+    concurrency?: number;
 }
 
 /** The defaults of {@link RustUDPClusterManagerOptions}. Each constructor reads them. */
@@ -553,6 +565,16 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
 
     /** Calls a function for each cluster, as in core 2.x. If it fails for one, the promise rejects. */
     anyCluster(fn: (cluster: InitializedCluster) => Promise<void> | void): Promise<void>;
+
+    /**
+     * Waits until brokers have confirmed all messages that the queues of this manager have sent so far. It does not wait
+     * for later messages, nor for events. With `redeliver`, it waits for as long as no broker works.
+     *
+     * @throws AggregateError if messages have failed since the last call. Its `errors` are {@link SendError}s, one for each
+     * batch, and at most 100
+     * @throws Error if a queue gets discovery only, since core then carries its messages
+     */
+    flush(): Promise<void>;
 
     /**
      * Stops listening. You can call it any number of times, and {@link init} starts the manager again.

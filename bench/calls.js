@@ -27,10 +27,15 @@ const LOADS = {
     '100 kB, 16 in flight': { bytes: 100_000, inFlight: 16 },
 };
 
+/** Core 2.x takes away leases that are in use, each time that this lifetime has passed. */
+const SAFE_DELIVERY = { safeDelivery: true, safeDeliveryTtl: 300_000 };
+const SAFE_LOADS = { '256 in flight, safeDelivery': { inFlight: 256 } };
+
 /** The load, the figure, its label, and the target for ours against core alone. */
 const ROWS = [
     ['256 in flight', 'rate', 'calls a second', { min: 4 }],
     ['256 in flight', 'redis', 'CPU of Redis, µs', { max: 0.2 }],
+    ['256 in flight, safeDelivery', 'rate', 'calls a second', { min: 2 }],
     ['16 in flight', 'rate', 'calls a second'],
     ['1,000 a second', 'eventLoop', 'CPU on the event loop, µs', { max: 0.7 }],
     ['1,000 a second', 'node', 'CPU of all threads, µs'],
@@ -48,9 +53,9 @@ function cpuTime(pids, threadsOf = pid => readdirSync(`/proc/${pid}/task`)) {
 }
 
 /** The figures of each load. CPU time is for one call, client and service together. */
-async function measure(manager) {
+async function measure(loads, manager, queue) {
     const fleet = await startFleet({ brokers: 3, interval: 1 });
-    const echo = await startEcho(fleet, manager);
+    const echo = await startEcho(fleet, manager, queue);
     const cpu = () => [
         cpuTime(echo.pids),
         cpuTime(echo.pids, pid => [pid]),
@@ -60,7 +65,7 @@ async function measure(manager) {
 
     // This warms up the JIT.
     await echo.run({ inFlight: 64, ms: 2000 });
-    for (const [name, load] of Object.entries(LOADS)) {
+    for (const [name, load] of Object.entries(loads)) {
         const before = cpu();
         const result = await echo.run({ ...load, ms: 3000 });
         const [node, eventLoop, redis] = cpu().map(
@@ -83,11 +88,14 @@ async function main() {
     }
     ensureRedis();
     console.log(
-        `Core ${coreVersion}, Node.js ${process.version}. Median of ${rounds} runs, a minute each\n`,
+        `Core ${coreVersion}, Node.js ${process.version}. Median of ${rounds} runs, 90 s each\n`,
     );
     while (runs[0].length < Number(rounds)) {
         for (const [index, manager] of Object.values(SUBJECTS).entries()) {
-            runs[index].push(await measure(manager));
+            runs[index].push({
+                ...(await measure(LOADS, manager)),
+                ...(await measure(SAFE_LOADS, manager, SAFE_DELIVERY)),
+            });
         }
     }
     const figures = (load, figure) =>
@@ -110,6 +118,9 @@ async function main() {
 
         judge(`${load}, ${label}, against core alone`, ours / control, target);
     }
+    const [, ours, redelivering] = figures('256 in flight', 'rate');
+
+    judge('256 in flight, redeliver against our default', redelivering / ours, { min: 0.7 });
 }
 
 main().catch(error => {

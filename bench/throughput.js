@@ -18,6 +18,8 @@ const { judge, printHeader, printRow, writeChart } = require('./report.js');
 
 /** Of one CPU, for each broker. A fifth of it is the least that Linux allows. */
 const SHARE = 0.05;
+/** For each broker. A limited one sleeps for 95 ms at a time, and the others need work for that long. */
+const IN_FLIGHT = 4000;
 const WEAK = '2, and one with a fifth of the CPU';
 const FLEETS = {
     1: [SHARE],
@@ -61,7 +63,7 @@ async function messagesPerSecond(shares, options) {
         if (limits[0].how === 'signals') {
             throw new Error('cannot make a control group. Run it as root');
         }
-        return await child.run(500 * shares.length);
+        return await child.run(IN_FLIGHT * shares.length);
     } finally {
         limits.forEach(limit => limit.release());
         await child.kill();

@@ -1,6 +1,7 @@
 'use strict';
 
 // `npm run demo`: compares the speed with core alone. Then a client calls a service while real brokers join, leave, crash, fill up and freeze.
+// At last, a process of the service is killed.
 // `npm run demo -- --scale`: the fleet follows the load. Both exit with 1 if a call has failed.
 
 const { parseArgs } = require('node:util');
@@ -29,6 +30,34 @@ async function compareSpeed() {
     console.log();
 }
 
+/** Resolves with whether all calls were answered. */
+async function killService() {
+    const fleet = await startFleet({ brokers: 3 });
+    const workload = await startWorkload({
+        manager: { port: fleet.port, redeliver: true },
+        queue: { safeDelivery: true },
+        services: 2,
+        slowMs: 1000,
+        workMs: 200,
+    });
+    const timeline = new Timeline(fleet, workload);
+
+    await Promise.all(fleet.brokers.map(broker => waitForReaders(broker, 3)));
+    console.log('\nWith `redeliver` and `safeDelivery`, a service may die too:');
+    timeline.print('Two processes of the service share 200 calls a second, of 200 ms each');
+    await workload.setRate(200);
+    await timeline.watch(1);
+    timeline.print('One is killed in the middle of its calls');
+    await workload.killService();
+    await timeline.watch(1);
+    const { answered, sent, slow } = await workload.finish(10_000);
+
+    timeline.print(`The other has taken over ${slow} calls. Answered: ${answered} of ${sent}`);
+    await workload.close();
+    await fleet.stop();
+    return answered === sent;
+}
+
 async function main() {
     const { values } = parseArgs({ options: { scale: { type: 'boolean' } } });
     const scenario = values.scale ? require('./scale.js') : require('./failover.js');
@@ -47,9 +76,9 @@ async function main() {
     const failed = await scenario.run(fleet, workload, timeline);
 
     failed.slice(0, 10).forEach(({ error = 'no answer' }) => console.error(`failed: ${error}`));
-    process.exitCode = failed.length === 0 ? 0 : 1;
     await workload.close();
     await fleet.stop();
+    process.exitCode = failed.length === 0 && (values.scale || (await killService())) ? 0 : 1;
 }
 
 main().catch(error => {

@@ -127,6 +127,13 @@ class ClusterManager extends EventEmitter {
         await Promise.all(this.clusters.map(cluster => fn(cluster)));
     }
 
+    async flush() {
+        if (this.#settings.discoveryOnly || this.#obstacles.size > 0) {
+            throw new Error('flush() cannot see the messages of a queue that gets discovery only');
+        }
+        await this.#pool?.flush();
+    }
+
     destroy() {
         const subscription = this.#subscription;
 
@@ -204,7 +211,7 @@ class ClusterManager extends EventEmitter {
     };
 
     #listen() {
-        const { maxOutboxBytes, redeliver } = this.#settings;
+        const { concurrency, maxOutboxBytes, redeliver } = this.#settings;
         /** @param {(user: ClusterSync | TransportPool) => void} call */
         const tell = call => {
             call(pool);
@@ -221,6 +228,7 @@ class ClusterManager extends EventEmitter {
         });
         const pool = new TransportPool(this.#subscription, {
             bridge: this.#bridge,
+            concurrency,
             logger: this.#logger,
             onCircuit: this.#onCircuit,
             outboxBytes: redeliver ? maxOutboxBytes : undefined,

@@ -58,6 +58,7 @@ const MANAGER_CHECKS = {
     address: checkAddress,
     limitedAddress: checkAddress,
     aliveTimeoutCorrection: validate.number(0, 2 ** 31, 'milliseconds'),
+    concurrency: validate.integer(1, 1_000_000),
     useAliveCheck: validate.boolean,
     handleSignals: validate.boolean,
     discoveryOnly: validate.boolean,
@@ -116,10 +117,12 @@ function readManagerOptions(given) {
     const { address, limitedAddress } = options;
     const isEveryInterface = !address || address === '0.0.0.0' || address === limitedAddress;
 
-    if (options.redeliver && options.discoveryOnly) {
-        throw new RangeError(
-            'option "redeliver" needs the transport, which "discoveryOnly" switches off',
-        );
+    for (const name of /** @type {const} */ (['concurrency', 'redeliver'])) {
+        if (options[name] && options.discoveryOnly) {
+            throw new RangeError(
+                `option "${name}" needs the transport, which "discoveryOnly" switches off`,
+            );
+        }
     }
     if (aliveCheck === undefined && given?.useAliveCheck === undefined) {
         warnings.push(
@@ -132,6 +135,7 @@ function readManagerOptions(given) {
         settings: {
             port: options.port,
             address: isEveryInterface ? EVERY_INTERFACE : address,
+            concurrency: options.concurrency,
             discoveryOnly: options.discoveryOnly,
             maxOutboxBytes: options.maxOutboxBytes,
             redeliver: options.redeliver,

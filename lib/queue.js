@@ -16,6 +16,7 @@ const { isPromise, now, sleep } = require('./time.js');
 /** The defaults of the newest core, in ms. */
 const LEASE_TTL_MS = 300_000;
 const PUBLISH_SETTLE_MS = 7000;
+const SHUTDOWN_MS = 1000;
 const SWEEP_INTERVAL_MS = 5000;
 const MIN_SWEEP_INTERVAL_MS = 100;
 
@@ -23,6 +24,7 @@ const MIN_SWEEP_INTERVAL_MS = 100;
 const CONNECT_MS = 2000;
 /** After a call on a queue that is not open, its connections wait so long for the next one. */
 const LINGER_MS = 1000;
+const SHUTDOWN_POLL_MS = 10;
 
 /** Of queues and their consumers. The transport itself is 0. */
 let lastId = 0;
@@ -34,17 +36,20 @@ class Queue {
     #id = ++lastId;
     #imq;
     #key;
+    /** @type {Map<unknown, import('./reader.js').Leased>} */
+    #leased = new Map();
     /** From the first start or subscription until `destroy()`. @type {{ at: number, close(): Promise<void>, transport: Transport } | undefined} */
     #open;
     #pool;
     /** @type {{ consumer: Reader, ready: Promise<unknown> } | undefined} */
     #reader;
-    /** The calls that were answered after `destroy()`. @type {Set<unknown>} */
-    #repliedTo = new Set();
+    #running = { count: 0 };
     /** @type {'new' | 'started' | 'stopped' | 'destroyed'} */
     #state = 'new';
     /** @type {{ channel: string, consumer: Consumer, handlers: Function[], ready: Promise<unknown> } | undefined} */
     #subscription;
+    /** The calls on a queue that is not open, whose messages may be unconfirmed. */
+    #unflushedUses = 0;
 
     /**
      * @param {CoreQueue} imq - has the name, the options and the listeners
@@ -100,7 +105,7 @@ class Queue {
         if (open) {
             const { transport } = open;
             const closed = Promise.all(this.#closing)
-                .then(() => transport.request(id => transport.native.flush(id, this.#id)))
+                .then(() => this.#flush(transport))
                 .then(open.close);
 
             this.#track(closed);
@@ -116,7 +121,10 @@ class Queue {
      */
     async send(to, message, delay, onError) {
         const id = randomUUID();
+        // A reply of rpc names its request.
+        const lease = this.#leased.get(message?.to);
         const outgoing = {
+            answers: lease?.id,
             delay: readDelay(delay),
             id,
             key: this.#keyOf(to),
@@ -126,8 +134,9 @@ class Queue {
         // As in core, the first message starts a queue.
         if (this.#state === 'new') {
             this.#begin();
-        } else if (this.#state === 'destroyed' && this.#imq.options.safeDelivery) {
-            this.#repliedTo.add(message?.to);
+        }
+        if (lease) {
+            lease.isAnswered = true;
         }
         const accepted = this.#use(transport =>
             transport.send(this.#id, outgoing, typeof onError === 'function' ? onError : undefined),
@@ -220,7 +229,9 @@ class Queue {
             const transport = this.#pool.get(this.#key, options);
             const letGo = transport.hold({ isQueue: true });
             const ignoreSignals =
-                options.handleSignals === false ? undefined : destroyAtSignal(() => this.destroy());
+                options.handleSignals === false
+                    ? undefined
+                    : destroyAtSignal(() => this.#endAtSignal());
 
             this.#open = { at: now(), close: () => letGo().then(ignoreSignals), transport };
         }
@@ -238,22 +249,44 @@ class Queue {
             return call(this.#open.transport);
         }
         const transport = this.#pool.get(this.#key, this.#imq.options);
-        const letGo = transport.hold();
         const result = call(transport);
 
-        Promise.allSettled([result, transport.request(id => transport.native.flush(id, this.#id))])
-            .then(() => sleep(LINGER_MS))
-            .then(letGo);
+        if (++this.#unflushedUses === 1) {
+            this.#linger(transport);
+        }
         return result;
+    }
+
+    /** Keeps the transport and the process for the messages of a queue that is not open. */
+    async #linger(/** @type {Transport} */ transport) {
+        const letGo = transport.hold();
+
+        while (this.#unflushedUses > 0) {
+            const uses = this.#unflushedUses;
+
+            await this.#flush(transport);
+            this.#unflushedUses -= uses;
+        }
+        sleep(LINGER_MS).then(letGo);
+    }
+
+    #flush(/** @type {Transport} */ transport) {
+        return transport.request(id => transport.native.closeSender(id, this.#id));
     }
 
     /** @param {(native: Transport['native'], id: number) => void} call */
     #request(call) {
-        return this.#use(transport => {
-            const letGo = transport.hold();
+        return this.#use(transport => transport.heldRequest(id => call(transport.native, id)));
+    }
 
-            return transport.request(id => call(transport.native, id)).finally(letGo);
-        });
+    /** As core 2.x does, it gives running handlers some time. */
+    async #endAtSignal() {
+        const deadline = now() + toMs(process.env.IMQ_SHUTDOWN_TIMEOUT || undefined, SHUTDOWN_MS);
+
+        await this.destroy();
+        while (this.#running.count > 0 && now() < deadline) {
+            await sleep(SHUTDOWN_POLL_MS, { ref: true });
+        }
     }
 
     /** A queue is read only while it is started and has a listener. */
@@ -275,6 +308,7 @@ class Queue {
             this.#imq.options;
         const options = {
             cleanupFilter: cleanup ? String(cleanupFilter || '*') : undefined,
+            concurrency: this.#pool.concurrency,
             leaseTtl: safeDelivery ? toMs(safeDeliveryTtl, LEASE_TTL_MS) : undefined,
             prefix: String(prefix),
             sweepInterval: Math.max(
@@ -285,9 +319,11 @@ class Queue {
         const consumer = new Reader(++lastId, transport, {
             dropsDuplicates: this.#pool.redelivers,
             imq: this.#imq,
-            // From 3.5.2, core refuses the reply of such a handler. Another process has to run it again.
-            isDone: id => this.#state !== 'destroyed' || this.#repliedTo.delete(id),
+            isDestroyed: () => this.#state === 'destroyed',
+            isLimited: options.concurrency !== undefined,
             key: this.#key,
+            leased: this.#leased,
+            running: this.#running,
             report: (error, step, problem) => this.#report(error, step, problem),
         });
 

@@ -16,12 +16,17 @@ const RECENT_MESSAGES = 50_000;
 let recent = new Map();
 let older = new Map();
 
+/** @typedef {{ id: number, isAnswered: boolean }} Leased - `id` is the transport's */
+
 /**
  * @typedef {object} Host - the queue of a reader
  * @property {CoreQueue} imq
  * @property {string} key
  * @property {boolean} dropsDuplicates
- * @property {(id: string) => boolean} isDone - whether the lease of a message whose handlers have ended can go
+ * @property {boolean} isLimited - whether `concurrency` applies
+ * @property {{ count: number }} running - the messages of the queue whose handlers have not ended
+ * @property {Map<unknown, Leased>} leased - those that have a lease, by the id in the packet
+ * @property {() => boolean} isDestroyed
  * @property {(error: unknown, step: string, problem?: string) => void} report
  */
 
@@ -32,7 +37,6 @@ let older = new Map();
  */
 class Reader {
     #host;
-    #running = 0;
     #transport;
     isClosed = false;
 
@@ -53,7 +57,7 @@ class Reader {
     }
 
     isBusy() {
-        return this.#running > MAX_RUNNING;
+        return this.#host.running.count > MAX_RUNNING;
     }
 
     /** @type {Consumer['onError']} */
@@ -62,31 +66,46 @@ class Reader {
     }
 
     /** @type {Consumer['receive']} */
-    receive(packet, endpoint, batch, index) {
+    receive(packet, endpoint, id) {
+        const { isDestroyed, isLimited, leased, running } = this.#host;
         const envelope = this.#decode(packet, endpoint);
-        const handled =
-            envelope && !this.#isDuplicate(envelope.id, endpoint) && this.#handle(envelope);
+        const release = (/** @type {boolean} */ isDone) =>
+            (this.hasLeases || isLimited) && this.#transport.release(id, isDone);
 
-        if (!handled) {
-            if (this.hasLeases) {
-                this.#transport.release(batch, index, true);
-            }
+        if (!envelope || this.#isDuplicate(envelope.id, packet, endpoint)) {
+            release(true);
             return;
         }
-        const letGo = this.hasLeases && this.#transport.hold();
+        const lease = this.hasLeases && { id, isAnswered: false };
+        const name = envelope.id ?? id;
+        const letGo = lease && this.#transport.hold();
+
+        if (lease) {
+            leased.set(name, lease);
+        }
+        const handled = this.#handle(envelope);
         const end = () => {
-            this.#running -= 1;
+            running.count -= 1;
+            // From 3.5.2, core refuses a reply after `destroy()`. Another process has to run that call again.
+            release(!handled || !lease || !isDestroyed() || lease.isAnswered);
             if (letGo) {
-                this.#transport.release(batch, index, this.#host.isDone(envelope.id));
                 letGo();
+            }
+            // A duplicate may have taken its place.
+            if (leased.get(name) === lease) {
+                leased.delete(name);
             }
         };
 
-        this.#running += 1;
-        handled.then(end, error => {
-            this.#failed(error);
+        running.count += 1;
+        if (handled) {
+            handled.then(end, error => {
+                this.#failed(error);
+                end();
+            });
+        } else {
             end();
-        });
+        }
     }
 
     #decode(/** @type {string} */ packet, /** @type {string} */ endpoint) {
@@ -132,7 +151,8 @@ class Reader {
         this.#host.report(error, 'OnMessage', 'a message handler has failed');
     }
 
-    #isDuplicate(/** @type {unknown} */ id, /** @type {string} */ endpoint) {
+    /** @type {(id: unknown, packet: string, endpoint: string) => boolean} */
+    #isDuplicate(id, packet, endpoint) {
         if (!this.#host.dropsDuplicates || typeof id !== 'string') {
             return false;
         }
@@ -142,8 +162,12 @@ class Reader {
         if (!source && recent.set(name, endpoint).size >= RECENT_MESSAGES) {
             [older, recent] = [recent, new Map()];
         }
-        // When a lease expires, its broker repeats the message on purpose.
-        return source !== undefined && !(source === endpoint && this.hasLeases);
+        // When a lease is returned, the message is repeated on purpose. Our consumers then add a space.
+        return (
+            source !== undefined &&
+            !packet.endsWith(' ') &&
+            !(source === endpoint && this.hasLeases)
+        );
     }
 }
 

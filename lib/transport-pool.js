@@ -3,20 +3,23 @@
 
 const { hostname } = require('node:os');
 
-const { Transport } = require('./native/transport.js');
+const { Transport, nextTicket } = require('./native/transport.js');
 const { after, now } = require('./time.js');
 const tls = require('./tls.js');
 
 /** @import { QueueOptions } from './native/types.js' */
-/** @import { ClusterStats, RemovalReason } from '../index.js' */
+/** @import { ClusterStats, RemovalReason, SendError } from '../index.js' */
 
 /**
  * @typedef {object} PoolOptions
  * @property {import('./native/bridge.js').NativeBridge} bridge
  * @property {import('./logger.js').ThrottledLogger} logger
  * @property {import('./native/transport.js').Owner['onCircuit']} onCircuit
+ * @property {number} [concurrency]
  * @property {number} [outboxBytes] - with the option `redeliver`
  */
+
+/** @typedef {{ count: number, errors: SendError[], until: number }} Failures - of the messages below a ticket */
 
 /** @type {Record<RemovalReason, 'silent' | 'down' | 'banned'>} */
 const PRESENCES = {
@@ -31,14 +34,21 @@ const RETURN_POLL_MS = 25;
 /** After the manager is destroyed, there are no heartbeats. A lost broker is tried again after this time. */
 const RETRY_MS = 1000;
 
+/** A service may never call `flush()`. So only so many errors are kept for it. */
+const MAX_FAILURES = 100;
+
 /** The transports of a manager, one for each login. It is also their source: it tells them of heartbeats. */
 class TransportPool {
     /** What the outboxes of closed transports have counted. */
     #closed = { forgotten: 0, redelivered: 0 };
+    /** One for each `flush()` that runs, oldest first. @type {Failures[]} */
+    #flushing = [];
     #options;
     #subscription;
     /** By login. @type {Map<string, Transport>} */
     #transports = new Map();
+    /** Since the last `flush()`. @type {Failures} */
+    #unflushed = { count: 0, errors: [], until: Infinity };
 
     /**
      * @param {import('./native/subscription.js').Subscription} subscription
@@ -47,6 +57,7 @@ class TransportPool {
     constructor(subscription, options) {
         this.#options = options;
         this.#subscription = subscription;
+        this.concurrency = options.concurrency;
         this.logger = options.logger;
         this.redelivers = options.outboxBytes !== undefined;
     }
@@ -69,6 +80,32 @@ class TransportPool {
         ]);
 
         return this.#transports.get(login) ?? this.#open(login, key, options);
+    }
+
+    /** See index.d.ts. */
+    async flush() {
+        const failures = this.#unflushed;
+        const flush = (/** @type {Transport} */ transport) =>
+            transport.heldRequest(id => transport.native.flush(id));
+
+        // An earlier flush that still runs has some of its failures.
+        const earlier = [...this.#flushing];
+
+        failures.until = nextTicket();
+        this.#flushing.push(failures);
+        this.#unflushed = { count: 0, errors: [], until: Infinity };
+        await Promise.all([...this.#transports.values()].map(flush));
+        this.#flushing.splice(this.#flushing.indexOf(failures), 1);
+
+        const errors = [...earlier, failures].flatMap(one => one.errors);
+        const count = [...earlier, failures].reduce((sum, one) => sum + one.count, 0);
+
+        if (count > 0) {
+            throw new AggregateError(
+                errors,
+                `${count} of the messages failed. The first error: ${errors[0].message}`,
+            );
+        }
     }
 
     /** A broker announces itself: for the first time, again, or under a new id. */
@@ -125,6 +162,15 @@ class TransportPool {
         const transport = new Transport(bridge.fork(), options, {
             logger,
             onCircuit,
+            onFailed: (error, count, ticket) => {
+                const failures =
+                    this.#flushing.find(({ until }) => ticket < until) ?? this.#unflushed;
+
+                failures.count += count;
+                if (failures.errors.length < MAX_FAILURES) {
+                    failures.errors.push(error);
+                }
+            },
             onLost: endpoint => this.#awaitReturn(login, endpoint, now()),
             onUnused: () => {
                 const { forgotten, redelivered } = addStats(transport, {

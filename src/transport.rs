@@ -65,6 +65,8 @@ pub struct ReadOptions {
     pub prefix: String,
     /// Only with `safeDelivery`.
     pub lease_ttl: Option<f64>,
+    /// The most handlers that run at once.
+    pub concurrency: Option<u32>,
     /// Only with `cleanup`.
     pub cleanup_filter: Option<String>,
     /// Between two searches for abandoned leases and keys.
@@ -141,11 +143,13 @@ impl Transport {
         packet: String,
         delay: f64,
         id: Option<String>,
+        answers: Option<i64>,
     ) -> bool {
         let delay = id.map(|id| (duration(delay), id));
         let message = Outgoing {
             sender,
             ticket: ticket as u64,
+            answers: answers.map(|it| it as u64),
             is_tracked,
             key,
             packet,
@@ -178,11 +182,11 @@ impl Transport {
         });
     }
 
-    /// Ends the lease of a message. Unless it is done, it stays in Redis and expires.
+    /// The handlers of a message have ended. Unless it is done, its lease stays in Redis.
     #[napi(catch_unwind)]
-    pub fn release(&self, batch: i64, index: u32, is_done: bool) {
+    pub fn release(&self, message: i64, is_done: bool) {
         self.command(Command::Release {
-            lease: (batch as u64, index as usize),
+            message: message as u64,
             is_done,
         });
     }
@@ -199,6 +203,7 @@ impl Transport {
         let options = QueueOptions {
             prefix: options.prefix,
             lease_ttl: options.lease_ttl.map(duration),
+            concurrency: options.concurrency.map(|it| it as usize),
             cleanup_filter: options.cleanup_filter,
             sweep_interval: duration(options.sweep_interval),
         };
@@ -223,10 +228,16 @@ impl Transport {
         self.request(request, Request::Close(consumer));
     }
 
-    /// Waits for the messages of a sender that ends.
+    /// Waits for all earlier messages.
     #[napi(catch_unwind)]
-    pub fn flush(&self, request: i64, sender: u32) {
-        self.request(request, Request::Flush(sender));
+    pub fn flush(&self, request: i64) {
+        self.request(request, Request::Flush);
+    }
+
+    /// Waits for the earlier messages of a sender that ends.
+    #[napi(catch_unwind)]
+    pub fn close_sender(&self, request: i64, sender: u32) {
+        self.request(request, Request::CloseSender(sender));
     }
 
     /// Publishes an event. `settleTime` is in ms.
@@ -389,6 +400,7 @@ fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> {
         Event::Confirmed(tickets) => call(sink, "onConfirmed", (numbers(tickets),)),
         Event::Failed {
             tickets,
+            first_ticket,
             count,
             failure,
             target,
@@ -396,7 +408,14 @@ fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> {
         } => call(
             sink,
             "onFailed",
-            (numbers(tickets), count as u32, code(failure), target, cause),
+            (
+                numbers(tickets),
+                first_ticket as i64,
+                count as u32,
+                code(failure),
+                target,
+                cause,
+            ),
         ),
         Event::Done(request, Ok(result)) => call(sink, "onDone", (request as i64, result as i64)),
         Event::Done(request, Err((failure, cause))) => call(

@@ -60,3 +60,70 @@ describe('ten thousand managers, one after the other', () => {
         120_000,
     );
 });
+
+describe('a thousand transports, one after the other', () => {
+    itOnLinux(
+        'should leave no memory, no threads and no descriptors behind',
+        async () => {
+            const source = `
+            const { readdirSync } = require('node:fs');
+            const { RustUDPClusterManager } = require('./index.js');
+            const { startFleet } = require('./testing/index.js');
+            const { core } = require('./testing/workload/imqueue.js');
+            const { sleep } = require('./testing/workload/wait.js');
+            const logger = { log() {}, info() {}, warn() {}, error() {} };
+            const text = 'x'.repeat(20_000);
+
+            async function use(manager, number) {
+                const options = { clusterManagers: [manager], logger, safeDelivery: number % 2 };
+                const queue = new core.ClusteredRedisQueue('Work', options);
+                let count = 0;
+                const received = new Promise(resolve => queue.on('message', async () => ++count === 10 && resolve()));
+
+                await Promise.all([queue.start(), queue.subscribe('News', () => {})]);
+                for (let index = 0; index < 10; index += 1) {
+                    await queue.send('Work', { text }, index === 0 ? 1 : 0);
+                }
+                await received;
+                // Its lease ends in the next turn.
+                await sleep(1);
+                await queue.destroy();
+            }
+            async function cycle(manager) {
+                for (let number = 0; number < 1000; number += 1) {
+                    await use(manager, number);
+                }
+                gc();
+                await sleep(100);
+                return {
+                    descriptors: readdirSync('/proc/self/fd').length,
+                    threads: readdirSync('/proc/self/task').length,
+                    rss: process.memoryUsage().rss,
+                };
+            }
+            (async () => {
+                const fleet = await startFleet({ brokers: 2 });
+                const manager = new RustUDPClusterManager({ concurrency: 4, logger, port: fleet.port, redeliver: true });
+
+                // This keeps the manager listening between the queues.
+                manager.init({ add() {}, remove() {} });
+                console.log(JSON.stringify([await cycle(manager), await cycle(manager)]));
+                await manager.destroy();
+                await fleet.stop();
+            })();
+        `;
+            const flags = ['--expose-gc', '--max-semi-space-size=1'];
+            const { stdout, code } = await runNode([...flags, '--eval', source], {
+                timeout: 110_000,
+            });
+
+            expect(code).toBe(0);
+            const [before, after] = JSON.parse(stdout);
+            expect(after.descriptors).toBe(before.descriptors);
+            expect(after.threads).toBe(before.threads);
+            // One message of each transport would be 20 MB.
+            expect(after.rss - before.rss).toBeLessThan(8 * MEGABYTE);
+        },
+        120_000,
+    );
+});

@@ -63,7 +63,7 @@ class Dispatcher {
             while (batch.count < end && batch.reader?.wantsMore?.()) {
                 const index = batch.count++;
 
-                batch.reader.receive(batch.packets[index], batch.endpoint, batch.id, index);
+                batch.reader.receive(batch.packets[index], batch.endpoint, batch.id + index);
             }
         }
     }

@@ -18,6 +18,7 @@ const { Dispatcher } = require('./dispatcher.js');
  * @typedef {object} Owner
  * @property {import('../logger.js').ThrottledLogger} logger
  * @property {(endpoint: string, isOpen: boolean, cause: import('../../index.js').CircuitCause) => void} onCircuit
+ * @property {(error: SendError, count: number, firstTicket: number) => void} onFailed
  * @property {(endpoint: string) => void} onLost - the source has to say `up` again
  * @property {() => void} onUnused - it is about to close
  */
@@ -36,6 +37,13 @@ const PROBLEMS = {
     ERR_OUTCOME_UNKNOWN: 'a broker did not confirm',
 };
 
+let lastTicket = 0;
+
+/** Messages and requests are numbered in their order, over all transports. */
+function nextTicket() {
+    return ++lastTicket;
+}
+
 /** One native transport: the connections of a manager's queues that have the same login. */
 class Transport {
     #bridge;
@@ -49,7 +57,6 @@ class Transport {
     #hasEvents = false;
     #holds = 0;
     #isScheduled = false;
-    #lastId = 0;
     #openQueues = 0;
     #owner;
     /** The requests and the sends that wait, by id. @type {Map<number, Resolvers>} */
@@ -106,12 +113,12 @@ class Transport {
 
     /**
      * @param {number} sender - the id of a queue
-     * @param {{ delay: number, id: string, key: string, packet: string }} message
+     * @param {{ answers?: number, delay: number, id: string, key: string, packet: string }} message
      * @param {(error: SendError) => void} [onError]
      * @returns {Promise<void> | undefined} if the message has to wait: it settles before its first write
      */
-    send(sender, { delay, id, key, packet }, onError) {
-        const ticket = ++this.#lastId;
+    send(sender, { answers, delay, id, key, packet }, onError) {
+        const ticket = nextTicket();
         const delayedId = delay > 0 ? id : undefined;
         const waits = this.native.send(
             sender,
@@ -121,6 +128,7 @@ class Transport {
             packet,
             delay,
             delayedId,
+            answers,
         );
 
         if (onError) {
@@ -134,8 +142,8 @@ class Transport {
     }
 
     /** @type {Native['release']} */
-    release(batch, index, isDone) {
-        this.native.release(batch, index, isDone);
+    release(message, isDone) {
+        this.native.release(message, isDone);
         this.#schedule();
     }
 
@@ -144,10 +152,21 @@ class Transport {
      * @returns {Promise<number>}
      */
     request(call) {
-        const id = ++this.#lastId;
+        const id = nextTicket();
 
         call(id);
         return this.#wait(id);
+    }
+
+    /**
+     * A request that keeps the transport open.
+     *
+     * @param {(id: number) => void} call
+     */
+    heldRequest(call) {
+        const letGo = this.hold();
+
+        return this.request(call).finally(letGo);
     }
 
     /** @type {(consumer: Consumer, call: (id: number) => void) => Promise<unknown>} */
@@ -220,23 +239,19 @@ class Transport {
     #sink = {
         onMessages: (consumer, batch, endpoint, packets) =>
             this.#dispatcher.add(this.#consumers.get(consumer), batch, endpoint, packets),
-        onPublished: (consumer, payload) =>
-            this.#consumers.get(consumer)?.receive(payload, '', 0, 0),
+        onPublished: (consumer, payload) => this.#consumers.get(consumer)?.receive(payload, '', 0),
         onAccepted: ticket => {
             this.#hasAccepted = true;
             this.#endWait(ticket)?.resolve(undefined);
         },
         onConfirmed: tickets => tickets.forEach(ticket => this.#errorHandlers.delete(ticket)),
-        onFailed: (tickets, count, code, target, cause) => {
+        onFailed: (tickets, firstTicket, count, code, target, cause) => {
             const what = count > 1 ? `${count} messages` : 'a message';
+            const error = sendError(code, `${what} for ${target}`, cause);
 
+            this.#owner.onFailed(error, count, firstTicket);
             // rpc sends its replies without an error handler.
-            this.#owner.logger.report(
-                'error',
-                'sendFailed',
-                sendError(code, `${what} for ${target}`, cause).message,
-                code,
-            );
+            this.#owner.logger.report('error', 'sendFailed', error.message, code);
             tickets.forEach(ticket =>
                 this.#fail(ticket, sendError(code, `a message for ${target}`, cause)),
             );
@@ -284,4 +299,4 @@ function sendError(code, what, cause) {
     return Object.assign(error, { cause: new Error(oneLine(cause)), code });
 }
 
-exports.Transport = Transport;
+module.exports = { Transport, nextTicket };

@@ -8,6 +8,7 @@ export interface TransportSink {
     onConfirmed(tickets: number[]): void;
     onFailed(
         tickets: number[],
+        firstTicket: number,
         count: number,
         code: SendError['code'],
         target: string,
@@ -29,8 +30,8 @@ export interface TransportSink {
 /** A queue, as a reader or a subscriber of a transport. None of its functions may throw. */
 export interface Consumer {
     id: number;
-    /** Takes a message or an event. A message also has the broker that it came from, and its place in a batch. */
-    receive(packet: string, endpoint: string, batch: number, index: number): void;
+    /** Takes a message or an event. A message also has the broker that it came from, and an id. */
+    receive(packet: string, endpoint: string, id: number): void;
     /** Whether a reader takes a message now. */
     wantsMore?(): boolean;
     /** Whether a reader should take only one message for each read. */

@@ -8,11 +8,11 @@ const { median } = require('./median.js');
 const { sleep } = require('./wait.js');
 
 const [role, json] = process.argv.slice(2);
-const { cluster, manager } = JSON.parse(json);
+const { cluster, manager, queue } = JSON.parse(json);
 const logger = { log() {}, info() {}, warn() {}, error() {} };
 const options = cluster
-    ? { cluster, logger }
-    : { clusterManagers: [new RustUDPClusterManager({ ...manager, logger })], logger };
+    ? { ...queue, cluster, logger }
+    : { ...queue, clusterManagers: [new RustUDPClusterManager({ ...manager, logger })], logger };
 
 class Echo extends IMQService {
     /**

@@ -10,13 +10,14 @@ const { waitForReaders } = require('./index.js');
 /**
  * @param {object} fleet - of `startFleet`, without other readers
  * @param {object} [manager] - options of our manager. Without them, core alone uses a fixed list
+ * @param {object} [queue] - more options of the service and the client
  */
-async function startEcho(fleet, manager) {
+async function startEcho(fleet, manager, queue) {
     const settings = manager
         ? { manager: { ...manager, port: fleet.port } }
         : { cluster: fleet.brokers.map(({ host, port }) => ({ host, port })) };
     const children = ['service', 'client'].map(role =>
-        fork(require.resolve('./echo-process.js'), [role, JSON.stringify(settings)]),
+        fork(require.resolve('./echo-process.js'), [role, JSON.stringify({ ...settings, queue })]),
     );
     const exits = children.map(child => once(child, 'exit'));
     const reply = async child => {

@@ -23,6 +23,7 @@ const IN_FLIGHT_MS = 500;
  * @param {object} [settings.queue] - more options of the service and the client
  * @param {string} [settings.name] - of the service
  * @param {number} [settings.services] - how many processes the service has. Default: 1
+ * @param {number} [settings.workMs] - how long the service takes for a call. Default: no time
  * @param {number} [settings.slowMs] - a later answer counts as slow. Default: 100
  * @param {{ service?: string[], client?: string[] }} [settings.within] - the command that runs
  *     each process, such as `ip netns exec NAME`
@@ -51,6 +52,11 @@ class Workload {
         );
         this.client = new WorkloadProcess('client', settings, this.#directory);
         this.processes = [...this.services, this.client];
+    }
+
+    /** Kills a process of the service. Its calls no longer count for `duplicates`. */
+    killService() {
+        return this.services.pop().kill();
     }
 
     /** Sets the calls a second. With `maxDelay`, every tenth is delayed by up to so many ms. */

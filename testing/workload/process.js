@@ -11,7 +11,7 @@ const { core, rpc } = require('./imqueue.js');
 const { monotonicNow, sleep, waitFor } = require('./wait.js');
 
 const [role, json] = process.argv.slice(2);
-const { name = 'Calculator', slowMs = 100, ...settings } = JSON.parse(json);
+const { name = 'Calculator', slowMs = 100, workMs, ...settings } = JSON.parse(json);
 const logger = { log() {}, info() {}, warn() {}, error() {} };
 const options = { ...settings.queue, clusterManagers: [createManager()], logger };
 const commands = role === 'service' ? createService() : createClient();
@@ -46,7 +46,8 @@ function createManager() {
 
 function createService() {
     const handled = [];
-    const beforeCall = async ({ args: [number] }) => handled.push(number);
+    const beforeCall = async ({ args: [number] }) =>
+        handled.push(number) && workMs && sleep(workMs);
     const service = new Calculator({ ...options, beforeCall }, name);
 
     return {

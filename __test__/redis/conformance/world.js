@@ -124,11 +124,11 @@ class World {
     }
 
     /** A program whose body has a `queue` with our manager, which is not started, and `messages`. */
-    script(body, { messages = [], name = 'Sender' }) {
+    script(body, { messages = [], name = 'Sender', options }) {
         return `const { SILENT, createManager } = require(${JSON.stringify(__filename)});
             const { core } = require(${JSON.stringify(require.resolve('../../../testing/workload/imqueue.js'))});
             const manager = createManager('ours', { port: ${this.fleet.port} });
-            const queue = new core.ClusteredRedisQueue('${name}', { clusterManagers: [manager], logger: SILENT });
+            const queue = new core.ClusteredRedisQueue('${name}', { ...${JSON.stringify(options)}, clusterManagers: [manager], logger: SILENT });
             const messages = ${JSON.stringify(messages)};
             (async () => { ${body} })();`;
     }
@@ -144,10 +144,10 @@ class World {
     }
 
     /** An rpc service in this process. */
-    async service() {
+    async service(options) {
         const { Calculator } = require('../../../testing/workload/calculator.js');
 
-        await this.own(new Calculator(this.options)).start();
+        await this.own(new Calculator({ ...this.options, ...options })).start();
         await this.connected(this.fleet.brokers, 'Calculator:reader');
     }
 

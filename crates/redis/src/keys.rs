@@ -8,6 +8,9 @@ use std::fmt;
 /// Behind a queue, it names the sorted set of its delayed messages.
 pub const DELAYED_SUFFIX: &str = ":delayed";
 
+/// Behind a queue, it names the list of its dead letters.
+pub const DEAD_LETTER_SUFFIX: &str = ":dead-letters";
+
 /// The sorted set of the delayed messages of a queue.
 pub fn delayed_key(queue: &str) -> String {
     format!("{queue}{DELAYED_SUFFIX}")
@@ -16,6 +19,26 @@ pub fn delayed_key(queue: &str) -> String {
 /// A key whose expiry makes stock services look for due messages of this queue.
 pub fn timer_key(queue: &str, id: impl fmt::Display) -> String {
     format!("{queue}:{id}:ttl")
+}
+
+/// The list of the messages of a queue whose consumer has died too often.
+pub fn dead_letter_key(queue: &str) -> String {
+    format!("{queue}{DEAD_LETTER_SUFFIX}")
+}
+
+/// The hash with the heartbeats of the consumers of a queue that have `safeDelivery`.
+pub fn consumers_key(queue: &str) -> String {
+    format!("{queue}:consumers")
+}
+
+/// The set with the keys of the leases of one such consumer.
+pub fn index_key(queue: &str, consumer: &str) -> String {
+    format!("{queue}:consumers:{consumer}")
+}
+
+/// How often the consumer of a packet has died. Each death adds a space, which all decoders ignore.
+pub fn deaths(packet: &[u8]) -> usize {
+    packet.iter().rev().take_while(|it| **it == b' ').count()
 }
 
 /// Whether an rpc client gets its replies from this queue.
@@ -74,7 +97,7 @@ pub struct ClientName {
 }
 
 impl ClientName {
-    /// The name for a new connection. `channel` is `reader`, `writer` or `subscription`.
+    /// The name for a new connection. `channel` is `reader`, `writer`, `subscription` or `leases`.
     pub fn format(queue: &str, channel: &str, owner: &str) -> String {
         format!("{queue}:{channel}:{owner}")
     }

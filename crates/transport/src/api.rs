@@ -33,6 +33,8 @@ pub struct QueueOptions {
     pub prefix: String,
     /// With `safeDelivery`: for how long a lease lasts without a renewal.
     pub lease_ttl: Option<Duration>,
+    /// The most handlers that run at once. It does not apply to a reply queue.
+    pub concurrency: Option<usize>,
     /// With `cleanup`: the pattern of the keys, without the prefix.
     pub cleanup_filter: Option<String>,
     /// Between two searches for abandoned leases and keys.
@@ -51,10 +53,12 @@ pub enum ConsumerKind {
 /// A message that is to be sent.
 #[derive(Debug)]
 pub struct Outgoing {
-    /// The id of its sender, for [`Request::Flush`].
+    /// The id of its sender, for [`Request::CloseSender`].
     pub sender: u32,
-    /// Names it in events.
+    /// Names it in events. It is higher than all earlier tickets and ids of requests.
     pub ticket: u64,
+    /// The id of the leased message that this is the reply to.
+    pub answers: Option<u64>,
     /// Whether its sender wants to know that it is confirmed.
     pub is_tracked: bool,
     /// The key of its queue.
@@ -93,11 +97,11 @@ pub enum Command {
         /// Whether the next batch may be larger.
         is_fast: bool,
     },
-    /// The handlers of a leased message have ended.
+    /// The handlers of a message have ended. That matters only with a lease, or with `concurrency`.
     Release {
-        /// The id of its batch, and its index there.
-        lease: (u64, usize),
-        /// If false, the lease stays in Redis and expires.
+        /// Its id.
+        message: u64,
+        /// If false, the lease stays in Redis, and the message goes back to its queue later.
         is_done: bool,
     },
     /// [`Event::Done`] with this id follows, exactly once.
@@ -113,8 +117,10 @@ pub enum Request {
     Open(u32, String, ConsumerKind),
     /// Ends a consumer. Waits until it has put back what was not dispatched.
     Close(u32),
-    /// Waits until the messages of this sender are confirmed or have failed.
-    Flush(u32),
+    /// Waits until all earlier messages are confirmed or have failed.
+    Flush,
+    /// The same for the messages of this sender, which then no longer wait for a silent broker.
+    CloseSender(u32),
     /// Fails with [`Failure::NoBroker`] if all brokers refuse it, and with [`Failure::OutcomeUnknown`] if
     /// none confirms it.
     Publish(Publication),
@@ -133,7 +139,7 @@ pub enum Event {
     Messages {
         /// The id of the reader.
         consumer: u32,
-        /// A new id.
+        /// The id of the batch, and of its first message. The next message has the next number.
         batch: u64,
         /// The broker, as `host:port`.
         endpoint: Arc<str>,
@@ -150,6 +156,8 @@ pub enum Event {
     Failed {
         /// Of those that are tracked or still waited for.
         tickets: Vec<u64>,
+        /// The lowest of all their tickets.
+        first_ticket: u64,
         /// How many they are.
         count: usize,
         /// Whether they may still arrive.
@@ -159,7 +167,7 @@ pub enum Event {
         /// For people.
         cause: String,
     },
-    /// The request with this id has ended. Only [`Request::Length`] has a result other than 0.
+    /// The request with this id has ended. Only the result of [`Request::Length`] has a meaning.
     Done(u64, Result<u64, (Failure, String)>),
     /// The Redis at this endpoint has ended, cannot be reached, or was banned.
     Lost(Arc<str>),

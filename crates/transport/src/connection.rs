@@ -203,6 +203,26 @@ impl Connection {
     }
 }
 
+pub(crate) fn command(name: &str, args: impl redis::ToRedisArgs) -> Cmd {
+    let mut command = cmd(name);
+    command.arg(args);
+    command
+}
+
+pub(crate) fn args(command: &Cmd) -> impl Iterator<Item = &[u8]> {
+    command.args_iter().filter_map(|it| match it {
+        redis::Arg::Simple(bytes) => Some(bytes),
+        _ => None,
+    })
+}
+
+/// A command in a form that a full Redis accepts: a script may add data once it has run a write command.
+/// That one trims nothing off this list.
+pub(crate) fn even_if_full(list: &str, refused: &Cmd) -> Cmd {
+    let script = "redis.call('LTRIM', KEYS[1], 0, -1) return redis.call(unpack(ARGV))";
+    command("EVAL", (script, 1, list, Vec::from_iter(args(refused))))
+}
+
 /// Names an error as users of Node.js know it.
 pub(crate) fn describe(error: &io::Error) -> String {
     match error.kind() {

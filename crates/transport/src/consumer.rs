@@ -9,8 +9,10 @@ use tokio::select;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::connection::command;
+use crate::gate::Gate;
 use crate::worker::Worker;
-use crate::writer::{Broker, STABLE_AFTER, backoff, command};
+use crate::writer::{Broker, STABLE_AFTER, backoff};
 use crate::{ConsumerKind, pubsub, reader};
 
 pub(crate) struct Consumer {
@@ -18,6 +20,8 @@ pub(crate) struct Consumer {
     /// The key of its queue.
     pub(crate) queue: Rc<str>,
     pub(crate) kind: ConsumerKind,
+    /// With `concurrency` or `safeDelivery`, except for a reply queue.
+    pub(crate) gate: Option<Rc<Gate>>,
     /// Cancelled when the user closes it.
     pub(crate) closed: CancellationToken,
     links: RefCell<Vec<Rc<Link>>>,
@@ -34,11 +38,12 @@ pub(crate) struct Link {
 }
 
 impl Consumer {
-    pub(crate) fn new(id: u32, queue: Rc<str>, kind: ConsumerKind) -> Self {
+    pub(crate) fn new(id: u32, queue: Rc<str>, kind: ConsumerKind, gate: Option<Rc<Gate>>) -> Self {
         Self {
             id,
             queue,
             kind,
+            gate,
             closed: CancellationToken::new(),
             links: RefCell::default(),
         }
@@ -126,7 +131,8 @@ impl Consumer {
                 self.unless_ended(link, sleep(delays.next()?)).await?;
             }
             // The writer finds out whether this is still the same Redis.
-            self.unless_ended(link, broker.replied(worker)).await?;
+            self.unless_ended(link, broker.replied(worker, &cmd("PING")))
+                .await?;
         }
     }
 }

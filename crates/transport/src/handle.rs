@@ -205,6 +205,8 @@ impl Mailbox {
             confirmed,
             ..
         } = mem::take(&mut *lock(&self.outbound));
+        // Any other event may run code of the user, which may end the process. It has to have the batches then.
+        events.sort_by_key(|it| !matches!(it, Event::Messages { .. }));
         if !confirmed.is_empty() {
             events.insert(0, Event::Confirmed(confirmed));
         }

@@ -10,19 +10,25 @@
 //! | `routing/` | decides which broker gets a message, without I/O |
 //! | `writer.rs` | the one connection to a broker that all queues write to |
 //! | `reader.rs`, `pubsub.rs` | the connections of one queue: messages, and events |
-//! | `delay.rs`, `lease.rs`, `sweep.rs` | delayed messages, `safeDelivery`, and `cleanup` |
+//! | `delivery.rs`, `gate.rs`, `running.rs` | a message from its read to the end of its handlers |
+//! | `lease.rs`, `keeper.rs` | `safeDelivery` |
+//! | `delay.rs`, `sweep.rs` | delayed messages, and what other processes have left |
 //! | `connection.rs`, `resp.rs` | sockets, login, and the replies of Redis |
 
 mod api;
 mod connection;
 mod consumer;
 mod delay;
+mod delivery;
+mod gate;
 mod handle;
+mod keeper;
 mod lease;
 mod pubsub;
 mod reader;
 mod resp;
 mod routing;
+mod running;
 mod sweep;
 mod worker;
 mod writer;

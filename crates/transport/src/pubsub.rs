@@ -9,11 +9,11 @@ use redis::{Cmd, cmd};
 use tokio::select;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, command};
 use crate::consumer::{Consumer, Link};
 use crate::resp::Reply;
 use crate::worker::Worker;
-use crate::writer::{Broker, CallError, command};
+use crate::writer::{Broker, CallError};
 use crate::{Event, Failure, Publication};
 
 /// An idle subscription gets a PING after this time.
@@ -51,12 +51,22 @@ pub(crate) async fn publish(worker: &Worker, event: &Publication) -> Published {
         if event.fans_out {
             return publish_to_all(worker, &publish).await;
         }
-        match publish_to(worker, Rc::clone(&broker), &publish).await {
+        refused_by.push(broker.id);
+        match publish_to(worker, broker, &publish).await {
             Err(failure @ (Failure::NoBroker, _)) => refusal = Some(failure),
+            Ok(0) => break,
             result => return result,
         }
-        refused_by.push(broker.id);
     }
+    // Nobody has got it. The subscribers may be unable to reach that broker.
+    let second =
+        worker.route(|router, now| router.pick_for_event(&refused_by, event.settle_time, now));
+    if let Some(broker) = second.and_then(|id| worker.broker(id)) {
+        timeout(config.slow_after, publish_to(worker, broker, &publish))
+            .await
+            .ok();
+    }
+    Ok(0)
 }
 
 /// One confirmation is enough, since a subscriber listens to all brokers.
@@ -83,7 +93,7 @@ async fn publish_to(worker: &Worker, broker: Rc<Broker>, publish: &Cmd) -> Publi
         .await
     {
         Some(Ok(Reply::Error(error))) => failed(Failure::NoBroker, &error),
-        Some(Ok(_)) => Ok(0),
+        Some(Ok(receivers)) => Ok(receivers.integer().unwrap_or_default() as u64),
         Some(Err(CallError::NotSent)) => failed(Failure::NoBroker, "not connected"),
         Some(Err(CallError::Unknown)) => {
             failed(Failure::OutcomeUnknown, "the connection was closed")

@@ -2,36 +2,53 @@
 //!
 //! A read is a blocking pop, and behind it a pop of as many messages as the handlers have lately dealt with
 //! at once. The next read begins only when that batch is dispatched.
+//!
+//! With `concurrency`, a reader that has just found messages first waits for free slots, and its pop does not
+//! block. So the rest stays in Redis, and an empty broker takes no slot from a busy one.
 
 use std::cell::Cell;
 use std::future::{pending, poll_fn};
 use std::io;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::future::join_all;
 use imqueue_redis::keys::is_reply_queue;
-use imqueue_udp_net::{Level, unix_millis};
+use imqueue_udp_net::unix_millis;
 use redis::Cmd;
 use tokio::select;
-use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, command, even_if_full};
 use crate::consumer::{Consumer, Link};
-use crate::lease::{self, End};
+use crate::delivery::{Courier, Taken};
+use crate::gate::Slot;
+use crate::lease::{Change, Holder, Lease};
 use crate::resp::Reply;
-use crate::routing::Message;
 use crate::worker::Worker;
-use crate::writer::{CallError, REPLACEMENT_GRACE, command, even_if_full};
+use crate::writer::REPLACEMENT_GRACE;
 use crate::{ConsumerKind, Event, delay};
 
+/// Pops up to `ARGV[1]` messages, but at most `ARGV[2]` bytes. A plain RPOP could exceed the limit for the
+/// output of a client. Redis would then close the connection, and the messages would be lost.
+const POP_MORE: &str =
+    "local next, taken, room = redis.call('LRANGE', KEYS[1], -ARGV[1], -1), {}, tonumber(ARGV[2])
+for index = #next, 1, -1 do
+  room = room - #next[index]
+  if room < 0 then break end
+  taken[#taken + 1] = next[index]
+end
+if taken[1] then redis.call('LTRIM', KEYS[1], 0, -#taken - 1) end
+return taken";
+
 const MAX_COUNT: usize = 32;
-/// The count stays so low that a batch like the last one would have at most so many bytes.
-const MAX_BATCH_BYTES: usize = 512_000;
+/// Beyond its first message.
+const MAX_BATCH_BYTES: usize = 128_000;
 /// A large count must not wait for the next burst, which may be of slow messages.
 const BURST_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// A slow broker keeps free slots from the others for at most this time.
+const RESERVATION_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// How long a pop blocks. Its reply shows that the connection works, and due messages are found this often.
 const BLOCK_TIME: Duration = Duration::from_secs(1);
@@ -70,15 +87,31 @@ pub(crate) async fn read(
     } else {
         BLOCK_TIME
     };
+    let holder = match options
+        .lease_ttl
+        .map(|ttl| (ttl, worker.keeper(&link.broker)))
+    {
+        Some((ttl, Some(jobs))) => Some(Holder::new(
+            jobs,
+            &consumer.queue,
+            &worker.settings.owner,
+            ttl,
+        )),
+        Some((_, None)) => return,
+        None => None,
+    };
     let reader = Reader {
-        worker: Rc::clone(worker),
-        consumer: Rc::clone(consumer),
-        link: Rc::clone(link),
+        courier: Courier {
+            worker: Rc::clone(worker),
+            consumer: Rc::clone(consumer),
+            link: Rc::clone(link),
+        },
         watch: Rc::clone(&watch),
         connection,
         block_time,
-        lease_ttl: options.lease_ttl,
+        holder,
         count: 1,
+        has_found: false,
         next_due: u64::MAX,
         due_check_at: Instant::now(),
     };
@@ -136,62 +169,87 @@ async fn unblock_when_closed(
 }
 
 struct Reader {
-    worker: Rc<Worker>,
-    consumer: Rc<Consumer>,
-    link: Rc<Link>,
+    courier: Courier,
     watch: Rc<Watch>,
     connection: Connection,
     block_time: Duration,
-    lease_ttl: Option<Duration>,
+    /// With `safeDelivery`.
+    holder: Option<Rc<Holder>>,
     /// The most messages that the next read takes.
     count: usize,
+    /// Whether the last read has found a message.
+    has_found: bool,
     /// When the next delayed message is due, in ms since 1970.
     next_due: u64,
     due_check_at: Instant,
 }
 
-/// What a read has taken out of the queue.
-#[derive(Default)]
-struct Taken {
-    packets: Vec<Bytes>,
-    /// With `safeDelivery`: the key of each packet.
-    leases: Vec<String>,
-    /// The error reply to the blocking pop.
-    refusal: Option<String>,
-}
-
 impl Reader {
     async fn run(mut self) {
-        while !self.consumer.closed.is_cancelled() && !self.watch.is_retired.get() {
-            if self.move_due().await.is_err() {
-                return;
-            }
-            let mut taken = Taken::default();
-            let result = self.pop(&mut taken).await;
-            let refusal = taken.refusal.take();
-            self.dispatch(taken).await;
-            if result.is_err() {
-                return;
-            }
-            if let Some(error) = refusal {
-                let step = if self.lease_ttl.is_some() {
-                    "OnReadSafe"
-                } else {
-                    "OnReadUnsafe"
-                };
-                self.report(step, "cannot read", &error);
-                self.consumer
-                    .unless_ended(&self.link, sleep(RETRY_DELAY))
-                    .await;
-            }
+        while !self.has_ended()
+            && self.move_due().await.is_ok()
+            && self.read_batch().await.is_some()
+        {}
+    }
+
+    fn has_ended(&self) -> bool {
+        self.courier.consumer.closed.is_cancelled() || self.watch.is_retired.get()
+    }
+
+    /// Returns `None` if this reader has to end.
+    async fn read_batch(&mut self) -> Option<()> {
+        let gate = self.courier.consumer.gate.clone();
+        let (turn, mut slots) = (
+            gate.filter(|it| self.has_found && it.is_narrow()),
+            Vec::new(),
+        );
+        if let Some(gate) = &turn {
+            slots.push(self.unless_ended(gate.enter()).await?);
+            gate.fill(&mut slots, self.count);
+            self.count = slots.len();
         }
+        let mut taken = Vec::new();
+        let result = self.pop_with(&mut slots, &mut taken).await;
+
+        (self.count, self.has_found) = (1, !taken.is_empty());
+        if let Some(largest) = taken.iter().map(|it| it.packet.len().max(1)).max() {
+            // It was slow, and has lost its slots. To put its message back again would starve this broker.
+            if let Some(gate) = turn.filter(|_| slots.is_empty()) {
+                slots.extend(self.unless_ended(gate.enter()).await);
+            }
+            let fast_count = self.courier.deliver(taken, slots).await;
+            self.count = (2 * fast_count)
+                .min(MAX_BATCH_BYTES / largest)
+                .clamp(1, MAX_COUNT);
+        } else {
+            drop(slots);
+        }
+        if let Some(error) = result.ok()? {
+            let step = if self.holder.is_some() {
+                "OnReadSafe"
+            } else {
+                "OnReadUnsafe"
+            };
+            self.report(step, "cannot read", &error);
+            self.unless_ended(sleep(RETRY_DELAY)).await?;
+        }
+        Some(())
+    }
+
+    async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        self.courier
+            .consumer
+            .unless_ended(&self.courier.link, work)
+            .await
     }
 
     /// The next reply, which may take `block_time`. Its deadline moves while bytes come.
     async fn reply(&mut self, block_time: Duration) -> io::Result<Reply> {
         let (connection, watch) = (&mut self.connection, &self.watch);
-        let (patience, mut received) =
-            (block_time + self.worker.settings.routing.ping_timeout, None);
+        let (patience, mut received) = (
+            block_time + self.courier.worker.settings.routing.ping_timeout,
+            None,
+        );
         let reply = poll_fn(|context| {
             let poll = connection.poll_reply(context);
             if poll.is_pending()
@@ -212,7 +270,7 @@ impl Reader {
     }
 
     async fn move_due(&mut self) -> io::Result<()> {
-        let queue = Rc::clone(&self.consumer.queue);
+        let queue = Rc::clone(&self.courier.consumer.queue);
         let reply = if self.next_due <= unix_millis() {
             match self.ask(&delay::move_due(&queue)).await? {
                 refusal @ Reply::Error(_) => match self.ask(&delay::load_script()).await?.text() {
@@ -238,201 +296,175 @@ impl Reader {
         Ok(())
     }
 
-    /// Even if the connection fails, `taken` has what has arrived.
-    async fn pop(&mut self, taken: &mut Taken) -> io::Result<()> {
-        if self.consumer.closed.is_cancelled() || self.watch.is_retired.get() {
-            return Ok(());
+    /// Returns the error reply to a blocking pop. Even if the connection fails, `taken` has what has arrived.
+    async fn pop_with(
+        &mut self,
+        slots: &mut Vec<Slot>,
+        taken: &mut Vec<Taken>,
+    ) -> io::Result<Option<String>> {
+        if slots.is_empty() {
+            let longest = if self.count > 1 {
+                BURST_TIMEOUT
+            } else {
+                self.block_time
+            };
+            // For Redis, 0 means for ever, and old versions round down.
+            let until_due =
+                Duration::from_millis(self.next_due.saturating_sub(unix_millis()).max(2));
+            return self.pop(longest.min(until_due), taken).await;
         }
-        let longest = if self.count > 1 {
-            BURST_TIMEOUT
-        } else {
-            self.block_time
-        };
-        // For Redis, 0 means for ever, and old versions round down.
-        let until_due = Duration::from_millis(self.next_due.saturating_sub(unix_millis()).max(2));
-        let block_time = longest.min(until_due);
-        match self.lease_ttl {
-            None => self.pop_plain(block_time, taken).await,
-            Some(ttl) => self.pop_leased(block_time, ttl, taken).await,
+        let mut popping = pin!(self.pop(Duration::ZERO, taken));
+        if let Ok(result) = timeout(RESERVATION_TIMEOUT, &mut popping).await {
+            return result.and(Ok(None));
         }
+        slots.clear();
+        popping.await.and(Ok(None))
     }
 
-    async fn pop_plain(&mut self, block_time: Duration, taken: &mut Taken) -> io::Result<()> {
-        let (queue, more) = (&*self.consumer.queue, self.count - 1);
-        self.connection
-            .send(&command("BRPOP", (queue, block_time.as_secs_f64())));
+    async fn pop(
+        &mut self,
+        block_time: Duration,
+        taken: &mut Vec<Taken>,
+    ) -> io::Result<Option<String>> {
+        let first = match self.holder.clone() {
+            _ if self.has_ended() => return Ok(None),
+            None => self.pop_plain(block_time, taken).await?,
+            Some(holder) => self.pop_leased(&holder, block_time, taken).await?,
+        };
+        Ok(first.error().map(Into::into))
+    }
+
+    /// Returns the reply to the first pop.
+    async fn pop_plain(
+        &mut self,
+        block_time: Duration,
+        taken: &mut Vec<Taken>,
+    ) -> io::Result<Reply> {
+        let (queue, more) = (&*self.courier.consumer.queue, self.count - 1);
+        let mut keep = |reply: &Reply| {
+            taken.extend(reply.bytes().map(|it| Taken {
+                packet: it.clone(),
+                lease: None,
+            }))
+        };
+        self.connection.send(&match block_time {
+            Duration::ZERO => command("RPOP", queue),
+            _ => command("BRPOP", (queue, block_time.as_secs_f64())),
+        });
         if more > 0 {
-            self.connection.send(&command("RPOP", (queue, more)));
+            self.connection.send(&command(
+                "EVAL",
+                (POP_MORE, 1, queue, more, MAX_BATCH_BYTES),
+            ));
         }
         let first = self.reply(block_time).await?;
-        taken
-            .packets
-            .extend(first.items().get(1).and_then(Reply::bytes).cloned());
-        taken.refusal = first.error().map(Into::into);
-        // If an ACL refuses this one, each read takes one message.
+        keep(first.items().get(1).unwrap_or(&first));
+        // If an ACL refuses the script, each read takes one message.
         if more > 0 {
-            let rest = self.reply(Duration::ZERO).await?;
-            taken
-                .packets
-                .extend(rest.items().iter().filter_map(Reply::bytes).cloned());
+            self.reply(Duration::ZERO)
+                .await?
+                .items()
+                .iter()
+                .for_each(keep);
         }
-        Ok(())
+        Ok(first)
     }
 
     /// Each message gets a key of its own, since stock sweepers expect that.
     async fn pop_leased(
         &mut self,
+        holder: &Rc<Holder>,
         block_time: Duration,
-        ttl: Duration,
-        taken: &mut Taken,
-    ) -> io::Result<()> {
-        let queue = Rc::clone(&self.consumer.queue);
-        let keys = Vec::from_iter(
-            (0..self.count).map(|_| lease::new_key(&self.worker, &queue, block_time + ttl)),
-        );
-        let ends = |key| (&*queue, key, "RIGHT", "LEFT");
-        self.connection.send(&command(
-            "BLMOVE",
-            (ends(&keys[0]), block_time.as_secs_f64()),
-        ));
-        keys[1..]
-            .iter()
-            .for_each(|key| self.connection.send(&command("LMOVE", ends(key))));
-
-        let mut replies = Vec::new();
-        let result = async {
-            while replies.len() < keys.len() {
-                replies.push(self.reply(block_time).await?);
-            }
-            // Only reading makes room on a full broker.
-            if replies[0].error().is_some_and(|it| it.starts_with("OOM")) {
-                replies[0] = self
-                    .ask(&even_if_full(&queue, "LMOVE", ends(&keys[0])))
-                    .await?;
-                if replies[0] == Reply::Nil {
-                    sleep(BURST_TIMEOUT).await;
-                }
-            }
-            Ok(())
+        taken: &mut Vec<Taken>,
+    ) -> io::Result<Reply> {
+        let leases = Vec::from_iter((0..self.count).map(|_| holder.lease(block_time)));
+        let pop = |name, lease: &Rc<Lease>| {
+            command(
+                name,
+                (&*holder.queue, &*lease.key.borrow(), "RIGHT", "LEFT"),
+            )
         };
-        let result = result.await;
-        taken.refusal = replies.first().and_then(Reply::error).map(Into::into);
+        let mut commands = holder.announce(&leases);
+        let first = commands.len();
+        commands.extend(leases.iter().map(|it| pop("LMOVE", it)));
+        let blocking = (!block_time.is_zero()).then(|| {
+            pop("BLMOVE", &leases[0])
+                .arg(block_time.as_secs_f64())
+                .clone()
+        });
+
+        for (index, command) in commands.iter().enumerate() {
+            self.connection.send(
+                blocking
+                    .as_ref()
+                    .filter(|_| index == first)
+                    .unwrap_or(command),
+            );
+        }
+        let mut replies = Vec::new();
+        let mut result = self.replies(commands.len(), block_time, &mut replies).await;
+        // Only reading makes room on a full broker.
+        if result.is_ok()
+            && replies[first].is_out_of_memory()
+            && replies[first..].iter().all(|it| it.bytes().is_none())
+        {
+            commands
+                .iter()
+                .for_each(|it| self.connection.send(&even_if_full(&holder.queue, it)));
+            replies.clear();
+            result = self.replies(commands.len(), block_time, &mut replies).await;
+            if replies.get(first) == Some(&Reply::Nil) {
+                sleep(block_time.min(BURST_TIMEOUT)).await;
+            }
+        }
+
         let mut unanswered = Vec::new();
-        for (index, key) in keys.into_iter().enumerate() {
+        for (index, lease) in (first..).zip(leases) {
             match replies.get(index) {
                 Some(Reply::Text(packet)) => {
-                    taken.packets.push(packet.clone());
-                    taken.leases.push(key);
+                    lease.hold();
+                    taken.push(Taken {
+                        packet: packet.clone(),
+                        lease: Some(lease),
+                    });
                 }
-                _ if result.is_err() => unanswered.push(key),
-                _ => {}
+                Some(_) => lease.forget(),
+                None => unanswered.push(lease),
             }
         }
-        if result.is_err() {
-            self.recover(unanswered, block_time);
+        if !unanswered.is_empty() {
+            // These keys may have got a message. Redis may also not know yet that the connection has closed,
+            // and fill them until the pop times out.
+            let holder = Rc::clone(holder);
+            self.courier.worker.spawn_once(async move {
+                holder.change(unanswered.clone(), Change::Recover).await;
+                sleep(block_time + REPLACEMENT_GRACE).await;
+                holder.change(unanswered, Change::PutBack).await;
+            });
         }
-        result
+        result.map(|()| replies.swap_remove(first))
     }
 
-    /// These keys may have got a message. Redis may also not know yet that the connection has closed, and
-    /// fill them until the pop times out.
-    fn recover(&self, keys: Vec<String>, block_time: Duration) {
-        let (link, queue) = (Rc::clone(&self.link), Rc::clone(&self.consumer.queue));
-        self.worker.spawn(async move |worker| {
-            for delay in [Duration::ZERO, block_time + REPLACEMENT_GRACE] {
-                sleep(delay).await;
-                for key in &keys {
-                    lease::put_back(worker, &link.broker, key, &queue).await;
-                }
-            }
-        });
-    }
-
-    /// Hands the messages to the user, and puts back those that no handler has got.
-    async fn dispatch(
+    async fn replies(
         &mut self,
-        Taken {
-            mut packets,
-            leases,
-            ..
-        }: Taken,
-    ) {
-        self.count = 1;
-        if packets.is_empty() {
-            return;
+        count: usize,
+        block_time: Duration,
+        replies: &mut Vec<Reply>,
+    ) -> io::Result<()> {
+        while replies.len() < count {
+            replies.push(self.reply(block_time).await?);
         }
-        let (worker, broker, queue) = (&self.worker, &self.link.broker, &self.consumer.queue);
-        let (batch, ttl) = (worker.new_batch_id(), self.lease_ttl.unwrap_or_default());
-        for (index, key) in leases.into_iter().enumerate() {
-            let end = lease::hold(worker, broker, queue, key, ttl);
-            worker.leases.borrow_mut().insert((batch, index), end);
-        }
-        let (count, is_fast) = match self.consumer.closed.is_cancelled() {
-            true => (0, false),
-            false => {
-                worker
-                    .dispatch(self.consumer.id, batch, broker, packets.clone())
-                    .await
-            }
-        };
-        if is_fast {
-            let largest = packets
-                .iter()
-                .map(Bytes::len)
-                .max()
-                .unwrap_or_default()
-                .max(1);
-            self.count = (2 * count)
-                .min(MAX_BATCH_BYTES / largest)
-                .clamp(1, MAX_COUNT);
-        }
-        if count >= packets.len() {
-            return;
-        }
-        if self.lease_ttl.is_none() {
-            return self.put_back(packets.split_off(count)).await;
-        }
-        // The oldest goes last, so that it ends up in front.
-        let returns = (count..packets.len()).rev().filter_map(|index| {
-            let (sender, done) = oneshot::channel();
-            worker
-                .leases
-                .borrow_mut()
-                .remove(&(batch, index))?
-                .send(End::PutBack(sender))
-                .ok()?;
-            Some(done)
-        });
-        join_all(Vec::from_iter(returns)).await;
-    }
-
-    async fn put_back(&self, packets: Vec<Bytes>) {
-        let (worker, broker, queue) = (&self.worker, &self.link.broker, &self.consumer.queue);
-        let newest_first = Vec::from_iter(packets.iter().rev().map(|it| &it[..]));
-        let push = broker.move_data(worker, queue, "RPUSH", (&**queue, newest_first));
-        match push.await {
-            Ok(Reply::Integer(_)) => {}
-            Err(CallError::Unknown) if worker.settings.routing.outbox_bytes.is_none() => {
-                let count = packets.len();
-                let problem = format!(
-                    "{count} messages of {queue} were put back, but it did not confirm that"
-                );
-                worker.log_about(broker, Level::Error, "putBackFailed", problem);
-            }
-            // Any broker will do.
-            _ => worker.send(packets.into_iter().map(|packet| Message {
-                key: Rc::clone(queue),
-                packet,
-                ..Message::default()
-            })),
-        }
+        Ok(())
     }
 
     fn report(&self, step: &'static str, action: &str, error: &str) {
-        let (endpoint, queue) = (&self.link.broker.endpoint, &self.consumer.queue);
+        let (endpoint, queue) = (
+            &self.courier.link.broker.endpoint,
+            &self.courier.consumer.queue,
+        );
         let message = format!("{endpoint}: {action} {queue}: {error}");
-        self.worker.emit(Event::ConsumerFailed {
-            consumer: self.consumer.id,
+        self.courier.worker.emit(Event::ConsumerFailed {
+            consumer: self.courier.consumer.id,
             step,
             message,
         });

@@ -54,6 +54,10 @@ impl Reply {
         }
     }
 
+    pub(crate) fn is_out_of_memory(&self) -> bool {
+        self.error().is_some_and(|it| it.starts_with("OOM"))
+    }
+
     pub(crate) fn integer(&self) -> Option<i64> {
         if let Self::Integer(number) = self {
             Some(*number)

@@ -1,18 +1,22 @@
 //! Looks after what other processes have left on a broker: abandoned leases, and with `cleanup`, the keys of
 //! queues that nobody has any more. There is no election: each step may run in several processes at once.
+//!
+//! The leases of our own consumers have an index, which `keeper.rs` watches. This finds those of stock ones.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use imqueue_redis::keys::{ClientName, Lease};
+use imqueue_redis::keys::{ClientName, DEAD_LETTER_SUFFIX, Lease};
 use imqueue_udp_net::{Level, unix_millis};
 use redis::Cmd;
 use tokio::time::{Instant, sleep};
 
+use crate::ConsumerKind;
+use crate::connection::command;
+use crate::lease::Job;
 use crate::resp::Reply;
 use crate::worker::Worker;
-use crate::writer::{Broker, command};
-use crate::{ConsumerKind, lease};
+use crate::writer::Broker;
 
 /// While no queue is read, so often the options are looked at.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,14 +27,15 @@ const LEASE_GRACE: Duration = Duration::from_secs(2);
 /// A new client may not have heard of this broker yet, and a busy one may not have connected.
 const CLEANUP_GRACE: Duration = Duration::from_secs(60);
 
-/// Between two pages of a SCAN, so that a large database costs its Redis little.
-const PAGE_DELAY: Duration = Duration::from_millis(20);
+/// One sweep looks at so many pages of 1,000 keys, so that a large database costs its Redis little.
+const MAX_PAGES: usize = 10;
 
 /// Runs for as long as the broker lives.
 pub(crate) async fn run(worker: &Worker, broker: &Broker) {
     let mut sweep = Sweep {
         worker,
         broker,
+        cursors: HashMap::new(),
         orphans: HashMap::new(),
     };
     while broker.connected(worker).await {
@@ -68,13 +73,15 @@ pub(crate) async fn run(worker: &Worker, broker: &Broker) {
 struct Sweep<'a> {
     worker: &'a Worker,
     broker: &'a Broker,
+    /// By pattern: where the next sweep goes on.
+    cursors: HashMap<String, String>,
     /// Since when each key has had no owner.
     orphans: HashMap<String, Instant>,
 }
 
 impl Sweep<'_> {
     /// A lease goes back to its queue if it has expired, or if its owner has no connection.
-    async fn return_leases(&self, prefix: &str) -> Option<()> {
+    async fn return_leases(&mut self, prefix: &str) -> Option<()> {
         let (seen_at, own) = (unix_millis(), Some(&*self.worker.settings.owner));
         let keys = self.scan(&format!("{prefix}:*:worker:*")).await?;
         let leases = keys
@@ -98,50 +105,33 @@ impl Sweep<'_> {
                 .is_some_and(|all| all.iter().all(|it| it.owner != owner))
         };
 
-        let mut count = 0;
-        for (
-            key,
-            Lease {
-                queue,
-                owner,
-                expiry,
-                ..
-            },
-        ) in leases
-        {
-            if expiry < seen_at || owner.is_some_and(is_gone) {
-                count += usize::from(lease::put_back(self.worker, self.broker, key, queue).await);
-            }
-        }
-        if count > 0 {
-            let line = format!("{count} messages of abandoned leases are back in their queues");
-            self.worker
-                .log_about(self.broker, Level::Warn, "leasesReturned", line);
-        }
-        Some(())
+        let abandoned = leases
+            .iter()
+            .filter(|(_, it)| it.expiry < seen_at || it.owner.is_some_and(is_gone));
+        let abandoned = abandoned.map(|(key, it)| ((*key).clone(), it.queue.to_owned()));
+        self.worker
+            .keeper(self.broker)?
+            .send(Job::Reclaim(abandoned.collect()))
+            .ok()
     }
 
     async fn clean_up(&mut self, patterns: &BTreeSet<String>) -> Option<()> {
-        let mut keys = BTreeSet::new();
+        patterns.first()?;
         for pattern in patterns {
-            keys.extend(self.scan(pattern).await?);
+            for key in self.scan(pattern).await? {
+                if !key.ends_with(":watch:lock") && !key.ends_with(DEAD_LETTER_SUFFIX) {
+                    self.orphans.entry(key).or_insert_with(Instant::now);
+                }
+            }
         }
-        keys.retain(|key| !key.ends_with(":watch:lock"));
-        if !keys.is_empty() {
+        if !self.orphans.is_empty() {
             let owned = BTreeSet::from_iter(self.clients().await?.into_iter().map(|it| it.queue));
             // The keys of a queue begin with its own key.
-            keys.retain(|key| {
+            self.orphans.retain(|key, _| {
                 let mut ends = key.match_indices(':').map(|(at, _)| at).chain([key.len()]);
                 !ends.any(|end| owned.contains(&key[..end]))
             });
         }
-        let since = |key: &String| self.orphans.get(key).copied().unwrap_or_else(Instant::now);
-        self.orphans = keys
-            .into_iter()
-            .map(|key| (since(&key), key))
-            .map(|(at, key)| (key, at))
-            .collect();
-
         let old = self
             .orphans
             .extract_if(|_, since| since.elapsed() >= CLEANUP_GRACE);
@@ -157,9 +147,14 @@ impl Sweep<'_> {
         Some(())
     }
 
-    async fn scan(&self, pattern: &str) -> Option<Vec<String>> {
-        let (mut keys, mut cursor) = (Vec::new(), "0".to_owned());
-        loop {
+    /// The next part of the keys that match.
+    async fn scan(&mut self, pattern: &str) -> Option<Vec<String>> {
+        let mut keys = Vec::new();
+        let mut cursor = self
+            .cursors
+            .remove(pattern)
+            .unwrap_or_else(|| "0".to_owned());
+        for _ in 0..MAX_PAGES {
             let reply = self
                 .call(command("SCAN", (&cursor, "MATCH", pattern, "COUNT", 1000)))
                 .await?;
@@ -176,8 +171,9 @@ impl Sweep<'_> {
             if cursor == "0" {
                 return Some(keys);
             }
-            sleep(PAGE_DELAY).await;
         }
+        self.cursors.insert(pattern.to_owned(), cursor);
+        Some(keys)
     }
 
     /// `None` also if our own connection has no name there: then nobody may have one.

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::panic::AssertUnwindSafe;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use std::{io, mem};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use imqueue_redis::keys::{delayed_key, timer_key};
+use imqueue_redis::keys::{delayed_key, is_reply_queue, timer_key};
 use imqueue_udp_net::{Level, panic_text, unix_millis};
 use redis::{Cmd, cmd};
 use tokio::select;
@@ -22,16 +22,18 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::connection::describe;
+use crate::connection::{command, describe};
 use crate::consumer::Consumer;
+use crate::gate::Gate;
 use crate::handle::{Mail, Mailbox};
-use crate::lease::End;
+use crate::lease::{Job, Jobs};
 use crate::resp::Reply;
 use crate::routing::{Action, BrokerId, Delay, Input, Message, Router, State, Time};
-use crate::writer::{Broker, Purpose, command, endpoint};
+use crate::running::{End, Running};
+use crate::writer::{Broker, Purpose, endpoint};
 use crate::{
-    BrokerStats, Command, Event, Failure, Outgoing, Presence, Request, Settings, Stats, delay,
-    pubsub, sweep,
+    BrokerStats, Command, ConsumerKind, Event, Failure, Outgoing, Presence, Request, Settings,
+    Stats, delay, keeper, pubsub, sweep,
 };
 
 /// After a panic, a task starts again after this time.
@@ -79,16 +81,17 @@ pub(crate) async fn run(settings: Settings, mailbox: Arc<Mailbox>) {
 pub(crate) struct Worker {
     pub(crate) settings: Settings,
     pub(crate) mailbox: Arc<Mailbox>,
-    this: std::rc::Weak<Self>,
+    this: Weak<Self>,
     started_at: Instant,
     router: RefCell<Router>,
     brokers: RefCell<BTreeMap<BrokerId, Rc<Broker>>>,
     consumers: RefCell<HashMap<u32, Rc<Consumer>>>,
-    last_batch_id: Cell<u64>,
+    /// By queue. They outlive a reader for as long as its handlers run.
+    gates: RefCell<HashMap<String, Weak<Gate>>>,
+    next_message_id: Cell<u64>,
     /// The batches that the user has not answered.
     batches: RefCell<HashMap<u64, oneshot::Sender<(usize, bool)>>>,
-    /// By batch and index.
-    pub(crate) leases: RefCell<HashMap<(u64, usize), oneshot::Sender<End>>>,
+    pub(crate) running: Running,
     last_failure: RefCell<Option<String>>,
     watchers: RefCell<Vec<mpsc::Sender<()>>>,
     ended: CancellationToken,
@@ -101,13 +104,14 @@ impl Worker {
             router: RefCell::new(Router::new(settings.routing, first_turn)),
             settings,
             mailbox,
-            this: std::rc::Weak::clone(this),
+            this: Weak::clone(this),
             started_at: Instant::now(),
             brokers: RefCell::default(),
             consumers: RefCell::default(),
-            last_batch_id: Cell::new(0),
+            gates: RefCell::default(),
+            next_message_id: Cell::new(1),
             batches: RefCell::default(),
-            leases: RefCell::default(),
+            running: Running::default(),
             last_failure: RefCell::default(),
             watchers: RefCell::default(),
             ended: CancellationToken::new(),
@@ -192,9 +196,35 @@ impl Worker {
         self.consumers.borrow().values().cloned().collect()
     }
 
-    pub(crate) fn new_batch_id(&self) -> u64 {
-        self.last_batch_id.update(|id| id + 1);
-        self.last_batch_id.get()
+    /// Returns the first of them.
+    pub(crate) fn new_message_ids(&self, count: usize) -> u64 {
+        self.next_message_id
+            .replace(self.next_message_id.get() + count as u64)
+    }
+
+    /// Starts it if the Redis of this broker has none yet.
+    pub(crate) fn keeper(&self, broker: &Broker) -> Option<Jobs> {
+        let (worker, broker) = (self.this.upgrade()?, self.broker(broker.id)?);
+        let mut jobs = broker.keeper.borrow_mut();
+        Some(
+            jobs.get_or_insert_with(|| keeper::start(&worker, &broker))
+                .clone(),
+        )
+    }
+
+    fn gate(&self, queue: &str, kind: &ConsumerKind) -> Option<Rc<Gate>> {
+        let ConsumerKind::Reader(options) = kind else {
+            return None;
+        };
+        if is_reply_queue(queue) || (options.concurrency.is_none() && options.lease_ttl.is_none()) {
+            return None;
+        }
+        let mut gates = self.gates.borrow_mut();
+        gates.retain(|_, it| it.strong_count() > 0);
+        let gate = gates.get(queue).and_then(Weak::upgrade);
+        let gate = gate.unwrap_or_else(|| Rc::new(Gate::new(options.concurrency)));
+        gates.insert(queue.to_owned(), Rc::downgrade(&gate));
+        Some(gate)
     }
 
     /// Hands packets to the user. Returns how many were dispatched, and whether that was fast.
@@ -290,10 +320,9 @@ impl Worker {
                     count,
                     is_fast,
                 }) => self.answer(batch, count, is_fast),
-                Mail::Command(Command::Release { lease, is_done }) => {
-                    // Its task runs after the replies of this turn are written.
-                    let end = self.leases.borrow_mut().remove(&lease);
-                    end.filter(|_| is_done).map(|it| it.send(End::Delete));
+                Mail::Command(Command::Release { message, is_done }) => {
+                    self.running
+                        .end_handlers(message, if is_done { End::Done } else { End::Abandoned });
                 }
                 Mail::Command(Command::Source(host, port, presence)) => {
                     self.on_source(host, port, presence)
@@ -317,6 +346,7 @@ impl Worker {
         let Outgoing {
             sender,
             ticket,
+            answers,
             is_tracked,
             key,
             packet,
@@ -327,12 +357,15 @@ impl Worker {
             due_at: self.started_at.elapsed() + time,
             timer_key: timer_key(&key, id),
         });
+        answers.iter().for_each(|id| self.running.expect_reply(*id));
         Message {
             key: key.into(),
             packet: packet.into(),
             delay: delay.map(Box::new),
             sender,
-            ticket: Cell::new((is_tracked || is_awaited).then_some(ticket)),
+            ticket,
+            is_tracked: Cell::new(is_tracked || is_awaited),
+            answers: Cell::new(answers),
             is_awaited: Cell::new(is_awaited),
             outbox_slot: Cell::new(None),
         }
@@ -368,6 +401,7 @@ impl Worker {
     /// Starts the tasks for a new Redis.
     fn connect(self: &Rc<Self>, broker: &Rc<Broker>) {
         broker.life.replace(CancellationToken::new());
+        broker.keeper.take();
         for consumer in self.consumers() {
             consumer.attach(self, broker);
         }
@@ -405,24 +439,36 @@ impl Worker {
         let with = |id, call: &dyn Fn(&Rc<Broker>)| self.broker(id).iter().for_each(call);
         match action {
             Action::Write(id, messages) => {
-                let awaited = messages.iter().filter(|it| it.is_awaited.take());
-                awaited.filter_map(|it| it.ticket.get()).for_each(|it| self.emit(Event::Accepted(it)));
+                self.accept(&messages);
                 with(id, &|broker| broker.write(&messages));
+            }
+            Action::Force(id, replies) => with(id, &|broker| broker.force(&replies)),
+            Action::Search(id, messages) => with(id, &|broker| broker.search(&messages)),
+            Action::Kept(messages) => self.accept(&messages),
+            Action::Stalled { replies, cause, is_full } => {
+                if is_full {
+                    self.end_replies(&replies, End::Done);
+                }
+                let line = format!("replies for {} wait, since no broker takes them: {cause}", replies[0].key);
+                self.log(Level::Warn, "repliesWait", line);
             }
             Action::Poll(id, poll) => with(id, &|broker| broker.poll(&poll)),
             Action::Ping(id) => with(id, &|broker| broker.request(&[cmd("PING")], Purpose::Ping)),
             Action::Dequeued(bytes) => drop(self.mailbox.unsent_bytes.fetch_sub(bytes, Relaxed)),
             Action::Confirmed(id, messages) => {
-                self.mailbox.confirm(messages.iter().filter_map(|it| it.ticket.take()));
+                self.mailbox.confirm(tracked_tickets(&messages));
+                self.end_replies(&messages, End::Done);
                 if let Message { key, delay: Some(delay), .. } = &*messages[0] {
                     with(id, &|broker| delay::schedule(self, broker, key, delay.score));
                 }
             }
             Action::Failed { messages, failure, cause, broker } => {
                 let at = broker.and_then(|id| self.broker(id)).map(|it| format!(" at {}", it.endpoint));
+                self.end_replies(&messages, End::Failed);
                 for messages in messages.chunk_by(|a, b| a.key == b.key) {
                     self.emit(Event::Failed {
-                        tickets: messages.iter().filter_map(|it| it.ticket.take()).collect(),
+                        tickets: tracked_tickets(messages).collect(),
+                        first_ticket: messages.iter().map(|it| it.ticket).min().unwrap_or_default(),
                         count: messages.len(),
                         failure,
                         target: format!("{}{}", messages[0].key, at.as_deref().unwrap_or_default()),
@@ -449,6 +495,16 @@ impl Worker {
         }
     }
 
+    fn accept(&self, messages: &[Rc<Message>]) {
+        let awaited = messages.iter().filter(|it| it.is_awaited.take());
+        awaited.for_each(|it| self.emit(Event::Accepted(it.ticket)));
+    }
+
+    fn end_replies(&self, messages: &[Rc<Message>], end: End) {
+        let answered = messages.iter().filter_map(|it| it.answers.take());
+        answered.for_each(|id| self.running.end(id, end));
+    }
+
     fn on_state_changed(self: &Rc<Self>, broker: &Rc<Broker>, state: State) {
         let life = broker.life.borrow().clone();
         match state {
@@ -473,7 +529,7 @@ impl Worker {
     fn begin(self: &Rc<Self>, id: u64, request: Request) {
         let worker = Rc::clone(self);
         let mut task = Box::pin(async move {
-            let result = worker.catch_panic(worker.serve(request)).await;
+            let result = worker.catch_panic(worker.serve(id, request)).await;
             let bug = || Err((Failure::OutcomeUnknown, "a bug in the transport".to_owned()));
             worker.emit(Event::Done(id, result.unwrap_or_else(bug)));
         });
@@ -482,7 +538,11 @@ impl Worker {
         }
     }
 
-    async fn serve(self: &Rc<Self>, request: Request) -> Result<u64, (Failure, String)> {
+    async fn serve(
+        self: &Rc<Self>,
+        ticket: u64,
+        request: Request,
+    ) -> Result<u64, (Failure, String)> {
         let patience = self.settings.routing.ping_timeout;
         match request {
             Request::Connect => {
@@ -495,7 +555,8 @@ impl Worker {
                 .await;
             }
             Request::Open(id, queue, kind) => {
-                let consumer = Rc::new(Consumer::new(id, queue.into(), kind));
+                let gate = self.gate(&queue, &kind);
+                let consumer = Rc::new(Consumer::new(id, queue.into(), kind, gate));
                 self.consumers.borrow_mut().insert(id, Rc::clone(&consumer));
                 self.brokers()
                     .iter()
@@ -509,8 +570,9 @@ impl Worker {
                     self.consumers.borrow_mut().remove(&id);
                 }
             }
-            Request::Flush(sender) => {
-                self.flush(|router, now| router.close_sender(sender, now))
+            Request::Flush => self.flush(|router, _| router.is_flushed(ticket)).await,
+            Request::CloseSender(sender) => {
+                self.flush(|router, now| router.close_sender(sender, ticket, now))
                     .await
             }
             Request::Publish(event) => return pubsub::publish(self, &event).await,
@@ -566,14 +628,19 @@ impl Worker {
         }
         self.batches.borrow_mut().clear();
         join_all(consumers.iter().map(|it| it.close(self))).await;
-        self.leases.borrow_mut().clear();
-        self.flush(|router, _| router.is_flushed()).await;
+        self.flush(|router, _| router.is_flushed(u64::MAX)).await;
+        self.running.clear();
 
-        // The reply to a last PING shows that events and the ends of leases have arrived.
         let finish = async |broker: Rc<Broker>| {
-            broker.leases.close();
+            let (sender, leases_ended) = oneshot::channel();
+            broker
+                .keeper
+                .borrow()
+                .clone()
+                .map(|jobs| jobs.send(Job::Finish(sender)));
             let finished = async {
-                broker.leases.wait().await;
+                leases_ended.await.ok();
+                // Its reply shows that the events have arrived.
                 broker.call_one(self, &cmd("PING")).await
             };
             broker
@@ -600,6 +667,14 @@ impl Worker {
             outbox: router.outbox_stats(),
         }
     }
+}
+
+/// A sender learns only one outcome of a message.
+fn tracked_tickets(messages: &[Rc<Message>]) -> impl Iterator<Item = u64> {
+    messages
+        .iter()
+        .filter(|it| it.is_tracked.take())
+        .map(|it| it.ticket)
 }
 
 #[cfg(test)]

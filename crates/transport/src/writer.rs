@@ -20,10 +20,10 @@ use tokio::select;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
-use crate::connection::{Connection, Target, describe};
+use crate::connection::{Connection, Target, args, command, describe, even_if_full};
 use crate::delay::{self, Timer};
+use crate::lease::Jobs;
 use crate::resp::Reply;
 use crate::routing::{self, BrokerId, Input, Message, Outcome, PollResult, Presence, State};
 use crate::worker::Worker;
@@ -35,8 +35,10 @@ for index, packet in ipairs(ARGV) do
 end
 return positions";
 
-/// A full Redis refuses to add data, except in a script that has already run a write command.
-const EVEN_IF_FULL: &str = "redis.call('LTRIM', KEYS[1], 0, -1) return redis.call(unpack(ARGV))";
+/// Adds replies even if Redis is full, unless their client has stopped reading. See `even_if_full`.
+const FORCE: &str = "if redis.call('LLEN', KEYS[1]) >= 64 then return {err = 'OOM and the client does not read'} end
+redis.call('LTRIM', KEYS[1], 0, -1)
+return redis.call('LPUSH', KEYS[1], unpack(ARGV))";
 
 /// A new connection replaces a silent one only if that stays silent for this time after the new one works.
 pub(crate) const REPLACEMENT_GRACE: Duration = Duration::from_millis(500);
@@ -63,7 +65,8 @@ pub(crate) struct Broker {
     writer: RefCell<Option<Writer>>,
     /// For the delayed messages that we have sent, by queue.
     pub(crate) timers: RefCell<HashMap<Rc<str>, Rc<Timer>>>,
-    pub(crate) leases: TaskTracker,
+    /// The keeper of the leases on its Redis, from the first reader with `safeDelivery`.
+    pub(crate) keeper: RefCell<Option<Jobs>>,
 }
 
 struct Writer {
@@ -87,6 +90,7 @@ struct Pending {
 pub(crate) enum Purpose {
     Write,
     Poll { asks_next_due: bool },
+    Search,
     Ping,
     Call(oneshot::Sender<Vec<Reply>>),
 }
@@ -103,7 +107,7 @@ impl Broker {
             has_failed: Cell::new(false),
             writer: RefCell::new(None),
             timers: RefCell::default(),
-            leases: TaskTracker::new(),
+            keeper: RefCell::default(),
         }
     }
 
@@ -145,6 +149,19 @@ impl Broker {
             command("SET", (&delay.timer_key, "", "PX", time_left, "NX")),
         ];
         self.request(&commands, Purpose::Write);
+    }
+
+    pub(crate) fn force(&self, replies: &[Rc<Message>]) {
+        let packets = Vec::from_iter(replies.iter().map(|it| &it.packet[..]));
+        self.request(
+            &[command("EVAL", (FORCE, 1, &*replies[0].key, packets))],
+            Purpose::Write,
+        );
+    }
+
+    pub(crate) fn search(&self, messages: &[Rc<Message>]) {
+        let ask = |it: &Rc<Message>| command("ZSCORE", (delayed_key(&it.key), &it.packet[..]));
+        self.request(&Vec::from_iter(messages.iter().map(ask)), Purpose::Search);
     }
 
     pub(crate) fn poll(&self, poll: &routing::Poll) {
@@ -190,10 +207,7 @@ impl Broker {
     ) -> impl Future<Output = Result<Vec<Reply>, CallError>> + use<> {
         let has_writer = self.writer.borrow().is_some();
         let replies = has_writer.then(oneshot::channel).map(|(sender, receiver)| {
-            let bytes = commands.iter().flat_map(Cmd::args_iter).map(|it| match it {
-                redis::Arg::Simple(bytes) => bytes.len(),
-                _ => 0,
-            });
+            let bytes = commands.iter().flat_map(args).map(<[u8]>::len);
             worker.route(|router, now| router.begin(self.id, bytes.sum(), now));
             self.request(commands, Purpose::Call(sender));
             receiver
@@ -219,14 +233,13 @@ impl Broker {
     pub(crate) async fn move_data(
         &self,
         worker: &Worker,
-        key: &str,
-        name: &str,
-        args: impl redis::ToRedisArgs,
+        list: &str,
+        command: &Cmd,
     ) -> Result<Reply, CallError> {
         self.connected(worker).await;
-        match self.call_one(worker, &command(name, &args)).await? {
-            Reply::Error(error) if error.starts_with("OOM") => {
-                self.call_one(worker, &even_if_full(key, name, args)).await
+        match self.call_one(worker, command).await? {
+            reply if reply.is_out_of_memory() => {
+                self.call_one(worker, &even_if_full(list, command)).await
             }
             reply => Ok(reply),
         }
@@ -242,19 +255,14 @@ impl Broker {
         }
     }
 
-    /// Waits until its writer has replied to a new PING. Returns false if it is lost or gone instead.
-    pub(crate) async fn replied(&self, worker: &Worker) -> bool {
-        while self.connected(worker).await {
-            if self.call_one(worker, &cmd("PING")).await.is_ok() {
-                return true;
-            }
-        }
-        false
+    /// Waits until its writer has replied to this command, or until it is lost or gone.
+    pub(crate) async fn replied(&self, worker: &Worker, command: &Cmd) {
+        while self.connected(worker).await && self.call_one(worker, command).await.is_err() {}
     }
 
     /// Another connection to it that is still silent after this is broken.
     pub(crate) async fn replied_a_while_ago(&self, worker: &Worker) {
-        self.replied(worker).await;
+        self.replied(worker, &probe(worker)).await;
         sleep(REPLACEMENT_GRACE).await;
     }
 
@@ -418,6 +426,9 @@ impl Broker {
                     }
                     Outcome::Polled(poll_result(&replies, asks_next_due))
                 }
+                (Purpose::Search, _) => {
+                    Outcome::Found(replies.iter().map(|it| it.bytes().is_some()).collect())
+                }
                 (Purpose::Ping, _) => Outcome::Other,
                 (Purpose::Call(caller), _) => {
                     caller.send(replies).ok();
@@ -469,11 +480,7 @@ impl Broker {
             if worker.silence(self) > limit
                 && let Ok((mut connection, id)) = self.open_writer(worker).await
             {
-                // `CLIENT PAUSE WRITE` holds this back. Without the key, it writes nothing.
-                connection.send(&command(
-                    "LPUSHX",
-                    (format!("{}:probe", worker.settings.first_queue), ""),
-                ));
+                connection.send(&probe(worker));
                 if let Ok(Ok(_)) = timeout(limit, connection.reply()).await {
                     sleep(REPLACEMENT_GRACE).await;
                     if worker.silence(self) > limit {
@@ -503,15 +510,12 @@ pub(crate) fn endpoint(host: &str, port: u16) -> String {
     ConnectionAddr::Tcp(host.to_owned(), port).to_string()
 }
 
-pub(crate) fn command(name: &str, args: impl redis::ToRedisArgs) -> Cmd {
-    let mut command = cmd(name);
-    command.arg(args);
-    command
-}
-
-/// A command that moves data of this list, in a form that a full Redis accepts.
-pub(crate) fn even_if_full(key: &str, name: &str, args: impl redis::ToRedisArgs) -> Cmd {
-    command("EVAL", (EVEN_IF_FULL, 1, key, name, args))
+/// It writes nothing, since its key does not exist. But unlike PING, it waits during `CLIENT PAUSE WRITE`.
+fn probe(worker: &Worker) -> Cmd {
+    command(
+        "LPUSHX",
+        (format!("{}:probe", worker.settings.first_queue), ""),
+    )
 }
 
 fn poll_result(replies: &[Reply], asks_next_due: bool) -> PollResult {

@@ -271,3 +271,54 @@ exports['delayed messages are on time after a reboot'] = {
         await world.expect('within a second', () => world.lost === 0, 1000);
     },
 };
+
+exports['Redis limits the output of a client, and large messages follow small ones'] = {
+    args: ['--client-output-buffer-limit', 'normal', '8mb', '0', '0'],
+    brokers: 1,
+    async run(world, broker) {
+        await world.push(broker, 300);
+        for (let count = 0; count < 40; count += 1) {
+            const message = { ...world.message(), text: 'x'.repeat(1_000_000) };
+
+            await broker.call(
+                'LPUSH',
+                'imq:Work',
+                JSON.stringify({ from: 'Other', id: 'id', message }),
+            );
+        }
+        await world.queue();
+    },
+};
+
+exports['readers are not replaced while writes are paused'] = {
+    brokers: 1,
+    control: false,
+    async run(world, broker) {
+        const queue = await world.queue();
+        const readers = async () => String(await world.connections(broker, 'reader'));
+        const before = await readers();
+
+        await broker.call('CLIENT', 'PAUSE', 7000, 'WRITE');
+        // This waits for the end of the pause.
+        await broker.call('DEL', 'nothing');
+        world.check('the same connection', (await readers()) === before);
+        await world.send(queue);
+    },
+};
+
+exports['a subscriber cannot reach the broker that its publisher prefers'] = {
+    brokers: 0,
+    control: false,
+    async run(world) {
+        const { broker, proxy } = await world.remoteBroker();
+        const publisher = await world.queue({ brokers: [broker], name: 'Publisher' });
+        const other = await world.fleet.add();
+
+        await world.connected([other], 'Publisher:reader');
+        await publisher.subscribe('News', world.receiveEvent);
+        await broker.call('ACL', 'SETUSER', 'default', '-subscribe');
+        proxy.reset(':subscription:');
+        await world.expect('it is refused', () => /cannot subscribe/.test(world.warnings));
+        await world.publish(publisher);
+    },
+};

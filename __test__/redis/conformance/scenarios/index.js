@@ -16,12 +16,14 @@
 exports.SCENARIOS = {
     // One of these takes a minute, so they start first.
     ...require('./stock-peers.js'),
+    ...require('./leases.js'),
     ...require('./services.js'),
     ...require('./connections.js'),
     ...require('./membership.js'),
     ...require('./unusable.js'),
     ...require('./routing.js'),
     ...require('./redelivery.js'),
+    ...require('./flow-control.js'),
     ...require('./slow-links.js'),
     ...require('./processes.js'),
     ...require('./tls.js'),

@@ -271,3 +271,66 @@ exports['all connections of 1,000 clients are closed'] = {
         await Promise.all(queues.map(queue => queue.send(queue.name, world.message())));
     },
 };
+
+exports['SIGTERM ends a sender that never pauses'] = {
+    brokers: 0,
+    control: false,
+    async run(world) {
+        const { broker, proxy } = await world.remoteBroker();
+        const child = world.process(
+            `${SEND} send(); setInterval(() => queue.send('Nobody', {}), 2);`,
+            {
+                messages: [world.message()],
+            },
+        );
+
+        proxy.latency = 50;
+        await world.expect('it sends', async () => (await length([broker], 'imq:Nobody')) > 100);
+        child.kill('SIGTERM');
+        await world.resolves('its exit', once(child, 'exit'), 4000);
+        await world.queue({ brokers: [broker] });
+    },
+};
+
+exports['SIGTERM lets running handlers end'] = {
+    brokers: 1,
+    control: false,
+    async run(world, broker) {
+        await world.push(broker, 1);
+        const child = world.process(
+            `queue.on('message', async ({ number }) => {
+                process.kill(process.pid, 'SIGTERM');
+                await require('node:timers/promises').setTimeout(300);
+                require('node:fs').writeSync(1, String(number));
+            });
+            await queue.start();`,
+            { name: 'Work' },
+        );
+
+        world.receive({ number: Number((await child.stdout.toArray()).join('')) });
+    },
+};
+
+exports['a worker calls process.exit() for an event, while a batch waits behind that'] = {
+    brokers: 1,
+    control: false,
+    async run(world, broker) {
+        const child = world.process(
+            `await queue.on('message', () => {}).start();
+            await queue.subscribe('News', () => process.exit());
+            await require('node:events').once(process, 'message');
+            require('node:fs').writeSync(1, 'blocks');
+            (${block})(2000);`,
+            { name: 'Work' },
+        );
+
+        await world.connected([broker], 'Work:reader');
+        await world.subscribed(broker);
+        child.send('block');
+        await once(child.stdout, 'data');
+        await broker.call('PUBLISH', 'imq:News', '{}');
+        await world.push(broker, 1);
+        await once(child, 'exit');
+        await world.queue();
+    },
+};

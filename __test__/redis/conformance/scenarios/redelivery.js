@@ -2,6 +2,10 @@
 
 // The option `redeliver`.
 
+const { once } = require('node:events');
+
+const { sleep } = require('../../../../testing/workload/wait.js');
+
 const scenario = (run, more) => ({
     control: false,
     manager: { redeliver: true },
@@ -154,3 +158,114 @@ exports['redeliver: an ACL forbids the script of a poll'] = scenario(async (worl
     await world.expect('a warning', () => /refuses a poll.*NOPERM/.test(world.warnings));
     await consume(world);
 });
+
+exports['redeliver: each of three brokers stalls for 2 s, and 300 delayed messages stay 300'] =
+    scenario(
+        async (world, ...brokers) => {
+            const queue = await world.queue();
+
+            await Promise.all(Array.from({ length: 300 }, () => world.send(queue, 12_000)));
+            await world.manager.flush();
+            for (const broker of brokers) {
+                broker.freeze();
+                await sleep(2000);
+                broker.resume();
+                await world.expect('it recovers', () => total(world.manager, 'pending') === 0);
+            }
+            await consume(world);
+            world.check('none is written again', total(world.manager, 'written') === 300);
+        },
+        { brokers: 3 },
+    );
+
+exports[
+    'redeliver: delayed messages are moved as by a drain, and then their new broker is killed'
+] = scenario(
+    async (world, source, target, other) => {
+        const queue = await world.queue();
+
+        await Promise.all(Array.from({ length: 90 }, () => world.send(queue, 5000)));
+        await world.manager.flush();
+        await source.leave();
+        const members = await source.call('ZPOPMIN', 'imq:Work:delayed', 90);
+
+        // Half of them go to each. Reversed, each score is in front of its member.
+        await target.call(
+            'ZADD',
+            'imq:Work:delayed',
+            ...members.splice(0, (members.length / 4) << 1).toReversed(),
+        );
+        await other.call('ZADD', 'imq:Work:delayed', ...members.toReversed());
+        const polls = await world.count(source, 'zrange');
+
+        await world.expect(
+            'the sender notices',
+            async () => (await world.count(source, 'zrange')) > polls + 1,
+        );
+        await source.stop();
+        const lost = await target.call('ZCARD', 'imq:Work:delayed');
+
+        await target.kill();
+        await consume(world, { brokers: [other] });
+        world.check(
+            'only these are written again',
+            world.manager.stats().outbox.redelivered === lost,
+        );
+    },
+    { brokers: 3 },
+);
+
+exports['redeliver: a broker is killed while a blocked consumer has not got its large message'] =
+    scenario(
+        async (world, broker) => {
+            const child = world.process(
+                `await queue.on('message', ({ number }) => process.send({ number })).start();
+            await require('node:events').once(process, 'message');
+            require('node:fs').writeSync(1, 'blocks');
+            Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000);`,
+                { name: 'Work' },
+            );
+            const sender = await world.queue({ name: 'Sender' });
+
+            await world.connected([broker], 'Work:reader');
+            child.on('message', world.receive).send('block');
+            await once(child.stdout, 'data');
+            await sender.send('Work', { ...world.message(), text: 'x'.repeat(5_000_000) });
+            await world.manager.flush();
+            await world.expect(
+                'the sender lets go',
+                () => world.manager.stats().outbox.messages === 0,
+            );
+            await broker.kill();
+        },
+        { brokers: 1 },
+    );
+
+for (const safeDelivery of [false, true]) {
+    exports[
+        `redeliver: a broker is killed with messages that a consumer has put back, safeDelivery ${safeDelivery}`
+    ] = scenario(
+        async (world, broker) => {
+            const queue = world.createQueue('Work', { safeDelivery });
+            let stopped;
+
+            // No sender has a backup of these.
+            await world.push(broker, 63);
+            queue.on('message', ({ number }) => number === 40 && (stopped = queue.stop()));
+            await queue.start();
+            await world.expect('it stops', () => stopped);
+            await stopped;
+            const kept = world.manager.stats().outbox.messages;
+
+            // What it has never read is not its concern.
+            for (const packet of (await broker.call('LPOP', 'imq:Work', 23 - kept)) ?? []) {
+                world.receive(JSON.parse(packet).message);
+            }
+            world.check('it keeps some', kept > 0);
+            await broker.kill();
+            await broker.start();
+            await queue.start();
+        },
+        { brokers: 1 },
+    );
+}

@@ -60,8 +60,9 @@ exports['all brokers are full'] = {
         const errors = [];
 
         await Promise.all(brokers.map(fill));
-        await queue.send('CalculatorClient-host-0:client', {});
-        await world.expect('a lost reply is logged', () => /:client: OOM/.test(world.warnings));
+        await world.queue({ name: 'Caller:client' });
+        await queue.send('Caller:client', world.message());
+        await world.expect('a reply still arrives', () => world.lost === 0);
         await Promise.all(
             [0, 100].map(delay => queue.send('Work', {}, delay, error => errors.push(error))),
         );

@@ -60,6 +60,7 @@ mod tests {
             };
             let expected = match text("role") {
                 "queue" | "delayed" => Some(Layout::Queue(queue)),
+                "dead" => Some(Layout::Queue(text("key"))),
                 "staged" => Some(Layout::Staged(&original)),
                 "lease" => Some(Layout::Lease(Lease {
                     id: "0b9e7c52-3f41-4d6a-9c1e-5a7d2e8f4b60",

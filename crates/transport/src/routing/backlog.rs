@@ -139,8 +139,14 @@ impl Backlog {
         }
     }
 
-    /// Call [`release`](Self::release) afterwards, if the result has a length.
-    pub(super) fn on_poll_result(&mut self, result: &PollResult, now: Time, config: &Config) {
+    /// Returns the delayed messages that have gone before their time. Call [`release`](Self::release)
+    /// afterwards, if the result has a length.
+    pub(super) fn on_poll_result(
+        &mut self,
+        result: &PollResult,
+        now: Time,
+        config: &Config,
+    ) -> Vec<Rc<Message>> {
         let newest = self.next_marker.take();
         // The more a poll has cost, the later comes the next.
         let scanned = match (result.length, result.positions.first()) {
@@ -151,24 +157,28 @@ impl Backlog {
         let cost = (scanned / config.poll_scan_rate).max(bytes / config.poll_byte_rate);
         self.poll_at = Some(now + config.poll_interval.max(Duration::from_millis(cost)));
 
-        let Some(length) = result.length else { return };
+        let Some(length) = result.length else {
+            return Vec::new();
+        };
         if let (Some(message), Some(first), Some(&position)) =
             (newest, result.positions.first(), result.positions.last())
         {
             self.follow_marker(*first);
             self.set_marker(Entry { message, position });
         }
-        // These have left the sorted set, so they are in the list, or were.
-        let due = self
+        // These have left the sorted set. If they were due, they are in the list, or were.
+        let gone = self
             .delayed
             .partition_point(|it| Some(score(it)) < result.next_due);
+        let (due, early): (Vec<_>, _) = self
+            .delayed
+            .drain(..gone)
+            .partition(|it| it.is_due_by(now + config.search_ahead));
         let position = length as i64;
-        self.entries.extend(
-            self.delayed
-                .drain(..due)
-                .map(|message| Entry { message, position }),
-        );
+        self.entries
+            .extend(due.into_iter().map(|message| Entry { message, position }));
         self.polled_length = length;
+        early
     }
 
     /// A request from `sent_at` has returned this length. Redis may die after a pop, and before it sends the

@@ -165,7 +165,7 @@ impl Balancer {
         self.due_before.saturating_sub(since)
     }
 
-    fn is_hung(&self, broker: &Broker) -> bool {
+    pub(super) fn is_hung(&self, broker: &Broker) -> bool {
         self.silence(broker)
             > self.newest.1.min(self.config.redeliver_after) + self.config.slow_after
     }

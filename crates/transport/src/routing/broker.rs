@@ -36,6 +36,8 @@ pub(super) enum RequestKind {
     /// The batch is empty if we have given up on the reply.
     Write(Batch),
     Poll(BacklogName),
+    /// With its id.
+    Search(u64),
     Other,
 }
 

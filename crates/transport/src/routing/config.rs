@@ -67,7 +67,11 @@ pub struct Config {
     pub poll_batch: usize,
     /// A broker that stays disconnected so long has lost its messages.
     pub reconnect_within: Duration,
-    /// The backoff if all brokers refuse a redelivery.
+    /// A delayed message whose place is unknown is searched after this time, which is enough for a drain.
+    pub search_after: Duration,
+    /// If it is due earlier, it is searched so long before that.
+    pub search_ahead: Duration,
+    /// The backoff if all brokers refuse a redelivery or a reply.
     pub retry_after: Duration,
     /// A message that is lost so often in a row may be the cause. Its next unconfirmed write fails.
     pub max_losses: u32,
@@ -104,6 +108,8 @@ impl Default for Config {
             poll_scan_rate: 50,
             poll_batch: 25,
             reconnect_within: ms(2000),
+            search_after: ms(30_000),
+            search_ahead: ms(500),
             retry_after: ms(1000),
             max_losses: 10,
         }

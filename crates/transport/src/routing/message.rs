@@ -16,8 +16,12 @@ pub(crate) struct Message {
     pub(crate) delay: Option<Box<Delay>>,
     /// The id of the queue that sent it.
     pub(crate) sender: u32,
-    /// The sender's name for it, until the sender has learned its outcome.
-    pub(crate) ticket: Cell<Option<u64>>,
+    /// The sender's name for it. A later message has a higher one, and those of the transport itself have 0.
+    pub(crate) ticket: u64,
+    /// Whether the sender still wants to learn its outcome.
+    pub(crate) is_tracked: Cell<bool>,
+    /// The id of the message whose lease waits for this reply.
+    pub(crate) answers: Cell<Option<u64>>,
     /// Whether the sender waits until it is first written.
     pub(crate) is_awaited: Cell<bool>,
     /// Its place in the outbox, while it has one.
@@ -27,6 +31,10 @@ pub(crate) struct Message {
 impl Message {
     pub(super) fn is_kept(&self) -> bool {
         self.outbox_slot.get().is_some()
+    }
+
+    pub(super) fn is_due_by(&self, time: Time) -> bool {
+        self.delay.as_ref().is_none_or(|it| it.due_at <= time)
     }
 }
 
@@ -51,9 +59,21 @@ pub(super) struct Batch {
     /// The last error reply.
     pub(super) refusal: Option<String>,
     pub(super) retry_at: Time,
+    /// Whether all brokers were too full for these replies.
+    pub(super) is_forced: bool,
+    /// Since when these replies wait for a broker that takes them.
+    pub(super) stalled_at: Option<Time>,
 }
 
 impl Batch {
+    pub(super) fn of(messages: Vec<Rc<Message>>, since: Time) -> Self {
+        Self {
+            messages,
+            since,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn key(&self) -> &Rc<str> {
         &self.messages[0].key
     }

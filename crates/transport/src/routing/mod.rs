@@ -8,7 +8,7 @@
 //! | The broker is silent, or the connection closes | reports an unknown outcome. Only a message in the outbox is written again |
 //!
 //! `router.rs` is this table. `balancer.rs` picks brokers, and `state.rs` says whether one is usable.
-//! `redelivery.rs`, `backlog.rs` and `outbox.rs` matter only with an outbox.
+//! `redelivery.rs`, `backlog.rs`, `strays.rs` and `outbox.rs` matter only with an outbox.
 
 mod backlog;
 mod balancer;
@@ -20,6 +20,7 @@ mod outbox;
 mod redelivery;
 mod router;
 mod state;
+mod strays;
 #[cfg(test)]
 mod tests;
 
@@ -50,12 +51,24 @@ pub enum Failure {
     OutcomeUnknown,
 }
 
-/// What the owner of a router has to do, in this order. Each `Write`, `Poll` and `Ping` is one request.
+/// What the owner of a router has to do, in this order. Each of the first five is one request.
 #[derive(Debug)]
 pub(crate) enum Action {
     Write(BrokerId, Vec<Rc<Message>>),
+    /// Replies, which even a full broker has to take if their client keeps reading.
+    Force(BrokerId, Vec<Rc<Message>>),
     Poll(BrokerId, Poll),
+    /// Which of these delayed messages does it have?
+    Search(BrokerId, Vec<Rc<Message>>),
     Ping(BrokerId),
+    /// These go on waiting, in the outbox. Their senders need not wait with them.
+    Kept(Vec<Rc<Message>>),
+    /// All brokers refuse these replies, which wait. If the brokers are full, only the end of a lease helps.
+    Stalled {
+        replies: Vec<Rc<Message>>,
+        cause: String,
+        is_full: bool,
+    },
     /// So many bytes no longer wait for their first write.
     Dequeued(usize),
     Confirmed(BrokerId, Vec<Rc<Message>>),
@@ -83,5 +96,6 @@ pub(crate) enum Outcome {
     /// A write got this error reply, so it surely did not happen.
     Refused(String),
     Polled(PollResult),
+    Found(Vec<bool>),
     Other,
 }

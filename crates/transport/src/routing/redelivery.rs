@@ -14,7 +14,15 @@ use std::rc::Rc;
 use super::backlog::{Backlog, PollResult};
 use super::broker::{BacklogName, RequestKind};
 use super::message::Batch;
-use super::{Action, Message, Router, Time};
+use super::{Action, BrokerId, Message, Router, State, Time};
+
+/// Whether a broker has lost its messages.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum Loss {
+    Certain,
+    /// It is silent, and may come back.
+    Suspected,
+}
 
 impl Router {
     /// Notes that a broker has these messages. `length` is the reply to LPUSH.
@@ -50,6 +58,28 @@ impl Router {
         }
     }
 
+    /// A consumer has put these back at the front of their queue, in this order.
+    pub(crate) fn adopt(&mut self, id: BrokerId, messages: Vec<Rc<Message>>, now: Time) {
+        let Some(limit) = self.config.outbox_bytes else {
+            return;
+        };
+        messages.iter().for_each(|it| self.outbox.add(it, limit));
+        let Some(index) = self
+            .index(id)
+            .filter(|it| self.brokers[*it].state != State::Lost)
+        else {
+            return self.redeliver(None, messages, 0, now);
+        };
+        // They are ahead of older messages, so they need a backlog of their own.
+        let backlogs = &mut self.brokers[index].backlogs;
+        let mut name = (Rc::clone(&messages[0].key), u32::MAX);
+        while backlogs.contains_key(&name) {
+            name.1 -= 1;
+        }
+        let backlog = backlogs.entry(name).or_insert(Backlog::new(now));
+        backlog.add(&messages, messages.len() as u64);
+    }
+
     pub(super) fn on_poll_result(
         &mut self,
         index: usize,
@@ -59,17 +89,18 @@ impl Router {
         now: Time,
     ) {
         if result.is_replica {
-            self.lose_backlogs(index, now);
+            self.lose_backlogs(index, Loss::Certain, now);
         } else if let Some(backlog) = self.brokers[index].backlogs.get_mut(name) {
-            backlog.on_poll_result(result, now, &self.config);
+            let vanished = backlog.on_poll_result(result, now, &self.config);
             if let Some(length) = result.length {
                 backlog.release(length, sent_at, now, &mut self.outbox);
             }
+            self.add_strays(vanished, Some(self.brokers[index].id), now);
         }
     }
 
     /// The confirmed messages that this broker may still have are written again.
-    pub(super) fn lose_backlogs(&mut self, index: usize, now: Time) {
+    pub(super) fn lose_backlogs(&mut self, index: usize, loss: Loss, now: Time) {
         let broker = &mut self.brokers[index];
         if broker.backlogs.is_empty() {
             return;
@@ -82,21 +113,28 @@ impl Router {
         let messages = mem::take(&mut broker.backlogs)
             .into_values()
             .flat_map(Backlog::into_messages);
-        for batch in self.batches(messages.filter(|it| it.is_kept()), now) {
-            self.redeliver(index, batch.messages, 0, now);
+        let is_urgent = |it: &Rc<Message>| {
+            loss == Loss::Certain || it.is_due_by(now + self.config.search_ahead)
+        };
+        let (urgent, later): (Vec<_>, _) = messages.filter(|it| it.is_kept()).partition(is_urgent);
+        self.add_strays(later, None, now);
+        for batch in self.batches(urgent, now) {
+            self.redeliver(Some(index), batch.messages, 0, now);
         }
     }
 
     /// A broker has lost a batch that was already lost so often.
     pub(super) fn redeliver(
         &mut self,
-        index: usize,
+        index: Option<usize>,
         messages: Vec<Rc<Message>>,
         losses: u32,
         now: Time,
     ) {
         if !messages.is_empty() {
-            self.brokers[index].counters.redelivered += messages.len() as u64;
+            if let Some(index) = index {
+                self.brokers[index].counters.redelivered += messages.len() as u64;
+            }
             self.outbox.stats.redelivered += messages.len() as u64;
             self.retries.push(Batch {
                 messages,
@@ -112,7 +150,9 @@ impl Router {
         if forgotten > 0 {
             self.reported_forgotten += forgotten;
             self.actions.push(Action::Forgotten(forgotten));
+            self.strays.retain(|it| it.message.is_kept());
         }
+        self.advance_search(now);
         // While no broker is connected, the fault may be ours. That time does not count.
         let is_cut_off = !self.brokers.iter().any(|it| it.state.is_connected());
 
@@ -131,7 +171,7 @@ impl Router {
             } else if self.balancer.previous_tick
                 > broker.connected_at + self.config.reconnect_within
             {
-                self.lose_backlogs(index, now);
+                self.lose_backlogs(index, Loss::Suspected, now);
             }
         }
     }
@@ -146,11 +186,15 @@ impl Router {
         {
             return;
         }
-        self.lose_backlogs(index, now);
+        self.lose_backlogs(index, Loss::Suspected, now);
         let patience = |losses: u32| self.config.redeliver_after * (1 << losses.min(3));
+        let soon = now + self.config.search_ahead;
         let overdue = self.brokers[index]
             .writes()
-            .filter(|(_, it)| silence > patience(it.losses));
+            .filter(|(_, it)| silence > patience(it.losses))
+            .filter(|(_, it)| {
+                it.messages[0].is_due_by(soon) || silence > self.config.write_timeout
+            });
         let lost = Vec::from_iter(overdue.map(|(_, it)| (it.extract(Message::is_kept), it.losses)));
         for (messages, losses) in lost {
             self.on_unknown(

@@ -5,10 +5,14 @@ use std::mem;
 use std::rc::Rc;
 use std::time::Duration;
 
+use imqueue_redis::keys::is_reply_queue;
+
 use super::balancer::Balancer;
 use super::broker::{Broker, Request, RequestKind};
 use super::message::Batch;
 use super::outbox::Outbox;
+use super::redelivery::Loss;
+use super::strays::{Search, Stray};
 use super::{
     Action, BrokerId, Cause, CircuitState, Config, Counters, Failure, Input, Message, OutboxStats,
     Outcome, PollResult, Presence, State, Time,
@@ -29,9 +33,13 @@ pub(crate) struct Router {
     /// When any write last made progress.
     progress_at: Time,
     /// The senders that are being destroyed, and since when.
-    closing: HashMap<u32, Time>,
+    pub(super) closing: HashMap<u32, Time>,
+    /// Until a broker has worked, the cause is probably a wrong setting.
+    has_connected: bool,
     pub(super) outbox: Outbox,
     pub(super) reported_forgotten: u64,
+    pub(super) strays: Vec<Stray>,
+    pub(super) search: Search,
     pub(crate) actions: Vec<Action>,
 }
 
@@ -49,6 +57,9 @@ impl Router {
             closing: HashMap::new(),
             outbox: Outbox::default(),
             reported_forgotten: 0,
+            has_connected: false,
+            strays: Vec::new(),
+            search: Search::default(),
             actions: Vec::new(),
         }
     }
@@ -70,6 +81,7 @@ impl Router {
             return;
         }
         broker.state = state;
+        self.has_connected |= state.is_connected();
         if state.presence() != before.presence() {
             broker.presence_since = now;
         }
@@ -77,7 +89,7 @@ impl Router {
             broker.known_since = now;
         }
         if state.presence().is_none() {
-            self.lose_backlogs(index, now);
+            self.lose_backlogs(index, Loss::Certain, now);
             self.end_requests(index, 0, "the broker was dropped", now);
         }
         self.actions.push(Action::StateChanged(id, state));
@@ -131,7 +143,7 @@ impl Router {
 
         // A full broker still replies to other commands, so only a write shows that it has room.
         let has_recovered = match outcome {
-            Outcome::Written(_) => true,
+            Outcome::Written(_) => !matches!(&kind, RequestKind::Write(batch) if batch.is_forced),
             Outcome::Refused(_) => false,
             _ => matches!(broker.circuit.cause, Some(Cause::Slow(_))),
         };
@@ -153,6 +165,9 @@ impl Router {
             }
             (RequestKind::Poll(name), Outcome::Polled(result)) => {
                 self.on_poll_result(index, &name, &result, sent_at, now);
+            }
+            (RequestKind::Search(search), Outcome::Found(found)) => {
+                self.on_search_result(index, search, &found, now);
             }
             _ => {}
         }
@@ -184,15 +199,14 @@ impl Router {
     }
 
     /// From now on, no message of this sender waits longer than `write_timeout` without progress. Returns
-    /// whether all its messages are confirmed or have failed. Call it until they are.
-    pub(crate) fn close_sender(&mut self, sender: u32, now: Time) -> bool {
-        let is_its = |batch: &Batch| batch.messages.iter().any(|it| it.sender == sender);
-        let is_busy = self.waiting.iter().chain(&self.retries).any(is_its)
-            || self
-                .brokers
-                .iter_mut()
-                .flat_map(Broker::writes)
-                .any(|(_, batch)| is_its(batch));
+    /// whether all its messages up to this ticket are confirmed or have failed. Call it until they are.
+    pub(crate) fn close_sender(&mut self, sender: u32, ticket: u64, now: Time) -> bool {
+        let is_its = |it: &Message| it.sender == sender && it.ticket <= ticket;
+        let mut strays = self
+            .strays
+            .iter()
+            .chain(self.search.strays.iter().flatten());
+        let is_busy = strays.any(|it| is_its(&it.message)) || self.unconfirmed().any(is_its);
         if is_busy {
             self.closing.entry(sender).or_insert(now);
         } else {
@@ -201,14 +215,19 @@ impl Router {
         !is_busy
     }
 
-    /// Whether all messages are confirmed or have failed.
-    pub(crate) fn is_flushed(&mut self) -> bool {
-        self.waiting.is_empty()
-            && self.retries.is_empty()
-            && self
-                .brokers
-                .iter_mut()
-                .all(|it| it.writes().next().is_none())
+    /// Whether all messages up to this ticket are confirmed or have failed.
+    pub(crate) fn is_flushed(&mut self, ticket: u64) -> bool {
+        self.unconfirmed().all(|it| it.ticket > ticket)
+    }
+
+    fn unconfirmed(&mut self) -> impl Iterator<Item = &Message> {
+        let writes = self
+            .brokers
+            .iter_mut()
+            .flat_map(Broker::writes)
+            .map(|(_, batch)| &*batch);
+        let batches = writes.chain(&self.retries).chain(&self.waiting);
+        batches.flat_map(|it| &it.messages).map(|it| &**it)
     }
 
     /// Fails all messages that are not confirmed.
@@ -271,7 +290,7 @@ impl Router {
         self.outbox.stats
     }
 
-    fn index(&self, id: BrokerId) -> Option<usize> {
+    pub(super) fn index(&self, id: BrokerId) -> Option<usize> {
         self.brokers.binary_search_by_key(&id, |it| it.id).ok()
     }
 
@@ -298,11 +317,7 @@ impl Router {
                     if message.delay.is_none() {
                         newest.insert(Rc::clone(&message.key), (batches.len(), size));
                     }
-                    batches.push(Batch {
-                        messages: vec![message],
-                        since: now,
-                        ..Batch::default()
-                    });
+                    batches.push(Batch::of(vec![message], now));
                 }
             }
         }
@@ -322,8 +337,12 @@ impl Router {
 
     fn write(&mut self, index: usize, batch: Batch, now: Time) {
         let (broker, bytes) = (&mut self.brokers[index], batch.bytes());
-        self.actions
-            .push(Action::Write(broker.id, batch.messages.clone()));
+        let action = if batch.is_forced {
+            Action::Force
+        } else {
+            Action::Write
+        };
+        self.actions.push(action(broker.id, batch.messages.clone()));
         broker.begin(RequestKind::Write(batch), bytes, now);
     }
 
@@ -359,22 +378,50 @@ impl Router {
             if let Some(index) = self.balancer.pick(&self.brokers, &batch, now) {
                 return self.write(index, batch, now);
             }
-            if batch.losses > 0 && !batch.refused_by.is_empty() {
-                batch.refused_by.clear();
-                batch.retry_at = now + self.config.retry_after;
+            if let Some(refusal) = batch
+                .refusal
+                .clone()
+                .filter(|_| !batch.refused_by.is_empty())
+            {
+                // Nobody can send a reply again, and its caller would wait for ever.
+                let is_reply = is_reply_queue(batch.key()) && batch.messages[0].delay.is_none();
+                if is_reply && !batch.is_forced && refusal.starts_with("OOM") {
+                    (batch.is_forced, batch.refused_by) = (true, Vec::new());
+                    return self.retry_one(batch, now);
+                }
+                if is_reply && batch.stalled_at.is_none() && !is_fault_of_request(&refusal) {
+                    batch.stalled_at = Some(now);
+                    let (replies, is_full) = (batch.messages.clone(), batch.is_forced);
+                    self.actions.push(Action::Stalled {
+                        replies,
+                        cause: refusal,
+                        is_full,
+                    });
+                }
+                if batch.losses > 0 || batch.stalled_at.is_some() {
+                    batch.retry_at = now + self.config.retry_after;
+                    (batch.is_forced, batch.refused_by) = (false, Vec::new());
+                }
             }
         }
-        let failed = if batch.losses > 0 {
-            // A redelivery waits for as long as its sender and its place in the outbox last.
-            batch.extract(|it| !it.is_kept() || self.is_closing_overdue(it))
-        } else {
-            // A broker that has not refused it may be about to connect.
-            let is_untried =
-                |it: &Broker| it.state != State::Lost && !batch.refused_by.contains(&it.id);
-            let may_come = now < self.config.discovery_time || self.brokers.iter().any(is_untried);
-            let is_over = !may_come || now > batch.since + self.config.write_timeout;
-            batch.extract(|_| is_over)
+        let is_over = match batch.stalled_at {
+            Some(since) => now > since + self.config.send_timeout,
+            None if batch.losses > 0 => true,
+            None => {
+                // A broker that has not refused it may be about to connect.
+                let is_untried =
+                    |it: &Broker| it.state != State::Lost && !batch.refused_by.contains(&it.id);
+                let may_come =
+                    now < self.config.discovery_time || self.brokers.iter().any(is_untried);
+                !may_come || now > batch.since + self.config.write_timeout
+            }
         };
+        // The sender of a refused request is told, so that it can back off.
+        let is_rejected =
+            batch.losses == 0 && batch.stalled_at.is_none() && !batch.refused_by.is_empty();
+        let failed = batch.extract(|it| {
+            (is_over && (is_rejected || !self.may_wait(it))) || self.is_closing_overdue(it)
+        });
         self.fail_unwritten(failed, batch.losses, batch.refusal.clone());
         if !batch.messages.is_empty() {
             self.retries.push(batch);
@@ -391,7 +438,11 @@ impl Router {
         for mut batch in mem::take(&mut self.waiting) {
             let is_over = time > batch.since.max(self.progress_at) + timeout;
             if is_over || !self.closing.is_empty() {
-                let failed = batch.extract(|it| is_over || self.is_closing_overdue(it));
+                let failed = batch
+                    .extract(|it| (is_over && !self.may_wait(it)) || self.is_closing_overdue(it));
+                if is_over && batch.messages.iter().any(|it| it.is_awaited.get()) {
+                    self.actions.push(Action::Kept(batch.messages.clone()));
+                }
                 self.actions.push(Action::Dequeued(
                     failed.iter().map(|it| it.packet.len()).sum(),
                 ));
@@ -401,6 +452,11 @@ impl Router {
                 self.waiting.push_back(batch);
             }
         }
+    }
+
+    /// A message waits for as long as its place in the outbox lasts.
+    fn may_wait(&self, message: &Message) -> bool {
+        message.is_kept() && self.has_connected
     }
 
     fn is_closing_overdue(&self, message: &Message) -> bool {
@@ -423,6 +479,7 @@ impl Router {
             self.open_circuit(index, Cause::Slow(self.config.slow_after), now);
         }
         if silence > self.config.ping_timeout && state.presence() != Some(Presence::Up) {
+            self.lose_backlogs(index, Loss::Suspected, now);
             self.transition(id, Input::Dead, now);
         } else if silence > self.config.write_timeout {
             self.time_out_writes(index);
@@ -459,6 +516,7 @@ impl Router {
                 RequestKind::Poll(name) => {
                     self.on_poll_result(index, &name, &PollResult::default(), sent_at, now);
                 }
+                RequestKind::Search(search) => self.on_search_result(index, search, &[], now),
                 RequestKind::Other => {}
             }
         }
@@ -471,7 +529,12 @@ impl Router {
     /// Most such messages did arrive, so a second write would be a duplicate.
     pub(super) fn on_unknown(&mut self, index: usize, mut batch: Batch, cause: &str, now: Time) {
         if batch.losses < self.config.max_losses {
-            self.redeliver(index, batch.extract(Message::is_kept), batch.losses, now);
+            self.redeliver(
+                Some(index),
+                batch.extract(Message::is_kept),
+                batch.losses,
+                now,
+            );
         }
         self.fail_unknown(index, batch.messages, cause);
     }

@@ -118,7 +118,7 @@ fn a_write_that_makes_progress_may_take_any_time() {
         (world.brokers[0].latency, world.brokers[0].shows_progress) = (60_000, true);
         world.send();
         world.run_with(60_100, |world| {
-            world.route(|router, now| router.close_sender(0, now));
+            world.route(|router, now| router.close_sender(0, 0, now));
         });
         assert!(is_written_once(&world));
     }
@@ -212,7 +212,7 @@ fn without_a_broker_a_message_waits_for_30_s_or_5_s_after_its_sender_has_ended()
         let mut world = World::new(0, None);
         world.send();
         if is_closing {
-            assert!(!world.route(|router, now| router.close_sender(0, now)));
+            assert!(!world.route(|router, now| router.close_sender(0, 0, now)));
         }
         world.run(time);
         assert_eq!(world.fates[0].errors, []);

@@ -9,7 +9,7 @@ use super::{Failure, Input, OUTBOX, Presence, State};
 /// It gets a broker, and a size from 0 to 20.
 type Fault = fn(&mut World, usize, usize);
 
-const FAULTS: [(&str, Fault); 14] = [
+const FAULTS: [(&str, Fault); 16] = [
     ("send", |world, _, size| {
         (0..size).for_each(|_| world.send())
     }),
@@ -18,6 +18,14 @@ const FAULTS: [(&str, Fault); 14] = [
     }),
     ("send delayed", |world, _, size| {
         (0..size as i64).for_each(|it| world.send_many(1, Some(1 + it % 4 * 100)))
+    }),
+    ("send for later", |world, _, size| {
+        world.send_many(size, Some(2500))
+    }),
+    ("reply", |world, _, size| {
+        world.queue = "Caller:client";
+        world.send_many(5 * size, None);
+        world.queue = "Work";
     }),
     ("others send", |world, at, size| {
         world.others_send(at, 10 * size)
@@ -81,9 +89,12 @@ fn after(&(count, ref steps): &Plan, outbox: Option<usize>) -> World {
         world.tell(index, Input::Source(Presence::Up));
         world.tell(index, Input::Connected);
     }
-    world.run(3000);
+    world.run(4000);
     assert_eq!(
-        (world.router.is_flushed(), world.router.outbox_stats().bytes),
+        (
+            world.router.is_flushed(0),
+            world.router.outbox_stats().bytes
+        ),
         (true, 0)
     );
     world

@@ -1,7 +1,7 @@
 //! With an outbox.
 
 use super::simulation::World;
-use super::{Failure, Input};
+use super::{Failure, Input, Presence};
 
 fn world(brokers: usize) -> World {
     World::new(brokers, Some(1_000_000))
@@ -132,4 +132,97 @@ fn a_message_that_closes_each_connection_fails_in_the_end() {
         world.fates[0].errors,
         [(Failure::OutcomeUnknown, "closed".to_owned())]
     );
+}
+
+#[test]
+fn a_broker_that_stalls_or_is_dropped_and_returns_keeps_its_delayed_messages() {
+    for (stall, presence) in [
+        (2000, Presence::Up),
+        (40_000, Presence::Up),
+        (1500, Presence::Silent),
+    ] {
+        let mut world = world(3);
+        world.send_many(300, Some(60_000));
+        world.run(100);
+        world.brokers[0].is_frozen = true;
+        world.tell(0, Input::Source(presence));
+        world.run(stall);
+        world.brokers[0].is_frozen = false;
+        world.run(61_000 - stall);
+        // After 30 s of silence, it is probably dead.
+        let copies = if stall > 30_000 { 100 } else { 0 };
+        assert_eq!(
+            (world.consumed(1), world.consumed(2)),
+            (300 - copies, copies)
+        );
+    }
+}
+
+#[test]
+fn a_delayed_message_of_a_frozen_broker_is_on_time() {
+    let mut world = world(3);
+    world.send_many(300, Some(10_000));
+    world.run(100);
+    world.brokers[0].is_frozen = true;
+    world.run(9900);
+    assert_eq!(world.consumed(1), 300);
+}
+
+#[test]
+fn a_drained_message_keeps_its_backup_and_a_cleared_one_does_not_return() {
+    for (is_drain, crash_at) in [(true, 5000), (true, 45_000), (false, 5000)] {
+        let mut world = world(2);
+        world.send_many(100, Some(60_000));
+        world.run(100);
+        let gone = std::mem::take(&mut world.brokers[0].delayed);
+        if is_drain {
+            world.tell(0, Input::Source(Presence::Down));
+            world.brokers[1].delayed.extend(gone);
+        }
+        world.run(crash_at);
+        world.restart(1);
+        world.run(62_000 - crash_at);
+        assert_eq!(world.consumed(1), if is_drain { 100 } else { 50 });
+        assert_eq!(world.router.outbox_stats().messages, 0);
+    }
+}
+
+#[test]
+fn a_sender_that_ends_first_saves_the_delayed_messages_of_a_frozen_broker() {
+    let mut world = world(2);
+    world.send_many(100, Some(60_000));
+    world.run(100);
+    world.brokers[0].is_frozen = true;
+    world.run(2000);
+    while !world.route(|router, now| router.close_sender(0, 0, now)) {
+        world.run(5);
+    }
+    assert_eq!(world.brokers[1].delayed.len(), 100);
+}
+
+#[test]
+fn messages_wait_while_no_broker_works_for_minutes() {
+    let mut world = world(1);
+    world.disconnect(0, 0, 0);
+    world.tell(0, Input::Dead);
+    world.load(1000);
+    world.run(200_000);
+    world.restart(0);
+    world.run(1000);
+    assert_eq!(world.consumed(1), 200);
+}
+
+#[test]
+fn replies_wait_while_all_brokers_refuse_them() {
+    let mut world = world(2);
+    world.queue = "Caller:client";
+    world
+        .brokers
+        .iter_mut()
+        .for_each(|it| (it.refusal, it.pops) = (Some("OOM"), 0));
+    world.load(2000);
+    world.run(100_000);
+    world.brokers.iter_mut().for_each(|it| it.pops = usize::MAX);
+    world.run(10_000);
+    assert_eq!(world.consumed(1), 400);
 }

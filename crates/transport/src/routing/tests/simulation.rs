@@ -21,7 +21,7 @@ pub(super) struct Fate {
 pub(super) struct Redis {
     /// With the time at which each was sent. `Err` is a write of so many messages by another sender.
     commands: VecDeque<(u64, Result<Action, usize>)>,
-    delayed: Vec<Rc<Message>>,
+    pub(super) delayed: Vec<Rc<Message>>,
     /// Oldest first. `None` is a message of another sender.
     pub(super) list: VecDeque<Option<Rc<Message>>>,
     /// The error reply to each write.
@@ -42,6 +42,8 @@ pub(super) struct World {
     /// The broker, and whether its circuit has opened.
     pub(super) circuit_changes: Vec<(BrokerId, bool)>,
     pub(super) now: u64,
+    /// Where the next messages go.
+    pub(super) queue: &'static str,
 }
 
 impl World {
@@ -61,6 +63,7 @@ impl World {
             fates: Vec::new(),
             circuit_changes: Vec::new(),
             now: 0,
+            queue: "Work",
         };
         for index in 0..count {
             world.route(Router::add_broker);
@@ -73,7 +76,11 @@ impl World {
         let result = call(&mut self.router, Duration::from_millis(self.now));
         for action in mem::take(&mut self.router.actions) {
             match action {
-                Action::Write(id, _) | Action::Poll(id, _) | Action::Ping(id) => {
+                Action::Write(id, _)
+                | Action::Force(id, _)
+                | Action::Poll(id, _)
+                | Action::Search(id, _)
+                | Action::Ping(id) => {
                     self.brokers[id as usize]
                         .commands
                         .push_back((self.now, Ok(action)));
@@ -111,9 +118,10 @@ impl World {
 
     /// In one turn of the event loop.
     pub(super) fn send_many(&mut self, count: usize, delay: Option<i64>) {
+        let queue = self.queue;
         let score = delay.map(|delay| self.now.saturating_add_signed(delay));
         let messages = (self.fates.len()..).take(count).map(|number| Message {
-            key: "Work".into(),
+            key: queue.into(),
             packet: number.to_string().into(),
             delay: score.map(|score| {
                 Box::new(Delay {
@@ -255,7 +263,14 @@ impl World {
                 return None;
             }
             (Ok(Action::Write(..)), Some(error)) => Outcome::Refused(error.into()),
-            (Ok(Action::Write(_, messages)), None) => {
+            (Ok(Action::Force(..)), Some(error)) if broker.list.len() >= 64 => {
+                Outcome::Refused(error.into())
+            }
+            (Ok(Action::Search(_, messages)), _) => {
+                let has = |message| broker.delayed.iter().any(|it| Rc::ptr_eq(it, message));
+                Outcome::Found(messages.iter().map(has).collect())
+            }
+            (Ok(Action::Write(_, messages) | Action::Force(_, messages)), _) => {
                 match messages[0].delay {
                     Some(_) => broker.delayed.extend(messages.clone()),
                     None => broker.list.extend(messages.iter().cloned().map(Some)),
@@ -265,11 +280,13 @@ impl World {
                 Outcome::Written(length)
             }
             (Ok(Action::Poll(_, poll)), _) => {
+                let list = broker.list.iter().map(Option::as_ref);
+                let list =
+                    Vec::from_iter(list.filter(|it| it.map_or("Work", |it| &it.key) == &*poll.key));
                 let position = |packet| {
-                    let index = broker
-                        .list
+                    let index = list
                         .iter()
-                        .rposition(|it| it.as_ref().is_some_and(|it| it.packet == packet));
+                        .rposition(|it| it.is_some_and(|it| it.packet == packet));
                     index.map_or(0, |it| it as i64 + 1)
                 };
                 Outcome::Polled(PollResult {
@@ -287,7 +304,7 @@ impl World {
                             .min()
                             .unwrap_or(u64::MAX)
                     }),
-                    length: Some(broker.list.len() as u64),
+                    length: Some(list.len() as u64),
                     is_replica: false,
                 })
             }

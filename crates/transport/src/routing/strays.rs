@@ -1,0 +1,133 @@
+//! Delayed messages of the outbox whose place is unknown: their broker is silent, or a drain has moved them.
+//!
+//! A copy would probably be a duplicate, and there is no hurry. So the router waits, and then asks all brokers.
+//! Only a message that none of them has is written again.
+
+use std::rc::Rc;
+
+use super::broker::RequestKind;
+use super::message::Batch;
+use super::{Action, BrokerId, Message, Presence, Router, State, Time};
+
+/// The most messages in one search.
+const MAX_SEARCH_LEN: usize = 200;
+
+#[derive(Debug)]
+pub(super) struct Stray {
+    pub(super) message: Rc<Message>,
+    since: Time,
+    /// The broker that has said that it no longer has it.
+    vanished_from: Option<BrokerId>,
+}
+
+/// There is one at a time.
+#[derive(Debug, Default)]
+pub(super) struct Search {
+    id: u64,
+    /// `None` once it is found.
+    pub(super) strays: Vec<Option<Stray>>,
+    /// The brokers that have not replied.
+    asked: Vec<BrokerId>,
+}
+
+impl Router {
+    pub(super) fn add_strays(
+        &mut self,
+        messages: Vec<Rc<Message>>,
+        vanished_from: Option<BrokerId>,
+        now: Time,
+    ) {
+        let strays = messages.into_iter().map(|message| Stray {
+            message,
+            since: now,
+            vanished_from,
+        });
+        self.strays.extend(strays);
+    }
+
+    /// For each message of that search: whether this broker has it.
+    pub(super) fn on_search_result(
+        &mut self,
+        index: usize,
+        search: u64,
+        found: &[bool],
+        now: Time,
+    ) {
+        if search != self.search.id {
+            return;
+        }
+        self.search.asked.retain(|id| *id != self.brokers[index].id);
+        let places = self.search.strays.iter_mut().zip(found);
+        for stray in
+            Vec::from_iter(places.filter_map(|(stray, is_found)| stray.take_if(|_| *is_found)))
+        {
+            self.keep(index, &Batch::of(vec![stray.message], now), 0, now, now);
+        }
+        self.advance_search(now);
+    }
+
+    /// Ends the search if no more replies will come, and begins the next.
+    pub(super) fn advance_search(&mut self, now: Time) {
+        let may_reply = |id: &BrokerId| {
+            let broker = self.index(*id).map(|index| &self.brokers[index]);
+            broker.is_some_and(|it| it.state.is_connected() && !self.balancer.is_hung(it))
+        };
+        if self.search.asked.iter().any(may_reply) {
+            return;
+        }
+        self.search.asked.clear();
+        for stray in Vec::from_iter(self.search.strays.drain(..).flatten()) {
+            if self.was_deleted(&stray) {
+                self.outbox.remove(&stray.message);
+            } else if stray.message.is_kept() {
+                self.redeliver(None, vec![stray.message], 0, now);
+            }
+        }
+        self.begin_search(now);
+    }
+
+    /// If its broker has not left the fleet, this was no drain. It was `clear()`, or a consumer with a fast clock.
+    fn was_deleted(&self, stray: &Stray) -> bool {
+        let broker = stray
+            .vanished_from
+            .and_then(|id| self.index(id))
+            .map(|index| &self.brokers[index]);
+        broker.is_some_and(|it| {
+            it.state == State::Connected(Presence::Up) && it.presence_since < stray.since
+        })
+    }
+
+    fn begin_search(&mut self, now: Time) {
+        let mut bytes = 0;
+        let due = self.strays.extract_if(.., |Stray { message, since, .. }| {
+            let is_due = message.is_due_by(now + self.config.search_ahead)
+                || now >= *since + self.config.search_after
+                || self.closing.contains_key(&message.sender);
+            let is_taken = is_due && bytes < self.config.window_bytes / 4;
+            bytes += if is_taken { message.packet.len() } else { 0 };
+            is_taken
+        });
+        self.search
+            .strays
+            .extend(due.take(MAX_SEARCH_LEN).map(Some));
+        if self.search.strays.is_empty() {
+            return;
+        }
+        self.search.id += 1;
+        let messages = Vec::from_iter(
+            self.search
+                .strays
+                .iter()
+                .flatten()
+                .map(|it| Rc::clone(&it.message)),
+        );
+        for broker in &mut self.brokers {
+            if broker.state.is_connected() && !self.balancer.is_hung(broker) {
+                broker.begin(RequestKind::Search(self.search.id), bytes, now);
+                self.search.asked.push(broker.id);
+                self.actions
+                    .push(Action::Search(broker.id, messages.clone()));
+            }
+        }
+    }
+}
