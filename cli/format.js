@@ -10,15 +10,24 @@ const MARKS = /** @type {const} */ ({
     passed: ['green', '✓'],
 });
 
+/** Names come from the network. A terminal must not obey these characters in them. */
+const CONTROLS = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
+
 /** A line that begins with the sign of its level. */
 function mark(/** @type {keyof typeof MARKS} */ level, /** @type {string} */ text) {
     const [color, sign] = MARKS[level];
     return `${process.stdout.hasColors?.() ? styleText(color, sign) : sign} ${printable(text)}`;
 }
 
-/** Names come from the network. A terminal must not obey them. */
 function printable(/** @type {string} */ text) {
-    return text.replace(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu, '\uFFFD');
+    return text.replace(CONTROLS, '\uFFFD');
+}
+
+/** `JSON.stringify` alone escapes only some control characters. */
+function printableJson(/** @type {object} */ value) {
+    const escape = (/** @type {string} */ it) =>
+        `\\u${it.charCodeAt(0).toString(16).padStart(4, '0')}`;
+    return JSON.stringify(value).replace(CONTROLS, escape);
 }
 
 function sentence(/** @type {import('./fleet/types.js').Problem} */ { subject, message }) {
@@ -34,4 +43,4 @@ function list(/** @type {string[]} */ items) {
     return items.slice(0, 3).join(', ') + (items.length > 3 ? ` and ${items.length - 3} more` : '');
 }
 
-module.exports = { list, mark, plural, printable, sentence };
+module.exports = { list, mark, plural, printable, printableJson, sentence };

@@ -29,6 +29,16 @@ redisCommand('doctor', 'test the fleet as a service uses it, and say what to fix
     .addOption(json);
 redisCommand('brokers', 'list the brokers').addOption(wait).addOption(json);
 redisCommand('queues', 'list the queues and their consumers').addOption(wait).addOption(json);
+redisCommand('dead-letters', 'list the messages whose consumers kept dying')
+    .argument('[queue]', 'only those of this queue')
+    .option('--limit <count>', 'the most messages to show', integer(1, 10_000), 100)
+    .addOption(wait)
+    .addOption(json);
+redisCommand('requeue', 'put dead letters back into their queue')
+    .argument('<queue>', 'its name, as `queues` shows it')
+    .option('--id <id>', 'only the message with this id')
+    .addOption(wait)
+    .addOption(json);
 redisCommand('watch', 'show brokers and queues, live')
     .option('--events', 'print a line for each change of a broker')
     .addOption(json);
@@ -56,7 +66,9 @@ function command(/** @type {string} */ verb, /** @type {string} */ description) 
         .action(async function () {
             const options = this.opts();
             const access = readAccess(options, process.env);
-            const settings = { ...options, access, endpoints: this.processedArgs[0] ?? [] };
+            const [argument = []] = this.processedArgs;
+            const named = Array.isArray(argument) ? { endpoints: argument } : { queue: argument };
+            const settings = { ...options, ...named, access };
 
             exit(await require(`./commands/${verb}`).run(settings));
         });

@@ -14,8 +14,8 @@ const { readEndpoint, readFlag } = require('../lib/validate.js');
  *
  * @typedef {{
  *     access: import('./fleet/connection.js').Access, endpoints: Endpoint[], http: Endpoint,
- *     port: number, prefix: string, name?: string, keyFile?: string,
- *     brokers: number, expect?: number, wait?: number, events?: boolean, json?: boolean,
+ *     port: number, prefix: string, name?: string, keyFile?: string, queue?: string, id?: string,
+ *     brokers: number, limit: number, expect?: number, wait?: number, events?: boolean, json?: boolean,
  * }} Settings
  */
 

@@ -39,12 +39,27 @@ function queueTable(/** @type {Snapshot} */ { queues }, width = Infinity) {
         DELAYED: queue.delayed,
         OVERDUE: queue.overdue,
         LEASED: queue.leased,
+        DEAD: queue.dead,
         'CONSUMERS BY BROKER': brokers.map(({ consumers }) => consumers ?? '?').join(' '),
     }));
     return draw(rows, width);
 }
 
-function problemLines(/** @type {Snapshot} */ { problems, unknown }) {
+function deadLetterTable(/** @type {import('./fleet/types.js').DeadLetter[]} */ letters) {
+    const text = (/** @type {unknown} */ value) =>
+        typeof value === 'string' ? value.slice(0, 80) : '-';
+    const rows = letters.map(letter => ({
+        QUEUE: letter.queue,
+        ID: letter.error ? '(undecodable)' : text(letter.id),
+        SENDER: text(letter.from),
+        METHOD: text(letter.message?.method),
+        BYTES: letter.bytes,
+        BROKER: letter.broker,
+    }));
+    return draw(rows, Infinity);
+}
+
+function problemLines(/** @type {Pick<Snapshot, 'problems' | 'unknown'>} */ { problems, unknown }) {
     return [
         ...problems.map(problem => mark(problem.level, sentence(problem))),
         ...unknown.map(reason => mark('skipped', `Incomplete: ${reason}`)),
@@ -63,4 +78,4 @@ function draw(rows, width, head = Object.keys(rows[0] ?? {})) {
     return fits ? lines : draw(rows, width, head.slice(0, -1));
 }
 
-module.exports = { brokerTable, problemLines, queueTable };
+module.exports = { brokerTable, deadLetterTable, problemLines, queueTable };

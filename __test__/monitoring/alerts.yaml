@@ -20,6 +20,8 @@ tests:
       - {series: 'imqueue_queue_consumers{namespace="good", broker="b", queue="q"}', values: 1x40}
       - {series: 'imqueue_queue_overdue_messages{namespace="bad", broker="b", queue="q"}', values: 1x40}
       - {series: 'imqueue_queue_overdue_messages{namespace="good", broker="b", queue="q"}', values: 0x40}
+      - {series: 'imqueue_queue_dead_letters{namespace="bad", broker="b", queue="q"}', values: 1x40}
+      - {series: 'imqueue_queue_dead_letters{namespace="good", broker="b", queue="q"}', values: 0x40}
       - {series: 'imqueue_fleet_waiting_messages{namespace="bad", queue="q"}', values: 0+50x40}
       - {series: 'imqueue_fleet_waiting_messages{namespace="good", queue="q"}', values: 5000-50x40}
       - {series: 'imqueue_fleet_complete{job="gone"}', values: 1x5}
@@ -33,6 +35,7 @@ tests:
           - {value: 1, labels: '{alertname="ImqueueBrokerNearlyFull", namespace="bad", broker="b"}'}
           - {value: 1, labels: '{alertname="ImqueueNoConsumer", namespace="bad", queue="q"}'}
           - {value: 1, labels: '{alertname="ImqueueOverdueMessages", namespace="bad", queue="q"}'}
+          - {value: 1, labels: '{alertname="ImqueueDeadLetters", namespace="bad", queue="q"}'}
           - {value: 1, labels: '{alertname="ImqueueQueueGrowing", namespace="bad", queue="q"}'}
           - {value: 1, labels: '{alertname="ImqueueMonitoringIncomplete", namespace="bad"}'}
           - {value: 1, labels: '{alertname="ImqueueMonitoringIncomplete", job="gone"}'}

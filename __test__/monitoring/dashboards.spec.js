@@ -55,6 +55,8 @@ needs('chromium')(
             'for i = 1, 40 do redis.call("lpush", "imq:<img>" .. i, 1) end',
             0,
         );
+        await brokers[0].call('LPUSH', 'imq:Calculator:dead-letters', 1, 2, 3);
+        await page.getByRole('row', { name: /^Calculator 1 .* 3 1 · 1 · 1/ }).waitFor();
         await brokers[0].call('CONFIG', 'SET', 'maxmemory', '1');
         for (const [width, height] of [
             [1280, 720],

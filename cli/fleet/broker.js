@@ -98,7 +98,7 @@ class Broker {
         }
         this.#restarts = this.#restarts.filter(at => now - at < FLAPPING_MS);
         this.reading = reading;
-        this.backlog = this.#sum(({ waiting, delayed }) => waiting + delayed) ?? this.backlog;
+        this.backlog = this.#sum(it => it.waiting + it.delayed + it.dead) ?? this.backlog;
         this.wasDraining = reading.isDraining ?? this.wasDraining;
         if (this.state !== 'lost') {
             this.aliveAt = now;

@@ -89,11 +89,15 @@ class Connection {
         return this.client.status === 'ready';
     }
 
-    /** @type {(command: string, ...args: (string | number)[]) => Promise<any>} such as `'CLIENT LIST'` */
+    /** @type {(command: string, ...args: (string | number | Buffer)[]) => Promise<any>} such as `'CLIENT LIST'` */
     call = (command, ...args) => {
         const [name, ...words] = command.toLowerCase().split(' ');
         return this.#settle(this.client.call(name, ...words, ...args), command);
     };
+
+    /** Reads a part of a list, and keeps its bytes as they are. @type {(key: string, start: number, stop: number) => Promise<any>} */
+    range = (key, start, stop) =>
+        this.#settle(this.client.lrangeBuffer(key, start, stop), 'LRANGE');
 
     async ping() {
         // A Redis that cannot save refuses PING, but can still be read.

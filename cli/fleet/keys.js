@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
 
-// The names that @imqueue/core and `imq-announcer drain` use in Redis.
+// The names that @imqueue/core, our transport and `imq-announcer drain` use in Redis.
 // __test__/fixtures/keys.json has an example of each.
 
 /** A drain holds this key while it lives. The keys that it stages begin with it. */
@@ -10,11 +10,14 @@ const DRAIN_LOCK = 'imqueue-broker:drain';
 /** The set of all staged keys. */
 const DRAIN_INDEX = 'imqueue-broker:staged';
 
+/** Follows the key of a queue, and names the list of its dead letters. */
+const DEAD_SUFFIX = ':dead-letters';
+
 const UUID = '[0-9a-f-]{36}';
 const STAGED = new RegExp(`^${DRAIN_LOCK}:\\d+:(.+)$`, 's');
 const LEASE = new RegExp(`^(.+):worker:${UUID}:(?:pid:\\d+:host:.*:)?\\d+$`, 's');
 const PROBE = new RegExp(`:doctor:${UUID}`);
-const CONNECTION = /^(.+):(reader|writer|watcher|subscription):(pid:\d+:host:.*)$/;
+const CONNECTION = /^(.+):(reader|writer|watcher|subscription|leases):(pid:\d+:host:.*)$/;
 
 /** Core 2.x returns the lease of a reply to its key without ":client". Nobody is meant to read that. */
 const STRAY_REPLIES = /Client-[^:]+-\d+$/;
@@ -22,7 +25,7 @@ const STRAY_REPLIES = /Client-[^:]+-\d+$/;
 /**
  * @param {string} key
  * @param {string} type - as TYPE replies
- * @returns {{ role: 'queue' | 'delayed' | 'lease' | 'staged', queue: string } | undefined}
+ * @returns {{ role: 'queue' | 'delayed' | 'dead' | 'lease' | 'staged', queue: string } | undefined}
  *     `queue` is the key of the queue that it belongs to
  */
 function parseKey(key, type) {
@@ -33,6 +36,9 @@ function parseKey(key, type) {
     }
     if (PROBE.test(key) || STRAY_REPLIES.test(key)) {
         return undefined;
+    }
+    if (type === 'list' && key.endsWith(DEAD_SUFFIX)) {
+        return { role: 'dead', queue: key.slice(0, -DEAD_SUFFIX.length) };
     }
     if (type === 'list') {
         const [, queue] = LEASE.exec(key) ?? [];
@@ -60,6 +66,7 @@ function isMessage(/** @type {string} */ value) {
 }
 
 module.exports = {
+    DEAD_SUFFIX,
     DRAIN_INDEX,
     DRAIN_LOCK,
     isMessage,

@@ -81,7 +81,7 @@ class Fleet {
         this.queues = [...shown, ...keys.filter(isReplyQueue).slice(0, MAX_QUEUES)];
         const symptoms = [
             ...all.flatMap(broker => [...brokerSymptoms(broker)]),
-            ...this.queues.flatMap(key => [...queueSymptoms(key, this.#nameOf(key), live)]),
+            ...this.queues.flatMap(key => [...queueSymptoms(key, this.nameOf(key), live)]),
         ];
         if (isDiscovered && !all.some(({ state }) => state === 'up')) {
             symptoms.push(error('nothingHeard', 'No broker is announced. `doctor` says why'));
@@ -96,7 +96,7 @@ class Fleet {
             unknown.push(`only ${this.queues.length} of ${keys.length} queues are counted`);
         }
         const queues = shown.map(key => ({
-            name: this.#nameOf(key),
+            name: this.nameOf(key),
             ...totals(key, isDiscovered ? live : []),
             brokers: live.map(broker => ({ address: broker.address, ...totals(key, [broker]) })),
         }));
@@ -122,9 +122,9 @@ class Fleet {
                 ({ reading: { consumers } }) =>
                     !consumers || consumers.get(key)?.every(it => it.idle < 2),
             );
-        const keys = new Set([...consumed, ...this.#consumedAt.keys(), ...found]);
+        const counted = [...new Set(consumed)].filter(key => !(isReplyQueue(key) && isRead(key)));
 
-        return [...keys].filter(key => !(isReplyQueue(key) && isRead(key)));
+        return [...new Set([...counted, ...this.#consumedAt.keys(), ...found])];
     }
 
     #confirm(/** @type {import('./problems.js').Symptom[]} */ symptoms, /** @type {number} */ now) {
@@ -141,7 +141,7 @@ class Fleet {
     }
 
     /** `imq:shop:Orders` keeps its prefix, since `shop:Orders` is another queue. */
-    #nameOf(/** @type {string} */ key) {
+    nameOf(/** @type {string} */ key) {
         const name = key.slice(this.#prefix.length);
         return key.startsWith(this.#prefix) && !name.includes(':') ? name : key;
     }
@@ -179,6 +179,7 @@ function totals(/** @type {string} */ key, /** @type {Broker[]} */ brokers) {
         delayed: sum(({ counts }) => counts?.get(key)?.delayed),
         due: sum(({ counts }) => counts?.get(key)?.due),
         overdue: sum(({ counts }) => counts?.get(key)?.overdue),
+        dead: sum(({ counts }) => counts?.get(key)?.dead),
         leased: sum(({ found }) => found?.leases && (found.leases.get(key) ?? 0)),
     };
 }

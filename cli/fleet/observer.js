@@ -111,16 +111,26 @@ class Observer extends EventEmitter {
     }
 
     /**
-     * Asks all brokers now how many messages of a queue wait or are due. Needs no scan.
+     * The key of a queue, or all keys that it may have if no such queue was seen.
      *
      * @param {string} name - a key, or a name under our prefix or that of `@imqueue/job`
-     * @returns {Promise<number>} rejects, and says why, if a part of the sum is unknown
      */
-    async backlog(name) {
+    keysOf(name) {
         const { prefix } = this.#settings;
         const exact = [...(name.includes(':') ? [name] : []), `${prefix}:${name}`];
         const known = exact.find(key => this.fleet.queues.includes(key));
-        const keys = known ? [known] : [...exact, `${prefix}-job:${name}`];
+
+        return known ? [known] : [...exact, `${prefix}-job:${name}`];
+    }
+
+    /**
+     * Asks all brokers now how many messages of a queue wait or are due. Needs no scan.
+     *
+     * @param {string} name
+     * @returns {Promise<number>} rejects, and says why, if a part of the sum is unknown
+     */
+    async backlog(name) {
+        const keys = this.keysOf(name);
         const brokers = distinct([...this.#polls.keys()].filter(({ state }) => state !== 'lost'));
         const live = [...this.#polls].filter(([broker]) => brokers.includes(broker));
 

@@ -6,7 +6,13 @@ const { randomUUID } = require('node:crypto');
 const { probeTcp } = require('./probe-tcp.js');
 const { now } = require('../../lib/time.js');
 const { BrokerError, Connection, fallback } = require('./connection.js');
-const { DRAIN_INDEX, DRAIN_LOCK, parseConnectionName, parseKey } = require('./keys.js');
+const {
+    DEAD_SUFFIX,
+    DRAIN_INDEX,
+    DRAIN_LOCK,
+    parseConnectionName,
+    parseKey,
+} = require('./keys.js');
 const { Scanner } = require('./scanner.js');
 
 /** @typedef {import('./types.js').Counts} Counts */
@@ -204,17 +210,20 @@ async function countMessages({ call }, queues, found) {
     /** @type {(queue: string, key: string, type: string) => Promise<void>} */
     const addKey = async (queue, key, type) => {
         if (type === 'list') {
-            await add(queue, 'waiting', 'LLEN', key);
+            await add(queue, key.endsWith(DEAD_SUFFIX) ? 'dead' : 'waiting', 'LLEN', key);
         } else if (await add(queue, 'delayed', 'ZCARD', key)) {
             await add(queue, 'due', 'ZCOUNT', key, '-inf', Date.now());
             await add(queue, 'overdue', 'ZCOUNT', key, '-inf', Date.now() - OVERDUE_MS);
         }
     };
 
-    queues.forEach(queue => counts.set(queue, { waiting: 0, delayed: 0, due: 0, overdue: 0 }));
+    queues.forEach(queue =>
+        counts.set(queue, { waiting: 0, delayed: 0, due: 0, overdue: 0, dead: 0 }),
+    );
     const keys = [...counts.keys()].flatMap(queue => [
         [queue, queue, 'list'],
         [queue, `${queue}:delayed`, 'zset'],
+        [queue, queue + DEAD_SUFFIX, 'list'],
     ]);
     const indexed = await call('SMEMBERS', DRAIN_INDEX).catch(fallback([], 'forbidden'));
     for (const key of new Set([...indexed, ...(found?.staged ?? [])])) {

@@ -88,7 +88,7 @@ function* queueSymptoms(key, name, brokers) {
         // A drain takes care of its messages.
         ...(!reading.isDraining && reading.counts?.get(key)),
     }));
-    const sum = (/** @type {'waiting' | 'due' | 'overdue'} */ field, where = parts) =>
+    const sum = (/** @type {'waiting' | 'due' | 'overdue' | 'dead'} */ field, where = parts) =>
         where.reduce((total, part) => total + (part[field] ?? 0), 0);
     const owners = (where = parts, minIdle = 0) => {
         const consumers = where.flatMap(part => part.consumers ?? []);
@@ -116,11 +116,14 @@ function* queueSymptoms(key, name, brokers) {
     } else if (missed.length > 0) {
         const message = `has consumers that miss ${addresses(missed)}`;
         yield { ...warning('missedBroker', message, name), forMs: CONFIRM_MS };
-    } else if (all.length === 0 && up.length > 0) {
+    } else if (all.length === 0 && up.length > 0 && sum('dead') === 0) {
         yield { ...warning('noConsumer', 'has no consumer', name), forMs: CONFIRM_MS };
     } else if (sum('waiting') > LONG_BACKLOG) {
         const message = `has a backlog of ${sum('waiting')} messages`;
         yield { ...warning('backlog', message, name), forMs: CONFIRM_MS };
+    }
+    if (sum('dead') > 0) {
+        yield warning('deadLetters', `has ${plural(sum('dead'), 'dead letter')}`, name);
     }
     // Redis itself tells how long these two have lasted. Until then, they stay pending.
     if (owners(up, 2).length > 0) {

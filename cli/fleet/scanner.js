@@ -97,7 +97,7 @@ class Scanner {
         if (role === 'staged' && scan.hasRoom(scan.staged, key)) {
             scan.staged.add(key);
         }
-        if (!queue || isReplyQueue(queue)) {
+        if (!queue || (isReplyQueue(queue) && role !== 'dead')) {
             return;
         }
         const isOurs =

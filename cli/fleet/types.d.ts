@@ -49,6 +49,8 @@ export interface Counts {
     due: number;
     /** The due ones that services should have moved by now. */
     overdue: number;
+    /** Dead letters. They do not wait: no consumer gets them. */
+    dead: number;
 }
 
 /** `leased` messages are being handled with `safeDelivery`. `consumers` are processes that read. */
@@ -58,6 +60,20 @@ export interface QueueView extends Totals {
     /** Its key in Redis, without the prefix that `--prefix` names. */
     name: string;
     brokers: (Totals & { address: string })[];
+}
+
+/** A line of `dead-letters`. */
+export interface DeadLetter {
+    queue: string;
+    broker: string;
+    /** The size of its packet in Redis. */
+    bytes: number;
+    id?: unknown;
+    from?: unknown;
+    message?: any;
+    /** Why the packet cannot be decoded. It is then given in `base64`. */
+    error?: string;
+    base64?: string;
 }
 
 export interface Fault {

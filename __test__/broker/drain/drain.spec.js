@@ -2,6 +2,7 @@
 
 const { mkdirSync, readFileSync } = require('node:fs');
 const { join } = require('node:path');
+const { gzipSync } = require('node:zlib');
 const { RedisQueue } = require('@imqueue/core');
 
 const { sleep, waitFor } = require('../../../testing/workload/wait.js');
@@ -112,6 +113,25 @@ describe('what a drain moves', () => {
             'zipped:Orders:delayed',
         ]);
         expect(await from.call('EXISTS', 'shop:recent', 'bull:mail:delayed')).toBe(2);
+    });
+
+    testFleet('should include dead letters, which stay dead letters', async fleet => {
+        const [from, to] = await fleet.brokers(2);
+        const zipped = gzipSync(message(1)).toString('latin1');
+        const lists = {
+            'imq:A:dead-letters': [`${message(1)}     `, `${message(0)}     `],
+            'shop:A:dead-letters': [`${message(0, 1000)}     `],
+            'zipped:A:dead-letters': [`${zipped}     `],
+        };
+        for (const [key, packets] of Object.entries(lists)) {
+            await from.call('RPUSH', key, ...packets);
+        }
+
+        expect(await fleet.drain(from)).toEqual(exit(0, '4 messages were moved'));
+        expect((await to.call('KEYS', '*')).sort()).toEqual(Object.keys(lists));
+        for (const [key, packets] of Object.entries(lists)) {
+            expect(await to.call('LRANGE', key, 0, -1)).toEqual(packets);
+        }
     });
 
     testFleet('should not be a job that still runs', async fleet => {

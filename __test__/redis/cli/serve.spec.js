@@ -9,6 +9,7 @@ const { keys } = require('../../fixtures/keys.json');
 const { withFleet } = require('../../helpers/cli.js');
 
 const MESSAGE = JSON.stringify({ id: 'a', message: 1, from: 'b' });
+const WRITES = { hash: 'HSET a', list: 'LPUSH', set: 'SADD', string: 'SET', zset: 'ZADD 1' };
 
 const scenario = (title, test) => it.concurrent(`${title}`, () => withFleet({}, test));
 const repeat = (broker, count, command) =>
@@ -18,11 +19,10 @@ scenario(
     'should count each kind of key for its queue, and never guess 0',
     async ({ brokers: [a, b], serve }) => {
         for (const { key, type } of keys) {
-            await a.call(
-                ...{ list: ['LPUSH', key], zset: ['ZADD', key, 1], string: ['SET', key] }[type],
-                MESSAGE,
-            );
+            const [command, ...args] = WRITES[type].split(' ');
+            await a.call(command, key, ...args, MESSAGE);
         }
+        await b.call('LPUSH', 'imqueue-broker:drain:1:imq:Orders:dead-letters', MESSAGE);
         await b.call('LPUSH', 'zipped:Orders', gzipSync(MESSAGE).toString('binary'));
         await b.call('LPUSH', 'imq:OrdersClient-api-0', MESSAGE);
         await b.call('LPUSH', 'bull:mail:wait', '{"id":"1"}');
@@ -41,6 +41,7 @@ scenario(
             'zipped:Orders': 1,
         });
         expect(await metrics()).toContain('fleet_leased_messages{queue="Orders"} 2\n');
+        expect(await metrics()).toContain('fleet_dead_letters{queue="Orders"} 2\n');
 
         await b.call('ACL', 'SETUSER', 'default', 'resetkeys', '~imq*');
         expect((await get('/queues.json?queue=app:New')).error).toMatch(/forbids the key/);

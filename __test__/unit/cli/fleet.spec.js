@@ -24,7 +24,7 @@ describe('the model, in virtual time', () => {
 
     const reading = (waiting, ...owners) => ({
         pingMs: 1,
-        counts: new Map([['imq:Orders', { waiting, delayed: 0, due: 0, overdue: 0 }]]),
+        counts: new Map([['imq:Orders', { waiting, delayed: 0, due: 0, overdue: 0, dead: 0 }]]),
         consumers: new Map(
             owners.length > 0 ? [['imq:Orders', owners.map(owner => ({ owner, idle: 0 }))]] : [],
         ),

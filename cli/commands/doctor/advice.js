@@ -35,6 +35,7 @@ function advise(code, { port }) {
         clockSkew: `Synchronize the clocks of the ${isPod ? 'nodes' : 'hosts'} by NTP`,
         cluster: set('cluster-enabled no'),
         coreTooOld: `Override its version: ${DOCS}/troubleshooting.md#no-queue-uses-this-manager`,
+        deadLetters: `Their consumers kept dying. See them by ${cli('dead-letters')}, fix the cause, and run ${cli('requeue QUEUE')}`,
         drainKilled:
             'Its sidecar or module restores them within a minute, if it has the rights. Or run "imq-announcer drain" again',
         evictionPolicy: set('maxmemory-policy noeviction'),

@@ -100,6 +100,7 @@ function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queue
             Delayed: number(queue.delayed),
             Overdue: number(queue.overdue),
             Leased: number(queue.leased),
+            'Dead letters': number(queue.dead),
             'Consumers by broker': queue.brokers.map(it => number(it.consumers)).join(' · '),
             'Waiting by broker': queue.brokers.map(it => number(it.waiting)).join(' · '),
         },

@@ -44,6 +44,14 @@ groups:
         annotations:
           summary: "Delayed messages of {{ $labels.queue }} are due, but not delivered."
 
+      - alert: ImqueueDeadLetters
+        expr: max by (namespace, job, queue) (imqueue_queue_dead_letters) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.queue }} has dead letters: messages whose consumers kept dying."
+
       - alert: ImqueueQueueGrowing
         expr: max by (namespace, job, queue) (imqueue_fleet_waiting_messages > 100 and delta(imqueue_fleet_waiting_messages[5m]) > 0)
         for: 10m

@@ -1,0 +1,31 @@
+// @ts-check
+'use strict';
+
+const { describe, visitDeadLetters } = require('../fleet/dead-letters.js');
+const { plural, printableJson } = require('../format.js');
+const { deadLetterTable, problemLines } = require('../tables.js');
+
+/** Prints dead letters. Resolves with 1 if the queue is unknown, or a broker was not asked. */
+exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {
+    const { json, limit } = settings;
+    /** @type {import('../fleet/types.js').DeadLetter[]} */
+    const deadLetters = [];
+    const result = await visitDeadLetters(settings, async (list, place) => {
+        for await (const letter of deadLetters.length < limit ? list.read() : []) {
+            if (deadLetters.push({ ...place, ...describe(letter) }) === limit) {
+                break;
+            }
+        }
+    });
+    const { asked, total } = result;
+    const cut = total > limit ? ` Only ${limit} are shown: raise --limit.` : '';
+    const faults = problemLines(result);
+    const lines = [
+        ...deadLetterTable(deadLetters),
+        `Found ${plural(total, 'dead letter')} on ${plural(asked, 'broker')}.${cut}`,
+        ...faults,
+    ];
+
+    console.log(json ? printableJson({ deadLetters, ...result }) : lines.join('\n'));
+    return faults.length === 0 ? 0 : 1;
+};
