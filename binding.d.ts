@@ -75,13 +75,15 @@ export declare class Transport {
   /** Starts without any broker. */
   constructor(environment: Environment, options: TransportOptions)
   /** Passes on what the source says about a broker. */
-  setBroker(host: string, port: number, presence: 'up' | 'silent' | 'down' | 'banned'): void
+  setBroker(host: string, port: number, serverName: string, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned'): void
   /** Returns whether the sender should wait for `onAccepted` or `onFailed`. A delay (in ms) needs the id. */
   send(sender: number, ticket: number, isTracked: boolean, key: string, packet: string, delay: number, id?: string | undefined | null, answers?: number | undefined | null): boolean
   /** This turn of the event loop sends nothing more. */
   endTurn(): void
   /** Whether a message would be written now. */
   isAvailable(): boolean
+  /** Why it is not ready, if it is not. */
+  obstacle(): string | null
   /** Answers `onMessages`: the first `count` were handed to handlers. */
   dispatched(batch: number, count: number, isFast: boolean): void
   /** The handlers of a message have ended. Unless it is done, its lease stays in Redis. */

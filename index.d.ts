@@ -1,7 +1,7 @@
 /// <reference types="node" />
 
 import type { EventEmitter } from 'node:events';
-import type { IMessageQueueConnection, IMQOptions } from '@imqueue/core';
+import type { IMQOptions } from '@imqueue/core';
 
 /**
  * The abstract class `ClusterManager` of the `@imqueue/core` that is installed, 2.x or 3.x.
@@ -40,6 +40,19 @@ export interface Logger {
  * `RangeError`. An unknown option is ignored, with a warning in the log.
  */
 export interface RustUDPClusterManagerOptions {
+    /**
+     * A fixed list of brokers, such as `['redis-1:6379', '10.0.0.7:6379', '[fd00::7]:6379']`. The entry
+     * `'dns+redis.default.svc:6379'` stands for all addresses of that name, and is looked up every 2 s.
+     *
+     * @remarks
+     * With a list, no UDP port is opened, unless you also set {@link port}. A bad entry throws a `RangeError` that names it.
+     * Two addresses of one Redis are one broker. A broker that is down is tried again for ever, and a failed lookup removes
+     * nothing. An address that leaves the DNS is read until it has been empty for a minute.
+     *
+     * @defaultValue none: brokers are found by their heartbeats
+     */
+    brokers?: readonly string[];
+
     /**
      * The UDP port that brokers announce to: an integer from 1 to 65535.
      *
@@ -216,10 +229,10 @@ export declare const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS: RustUDPClusterManagerO
 
 /** A broker, as clusters and event listeners get it. Each of them gets an object of its own. */
 export interface ClusterServer {
-    /** Changes when the broker restarts. */
+    /** Changes when the broker restarts. For a broker of a list: `host:port`. */
     id: string;
 
-    /** The name of its fleet. */
+    /** The name of its fleet, or its entry in the list. */
     name: string;
 
     /** `down` if it said that it leaves. */
@@ -231,7 +244,7 @@ export interface ClusterServer {
     /** TCP port to connect to. */
     port: number;
 
-    /** Its heartbeat interval, in milliseconds. */
+    /** Its heartbeat interval, in milliseconds. 0 for a broker of a list. */
     timeout: number;
 
     /**
@@ -243,10 +256,10 @@ export interface ClusterServer {
 
 /** A broker at this moment, from {@link RustUDPClusterManager.servers}. */
 export interface ClusterServerInfo {
-    /** Changes when the broker restarts. */
+    /** Changes when the broker restarts. For a broker of a list: `host:port`. */
     id: string;
 
-    /** The name of its fleet. */
+    /** The name of its fleet, or its entry in the list. */
     name: string;
 
     /** Host name or address to connect to. An IPv6 address has no brackets. */
@@ -258,10 +271,10 @@ export interface ClusterServerInfo {
     /** Whether the broker uses TLS; `undefined` if it does not say. */
     transport: ClusterTransport | undefined;
 
-    /** When its last heartbeat arrived, as Unix time in milliseconds. */
+    /** When its last heartbeat arrived, as Unix time in milliseconds. For a broker of a list: now. */
     lastSeen: number;
 
-    /** Who sent its last heartbeat: `address:port`, or `relay` if another process of this host relayed it. */
+    /** Who sent its last heartbeat: `address:port`, or `relay` if another process of this host relayed it. Else `list` or `dns`. */
     source: string;
 }
 
@@ -376,6 +389,16 @@ export interface ClusterStats {
 
 /** What this manager has sent to one broker. The counters start at 0 again if no queue uses it for a while. */
 export interface BrokerStats {
+    /**
+     * - `ready`: it is connected, and takes writes.
+     * - `leaving`: the same, but it has left the fleet or the DNS. It gets writes only if no other broker works.
+     * - `refusing`: it refuses writes, as a full Redis or a replica does. It is still read.
+     * - `hung`: it has owed a reply for over a second.
+     * - `disconnected`: it has no connection, or has refused the login.
+     */
+    state: 'ready' | 'leaving' | 'refusing' | 'hung' | 'disconnected';
+    /** The last error of a connection, a write or a read, for people. It stays after the broker has recovered. */
+    lastError?: string;
     /** `closed`: it gets its share. `open`: only if all others are worse. `half-open`: the next write decides. */
     circuit: 'closed' | 'open' | 'half-open';
     /** How often its circuit opened. */
@@ -420,8 +443,9 @@ export interface SendError extends Error {
  * - `lapsed`: its heartbeats stopped. Queues still read it while it answers.
  * - `replaced`: another broker now uses its address, and the option `name` excludes that broker.
  * - `unauthenticated`: it signs with a key that was removed from the key file.
+ * - `unlisted`: the name of a `dns+` entry no longer has its address.
  */
-export type RemovalReason = 'leaving' | 'lapsed' | 'replaced' | 'unauthenticated';
+export type RemovalReason = 'leaving' | 'lapsed' | 'replaced' | 'unauthenticated' | 'unlisted';
 
 /** Events of {@link RustUDPClusterManager}, with their arguments. */
 export interface RustUDPClusterManagerEvents {
@@ -489,12 +513,12 @@ export interface DiagnosticsMessages {
 }
 
 /**
- * Service discovery for the Redis brokers of an @imqueue fleet, by UDP heartbeats. A drop-in replacement for
+ * Service discovery for the Redis brokers of an @imqueue fleet, by UDP heartbeats, a list or DNS. A drop-in replacement for
  * `UDPClusterManager` of `@imqueue/core`, 2.x and 3.x. It also carries the messages of its queues, in place of core.
  *
  * @remarks
  * It listens as soon as it is created, and keeps the process alive until {@link destroy}, the
- * {@link remove} of the last cluster, or {@link unref}. Heartbeats are read in a native thread, so they
+ * {@link remove} of the last cluster, or {@link unref}. With only a list, its started queues do that. Heartbeats are read in a native thread, so they
  * do not wake the event loop. All managers of a process share this thread.
  *
  * `servers` and the events show which brokers are announced. Queues use only those that work: if the connection to
@@ -531,11 +555,29 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      */
     constructor(options?: Partial<RustUDPClusterManagerOptions>);
 
-    /** All brokers that announce themselves, in no particular order. None after {@link destroy}. */
+    /** All brokers that announce themselves or are listed, in no particular order. None after {@link destroy}. */
     readonly servers: ClusterServerInfo[];
 
     /** Whether the port is open. */
     readonly listening: boolean;
+
+    /**
+     * Whether a queue is started, a broker takes writes, and each started queue with a listener reads from a broker. It
+     * follows a change within 3 s.
+     *
+     * @remarks
+     * It is always false if a queue gets discovery only, since the manager cannot see the connections of core.
+     */
+    readonly isReady: boolean;
+
+    /**
+     * Waits until {@link isReady} is true.
+     *
+     * @param options.signal - such as `AbortSignal.timeout(10_000)`
+     * @throws an `AbortError` whose message names the last cause, such as a wrong password. Its `cause` is the reason of the signal
+     * @throws Error if the manager is destroyed, or a queue gets discovery only
+     */
+    ready(options?: { signal?: AbortSignal }): Promise<void>;
 
     /**
      * Keeps a cluster up to date from now on. `@imqueue/core` calls this.
@@ -725,12 +767,13 @@ export declare class Announcer {
 }
 
 /**
- * Returns options for a queue, a service or a client: with a manager that finds brokers, or with a fixed list.
+ * Returns options for a queue, a service or a client: with a manager that finds brokers by heartbeats, or has a list.
  *
  * @param env - the variables `DISABLE_CLUSTER_MANAGER` and `REDIS_CLUSTER`; `process.env` by default
  * @param options - of the manager
- * @returns `{ clusterManagers }` with a new manager, which already listens. If `DISABLE_CLUSTER_MANAGER` is on (1,
- * true, yes or on), `{ cluster }` with the brokers in `REDIS_CLUSTER`, such as `10.0.0.5:6379,redis:6379`
+ * @returns `{ clusterManagers }` with a new manager. `REDIS_CLUSTER`, such as `10.0.0.5:6379,dns+redis:6379`, is its option
+ * `brokers`. If `DISABLE_CLUSTER_MANAGER` is on (1, true, yes or on), it uses only that list, and opens no UDP port. If that variable
+ * is off (0, false, no or off), it ignores the list. If it is not set, it uses both the list and heartbeats
  * @throws `Error` with `code` `ERR_DISABLE_CLUSTER_MANAGER` if that variable is neither on nor off
  * @throws `Error` with `code` `ERR_REDIS_CLUSTER` if the list is needed, and is empty or malformed
  *
@@ -742,4 +785,4 @@ export declare class Announcer {
 export declare function clusterOptions(
     env?: Record<string, string | undefined>,
     options?: Partial<RustUDPClusterManagerOptions>,
-): { cluster: IMessageQueueConnection[] } | { clusterManagers: RustUDPClusterManager[] };
+): { clusterManagers: RustUDPClusterManager[] };

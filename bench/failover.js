@@ -4,6 +4,7 @@
 // One broker is bad for 12 s. Exits with 1 if our manager misses a target.
 //
 //   --bad 2       two brokers are bad
+//   --list        our managers get a fixed list, instead of heartbeats
 //   --only TEXT   only the faults whose names have this text
 //
 // Without options, it draws docs/failover.svg. It drops packets with `nft`, inside a network
@@ -130,14 +131,17 @@ async function recoveryTime(broker) {
     );
 }
 
-async function setUp({ useCoreManager, ...manager }) {
+async function setUp({ useCoreManager, ...manager }, hasList) {
     const fleet = await startFleet({
         brokers: 3,
         interval: 1,
         sidecar: join(ROOT, 'dist', 'imq-announcer'),
     });
     const workload = await startWorkload({
-        manager: { ...manager, port: fleet.port },
+        manager:
+            hasList && !useCoreManager
+                ? { ...manager, brokers: fleet.brokers.map(({ address }) => address) }
+                : { ...manager, port: fleet.port },
         services: 2,
         slowMs: LATE_MS,
         useCoreManager,
@@ -177,7 +181,7 @@ function holds({ lost = 10 }, [, plain, redelivered]) {
     );
 }
 
-async function compare({ bad = '1', only = '' }) {
+async function compare({ bad = '1', list, only = '' }) {
     const faults = Object.entries(FAULTS).filter(([name]) => name.includes(only));
     const rows = [];
 
@@ -194,7 +198,9 @@ async function compare({ bad = '1', only = '' }) {
         'targets',
     ]);
     for (const [name, fault] of faults) {
-        const setUps = await Promise.all(Object.values(SUBJECTS).map(setUp));
+        const setUps = await Promise.all(
+            Object.values(SUBJECTS).map(subject => setUp(subject, list)),
+        );
         const results = await Promise.all(setUps.map(one => measure(fault, Number(bad), one)));
         const cells = results.map(
             ({ late, lost, twice }) => `${lost} / ${fault.hasBacklog ? '-' : late} / ${twice}`,
@@ -210,7 +216,7 @@ async function compare({ bad = '1', only = '' }) {
         rows.push([name, results.map(({ late, lost }) => lost + late)]);
         process.exitCode ||= Number(!isGood);
     }
-    if (bad === '1' && !only) {
+    if (bad === '1' && !list && !only) {
         const title = `Calls lost or late if one broker of three ... (200 calls/s for 12 s, core ${coreVersion})`;
 
         writeChart(join(ROOT, 'docs', 'failover.svg'), {
@@ -223,7 +229,7 @@ async function compare({ bad = '1', only = '' }) {
 
 async function main() {
     const { values } = parseArgs({
-        options: { bad: { type: 'string' }, only: { type: 'string' } },
+        options: { bad: { type: 'string' }, list: { type: 'boolean' }, only: { type: 'string' } },
     });
 
     if (process.env.IMQ_BENCH_NAMESPACE) {

@@ -1,54 +1,61 @@
 // @ts-check
 'use strict';
 
-const { readEndpoint, readFlag } = require('./validate.js');
+const { readBrokerList } = require('./broker-list.js');
+const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS } = require('./options.js');
+const { readFlag } = require('./validate.js');
 
 /** @typedef {Record<string, string | undefined>} Variables */
-/** @typedef {{ host: string, port: number }} Endpoint */
+/** @typedef {Partial<import('../index.js').RustUDPClusterManagerOptions>} Options */
 
 /**
  * Makes the `clusterOptions` of index.d.ts.
  *
- * @template Manager, Options
+ * @template Manager
  * @param {new (options?: Options) => Manager} ClusterManager
- * @returns {(env?: Variables, options?: Options) =>
- *     { cluster: Endpoint[] } | { clusterManagers: Manager[] }}
+ * @returns {(env?: Variables, options?: Options) => { clusterManagers: Manager[] }}
  */
 function createClusterOptions(ClusterManager) {
     return function clusterOptions(env = process.env, options) {
-        return isDisabled(env)
-            ? { cluster: readCluster(env) }
-            : { clusterManagers: [new ClusterManager(options)] };
+        const isDisabled = readSwitch(env);
+        const hasList = isDisabled ?? Boolean(env.REDIS_CLUSTER?.trim());
+        // A list may only be the fallback of a fleet. So heartbeats count until they are switched off.
+        const port = isDisabled
+            ? undefined
+            : (options?.port ?? DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS.port);
+
+        return {
+            clusterManagers: [
+                new ClusterManager(
+                    hasList ? { ...options, brokers: readCluster(env), port } : options,
+                ),
+            ],
+        };
     };
 }
 
-function isDisabled(/** @type {Variables} */ { DISABLE_CLUSTER_MANAGER: text }) {
-    const disabled = readFlag(text, false);
+/** `undefined` if it is not set. */
+function readSwitch(/** @type {Variables} */ { DISABLE_CLUSTER_MANAGER: text }) {
+    const isOn = readFlag(text, false);
 
-    if (disabled === undefined) {
+    if (isOn === undefined) {
         const problem = `is ${JSON.stringify(text)}, which is neither 1/true/yes/on`;
         throw variableError('DISABLE_CLUSTER_MANAGER', `${problem} nor 0/false/no/off`);
     }
-    return disabled;
+    return text?.trim() ? isOn : undefined;
 }
 
 /** There is no default. With a wrong one, a service would start, but get no calls. */
 function readCluster(/** @type {Variables} */ { REDIS_CLUSTER: text = '' }) {
-    const list = text.replace(/[\s,]+$/, '');
-
-    if (list === '') {
-        const problem = 'is empty. DISABLE_CLUSTER_MANAGER is on, so it must list the brokers';
+    if (/^[\s,]*$/.test(text)) {
+        const problem = 'is empty. It must list the brokers';
         throw variableError('REDIS_CLUSTER', `${problem}, for example "10.0.0.5:6379,redis:6379"`);
     }
-    return list.split(',').map(part => {
-        const entry = part.trim();
-        const endpoint = readEndpoint(entry);
-        if (!endpoint) {
-            const problem = `has the entry ${JSON.stringify(entry)}, which is not host:port`;
-            throw variableError('REDIS_CLUSTER', `${problem} (IPv6 in brackets)`);
-        }
-        return endpoint;
-    });
+    try {
+        return readBrokerList(text, 'REDIS_CLUSTER');
+    } catch (error) {
+        throw Object.assign(/** @type {Error} */ (error), { code: 'ERR_REDIS_CLUSTER' });
+    }
 }
 
 function variableError(/** @type {string} */ variable, /** @type {string} */ problem) {

@@ -35,6 +35,7 @@ const { isPromise, sleep, withTimeout } = require('./time.js');
 const REMOVALS = {
     lapsed: { lapsed: true, leaving: false },
     leaving: { lapsed: false, leaving: true },
+    unlisted: { lapsed: false, leaving: true },
 };
 
 /** The retry delay after a call of a cluster has failed. */
@@ -59,7 +60,7 @@ class ClusterSync {
 
     /**
      * @param {Cluster} cluster - what `init` was called with
-     * @param {import('./native/subscription.js').Subscription} fleet - the brokers that announce themselves
+     * @param {import('./discovery.js').Discovery} fleet
      * @param {import('./logger.js').ThrottledLogger} logger
      * @param {(name: string) => void} onQueue - the cluster has made a queue of core for a broker
      */
@@ -119,7 +120,7 @@ class ClusterSync {
         if (!this.#attached || member.steps > 0) {
             return;
         }
-        const server = this.#fleet.known.get(member.endpoint);
+        const server = this.#fleet.get(member.endpoint);
 
         if (!this.#isInCluster(member)) {
             member.record = undefined;
@@ -167,7 +168,7 @@ class ClusterSync {
             member.record ??= record;
             member.removedBecause = undefined;
             // It may have left again while it was added.
-            if (this.#fleet.known.has(member.endpoint)) {
+            if (this.#fleet.get(member.endpoint)) {
                 member.leftBecause = undefined;
             }
         });

@@ -145,8 +145,8 @@ function summary(/** @type {Held} */ { count, message }) {
 }
 
 /** A text of a broker for one line. Control characters could change the terminal, or forge a line. */
-function oneLine(/** @type {string} */ text) {
-    return text.replace(/\p{Cc}+/gu, ' ').slice(0, MAX_TEXT);
+function oneLine(/** @type {string} */ text, maxLength = MAX_TEXT) {
+    return text.replace(/\p{Cc}+/gu, ' ').slice(0, maxLength);
 }
 
 /**

@@ -9,12 +9,12 @@ const { clearInterval, setInterval } = require('node:timers');
 const validate = require('./validate.js');
 const { ClusterSync } = require('./cluster-sync.js');
 const { publishEvent } = require('./diagnostics.js');
+const { Discovery } = require('./discovery.js');
 const { ThrottledLogger, callUser, errorText } = require('./logger.js');
-const { Subscription } = require('./native/subscription.js');
 const { oldCoreAdvice } = require('./old-core.js');
 const { readManagerOptions } = require('./options.js');
 const { takeOver } = require('./placeholder.js');
-const { after } = require('./time.js');
+const { after, sleep } = require('./time.js');
 const { TransportPool } = require('./transport-pool.js');
 
 /** @typedef {import('./cluster-sync.js').Cluster} Cluster */
@@ -22,12 +22,16 @@ const { TransportPool } = require('./transport-pool.js');
 /** How often to look whether clusters still have their brokers. */
 const RECONCILE_INTERVAL_MS = 4000;
 
+const READY_POLL_MS = 25;
+
 /** A service usually makes its queue right after the manager. */
 const UNUSED_AFTER_MS = 5000;
 const UNUSED =
     'Pass it as `clusterManagers: [manager]`. If you did, run `npm ls @imqueue/core`:' +
     ' core 1.x ignores this option, so override it with 2.0.26 or newer.' +
     ' @imqueue/job ignores it, too: see docs/troubleshooting.md';
+
+const BLIND = 'core carries the messages of a queue, since that gets discovery only';
 
 /** The cluster manager. Its public side is documented in index.d.ts. */
 class ClusterManager extends EventEmitter {
@@ -43,12 +47,12 @@ class ClusterManager extends EventEmitter {
     #reconcileTimer;
     #referenced = true;
     #settings;
-    /** @type {Subscription | undefined} */
-    #subscription;
+    /** @type {Discovery | undefined} */
+    #discovery;
     /** A cluster whose messages a transport carries needs no sync. @type {Map<Cluster, ClusterSync | undefined>} */
     #syncs = new Map();
     /** Why core carries the messages of a cluster itself. @type {Map<Cluster, { queue: string, reason: string }>} */
-    #obstacles = new Map();
+    #fallbacks = new Map();
 
     /**
      * @param {import('./native/bridge.js').NativeBridge} bridge
@@ -72,16 +76,20 @@ class ClusterManager extends EventEmitter {
         return [...this.#syncs.keys()];
     }
 
+    get isReady() {
+        return this.#obstacle() === undefined;
+    }
+
     get listening() {
-        return this.#subscription?.address !== undefined;
+        return this.#discovery?.heartbeats?.address !== undefined;
     }
 
     get servers() {
-        return this.#subscription?.servers() ?? [];
+        return this.#discovery?.servers() ?? [];
     }
 
     stats() {
-        const stats = this.#subscription ? this.#currentStats() : structuredClone(this.#finalStats);
+        const stats = this.#discovery ? this.#currentStats() : structuredClone(this.#finalStats);
         return { ...stats, wakeups: this.#bridge.wakeups };
     }
 
@@ -90,7 +98,7 @@ class ClusterManager extends EventEmitter {
         Object.assign(cluster, { id: randomUUID() });
         this.#cancelUnusedWarning();
         if (!this.#syncs.has(cluster)) {
-            this.#attach(cluster, this.#subscription ?? this.#listen());
+            this.#attach(cluster, this.#discovery ?? this.#listen());
         }
         return cluster;
     }
@@ -101,7 +109,7 @@ class ClusterManager extends EventEmitter {
 
         if (attached) {
             this.#syncs.get(attached)?.detach();
-            this.#obstacles.delete(attached);
+            this.#fallbacks.delete(attached);
             this.#syncs.delete(attached);
         }
         if (this.#syncs.size === 0) {
@@ -128,24 +136,44 @@ class ClusterManager extends EventEmitter {
     }
 
     async flush() {
-        if (this.#settings.discoveryOnly || this.#obstacles.size > 0) {
-            throw new Error('flush() cannot see the messages of a queue that gets discovery only');
+        if (this.#isBlind) {
+            throw new Error(`flush() is not possible: ${BLIND}`);
         }
         await this.#pool?.flush();
     }
 
-    destroy() {
-        const subscription = this.#subscription;
+    async ready(/** @type {{ signal?: AbortSignal }} */ { signal } = {}) {
+        if (signal !== undefined) {
+            validate.methods(signal, 'option "signal"', ['throwIfAborted']);
+        }
+        for (
+            let obstacle;
+            (obstacle = this.#obstacle());
+            await sleep(READY_POLL_MS, { ref: true })
+        ) {
+            if (signal?.aborted) {
+                const error = new Error(`not ready: ${obstacle}`, { cause: signal.reason });
 
-        if (subscription) {
+                throw Object.assign(error, { code: 'ABORT_ERR', name: 'AbortError' });
+            }
+            if (this.#isBlind || !this.#discovery) {
+                throw new Error(`it will not become ready: ${obstacle}`);
+            }
+        }
+    }
+
+    destroy() {
+        const discovery = this.#discovery;
+
+        if (discovery) {
             this.#finalStats = this.#currentStats();
-            this.#subscription = undefined;
-            subscription.close();
+            this.#discovery = undefined;
+            discovery.close();
             this.#cancelUnusedWarning();
             clearInterval(this.#reconcileTimer);
             this.#forEachSync(sync => sync.detach());
             this.#syncs.clear();
-            this.#obstacles.clear();
+            this.#fallbacks.clear();
             this.#logger.flush();
             this.#closed = Promise.resolve().then(() => this.#notify('close'));
         }
@@ -154,18 +182,30 @@ class ClusterManager extends EventEmitter {
 
     ref() {
         this.#referenced = true;
-        this.#bridge.ref(this.#subscription);
+        this.#bridge.ref(this.#discovery?.heartbeats);
         return this;
     }
 
     unref() {
         this.#referenced = false;
-        this.#bridge.unref(this.#subscription);
+        this.#bridge.unref(this.#discovery?.heartbeats);
         return this;
     }
 
     async [Symbol.asyncDispose]() {
         await this.destroy();
+    }
+
+    get #isBlind() {
+        return this.#settings.discoveryOnly || this.#fallbacks.size > 0;
+    }
+
+    /** Why it is not ready. */
+    #obstacle() {
+        if (!this.#discovery) {
+            return 'the manager is destroyed';
+        }
+        return this.#isBlind ? BLIND : this.#pool?.obstacle();
     }
 
     async #warnIfUnused() {
@@ -175,7 +215,7 @@ class ClusterManager extends EventEmitter {
         this.#cancelUnusedWarning = after(UNUSED_AFTER_MS, () => warn(UNUSED));
         // With core 1.x, a service may crash before that time.
         await Promise.resolve();
-        const advice = this.#subscription && this.#syncs.size === 0 && oldCoreAdvice();
+        const advice = this.#discovery && this.#syncs.size === 0 && oldCoreAdvice();
 
         if (advice) {
             warn(advice);
@@ -183,12 +223,12 @@ class ClusterManager extends EventEmitter {
     }
 
     #currentStats() {
-        const obstacles = [...this.#obstacles.values()].map(({ queue, reason }) => [queue, reason]);
+        const fallbacks = [...this.#fallbacks.values()].map(({ queue, reason }) => [queue, reason]);
 
         return {
-            ...this.#subscription?.stats(),
+            ...this.#discovery?.stats(),
             ...this.#pool?.stats(),
-            discoveryOnly: Object.fromEntries(obstacles),
+            discoveryOnly: Object.fromEntries(fallbacks),
         };
     }
 
@@ -199,7 +239,7 @@ class ClusterManager extends EventEmitter {
             ? 'circuit opened, other brokers are preferred'
             : 'circuit closed, it has recovered';
 
-        if (this.#subscription) {
+        if (this.#discovery) {
             this.#logger.report(
                 isOpen ? 'warn' : 'info',
                 event,
@@ -218,15 +258,14 @@ class ClusterManager extends EventEmitter {
             this.#forEachSync(call);
         };
 
-        this.#subscription = new Subscription(this.#bridge, this.#settings, {
+        this.#discovery = new Discovery(this.#bridge, this.#settings, this.#logger, {
             joined: endpoint => tell(user => user.joined(endpoint)),
             left: (endpoint, reason) => tell(user => user.left(endpoint, reason)),
             restarted: endpoint => pool.joined(endpoint),
             keyRemoved: () => tell(user => user.dropSilent()),
             notify: (event, ...args) => this.#notify(event, ...args),
-            log: (...line) => this.#logger.write(...line),
         });
-        const pool = new TransportPool(this.#subscription, {
+        const pool = new TransportPool(this.#discovery, {
             bridge: this.#bridge,
             concurrency,
             logger: this.#logger,
@@ -238,14 +277,14 @@ class ClusterManager extends EventEmitter {
         if (this.#referenced) {
             this.ref();
         }
-        return this.#subscription;
+        return this.#discovery;
     }
 
     /**
      * @param {Cluster} cluster
-     * @param {Subscription} subscription
+     * @param {Discovery} discovery
      */
-    #attach(cluster, subscription) {
+    #attach(cluster, discovery) {
         const pool = this.#settings.discoveryOnly ? undefined : this.#pool;
         const { isCarried, obstacle } = pool ? takeOver(cluster, pool) : {};
 
@@ -259,8 +298,8 @@ class ClusterManager extends EventEmitter {
             this.#syncs.set(cluster, undefined);
             return;
         }
-        const sync = new ClusterSync(cluster, subscription, this.#logger, queue => {
-            if (pool && !this.#obstacles.has(cluster)) {
+        const sync = new ClusterSync(cluster, discovery, this.#logger, queue => {
+            if (pool && !this.#fallbacks.has(cluster)) {
                 this.#fallBack(cluster, {
                     queue,
                     reason: 'this version of @imqueue/core is not recognised',
@@ -274,7 +313,7 @@ class ClusterManager extends EventEmitter {
         this.#syncs.set(cluster, sync);
         // The constructor of the queue that calls `init` has to finish before it can take brokers.
         Promise.resolve().then(() => {
-            [...subscription.known.keys()].forEach(endpoint => sync.joined(endpoint));
+            discovery.all().forEach(({ endpoint }) => sync.joined(endpoint));
         });
     }
 
@@ -282,7 +321,7 @@ class ClusterManager extends EventEmitter {
     #fallBack(cluster, obstacle) {
         const { queue, reason } = obstacle;
 
-        this.#obstacles.set(cluster, obstacle);
+        this.#fallbacks.set(cluster, obstacle);
         this.#logger.once(
             'warn',
             'discoveryOnly',

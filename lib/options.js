@@ -4,6 +4,7 @@
 const { randomUUID } = require('node:crypto');
 const { isIPv6 } = require('node:net');
 
+const { checkEntry } = require('./broker-list.js');
 const validate = require('./validate.js');
 
 /** @typedef {import('./validate.js').Check} Check */
@@ -58,6 +59,7 @@ const MANAGER_CHECKS = {
     address: checkAddress,
     limitedAddress: checkAddress,
     aliveTimeoutCorrection: validate.number(0, 2 ** 31, 'milliseconds'),
+    brokers: validate.arrayOf('an array of strings', checkEntry),
     concurrency: validate.integer(1, 1_000_000),
     useAliveCheck: validate.boolean,
     handleSignals: validate.boolean,
@@ -135,6 +137,8 @@ function readManagerOptions(given) {
         settings: {
             port: options.port,
             address: isEveryInterface ? EVERY_INTERFACE : address,
+            brokers: options.brokers && [...options.brokers],
+            listens: !options.brokers || given?.port !== undefined,
             concurrency: options.concurrency,
             discoveryOnly: options.discoveryOnly,
             maxOutboxBytes: options.maxOutboxBytes,

@@ -18,6 +18,8 @@ class Server {
         this.port = port;
         this.timeout = timeout;
         this.transport = transport;
+        /** The name in its certificate. */
+        this.serverName = host;
         /** Identifies the broker through restarts, which change its id. */
         this.endpoint = endpointOf(this);
     }

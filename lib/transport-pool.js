@@ -3,6 +3,7 @@
 
 const { hostname } = require('node:os');
 
+const { oneLine } = require('./logger.js');
 const { Transport, nextTicket } = require('./native/transport.js');
 const { after, now } = require('./time.js');
 const tls = require('./tls.js');
@@ -21,49 +22,48 @@ const tls = require('./tls.js');
 
 /** @typedef {{ count: number, errors: SendError[], until: number }} Failures - of the messages below a ticket */
 
-/** @type {Record<RemovalReason, 'silent' | 'down' | 'banned'>} */
+/** @type {Record<RemovalReason, 'silent' | 'unlisted' | 'down' | 'banned'>} */
 const PRESENCES = {
     lapsed: 'silent',
     leaving: 'down',
     replaced: 'banned',
     unauthenticated: 'banned',
+    unlisted: 'unlisted',
 };
 
 /** How often to look for a new heartbeat of a lost broker. */
 const RETURN_POLL_MS = 25;
-/** After the manager is destroyed, there are no heartbeats. A lost broker is tried again after this time. */
-const RETRY_MS = 1000;
 
 /** A service may never call `flush()`. So only so many errors are kept for it. */
 const MAX_FAILURES = 100;
 
-/** The transports of a manager, one for each login. It is also their source: it tells them of heartbeats. */
+/** The transports of a manager, one for each login. It is also their source: it tells them of brokers. */
 class TransportPool {
     /** What the outboxes of closed transports have counted. */
     #closed = { forgotten: 0, redelivered: 0 };
     /** One for each `flush()` that runs, oldest first. @type {Failures[]} */
     #flushing = [];
     #options;
-    #subscription;
+    #discovery;
     /** By login. @type {Map<string, Transport>} */
     #transports = new Map();
     /** Since the last `flush()`. @type {Failures} */
     #unflushed = { count: 0, errors: [], until: Infinity };
 
     /**
-     * @param {import('./native/subscription.js').Subscription} subscription
+     * @param {import('./discovery.js').Discovery} discovery
      * @param {PoolOptions} options
      */
-    constructor(subscription, options) {
+    constructor(discovery, options) {
         this.#options = options;
-        this.#subscription = subscription;
+        this.#discovery = discovery;
         this.concurrency = options.concurrency;
         this.logger = options.logger;
         this.redelivers = options.outboxBytes !== undefined;
     }
 
     get hasBrokers() {
-        return this.#subscription.known.size > 0;
+        return !this.#discovery.isEmpty;
     }
 
     /**
@@ -80,6 +80,19 @@ class TransportPool {
         ]);
 
         return this.#transports.get(login) ?? this.#open(login, key, options);
+    }
+
+    /** Why the started queues cannot work, if that is so. */
+    obstacle() {
+        const used = [...this.#transports.values()].filter(transport => transport.hasOpenQueues);
+        const obstacle = used.map(({ native }) => native.obstacle()).find(Boolean);
+
+        if (used.length === 0) {
+            return 'no queue is started';
+        }
+        return obstacle
+            ? [oneLine(obstacle, 1000), this.#discovery.problem].filter(Boolean).join('; ')
+            : undefined;
     }
 
     /** See index.d.ts. */
@@ -110,7 +123,7 @@ class TransportPool {
 
     /** A broker announces itself: for the first time, again, or under a new id. */
     joined(/** @type {string} */ endpoint) {
-        const server = this.#subscription.known.get(endpoint);
+        const server = this.#discovery.get(endpoint);
 
         this.#transports.forEach(transport => server && transport.setBroker(server, 'up'));
     }
@@ -121,7 +134,7 @@ class TransportPool {
             const broker = transport.brokers.get(endpoint);
 
             if (broker) {
-                transport.setBroker({ ...broker, endpoint }, PRESENCES[reason]);
+                transport.setBroker(broker.server, PRESENCES[reason]);
             }
         }
     }
@@ -131,7 +144,9 @@ class TransportPool {
         for (const { brokers } of this.#transports.values()) {
             brokers.forEach(
                 ({ presence }, endpoint) =>
-                    presence === 'up' || this.left(endpoint, 'unauthenticated'),
+                    presence === 'up' ||
+                    presence === 'unlisted' ||
+                    this.left(endpoint, 'unauthenticated'),
             );
         }
     }
@@ -160,6 +175,7 @@ class TransportPool {
             username: username ? String(username) : undefined,
         };
         const transport = new Transport(bridge.fork(), options, {
+            hasList: this.#discovery.hasList,
             logger,
             onCircuit,
             onFailed: (error, count, ticket) => {
@@ -184,23 +200,23 @@ class TransportPool {
         });
 
         this.#transports.set(login, transport);
-        this.#subscription.known.forEach(server => transport.setBroker(server, 'up'));
+        this.#discovery.all().forEach(server => transport.setBroker(server, 'up'));
         return transport;
     }
 
     /**
-     * Waits for a new heartbeat. An open port alone could be another Redis.
+     * Waits until a lost broker is worth another try.
      *
      * @type {(login: string, endpoint: string, lostAt: number) => void}
      */
     #awaitReturn(login, endpoint, lostAt) {
-        const subscription = this.#subscription;
-        const [server, transport] = [subscription.known.get(endpoint), this.#transports.get(login)];
+        const discovery = this.#discovery;
+        const [server, transport] = [discovery.get(endpoint), this.#transports.get(login)];
 
         if (!server || !transport) {
             return;
         }
-        if (now() - lostAt > (subscription.isOpen ? subscription.silence(server) : RETRY_MS)) {
+        if (discovery.hasReturned(server, now() - lostAt)) {
             transport.setBroker(server, 'up');
         } else {
             after(RETURN_POLL_MS, () => this.#awaitReturn(login, endpoint, lostAt));
@@ -209,7 +225,7 @@ class TransportPool {
 }
 
 /**
- * A broker's circuit counts as closed only if it is closed for each login.
+ * A broker counts as ready, and its circuit as closed, only if that is so for each login.
  *
  * @param {Transport} transport
  * @param {{ brokers: Record<string, Record<string, any>>, outbox: Record<string, any> }} stats
@@ -220,8 +236,8 @@ function addStats(transport, stats) {
 
         if (typeof value === 'number') {
             group[name] = (group[name] ?? 0) + value;
-        } else if (value !== 'closed' || !group[name]) {
-            group[name] = value;
+        } else if (!['closed', 'ready'].includes(value) || !group[name]) {
+            group[name] = oneLine(value);
         }
     });
     return stats;

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use imqueue_redis::{Password, TlsPem};
 use imqueue_transport::{
-    self as transport, Cause, CircuitState, Command, Config, ConsumerKind, Event, Failure,
-    Outgoing, Presence, Publication, QueueOptions, Request, Settings,
+    self as transport, BrokerAddress, BrokerState, Cause, CircuitState, Command, Config,
+    ConsumerKind, Event, Failure, Outgoing, Presence, Publication, QueueOptions, Request, Settings,
 };
 use napi::bindgen_prelude::{FnArgs, Function, JsObjectValue, JsValuesTupleIntoVec, Object};
 use napi::{Env, JsString, Result};
@@ -118,17 +118,31 @@ impl Transport {
     /// Passes on what the source says about a broker.
     #[napi(
         catch_unwind,
-        ts_args_type = "host: string, port: number, presence: 'up' | 'silent' | 'down' | 'banned'"
+        ts_args_type = "host: string, port: number, serverName: string, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned'"
     )]
-    pub fn set_broker(&self, host: String, port: u16, presence: String) -> Result<()> {
+    pub fn set_broker(
+        &self,
+        host: String,
+        port: u16,
+        server_name: String,
+        presence: String,
+    ) -> Result<()> {
         let presence = match &*presence {
             "up" => Presence::Up,
             "silent" => Presence::Silent,
+            "unlisted" => Presence::Unlisted,
             "down" => Presence::Down,
             "banned" => Presence::Banned,
             other => return Err(invalid(format!("{other} is no presence"))),
         };
-        self.command(Command::Source(host, port, presence));
+        self.command(Command::Source(
+            BrokerAddress {
+                host,
+                port,
+                server_name,
+            },
+            presence,
+        ));
         Ok(())
     }
 
@@ -170,6 +184,14 @@ impl Transport {
         self.native
             .with(transport::Transport::is_available)
             .unwrap_or_default()
+    }
+
+    /// Why it is not ready, if it is not.
+    #[napi(catch_unwind)]
+    pub fn obstacle(&self) -> Option<String> {
+        self.native
+            .with(transport::Transport::obstacle)
+            .unwrap_or_else(|| Some("it is closed".to_owned()))
     }
 
     /// Answers `onMessages`: the first `count` were handed to handlers.
@@ -325,7 +347,21 @@ impl Transport {
                 CircuitState::Open => "open",
                 CircuitState::HalfOpen => "half-open",
             };
-            each.call((endpoint.clone(), "circuit", B(circuit)).into())?;
+            let state = match broker.state {
+                BrokerState::Ready => "ready",
+                BrokerState::Leaving => "leaving",
+                BrokerState::Refusing => "refusing",
+                BrokerState::Hung => "hung",
+                BrokerState::Disconnected => "disconnected",
+            };
+            for (name, text) in [
+                ("circuit", Some(circuit.to_owned())),
+                ("state", Some(state.to_owned())),
+                ("lastError", broker.last_error),
+            ] {
+                text.map(|text| each.call((endpoint.clone(), name, B(text)).into()))
+                    .transpose()?;
+            }
             for (name, value) in [
                 ("circuitOpens", counters.circuit_opens),
                 ("pending", broker.pending as u64),
@@ -358,7 +394,7 @@ impl Transport {
 }
 
 /// `(endpoint, name, value)`.
-type StatArgs<'a> = (Option<String>, &'a str, napi::Either<f64, &'a str>);
+type StatArgs<'a> = (Option<String>, &'a str, napi::Either<f64, String>);
 
 /// The text inside a zstd frame.
 #[napi(catch_unwind)]

@@ -63,11 +63,11 @@ describe('the native binding', () => {
         const loadBinding = jest.fn(() => {
             throw new Error('no binary');
         });
-        const { RustUDPClusterManager, clusterOptions } = createExports(loadBinding);
+        const { RustUDPClusterManager } = createExports(loadBinding);
 
-        clusterOptions({ DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER: 'redis:6379' });
         expect(loadBinding).not.toHaveBeenCalled();
         expect(() => new RustUDPClusterManager()).toThrow('no binary');
+        expect(() => new RustUDPClusterManager({ brokers: ['redis:6379'] })).toThrow('no binary');
     });
 
     const places = [

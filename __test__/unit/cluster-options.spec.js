@@ -11,7 +11,10 @@ describe('clusterOptions', () => {
         ({ clusterOptions } = harness.facade);
     });
 
-    const fixed = REDIS_CLUSTER => clusterOptions({ DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER });
+    const listOf = ({ clusterManagers: [manager] }) =>
+        manager.servers.filter(({ source }) => source === 'list').map(({ host, port }) => [host, port]);
+    const fixed = REDIS_CLUSTER =>
+        listOf(clusterOptions({ DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER }, { port: 63001 }));
 
     it.each([{}, { DISABLE_CLUSTER_MANAGER: '' }, { DISABLE_CLUSTER_MANAGER: 'No' }])(
         'should create a manager for %j',
@@ -27,8 +30,18 @@ describe('clusterOptions', () => {
     it.each(['1', 'true', 'YES', 'on'])('should not listen when disabled by %j', value => {
         const env = { DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'redis:6380' };
 
-        expect(clusterOptions(env)).toEqual({ cluster: [{ host: 'redis', port: 6380 }] });
+        expect(listOf(clusterOptions(env, { port: 63001 }))).toEqual([['redis', 6380]]);
         expect(harness.binding.listeners).toHaveLength(0);
+    });
+
+    it.each([
+        [undefined, [['a', 1]]],
+        ['off', []],
+    ])('should also listen if DISABLE_CLUSTER_MANAGER is %j', async (value, list) => {
+        const options = clusterOptions({ DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'a:1' });
+
+        expect([listOf(options), harness.listener.port]).toEqual([list, 63000]);
+        await options.clusterManagers[0].destroy();
     });
 
     it.each(['please', 'ture', '2'])('should throw if DISABLE_CLUSTER_MANAGER is %j', value => {
@@ -60,7 +73,7 @@ describe('clusterOptions', () => {
         process.env.DISABLE_CLUSTER_MANAGER = '1';
         process.env.REDIS_CLUSTER = 'a:1';
         try {
-            expect(clusterOptions()).toEqual({ cluster: [{ host: 'a', port: 1 }] });
+            expect(listOf(clusterOptions())).toEqual([['a', 1]]);
         } finally {
             delete process.env.DISABLE_CLUSTER_MANAGER;
             delete process.env.REDIS_CLUSTER;
@@ -91,13 +104,7 @@ describe('clusterOptions', () => {
                 ['b', 2],
             ],
         ],
-        [
-            'a:1,a:1',
-            [
-                ['a', 1],
-                ['a', 1],
-            ],
-        ],
+        ['a:1,a:1', [['a', 1]]],
         ['10.0.0.1:65535', [['10.0.0.1', 65535]]],
         [
             '[fd00::1]:6379,[::1]:1',
@@ -107,7 +114,7 @@ describe('clusterOptions', () => {
             ],
         ],
     ])('should read %j', (text, expected) => {
-        expect(fixed(text)).toEqual({ cluster: expected.map(([host, port]) => ({ host, port })) });
+        expect(fixed(text)).toEqual(expected);
     });
 
     it.each([
@@ -127,9 +134,14 @@ describe('clusterOptions', () => {
         ['a:1;b:2', 'a:1;b:2'],
         ['a:1,,b:2', ''],
         [',a:1', ''],
+        ['10.0.0.256:1', '10.0.0.256:1'],
+        ['dns+:1', 'dns+:1'],
+        ['dns+10.0.0.1:1', 'dns+10.0.0.1:1'],
+        ['dnssrv+a:1', 'dnssrv+a:1'],
+        ['user@a:1', 'user@a:1'],
         ['a:1,redis://b:2', 'redis://b:2'],
     ])('should reject %j, naming the entry', (text, entry) => {
-        expect(() => fixed(text)).toThrow(`has the entry ${JSON.stringify(entry)}, which is not`);
+        expect(() => fixed(text)).toThrow(`got '${entry}'`);
         expect(() => fixed(text)).toThrow(expect.objectContaining({ code: 'ERR_REDIS_CLUSTER' }));
     });
 });

@@ -20,6 +20,8 @@ describe('options of RustUDPClusterManager', () => {
             relay: [null, 'yes', 1],
             discoveryOnly: ['yes'],
             redeliver: [1],
+            brokers: ['redis:6379', [6379], null],
+            concurrency: ['10', null],
             maxOutboxBytes: ['64mb'],
             maxServers: [null, '10'],
             name: [null, 7, {}, [7], [undefined], Array(1)],

@@ -35,6 +35,11 @@ class NativeBridge {
         return new NativeBridge(this.#loadBinding);
     }
 
+    /** @throws {Error} when there is no binding */
+    load() {
+        this.#loadBinding();
+    }
+
     /** How often native code called JavaScript. */
     get wakeups() {
         return this.#wakeups;

@@ -75,10 +75,6 @@ class Subscription {
         return this.#known;
     }
 
-    get isOpen() {
-        return this.#open;
-    }
-
     /** How long ago a broker announced itself, in ms. */
     silence(/** @type {Server} */ { host, port }) {
         return this.#native.silence(host, port) ?? Infinity;

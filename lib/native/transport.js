@@ -10,12 +10,14 @@ const { flushAtExit } = require('../process-end.js');
 const { Dispatcher } = require('./dispatcher.js');
 
 /** @import { Consumer, TransportSink } from './types.js' */
+/** @import { Server } from '../server.js' */
 /** @import { SendError } from '../../index.js' */
 /** @typedef {import('../../binding.js').Transport} Native */
 /** @typedef {{ resolve(value: any): void, reject(error: Error): void }} Resolvers */
 
 /**
  * @typedef {object} Owner
+ * @property {boolean} hasList - a list may have no broker yet, and its queues still keep the process running
  * @property {import('../logger.js').ThrottledLogger} logger
  * @property {(endpoint: string, isOpen: boolean, cause: import('../../index.js').CircuitCause) => void} onCircuit
  * @property {(error: SendError, count: number, firstTicket: number) => void} onFailed
@@ -61,7 +63,7 @@ class Transport {
     #owner;
     /** The requests and the sends that wait, by id. @type {Map<number, Resolvers>} */
     #waiting = new Map();
-    /** What the source has said, by endpoint. @type {Map<string, { host: string, port: number, presence: string }>} */
+    /** What the source has said, by endpoint. @type {Map<string, { presence: string, server: Server }>} */
     brokers = new Map();
 
     /**
@@ -79,6 +81,10 @@ class Transport {
             this.native.shutDownNow(limit);
             this.native.takeEvents(this.#sink);
         });
+    }
+
+    get hasOpenQueues() {
+        return this.#openQueues > 0;
     }
 
     /**
@@ -104,10 +110,10 @@ class Transport {
         };
     }
 
-    /** @type {(broker: { endpoint: string, host: string, port: number }, presence: Parameters<Native['setBroker']>[2]) => void} */
-    setBroker({ endpoint, host, port }, presence) {
-        this.brokers.set(endpoint, { host, port, presence });
-        this.native.setBroker(host, port, presence);
+    /** @type {(server: Server, presence: Parameters<Native['setBroker']>[3]) => void} */
+    setBroker(server, presence) {
+        this.brokers.set(server.endpoint, { presence, server });
+        this.native.setBroker(server.host, server.port, server.serverName, presence);
         this.#updateRef();
     }
 
@@ -228,7 +234,9 @@ class Transport {
     }
 
     #updateRef() {
-        if (this.#waiting.size > 0 || (this.#openQueues > 0 && this.brokers.size > 0)) {
+        const hasWork = this.hasOpenQueues && (this.brokers.size > 0 || this.#owner.hasList);
+
+        if (this.#waiting.size > 0 || hasWork) {
             this.#bridge.ref(this);
         } else {
             this.#bridge.unref(this);
@@ -260,12 +268,11 @@ class Transport {
         onRequestFailed: (request, code, cause) =>
             this.#endWait(request)?.reject(sendError(code, 'an event', cause)),
         onLost: endpoint => {
-            if (this.brokers.get(endpoint)?.presence === 'up') {
-                this.#owner.onLost(endpoint);
-            } else {
+            if (this.brokers.get(endpoint)?.presence !== 'up') {
                 this.brokers.delete(endpoint);
                 this.#updateRef();
             }
+            this.#owner.onLost(endpoint);
         },
         onCircuit: (endpoint, isOpen, reason, message) =>
             this.#owner.onCircuit(endpoint, isOpen, { message: oneLine(message), reason }),

@@ -14,12 +14,12 @@ class TcpProxy {
     uplink = Infinity;
     isPartitioned = false;
 
-    /** @param {{ host: string, port: number }} target */
-    static async start({ host, port }) {
+    /** Takes the broker, and where to listen. */
+    static async start({ host, port }, place = { host: '127.0.0.1', port: 0 }) {
         const proxy = new TcpProxy();
 
         proxy.#target = { host, noDelay: true, port };
-        await once(proxy.#server.listen(0, '127.0.0.1'), 'listening');
+        await once(proxy.#server.listen(place), 'listening');
         proxy.port = proxy.#server.address().port;
         return proxy;
     }

@@ -82,12 +82,23 @@ pub struct Publication {
     pub settle_time: Duration,
 }
 
+/// Where a broker listens.
+#[derive(Clone, Debug)]
+pub struct BrokerAddress {
+    /// A name, or an address without brackets.
+    pub host: String,
+    /// Of TCP.
+    pub port: u16,
+    /// The name in its certificate, unless the options of TLS have one.
+    pub server_name: String,
+}
+
 /// Commands take effect in their order.
 #[derive(Debug)]
 pub enum Command {
-    /// What the source says about the broker at this host and port. After [`Event::Lost`], it has to say
+    /// What the source says about a broker. After [`Event::Lost`], it has to say
     /// `Up` again. An `Up` for a known broker checks its connection.
-    Source(String, u16, Presence),
+    Source(BrokerAddress, Presence),
     /// Answers [`Event::Messages`]. No more is read from that broker before this.
     Dispatched {
         /// Its id.
@@ -204,11 +215,26 @@ pub struct Stats {
     pub outbox: OutboxStats,
 }
 
+/// What a broker is good for now. index.d.ts explains each state.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[expect(missing_docs, reason = "see above")]
+pub enum BrokerState {
+    Ready,
+    Leaving,
+    Refusing,
+    Hung,
+    Disconnected,
+}
+
 /// The counters of one broker.
 #[derive(Debug)]
 pub struct BrokerStats {
     /// `host:port`.
     pub endpoint: Arc<str>,
+    /// A summary of its state in the router, and of its last probe.
+    pub state: BrokerState,
+    /// For people. It stays after the broker has recovered.
+    pub last_error: Option<String>,
     /// Whether it gets its share.
     pub circuit: CircuitState,
     /// How many requests wait for its reply.

@@ -4,6 +4,7 @@
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::mem::MaybeUninit;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -21,7 +22,7 @@ use crate::Settings;
 use crate::resp::{Malformed, Reply};
 
 /// Enough for three attempts of TCP. A new connection is faster than its next ones.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Anybody can announce a server whose reply never ends. These are the limits before and after the login.
@@ -35,13 +36,15 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 /// Where a connection leads, and its name there.
 #[derive(Clone, Copy)]
 pub(crate) struct Target<'a> {
-    pub(crate) host: &'a str,
-    pub(crate) port: u16,
+    /// The first one that answers is used.
+    pub(crate) addresses: &'a [SocketAddr],
+    pub(crate) server_name: &'a str,
     pub(crate) queue: &'a str,
     pub(crate) channel: &'a str,
 }
 
 pub(crate) struct Connection {
+    pub(crate) peer: SocketAddr,
     stream: Box<dyn Stream>,
     #[cfg(target_os = "linux")]
     descriptor: std::os::fd::RawFd,
@@ -62,7 +65,7 @@ impl Connection {
         first: &Cmd,
     ) -> io::Result<(Self, Reply)> {
         let tls = settings.tls.clone().transpose().map_err(io::Error::other)?;
-        let connect = TcpStream::connect((target.host, target.port));
+        let connect = TcpStream::connect(target.addresses);
         let socket = within(CONNECT_TIMEOUT, "no answer", connect).await?;
         SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
 
@@ -70,7 +73,8 @@ impl Connection {
             let mut connection = Self {
                 #[cfg(target_os = "linux")]
                 descriptor: std::os::fd::AsRawFd::as_raw_fd(&socket),
-                stream: secure(socket, target.host, tls.as_ref()).await?,
+                peer: socket.peer_addr()?,
+                stream: secure(socket, target.server_name, tls.as_ref()).await?,
                 input: BytesMut::new(),
                 output: BytesMut::new(),
                 max_reply_bytes: MAX_GREETING_BYTES,
@@ -236,7 +240,7 @@ fn no_redis() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "this is no Redis, or it uses TLS")
 }
 
-async fn within<T>(
+pub(crate) async fn within<T>(
     time: Duration,
     problem: &str,
     step: impl Future<Output = io::Result<T>>,

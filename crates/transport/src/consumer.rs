@@ -1,6 +1,6 @@
 //! A reader or a subscriber, which has one connection to each broker.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use futures_util::future::join_all;
@@ -32,6 +32,8 @@ pub(crate) struct Link {
     pub(crate) broker: Rc<Broker>,
     /// Cancelled when that Redis is lost.
     pub(crate) life: CancellationToken,
+    /// Whether a reader has a connection, on which Redis has not refused its last pop.
+    pub(crate) is_reading: Cell<bool>,
     /// Cancelled when its first connection works, or has failed.
     ready: CancellationToken,
     done: CancellationToken,
@@ -54,6 +56,7 @@ impl Consumer {
         let link = Rc::new(Link {
             broker: Rc::clone(broker),
             life: broker.life.borrow().clone(),
+            is_reading: Cell::new(false),
             ready: CancellationToken::new(),
             done: CancellationToken::new(),
         });
@@ -71,6 +74,15 @@ impl Consumer {
 
     pub(crate) async fn ready(&self, worker: &Worker) {
         self.wait(worker, |link| &link.ready).await;
+    }
+
+    pub(crate) fn reads_from(&self, is_good: impl Fn(&Broker) -> bool) -> bool {
+        self.closed.is_cancelled()
+            || self
+                .links
+                .borrow()
+                .iter()
+                .any(|it| it.is_reading.get() && is_good(&it.broker))
     }
 
     pub(crate) async fn close(&self, worker: &Worker) {
@@ -119,7 +131,9 @@ impl Consumer {
             match (opened, &self.kind) {
                 (Err(error), _) => worker.connection_failed(broker, &error),
                 (Ok((connection, id)), ConsumerKind::Reader(_)) => {
+                    link.is_reading.set(true);
                     reader::read(worker, self, link, connection, id.integer()).await;
+                    link.is_reading.set(false);
                 }
                 (Ok((connection, reply)), ConsumerKind::Subscriber(_)) => {
                     pubsub::listen(worker, self, link, connection, &reply).await;

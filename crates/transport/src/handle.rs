@@ -87,6 +87,15 @@ impl Transport {
         receiver.recv_timeout(ANSWER_TIMEOUT).unwrap_or_default()
     }
 
+    /// Why it cannot write to a broker, or cannot read one of its queues. It blocks until the thread answers.
+    pub fn obstacle(&self) -> Option<String> {
+        let (sender, receiver) = sync_mpsc::channel();
+        self.0.post(Mail::Obstacle(sender), true);
+        receiver
+            .recv_timeout(ANSWER_TIMEOUT)
+            .unwrap_or_else(|_| Some("the transport does not answer".to_owned()))
+    }
+
     /// Like [`Request::Shutdown`], but it blocks. For a process that exits.
     pub fn shut_down_now(&self, limit: Duration) {
         let (sender, receiver) = sync_mpsc::channel();
@@ -111,6 +120,7 @@ pub(crate) enum Mail {
     },
     Command(Command),
     Stats(sync_mpsc::Sender<Stats>),
+    Obstacle(sync_mpsc::Sender<Option<String>>),
     /// It is dropped when the next shutdown is done.
     Watch(sync_mpsc::Sender<()>),
     /// Flushes for at most this time, and closes all connections.

@@ -65,7 +65,7 @@ pub(crate) struct Holder {
     pub(crate) held: RefCell<Vec<Weak<Lease>>>,
     owner: String,
     ttl: Duration,
-    jobs: Jobs,
+    pub(crate) jobs: Jobs,
 }
 
 /// If it is dropped without an end, it stays in Redis, and goes back to its queue later.

@@ -13,6 +13,7 @@
 //! | `delivery.rs`, `gate.rs`, `running.rs` | a message from its read to the end of its handlers |
 //! | `lease.rs`, `keeper.rs` | `safeDelivery` |
 //! | `delay.rs`, `sweep.rs` | delayed messages, and what other processes have left |
+//! | `listed.rs`, `readiness.rs` | names and DNS; whether a service can work |
 //! | `connection.rs`, `resp.rs` | sockets, login, and the replies of Redis |
 
 mod api;
@@ -24,8 +25,10 @@ mod gate;
 mod handle;
 mod keeper;
 mod lease;
+mod listed;
 mod pubsub;
 mod reader;
+mod readiness;
 mod resp;
 mod routing;
 mod running;
@@ -36,8 +39,8 @@ mod writer;
 use std::io::{self, Read};
 
 pub use api::{
-    BrokerStats, Command, ConsumerKind, Event, Outgoing, Publication, QueueOptions, Request,
-    Settings, Stats,
+    BrokerAddress, BrokerState, BrokerStats, Command, ConsumerKind, Event, Outgoing, Publication,
+    QueueOptions, Request, Settings, Stats,
 };
 pub use handle::Transport;
 pub use routing::{Cause, CircuitState, Config, Counters, Failure, OutboxStats, Presence};

@@ -224,7 +224,11 @@ impl Reader {
         } else {
             drop(slots);
         }
-        if let Some(error) = result.ok()? {
+        let refusal = result.ok()?;
+        if !self.has_ended() {
+            self.courier.link.is_reading.set(refusal.is_none());
+        }
+        if let Some(error) = refusal {
             let step = if self.holder.is_some() {
                 "OnReadSafe"
             } else {
@@ -303,7 +307,8 @@ impl Reader {
         taken: &mut Vec<Taken>,
     ) -> io::Result<Option<String>> {
         if slots.is_empty() {
-            let longest = if self.count > 1 {
+            // After a refusal, a short pop soon shows whether that has passed.
+            let longest = if self.count > 1 || !self.courier.link.is_reading.get() {
                 BURST_TIMEOUT
             } else {
                 self.block_time
@@ -462,6 +467,7 @@ impl Reader {
             &self.courier.link.broker.endpoint,
             &self.courier.consumer.queue,
         );
+        self.courier.link.broker.note_error(error);
         let message = format!("{endpoint}: {action} {queue}: {error}");
         self.courier.worker.emit(Event::ConsumerFailed {
             consumer: self.courier.consumer.id,

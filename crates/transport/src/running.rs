@@ -10,7 +10,7 @@ use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep};
 
 use crate::gate::{Pause, Slot};
-use crate::lease::{Change, Lease};
+use crate::lease::{Change, Jobs, Lease};
 
 /// A message that ran alone has passed only when its lease is gone. But its broker may hang.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -102,6 +102,13 @@ impl Running {
                 End::Failed => drop(lease.change(Change::Blame)),
             }
         }
+    }
+
+    pub(crate) fn has_lease_of(&self, keeper: &Jobs) -> bool {
+        let all = self.0.borrow();
+        all.values()
+            .filter_map(|it| it.delivery.lease.as_ref())
+            .any(|it| it.holder.jobs.same_channel(keeper))
     }
 
     /// Abandons all leases.

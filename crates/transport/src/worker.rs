@@ -32,8 +32,8 @@ use crate::routing::{Action, BrokerId, Delay, Input, Message, Router, State, Tim
 use crate::running::{End, Running};
 use crate::writer::{Broker, Purpose, endpoint};
 use crate::{
-    BrokerStats, Command, ConsumerKind, Event, Failure, Outgoing, Presence, Request, Settings,
-    Stats, delay, keeper, pubsub, sweep,
+    BrokerAddress, BrokerStats, Command, ConsumerKind, Event, Failure, Outgoing, Presence, Request,
+    Settings, Stats, delay, keeper, listed, pubsub, readiness, sweep,
 };
 
 /// After a panic, a task starts again after this time.
@@ -286,6 +286,7 @@ impl Worker {
 
     pub(crate) fn connection_failed(&self, broker: &Broker, error: &io::Error) {
         let problem = format!("cannot connect ({})", describe(error));
+        broker.note_error(&problem);
         self.last_failure
             .replace(Some(format!("{}: {problem}", broker.endpoint)));
         self.log_about(broker, Level::Warn, "connectionFailed", problem);
@@ -324,14 +325,13 @@ impl Worker {
                     self.running
                         .end_handlers(message, if is_done { End::Done } else { End::Abandoned });
                 }
-                Mail::Command(Command::Source(host, port, presence)) => {
-                    self.on_source(host, port, presence)
-                }
+                Mail::Command(Command::Source(place, presence)) => self.on_source(place, presence),
                 Mail::Command(Command::Request(id, request)) => {
                     flush(&mut messages);
                     self.begin(id, request);
                 }
                 Mail::Stats(sender) => drop(sender.send(self.stats())),
+                Mail::Obstacle(sender) => drop(sender.send(readiness::obstacle(self))),
                 Mail::Watch(watcher) => self.watchers.borrow_mut().push(watcher),
                 Mail::End(limit) => self.spawn(async move |worker| {
                     timeout(limit, worker.wind_down()).await.ok();
@@ -377,8 +377,8 @@ impl Worker {
         }
     }
 
-    fn on_source(self: &Rc<Self>, host: String, port: u16, presence: Presence) {
-        let endpoint = endpoint(&host, port);
+    fn on_source(self: &Rc<Self>, place: BrokerAddress, presence: Presence) {
+        let endpoint = endpoint(&place);
         let known = self
             .brokers
             .borrow()
@@ -389,12 +389,28 @@ impl Worker {
             self.route(|router, now| router.transition(broker.id, Input::Source(presence), now));
             // If its host has rebooted, the writer is half-open. It closes when it is used.
             drop(broker.call(self, &[cmd("PING")]));
+            if presence == Presence::Unlisted {
+                self.spawn_for(&broker, listed::drop_when_empty);
+            }
         } else if presence == Presence::Up {
-            let broker = Rc::new(Broker::new(self.route(Router::add_broker), host, port));
+            let broker = Rc::new(Broker::new(self.route(Router::add_broker), place));
             self.brokers
                 .borrow_mut()
                 .insert(broker.id, Rc::clone(&broker));
             self.connect(&broker);
+        }
+    }
+
+    /// Reads a Redis that no source knows, until it is empty.
+    pub(crate) fn empty_out(&self, place: BrokerAddress) {
+        if let Some(worker) = self.this.upgrade()
+            && self
+                .brokers()
+                .iter()
+                .all(|it| *it.endpoint != endpoint(&place))
+        {
+            worker.on_source(place.clone(), Presence::Up);
+            worker.on_source(place, Presence::Unlisted);
         }
     }
 
@@ -409,6 +425,7 @@ impl Worker {
             broker.keep_connected(worker).await
         });
         self.spawn_for(broker, sweep::run);
+        self.spawn_for(broker, readiness::keep_probing);
     }
 
     fn tick(&self) {
@@ -427,12 +444,16 @@ impl Worker {
         self.mailbox.remind();
     }
 
-    fn update_availability(&self) {
-        let is_available = self
-            .router
+    pub(crate) fn is_available(&self) -> bool {
+        self.router
             .borrow()
-            .has_usable_broker(self.started_at.elapsed());
-        self.mailbox.is_available.store(is_available, Relaxed);
+            .has_usable_broker(self.started_at.elapsed())
+    }
+
+    fn update_availability(&self) {
+        self.mailbox
+            .is_available
+            .store(self.is_available(), Relaxed);
     }
 
     fn execute(self: &Rc<Self>, action: Action) {
@@ -614,10 +635,15 @@ impl Worker {
             self.log_about(&broker, Level::Warn, "brokerSkipped", problem);
             0
         };
-        join_all(self.brokers().into_iter().map(ask))
-            .await
-            .into_iter()
-            .sum()
+        join_all(
+            self.brokers()
+                .into_iter()
+                .filter(|it| !it.is_duplicate.get())
+                .map(ask),
+        )
+        .await
+        .into_iter()
+        .sum()
     }
 
     async fn wind_down(&self) {
@@ -654,8 +680,11 @@ impl Worker {
         let router = self.router.borrow();
         let brokers = router.stats(self.started_at.elapsed()).filter_map(
             |(id, circuit, pending, counters)| {
+                let broker = self.broker(id).filter(|it| !it.is_duplicate.get())?;
                 Some(BrokerStats {
-                    endpoint: Arc::clone(&self.broker(id)?.endpoint),
+                    endpoint: Arc::clone(&broker.endpoint),
+                    state: readiness::state(self, &broker),
+                    last_error: broker.last_error.borrow().clone(),
                     circuit,
                     pending,
                     counters,

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,17 +17,21 @@ use imqueue_redis::ConnectionAddr;
 use imqueue_redis::keys::delayed_key;
 use imqueue_udp_net::{Level, unix_millis};
 use redis::{Cmd, cmd};
+use tokio::net::lookup_host;
 use tokio::select;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::connection::{Connection, Target, args, command, describe, even_if_full};
+use crate::connection::{
+    CONNECT_TIMEOUT, Connection, Target, args, command, describe, even_if_full, within,
+};
 use crate::delay::{self, Timer};
 use crate::lease::Jobs;
 use crate::resp::Reply;
 use crate::routing::{self, BrokerId, Input, Message, Outcome, PollResult, Presence, State};
 use crate::worker::Worker;
+use crate::{BrokerAddress, listed};
 
 /// A script, so that no other sender writes between LLEN and LPOS. A full Redis would refuse MULTI.
 const POSITIONS: &str = "local length, positions = redis.call('LLEN', KEYS[1]), {}
@@ -43,6 +48,9 @@ return redis.call('LPUSH', KEYS[1], unpack(ARGV))";
 /// A new connection replaces a silent one only if that stays silent for this time after the new one works.
 pub(crate) const REPLACEMENT_GRACE: Duration = Duration::from_millis(500);
 
+/// If a lookup takes longer, the last address is used.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// Why a call has no replies.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum CallError {
@@ -55,8 +63,16 @@ pub(crate) enum CallError {
 pub(crate) struct Broker {
     pub(crate) id: BrokerId,
     pub(crate) endpoint: Arc<str>,
-    host: String,
-    port: u16,
+    pub(crate) place: BrokerAddress,
+    /// Where its last writer has led. All other connections go there, so that they reach the same Redis.
+    pub(crate) address: Cell<Option<SocketAddr>>,
+    /// Of the Redis of its last writer, if that tells it.
+    pub(crate) run_id: RefCell<Option<String>>,
+    /// Whether we use its Redis under another address.
+    pub(crate) is_duplicate: Cell<bool>,
+    /// Whether its last probe has failed.
+    pub(crate) refuses_writes: Cell<bool>,
+    pub(crate) last_error: RefCell<Option<String>>,
     /// Cancelled when its Redis is lost. The next Redis at this address gets a new one.
     pub(crate) life: RefCell<CancellationToken>,
     pub(crate) state_changed: Notify,
@@ -96,12 +112,16 @@ pub(crate) enum Purpose {
 }
 
 impl Broker {
-    pub(crate) fn new(id: BrokerId, host: String, port: u16) -> Self {
+    pub(crate) fn new(id: BrokerId, place: BrokerAddress) -> Self {
         Self {
             id,
-            endpoint: endpoint(&host, port).into(),
-            host,
-            port,
+            endpoint: endpoint(&place).into(),
+            place,
+            address: Cell::new(None),
+            run_id: RefCell::default(),
+            is_duplicate: Cell::new(false),
+            refuses_writes: Cell::new(false),
+            last_error: RefCell::default(),
             life: RefCell::default(),
             state_changed: Notify::new(),
             has_failed: Cell::new(false),
@@ -111,7 +131,7 @@ impl Broker {
         }
     }
 
-    /// Opens another connection, with the reply to its first command.
+    /// Opens another connection to the Redis of its writer, with the reply to its first command.
     pub(crate) async fn connect(
         &self,
         worker: &Worker,
@@ -119,14 +139,25 @@ impl Broker {
         channel: &str,
         first: &Cmd,
     ) -> io::Result<(Connection, Reply)> {
+        let (address, server_name) = (self.address.get(), &self.place.server_name);
         let target = Target {
-            host: &self.host,
-            port: self.port,
+            addresses: address.as_slice(),
+            server_name,
             queue,
             channel,
         };
         // Boxed, so that the task that waits here stays small afterwards.
         Box::pin(Connection::open(target, &worker.settings, first)).await
+    }
+
+    pub(crate) async fn look_up(&self) -> io::Result<Vec<SocketAddr>> {
+        Ok(lookup_host((&*self.place.host, self.place.port))
+            .await?
+            .collect())
+    }
+
+    pub(crate) fn note_error(&self, error: &str) {
+        self.last_error.replace(Some(error.to_owned()));
     }
 
     pub(crate) fn write(&self, messages: &[Rc<Message>]) {
@@ -336,6 +367,7 @@ impl Broker {
                 None => self.open_writer(worker).await,
             };
             self.has_failed.set(opened.is_err());
+            self.is_duplicate.set(false);
             let presence = worker.state(self).presence();
             match opened {
                 Err(error) => {
@@ -354,7 +386,16 @@ impl Broker {
                 {
                     break;
                 }
+                Ok((_, id)) if self.has_twin(worker, id.as_deref()) => {
+                    // It stands by, in case the other address fails. Its readers have to end.
+                    self.has_failed.set(true);
+                    if known_id.is_some() || presence != Some(Presence::Up) {
+                        break;
+                    }
+                }
                 Ok((connection, id)) => {
+                    self.address.set(Some(connection.peer));
+                    self.run_id.replace(id.clone());
                     known_id = Some(id);
                     let opened_at = Instant::now();
                     spare = self.serve(worker, connection).await;
@@ -369,10 +410,47 @@ impl Broker {
         worker.route(|router, now| router.transition(self.id, Input::Dead, now));
     }
 
-    /// Returns the connection, and the `run_id` of its Redis.
-    async fn open_writer(&self, worker: &Worker) -> io::Result<(Connection, Option<String>)> {
-        let (queue, ask) = (&worker.settings.first_queue, command("INFO", "server"));
-        let (connection, info) = self.connect(worker, queue, "writer", &ask).await?;
+    /// Whether another broker is connected to this Redis. One that its source has given up makes way.
+    fn has_twin(&self, worker: &Worker, id: Option<&str>) -> bool {
+        let is_twin = |it: &Rc<Self>| {
+            id.is_some() && it.run_id.borrow().as_deref() == id && worker.state(it).is_connected()
+        };
+        let Some(twin) = worker.brokers().into_iter().find(is_twin) else {
+            return false;
+        };
+        if worker.state(self).presence() == Some(Presence::Up)
+            && matches!(
+                worker.state(&twin).presence(),
+                Some(Presence::Silent | Presence::Unlisted)
+            )
+        {
+            worker.route(|router, now| router.transition(twin.id, Input::Dead, now));
+            return false;
+        }
+        self.is_duplicate.set(true);
+        true
+    }
+
+    /// Looks up its name anew. Returns the connection, and the `run_id` of its Redis.
+    pub(crate) async fn open_writer(
+        &self,
+        worker: &Worker,
+    ) -> io::Result<(Connection, Option<String>)> {
+        let last = self.address.get();
+        let limit = if last.is_some() {
+            LOOKUP_TIMEOUT
+        } else {
+            CONNECT_TIMEOUT
+        };
+        let found = within(limit, "no answer of the DNS", self.look_up()).await;
+        let target = Target {
+            addresses: &found.or_else(|error| last.map(|it| vec![it]).ok_or(error))?,
+            server_name: &self.place.server_name,
+            queue: &worker.settings.first_queue,
+            channel: "writer",
+        };
+        let ask = command("INFO", "server");
+        let (connection, info) = Box::pin(Connection::open(target, &worker.settings, &ask)).await?;
         let id = info
             .text()
             .and_then(|it| it.lines().find_map(|it| it.strip_prefix("run_id:")));
@@ -397,7 +475,14 @@ impl Broker {
             biased;
             error = self.take_replies(worker) => (describe(&error), None),
             spare = self.replacement(worker) => ("no reply".into(), Some(spare)),
+            old = listed::moved(worker, self) => {
+                // This ends the task. The source then says `Up` again.
+                worker.route(|router, now| router.transition(self.id, Input::Dead, now));
+                worker.empty_out(BrokerAddress { host: old.ip().to_string(), ..self.place.clone() });
+                return std::future::pending().await;
+            }
         };
+        self.note_error(&cause);
         self.close_writer(worker, &cause);
         spare
     }
@@ -416,7 +501,9 @@ impl Broker {
             let outcome = match (purpose, &replies[0]) {
                 (Purpose::Write, Reply::Integer(length)) => Outcome::Written(*length as u64),
                 (Purpose::Write, reply) => {
-                    Outcome::Refused(reply.error().unwrap_or("an unexpected reply").into())
+                    let error = reply.error().unwrap_or("an unexpected reply");
+                    self.note_error(error);
+                    Outcome::Refused(error.into())
                 }
                 (Purpose::Poll { asks_next_due }, _) => {
                     if let Some(error) = replies.iter().find_map(Reply::error) {
@@ -506,12 +593,12 @@ pub(crate) fn backoff() -> impl Iterator<Item = Duration> {
 }
 
 /// `host:port`, with an IPv6 address in brackets.
-pub(crate) fn endpoint(host: &str, port: u16) -> String {
-    ConnectionAddr::Tcp(host.to_owned(), port).to_string()
+pub(crate) fn endpoint(place: &BrokerAddress) -> String {
+    ConnectionAddr::Tcp(place.host.clone(), place.port).to_string()
 }
 
 /// It writes nothing, since its key does not exist. But unlike PING, it waits during `CLIENT PAUSE WRITE`.
-fn probe(worker: &Worker) -> Cmd {
+pub(crate) fn probe(worker: &Worker) -> Cmd {
     command(
         "LPUSHX",
         (format!("{}:probe", worker.settings.first_queue), ""),

@@ -24,6 +24,7 @@ exports.SCENARIOS = {
     ...require('./routing.js'),
     ...require('./redelivery.js'),
     ...require('./flow-control.js'),
+    ...require('./lists.js'),
     ...require('./slow-links.js'),
     ...require('./processes.js'),
     ...require('./tls.js'),

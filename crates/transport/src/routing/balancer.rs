@@ -180,7 +180,7 @@ impl Balancer {
             }
             _ if self.is_hung(broker) => Rank::Hung,
             Presence::Down => Rank::Leaving,
-            Presence::Silent => Rank::Silent,
+            Presence::Silent | Presence::Unlisted => Rank::Silent,
             _ if !broker.circuit_allows_write(now) => Rank::CircuitOpen,
             _ if self.lag(broker) > self.config.skip_after => Rank::Lagging,
             _ if broker.is_window_full(&self.config) => Rank::Lagging,

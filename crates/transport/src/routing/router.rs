@@ -255,6 +255,13 @@ impl Router {
             .any(|it| self.balancer.is_usable(it, now))
     }
 
+    /// Whether it may have messages of the outbox, or no other broker works.
+    pub(crate) fn is_needed(&self, id: BrokerId, now: Time) -> bool {
+        self.index(id)
+            .is_some_and(|index| !self.brokers[index].backlogs.is_empty())
+            || !self.balancer.has_alternative(&self.brokers, id, now)
+    }
+
     pub(crate) fn pick_for_event(
         &self,
         refused_by: &[BrokerId],

@@ -7,6 +7,8 @@ pub enum Presence {
     Up,
     /// Its heartbeats have stopped. New processes cannot know it, so it is the last resort for writes.
     Silent,
+    /// The DNS no longer has it. It is the last resort too, and is read until it is empty.
+    Unlisted,
     /// It leaves the fleet. It is read while it replies.
     Down,
     /// It must not be used any more, even if it works.

@@ -1,0 +1,217 @@
+'use strict';
+
+// The option `brokers`, and readiness. __test__/network/dns.spec.js has what needs a DNS server.
+
+const { once } = require('node:events');
+
+const { TcpProxy } = require('../../../../testing/workload/tcp-proxy.js');
+const { sleep } = require('../../../../testing/workload/wait.js');
+
+const scenario = (run, more) => ({ control: false, run, ...more });
+
+/** From now on, the queues of this world use a manager with only this list. */
+function useList(world, brokers, options) {
+    const manager = world.createManager({ brokers, port: undefined, ...options });
+
+    world.options.clusterManagers = [manager];
+    return manager;
+}
+
+for (const [fault, { begin, end, inFlight }] of Object.entries({
+    'is full': {
+        begin: broker => broker.call('CONFIG', 'SET', 'maxmemory', 1),
+        end: broker => broker.call('CONFIG', 'SET', 'maxmemory', 0),
+    },
+    'is frozen': { begin: broker => broker.freeze(), end: broker => broker.resume() },
+    'is killed': { begin: broker => broker.kill(), end: broker => broker.start(), inFlight: 4 },
+})) {
+    exports[`list: a broker ${fault}, and recovers`] = scenario(
+        async (world, bad, good) => {
+            const manager = useList(world, [bad.address, `localhost:${good.port}`]);
+
+            await world.service();
+            const client = await world.client();
+
+            world.check('no UDP port', !manager.listening && manager.stats().datagrams === 0);
+            world.traffic(() => world.call(client));
+            await world.used(bad);
+            await begin(bad);
+            await world.flow(150);
+            await world.expect('calls go on', () => world.lost < 8, 1000);
+            world.check('it is still ready', manager.isReady);
+            await end(bad);
+            await world.used(bad);
+        },
+        { inFlight },
+    );
+}
+
+exports['list: two addresses of one Redis are one broker, and the second stands by'] = scenario(
+    async (world, broker) => {
+        const proxy = await TcpProxy.start(broker);
+        const slow = await TcpProxy.start(broker);
+        const [first, second] = [proxy, slow].map(({ port }) => `127.0.0.1:${port}`);
+        const manager = useList(world, [first, second, first]);
+        const queue = world.createQueue('Work', { publishFanOut: true });
+
+        slow.latency = 200;
+        world.defer(() => slow.close());
+        await queue.subscribe('News', world.receive);
+        await queue.start();
+        await world.expect('one broker', () => Object.keys(manager.stats().brokers).length === 1);
+        await world.publish(queue);
+        await world.expect('the event', () => world.lost === 0);
+        world.check('one reader', (await world.connections(broker, 'reader')).length === 1);
+        proxy.close();
+        await world.expect(
+            'the other address',
+            () => manager.stats().brokers[second]?.state === 'ready',
+        );
+        await world.send(queue);
+    },
+    { brokers: 1 },
+);
+
+exports['list: with a port, brokers that send heartbeats are used too'] = scenario(
+    async (world, announced) => {
+        const listed = await world.fleet.add({ announce: false });
+        const manager = useList(world, [listed.address, announced.address], {
+            port: world.fleet.port,
+        });
+        const third = await world.fleet.add();
+        const queue = await world.queue();
+
+        world.traffic(() => world.send(queue));
+        await Promise.all([listed, third].map(broker => world.used(broker)));
+        await Promise.all([announced, third].map(broker => broker.silence()));
+        await world.expect(
+            'one lapses',
+            () => manager.stats().lapsed === 2 && manager.servers.length === 2,
+        );
+        await world.used(announced);
+    },
+    { brokers: 1 },
+);
+
+exports['list: core carries the messages with discoveryOnly'] = scenario(
+    async (world, ...brokers) => {
+        const manager = useList(
+            world,
+            brokers.map(broker => broker.address),
+            { discoveryOnly: true },
+        );
+
+        world.hasStockQueue = true;
+        await world.send(await world.queue());
+        world.check(
+            'readiness is unknown',
+            !manager.isReady && (await manager.ready().catch(Boolean)),
+        );
+    },
+);
+
+for (const [fault, { begin, cause, end, state }] of Object.entries({
+    'all brokers are dead': {
+        begin: broker => broker.kill(),
+        cause: /ECONNREFUSED/,
+        end: broker => broker.start(),
+        state: 'disconnected',
+    },
+    'all brokers are frozen': {
+        begin: broker => broker.freeze(),
+        cause: /no reply/,
+        end: broker => broker.resume(),
+        state: 'hung',
+    },
+    'all brokers are full': {
+        begin: broker => broker.call('CONFIG', 'SET', 'maxmemory', 1),
+        cause: /OOM/,
+        end: broker => broker.call('CONFIG', 'SET', 'maxmemory', 0),
+        state: 'refusing',
+    },
+    'the password is wrong': {
+        begin: async broker => {
+            await broker.call('ACL', 'SETUSER', 'app', 'resetpass', '>other');
+            await broker.call('CLIENT', 'KILL', 'USER', 'app');
+        },
+        cause: /WRONGPASS/,
+        end: broker => broker.call('ACL', 'SETUSER', 'app', '>secret'),
+        state: 'disconnected',
+    },
+    'reading is forbidden': {
+        begin: broker => broker.call('ACL', 'SETUSER', 'app', '-brpop'),
+        cause: /imq:Work is not read.*NOPERM/,
+        end: broker => broker.call('ACL', 'SETUSER', 'app', '+brpop'),
+        state: 'ready',
+    },
+})) {
+    for (const source of ['heartbeats', 'a list']) {
+        exports[`readiness with ${source}: ${fault}`] = scenario(
+            async (world, ...brokers) => {
+                const manager =
+                    source === 'a list'
+                        ? useList(
+                              world,
+                              brokers.map(one => one.address),
+                          )
+                        : world.manager;
+                const whyNot = () =>
+                    manager.ready({ signal: AbortSignal.timeout(1) }).then(() => '', String);
+
+                world.check(
+                    'not before a start',
+                    /^AbortError.*no queue is started/.test(await whyNot()),
+                );
+                const queue = await world.queue({ password: 'secret', username: 'app' });
+
+                await world.resolves('ready()', manager.ready());
+                await Promise.all(brokers.map(begin));
+                await world.expect('not ready within 3 s', () => !manager.isReady, 3000);
+                await world.expect('the cause', async () => cause.test(await whyNot()));
+                if (source === 'a list') {
+                    const { lastError = 'no reply', ...stats } =
+                        manager.stats().brokers[brokers[0].address];
+
+                    world.check(
+                        `its state, not ${stats.state} (${lastError})`,
+                        stats.state === state && lastError,
+                    );
+                    // The backoff has to reach its limit.
+                    await sleep(4000);
+                    world.check('it stays so', !manager.isReady);
+                }
+                await end(brokers[0]);
+                await world.resolves(
+                    'ready() within 3 s',
+                    manager.ready({ signal: AbortSignal.timeout(3000) }),
+                );
+                await end(brokers[1]);
+                await world.send(queue);
+            },
+            { args: ['--user', 'app', 'on', '>secret', '~*', '&*', '+@all'] },
+        );
+    }
+}
+
+exports['list: a service starts while all brokers are down'] = scenario(
+    async (world, broker) => {
+        await broker.kill();
+        const child = world.process(
+            `const list = createManager('ours', { brokers: ['${broker.address}'], logger: { ...SILENT, warn: line => process.send(line) } });
+
+            await manager.destroy();
+            process.channel.unref();
+            await new core.ClusteredRedisQueue('Work', { clusterManagers: [list], logger: SILENT }).on('message', message => process.send(message)).start();`,
+            {},
+        );
+
+        world.check(
+            'the log says why',
+            /cannot connect \(ECONNREFUSED/.test(await once(child, 'message')),
+        );
+        child.on('message', message => message.number && world.receive(message));
+        await broker.start();
+        await world.push(broker, 1);
+    },
+    { brokers: 1 },
+);

@@ -1,0 +1,85 @@
+//! Whether a transport can do its work now, and if not, why.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::routing::{Presence, State};
+use crate::worker::Worker;
+use crate::writer::{Broker, probe};
+use crate::{BrokerState, ConsumerKind};
+
+/// Just below the interval of the router's PINGs, which an idle broker then does not need.
+const PROBE_INTERVAL: Duration = Duration::from_millis(900);
+
+/// Finds out whether a broker would take a write. A service that is not ready may get nothing to write.
+pub(crate) async fn keep_probing(worker: &Worker, broker: &Broker) {
+    while broker.connected(worker).await {
+        if let Ok(reply) = broker.call_one(worker, &probe(worker)).await {
+            // An ACL may allow all that a queue needs, but not the probe.
+            let refusal = reply
+                .error()
+                .filter(|it| !it.starts_with("NOPERM") && !it.contains("unknown command"));
+            broker.refuses_writes.set(refusal.is_some());
+            refusal.iter().for_each(|it| broker.note_error(it));
+        }
+        sleep(PROBE_INTERVAL).await;
+    }
+}
+
+pub(crate) fn state(worker: &Worker, broker: &Broker) -> BrokerState {
+    match worker.state(broker) {
+        State::Connected(_) if worker.silence(broker) > worker.settings.routing.redeliver_after => {
+            BrokerState::Hung
+        }
+        State::Connected(_) if broker.refuses_writes.get() => BrokerState::Refusing,
+        State::Connected(Presence::Up) => BrokerState::Ready,
+        State::Connected(_) => BrokerState::Leaving,
+        _ => BrokerState::Disconnected,
+    }
+}
+
+/// `None` if a broker takes writes, and each reader reads from one.
+pub(crate) fn obstacle(worker: &Worker) -> Option<String> {
+    let brokers = Vec::from_iter(
+        worker
+            .brokers()
+            .into_iter()
+            .filter(|it| !it.is_duplicate.get()),
+    );
+    let can_write =
+        |it: &Broker| matches!(state(worker, it), BrokerState::Ready | BrokerState::Leaving);
+    let replies = |it: &Broker| {
+        !matches!(
+            state(worker, it),
+            BrokerState::Hung | BrokerState::Disconnected
+        )
+    };
+    let mut readers = worker
+        .consumers()
+        .into_iter()
+        .filter(|it| matches!(it.kind, ConsumerKind::Reader(_)));
+
+    let problem = if brokers.is_empty() {
+        return Some(worker.last_failure());
+    } else if !worker.is_available() || !brokers.iter().any(|it| can_write(it)) {
+        "no broker takes writes".to_owned()
+    } else {
+        format!(
+            "{} is not read",
+            readers.find(|it| !it.reads_from(replies))?.queue
+        )
+    };
+    let causes = brokers.iter().take(3).map(|it| {
+        let cause = match state(worker, it) {
+            BrokerState::Hung => Some("no reply".to_owned()),
+            _ => it.last_error.borrow().clone(),
+        };
+        format!(
+            "{}: {}",
+            it.endpoint,
+            cause.as_deref().unwrap_or("connecting")
+        )
+    });
+    Some(format!("{problem} ({})", Vec::from_iter(causes).join("; ")))
+}
