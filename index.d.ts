@@ -613,7 +613,7 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      * for later messages, nor for events. With `redeliver`, it waits for as long as no broker works.
      *
      * @throws AggregateError if messages have failed since the last call. Its `errors` are {@link SendError}s, one for each
-     * batch, and at most 100
+     * batch, and at most 100. A failure is reported once, whichever queue or handler has sent the message
      * @throws Error if a queue gets discovery only, since core then carries its messages
      */
     flush(): Promise<void>;

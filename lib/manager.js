@@ -10,6 +10,7 @@ const validate = require('./validate.js');
 const { ClusterSync } = require('./cluster-sync.js');
 const { publishEvent } = require('./diagnostics.js');
 const { Discovery } = require('./discovery.js');
+const { Failures } = require('./failures.js');
 const { ThrottledLogger, callUser, errorText } = require('./logger.js');
 const { oldCoreAdvice } = require('./old-core.js');
 const { readManagerOptions } = require('./options.js');
@@ -38,6 +39,7 @@ class ClusterManager extends EventEmitter {
     #closed = Promise.resolve();
     #bridge;
     #cancelUnusedWarning = () => {};
+    #failures = new Failures();
     /** @type {object | undefined} */
     #finalStats;
     #logger;
@@ -139,7 +141,7 @@ class ClusterManager extends EventEmitter {
         if (this.#isBlind) {
             throw new Error(`flush() is not possible: ${BLIND}`);
         }
-        await this.#pool?.flush();
+        await this.#failures.reportAfter(async () => this.#pool?.flush());
     }
 
     async ready(/** @type {{ signal?: AbortSignal }} */ { signal } = {}) {
@@ -270,6 +272,7 @@ class ClusterManager extends EventEmitter {
             concurrency,
             logger: this.#logger,
             onCircuit: this.#onCircuit,
+            onFailed: this.#failures.add,
             outboxBytes: redeliver ? maxOutboxBytes : undefined,
         });
 

@@ -279,14 +279,15 @@ class Queue {
         return this.#use(transport => transport.heldRequest(id => call(transport.native, id)));
     }
 
-    /** As core 2.x does, it gives running handlers some time. */
+    /** As core 2.x does, it gives running handlers some time. After `destroy()`, they would keep their leases. */
     async #endAtSignal() {
         const deadline = now() + toMs(process.env.IMQ_SHUTDOWN_TIMEOUT || undefined, SHUTDOWN_MS);
+        const stopped = this.stop();
 
-        await this.destroy();
         while (this.#running.count > 0 && now() < deadline) {
             await sleep(SHUTDOWN_POLL_MS, { ref: true });
         }
+        await Promise.all([stopped, this.destroy()]);
     }
 
     /** A queue is read only while it is started and has a listener. */

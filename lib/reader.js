@@ -162,10 +162,10 @@ class Reader {
         if (!source && recent.set(name, endpoint).size >= RECENT_MESSAGES) {
             [older, recent] = [recent, new Map()];
         }
-        // When a lease is returned, the message is repeated on purpose. Our consumers then add a space.
+        // A message that is repeated on purpose ends with white space, unless a stock sweeper has returned it.
         return (
             source !== undefined &&
-            !packet.endsWith(' ') &&
+            !/\s/.test(packet.slice(-1)) &&
             !(source === endpoint && this.hasLeases)
         );
     }

@@ -4,23 +4,22 @@
 const { hostname } = require('node:os');
 
 const { oneLine } = require('./logger.js');
-const { Transport, nextTicket } = require('./native/transport.js');
+const { Transport } = require('./native/transport.js');
 const { after, now } = require('./time.js');
 const tls = require('./tls.js');
 
 /** @import { QueueOptions } from './native/types.js' */
-/** @import { ClusterStats, RemovalReason, SendError } from '../index.js' */
+/** @import { ClusterStats, RemovalReason } from '../index.js' */
 
 /**
  * @typedef {object} PoolOptions
  * @property {import('./native/bridge.js').NativeBridge} bridge
  * @property {import('./logger.js').ThrottledLogger} logger
  * @property {import('./native/transport.js').Owner['onCircuit']} onCircuit
+ * @property {import('./native/transport.js').Owner['onFailed']} onFailed
  * @property {number} [concurrency]
  * @property {number} [outboxBytes] - with the option `redeliver`
  */
-
-/** @typedef {{ count: number, errors: SendError[], until: number }} Failures - of the messages below a ticket */
 
 /** @type {Record<RemovalReason, 'silent' | 'unlisted' | 'down' | 'banned'>} */
 const PRESENCES = {
@@ -34,21 +33,14 @@ const PRESENCES = {
 /** How often to look for a new heartbeat of a lost broker. */
 const RETURN_POLL_MS = 25;
 
-/** A service may never call `flush()`. So only so many errors are kept for it. */
-const MAX_FAILURES = 100;
-
 /** The transports of a manager, one for each login. It is also their source: it tells them of brokers. */
 class TransportPool {
     /** What the outboxes of closed transports have counted. */
     #closed = { forgotten: 0, redelivered: 0 };
-    /** One for each `flush()` that runs, oldest first. @type {Failures[]} */
-    #flushing = [];
     #options;
     #discovery;
     /** By login. @type {Map<string, Transport>} */
     #transports = new Map();
-    /** Since the last `flush()`. @type {Failures} */
-    #unflushed = { count: 0, errors: [], until: Infinity };
 
     /**
      * @param {import('./discovery.js').Discovery} discovery
@@ -95,30 +87,11 @@ class TransportPool {
             : undefined;
     }
 
-    /** See index.d.ts. */
+    /** Waits until all messages so far are confirmed or have failed. */
     async flush() {
-        const failures = this.#unflushed;
-        const flush = (/** @type {Transport} */ transport) =>
-            transport.heldRequest(id => transport.native.flush(id));
-
-        // An earlier flush that still runs has some of its failures.
-        const earlier = [...this.#flushing];
-
-        failures.until = nextTicket();
-        this.#flushing.push(failures);
-        this.#unflushed = { count: 0, errors: [], until: Infinity };
-        await Promise.all([...this.#transports.values()].map(flush));
-        this.#flushing.splice(this.#flushing.indexOf(failures), 1);
-
-        const errors = [...earlier, failures].flatMap(one => one.errors);
-        const count = [...earlier, failures].reduce((sum, one) => sum + one.count, 0);
-
-        if (count > 0) {
-            throw new AggregateError(
-                errors,
-                `${count} of the messages failed. The first error: ${errors[0].message}`,
-            );
-        }
+        await Promise.all(
+            [...this.#transports.values()].map(one => one.heldRequest(id => one.native.flush(id))),
+        );
     }
 
     /** A broker announces itself: for the first time, again, or under a new id. */
@@ -161,7 +134,7 @@ class TransportPool {
 
     /** @type {(login: string, firstQueue: string, options: QueueOptions) => Transport} */
     #open(login, firstQueue, { password, tls: tlsOptions, username }) {
-        const { bridge, logger, onCircuit, outboxBytes } = this.#options;
+        const { bridge, logger, onCircuit, onFailed, outboxBytes } = this.#options;
         const options = {
             firstQueue,
             outboxBytes,
@@ -178,15 +151,7 @@ class TransportPool {
             hasList: this.#discovery.hasList,
             logger,
             onCircuit,
-            onFailed: (error, count, ticket) => {
-                const failures =
-                    this.#flushing.find(({ until }) => ticket < until) ?? this.#unflushed;
-
-                failures.count += count;
-                if (failures.errors.length < MAX_FAILURES) {
-                    failures.errors.push(error);
-                }
-            },
+            onFailed,
             onLost: endpoint => this.#awaitReturn(login, endpoint, now()),
             onUnused: () => {
                 const { forgotten, redelivered } = addStats(transport, {

@@ -12,7 +12,9 @@ describe('clusterOptions', () => {
     });
 
     const listOf = ({ clusterManagers: [manager] }) =>
-        manager.servers.filter(({ source }) => source === 'list').map(({ host, port }) => [host, port]);
+        manager.servers
+            .filter(({ source }) => source === 'list')
+            .map(({ host, port }) => [host, port]);
     const fixed = REDIS_CLUSTER =>
         listOf(clusterOptions({ DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER }, { port: 63001 }));
 

@@ -32,6 +32,8 @@ describe('options of RustUDPClusterManager', () => {
             address: ['localhost', '10.0.1', '256.0.0.1', 'fd00::1', ' 10.0.1.255'],
             limitedAddress: ['everywhere'],
             aliveTimeoutCorrection: [-1, NaN, Infinity, 2 ** 31 + 1],
+            brokers: [[], ['redis'], ['a:1', 'dns+redis']],
+            concurrency: [0, 1.5, NaN, Infinity],
             maxServers: [0, -1, 1.5, 1_000_001, NaN],
             name: ['', [], [''], ['a', ''], 'a\tb', 'n'.repeat(256)],
         }),

@@ -99,7 +99,7 @@ pub struct ClientName {
 impl ClientName {
     /// The name for a new connection. `channel` is `reader`, `writer`, `subscription` or `leases`.
     pub fn format(queue: &str, channel: &str, owner: &str) -> String {
-        format!("{queue}:{channel}:{owner}")
+        printable(&format!("{queue}:{channel}:{owner}"))
     }
 
     /// Returns `None` for a connection of another application.
@@ -120,6 +120,11 @@ impl ClientName {
             .filter_map(|field| Self::parse(field.strip_prefix("name=")?))
             .collect()
     }
+}
+
+/// Replaces each character that Redis refuses in the name of a connection, such as a space.
+pub fn printable(text: &str) -> String {
+    text.replace(|it: char| !it.is_ascii_graphic(), "_")
 }
 
 fn split_owner(text: &str) -> Option<(&str, &str)> {

@@ -120,7 +120,7 @@ impl Connection {
             Reply::Error(error) => return Err(io::Error::other(error)),
             _ => return Err(no_redis()),
         }
-        // Redis refuses a name with a space, and an ACL may refuse any.
+        // An ACL may refuse the name.
         self.reply().await?;
         self.reply().await
     }

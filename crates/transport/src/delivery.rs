@@ -73,9 +73,7 @@ impl Courier {
             return;
         }
         let Some(pause) = gate.pause() else {
-            self.put_back(taken).await;
-            self.consumer.unless_ended(&self.link, Pause::ended()).await;
-            return;
+            return self.put_back(taken).await;
         };
         if let Some(slot) = self.consumer.unless_ended(&self.link, pause.enter()).await {
             let line = format!(
@@ -97,7 +95,7 @@ impl Courier {
         &self,
         taken: Vec<Taken>,
         slots: Vec<Slot>,
-        mut pause: Option<Pause>,
+        mut pause: Option<Rc<Pause>>,
     ) -> (usize, Vec<Taken>) {
         if taken.is_empty() || self.consumer.closed.is_cancelled() {
             return (0, taken);

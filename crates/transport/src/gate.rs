@@ -1,26 +1,35 @@
 //! Decides when a handler of a queue may start: `concurrency`, and the pause for a message that runs alone.
 
-use std::cell::Cell;
-use std::rc::Rc;
+use std::cell::{Cell, RefCell};
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Mutex, MutexGuard, Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
-/// A handler may never end. So a message that has to run alone waits only so long for the running ones.
+/// A handler may never end. So a message that has to run alone waits only so long for those of its queue.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(60);
-const QUIET_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// A handler may wait for another queue of its process. So two queues hold each other up only so long.
+const OTHER_QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// For the whole process, so that the suspects of two queues are not blamed for each other.
-static ALONE: Mutex<()> = Mutex::const_new(());
+// All transports of a process share this thread, and they die together.
+thread_local! {
+    static PAUSES: RefCell<Vec<Weak<Pause>>> = const { RefCell::new(Vec::new()) };
+    static USED_SLOTS: Cell<usize> = const { Cell::new(0) };
+    static REQUESTS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// The process has sent a message that is no reply.
+pub(crate) fn note_request() {
+    REQUESTS.set(REQUESTS.get() + 1);
+}
 
 /// All readers of a queue share it. They get free slots in turn, so no broker starves.
 pub(crate) struct Gate {
     limit: usize,
     slots: Arc<Semaphore>,
-    is_paused: Cell<bool>,
-    resumed: Notify,
 }
 
 /// The right to run one handler.
@@ -29,10 +38,12 @@ pub(crate) struct Slot {
     _gate: Rc<Gate>,
 }
 
-/// While it exists, no other handler of its queue starts, and no other message of the process runs alone.
+/// While it exists, no other handler of its queue starts. Nor does one of another queue that has a gate, unless
+/// the message may be waiting for that.
 pub(crate) struct Pause {
     gate: Rc<Gate>,
-    _lock: MutexGuard<'static, ()>,
+    /// The time, and the number of requests until then.
+    since: Cell<(Instant, u64)>,
 }
 
 impl Gate {
@@ -41,21 +52,19 @@ impl Gate {
         Self {
             limit,
             slots: Arc::new(Semaphore::new(limit)),
-            is_paused: Cell::new(false),
-            resumed: Notify::new(),
         }
     }
 
     /// Whether a message could find no slot.
-    pub(crate) fn is_narrow(&self) -> bool {
-        self.limit < Semaphore::MAX_PERMITS || self.is_paused.get()
+    pub(crate) fn is_narrow(self: &Rc<Self>) -> bool {
+        self.limit < Semaphore::MAX_PERMITS || self.is_paused()
     }
 
     /// Adds free slots, until there are `count`.
     pub(crate) fn fill(self: &Rc<Self>, slots: &mut Vec<Slot>, count: usize) {
-        slots.truncate(if self.is_paused.get() { 0 } else { count });
+        let count = if self.is_paused() { 0 } else { count };
+        slots.truncate(count);
         while slots.len() < count
-            && !self.is_paused.get()
             && let Ok(permit) = Arc::clone(&self.slots).try_acquire_owned()
         {
             slots.push(self.slot(permit));
@@ -66,21 +75,36 @@ impl Gate {
     pub(crate) async fn enter(self: &Rc<Self>) -> Slot {
         loop {
             let slot = self.acquire().await;
-            if !self.is_paused.get() {
+            if !self.is_paused() {
                 return slot;
             }
             drop(slot);
-            self.resumed.notified().await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// `None` if another message runs alone.
-    pub(crate) fn pause(self: &Rc<Self>) -> Option<Pause> {
-        let lock = ALONE.try_lock().ok()?;
-        self.is_paused.set(true);
-        Some(Pause {
-            gate: Rc::clone(self),
-            _lock: lock,
+    pub(crate) fn pause(self: &Rc<Self>) -> Option<Rc<Pause>> {
+        (!self.is_paused()).then(|| {
+            let since = Cell::new((Instant::now(), REQUESTS.get()));
+            let pause = Rc::new(Pause {
+                gate: Rc::clone(self),
+                since,
+            });
+            PAUSES.with_borrow_mut(|all| all.push(Rc::downgrade(&pause)));
+            pause
+        })
+    }
+
+    fn is_paused(self: &Rc<Self>) -> bool {
+        PAUSES.with_borrow_mut(|all| {
+            all.retain(|it| it.strong_count() > 0);
+            all.iter().filter_map(Weak::upgrade).any(|pause| {
+                let (time, requests) = pause.since.get();
+                Rc::ptr_eq(&pause.gate, self)
+                    || requests == REQUESTS.get()
+                    || time.elapsed() < OTHER_QUEUE_TIMEOUT
+            })
         })
     }
 
@@ -90,6 +114,7 @@ impl Gate {
     }
 
     fn slot(self: &Rc<Self>, permit: OwnedSemaphorePermit) -> Slot {
+        USED_SLOTS.set(USED_SLOTS.get() + 1);
         Slot {
             _permit: permit,
             _gate: Rc::clone(self),
@@ -97,25 +122,25 @@ impl Gate {
     }
 }
 
-impl Pause {
-    /// Waits until no message runs alone.
-    pub(crate) async fn ended() {
-        drop(ALONE.lock().await);
-    }
-
-    /// Waits until the running handlers have ended.
-    pub(crate) async fn enter(&self) -> Slot {
-        let (gate, deadline) = (&self.gate, Instant::now() + QUIET_TIMEOUT);
-        while gate.slots.available_permits() < gate.limit && Instant::now() < deadline {
-            sleep(QUIET_POLL_INTERVAL).await;
-        }
-        gate.acquire().await
+impl Drop for Slot {
+    fn drop(&mut self) {
+        USED_SLOTS.set(USED_SLOTS.get() - 1);
     }
 }
 
-impl Drop for Pause {
-    fn drop(&mut self) {
-        self.gate.is_paused.set(false);
-        self.gate.resumed.notify_waiters();
+impl Pause {
+    /// Waits until the running handlers have ended.
+    pub(crate) async fn enter(&self) -> Slot {
+        let (gate, start) = (&self.gate, Instant::now());
+        // A running handler may already wait for another queue.
+        note_request();
+        while (gate.slots.available_permits() < gate.limit && start.elapsed() < QUIET_TIMEOUT)
+            || (USED_SLOTS.get() > 0 && start.elapsed() < OTHER_QUEUE_TIMEOUT)
+        {
+            sleep(POLL_INTERVAL).await;
+        }
+        let slot = gate.acquire().await;
+        self.since.set((Instant::now(), REQUESTS.get()));
+        slot
     }
 }

@@ -1,7 +1,8 @@
 //! Keeps the leases of one transport on one broker, and returns those of dead consumers.
 //!
-//! It has a connection of its own, so that no large message holds back a heartbeat. All its commands can be
-//! repeated. It compares no clocks: a consumer is dead if its counter stands still while ours goes on.
+//! It has a connection of its own, so that no large message holds back a heartbeat. Each step serves all queues
+//! in one round trip, and can be repeated.
+//! It compares no clocks: a consumer is dead if its counter stands still while ours goes on.
 
 use std::collections::HashMap;
 use std::mem;
@@ -39,16 +40,16 @@ end
 if KEYS[2] then redis.call('LMOVE', KEYS[1], KEYS[2], 'LEFT', ARGV[2]) end
 return 1";
 
-/// By consumer: its counter, and for how many of our heartbeats that has not changed.
-type Peers = HashMap<String, (Reply, u32)>;
+/// The key of its queue, and its id.
+type ConsumerName = (Rc<str>, String);
 
 struct Keeper {
     worker: Rc<Worker>,
     broker: Rc<Broker>,
     connection: Option<Connection>,
     holders: Vec<Rc<Holder>>,
-    /// By the id of the holder that watches them.
-    peers: HashMap<String, Peers>,
+    /// The counter of each, and for how many of our heartbeats that has not changed.
+    peers: HashMap<ConsumerName, (Reply, u32)>,
 }
 
 /// Starts a keeper, which ends when the Redis of this broker is lost.
@@ -82,10 +83,9 @@ impl Keeper {
             self.work(jobs).await;
             if Instant::now() >= beat_at {
                 self.retire().await;
-                for holder in self.holders.clone() {
-                    self.renew(&holder).await;
-                    self.beat(&holder).await;
-                }
+                self.renew().await;
+                let dead = self.beat().await;
+                self.take_over(dead).await;
                 beat_at = Instant::now() + HEARTBEAT_INTERVAL;
             }
         }
@@ -93,26 +93,40 @@ impl Keeper {
 
     async fn work(&mut self, jobs: Vec<Job>) {
         let (mut deleted, mut forgotten, mut finished) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut changes, mut abandoned) = (Vec::new(), Vec::new());
         for job in jobs {
             match job {
                 Job::Keep(holder) => self.holders.push(holder),
                 Job::Delete(lease) => deleted.push(lease),
                 Job::Forget(lease) => forgotten.push(lease),
-                Job::Change(leases, change, answer) => {
-                    let keys = leases
-                        .iter()
-                        .map(|it| (it.key.borrow().clone(), it.holder.queue.to_string()));
-                    let is_done = self.change(keys.collect(), change).await.is_some();
-                    if is_done && !matches!(change, Change::Count(_) | Change::Recover) {
-                        forgotten.extend(leases);
-                    }
-                    answer.send(is_done).ok();
-                }
-                Job::Reclaim(leases) => drop(self.reclaim(leases).await),
+                Job::Change(leases, change, answer) => changes.push((leases, change, answer)),
+                Job::Reclaim(leases) => abandoned.extend(leases),
                 Job::Finish(sender) => finished.push(sender),
             }
         }
+        let steps = changes.iter().flat_map(|(leases, change, _)| {
+            leases.iter().map(|it| {
+                (
+                    it.key.borrow().clone(),
+                    it.holder.queue.to_string(),
+                    *change,
+                )
+            })
+        });
+        let mut replies = self.change(steps.collect()).await.into_iter();
+        for (leases, change, answer) in changes {
+            let refusals = replies
+                .by_ref()
+                .take(leases.len())
+                .filter(|it| it.error().is_some());
+            let is_done = refusals.count() == 0;
+            if is_done && !matches!(change, Change::Count(_) | Change::Recover) {
+                forgotten.extend(leases);
+            }
+            answer.send(is_done).ok();
+        }
         self.end(deleted, forgotten).await;
+        self.reclaim(abandoned).await;
         if !finished.is_empty() {
             self.retire().await;
         }
@@ -136,159 +150,176 @@ impl Keeper {
         self.call(commands).await;
     }
 
-    /// Takes each key with its queue. Returns how many had a message, or `None` if Redis has refused one.
-    async fn change(&mut self, leases: Vec<(String, String)>, change: Change) -> Option<usize> {
-        let target = |queue: &str| match change {
-            Change::PutBack | Change::Recover | Change::Blame => Some((queue.to_owned(), "RIGHT")),
-            Change::Bury => Some((dead_letter_key(queue), "LEFT")),
-            Change::Count(_) => None,
-        };
-        let scripts = leases.iter().map(|(key, queue)| {
+    /// Takes keys, each with its queue. Returns a reply for each.
+    async fn change(&mut self, steps: Vec<(String, String, Change)>) -> Vec<Reply> {
+        let script = |(key, queue, change): &(String, String, Change)| {
             let deaths = match change {
                 Change::Blame if !is_reply_queue(queue) => ALONE_AFTER,
-                Change::Count(deaths) => deaths,
+                Change::Count(deaths) => *deaths,
                 _ => 0,
             };
-            match target(queue) {
+            match destination(queue, *change) {
                 Some((to, side)) => command("EVAL", (COUNT_AND_MOVE, 2, key, to, deaths, side)),
                 None => command("EVAL", (COUNT_AND_MOVE, 1, key, deaths)),
             }
-        });
-        let mut replies = self.call(scripts.collect()).await;
-        if replies.iter().any(|it| it.error().is_some()) {
-            // Without scripts, no death is counted. But the messages still return.
-            let moves = leases.iter().filter_map(|(key, queue)| {
-                target(queue).map(|(to, side)| command("LMOVE", (key, to, "LEFT", side)))
-            });
-            replies = self.call(moves.collect()).await;
+        };
+        let replies = self.call(steps.iter().map(script).collect()).await;
+        if replies.iter().all(|it| it.error().is_none()) {
+            return replies;
         }
-        let moved = replies
+        // Without scripts, no death is counted. But the messages still return.
+        let moves = steps
             .iter()
-            .filter(|it| matches!(it, Reply::Integer(1) | Reply::Text(_)));
-        replies
-            .iter()
-            .all(|it| it.error().is_none())
-            .then(|| moved.count())
+            .map(|(key, queue, change)| match destination(queue, *change) {
+                Some((to, side)) => command("LMOVE", (key, to, "LEFT", side)),
+                None => cmd("PING"),
+            });
+        self.call(moves.collect()).await
     }
 
-    async fn reclaim(&mut self, leases: Vec<(String, String)>) -> Option<()> {
-        let count = self.change(leases, Change::Blame).await?;
+    /// Takes keys, each with its queue. Returns a reply for each.
+    async fn reclaim(&mut self, leases: Vec<(String, String)>) -> Vec<Reply> {
+        let steps = leases
+            .into_iter()
+            .map(|(key, queue)| (key, queue, Change::Blame));
+        let replies = self.change(steps.collect()).await;
+        let count = replies
+            .iter()
+            .filter(|it| matches!(it, Reply::Integer(1) | Reply::Text(_)))
+            .count();
         if count > 0 {
             let line = format!("{count} messages of abandoned leases are back in their queues");
             self.worker
                 .log_about(&self.broker, Level::Warn, "leasesReturned", line);
         }
-        Some(())
+        replies
     }
 
     /// Stock sweepers know only the expiry in the key.
-    async fn renew(&mut self, holder: &Holder) {
-        holder.held.borrow_mut().retain(|it| it.strong_count() > 0);
-        let now = Instant::now();
-        let due = Vec::from_iter(
-            (holder.held.borrow().iter().filter_map(Weak::upgrade))
-                .filter(|it| it.renew_at.get() <= now)
-                .map(|lease| (lease, holder.new_key(Duration::ZERO))),
-        );
-        if due.is_empty() {
-            return;
+    async fn renew(&mut self) {
+        let (now, mut due) = (Instant::now(), Vec::new());
+        for holder in &self.holders {
+            let mut held = holder.held.borrow_mut();
+            held.retain(|it| it.strong_count() > 0);
+            let leases = held
+                .iter()
+                .filter_map(Weak::upgrade)
+                .filter(|it| it.renew_at.get() <= now);
+            due.extend(leases.map(|lease| (lease, holder.new_key(Duration::ZERO))));
         }
         // The index has both keys meanwhile, in case this process dies.
-        let add = |index| {
-            due.iter()
-                .map(move |(_, (new, _))| command("SADD", (index, new)))
+        let index = |name, lease: &Lease, key: &str| {
+            Some(command(name, (lease.holder.index.as_ref()?, key)))
         };
+        let adds = due
+            .iter()
+            .filter_map(|(lease, (new, _))| index("SADD", lease, new));
         let renames = due
             .iter()
             .map(|(lease, (new, _))| command("RENAME", (&*lease.key.borrow(), new)));
-        let commands = Vec::from_iter(holder.index.iter().flat_map(add).chain(renames));
-        let replies = self.call(commands).await.into_iter().rev();
+        let replies = self
+            .call(adds.chain(renames).collect())
+            .await
+            .into_iter()
+            .rev();
 
-        let mut unused = Vec::new();
-        for ((lease, (mut key, renew_at)), reply) in due.into_iter().rev().zip(replies) {
+        let mut removals = Vec::new();
+        for ((lease, (mut unused, renew_at)), reply) in due.into_iter().rev().zip(replies) {
             // Then it was renamed by an earlier attempt, or somebody else has taken it.
             if reply.error().is_none_or(is_missing_key) {
-                key = lease.key.replace(key);
+                unused = lease.key.replace(unused);
                 lease.renew_at.set(renew_at);
             }
-            unused.push(key);
+            removals.extend(index("SREM", &lease, &unused));
         }
-        self.call(Vec::from_iter(
-            holder
-                .index
-                .iter()
-                .map(|index| command("SREM", (index, &unused))),
-        ))
-        .await;
+        self.call(removals).await;
     }
 
-    /// Sends a heartbeat, and looks at those of the other consumers of that queue.
-    async fn beat(&mut self, holder: &Holder) {
-        if holder.index.is_none() {
-            return;
-        }
-        let commands = vec![
-            holder.heartbeat(),
-            command("HGETALL", consumers_key(&holder.queue)),
-        ];
-        // If Redis refuses our heartbeat, it also refuses theirs.
-        let [Reply::Integer(_), Reply::Array(all)] = &self.call(commands).await[..] else {
-            return drop(self.peers.remove(&holder.id));
-        };
-        let before = self.peers.remove(&holder.id).unwrap_or_default();
-        let peers = Peers::from_iter(all.chunks_exact(2).filter_map(|pair| {
-            let (id, counter) = (pair[0].text()?, &pair[1]);
-            let missed = before
-                .get(id)
-                .filter(|it| it.0 == *counter)
-                .map_or(0, |it| it.1 + 1);
-            Some((id.to_owned(), (counter.clone(), missed)))
-        }));
-        for (id, _) in peers
+    /// Sends the heartbeats. Returns the other consumers of those queues whose heartbeats have stopped.
+    async fn beat(&mut self) -> Vec<ConsumerName> {
+        let holders = Vec::from_iter(self.holders.iter().filter(|it| it.index.is_some()).cloned());
+        let commands = holders
             .iter()
-            .filter(|(_, (_, missed))| *missed >= MAX_MISSED)
+            .flat_map(|it| [it.heartbeat(), command("HGETALL", consumers_key(&it.queue))]);
+        let replies = self.call(commands.collect()).await;
+        let before = mem::take(&mut self.peers);
+
+        // If Redis refuses our heartbeat, it also refuses theirs.
+        for (holder, replies) in holders
+            .iter()
+            .zip(replies.chunks(2))
+            .filter(|it| it.1[0].error().is_none())
         {
-            self.take_over(&holder.queue, id).await;
+            for pair in replies[1].items().chunks_exact(2) {
+                let name = (
+                    Rc::clone(&holder.queue),
+                    pair[0].text().unwrap_or_default().to_owned(),
+                );
+                let missed = before
+                    .get(&name)
+                    .filter(|it| it.0 == pair[1])
+                    .map_or(0, |it| it.1 + 1);
+                self.peers.insert(name, (pair[1].clone(), missed));
+            }
         }
-        self.peers.insert(holder.id.clone(), peers);
+        let dead = self
+            .peers
+            .iter()
+            .filter(|(_, (_, missed))| *missed >= MAX_MISSED);
+        dead.map(|(name, _)| name.clone()).collect()
     }
 
-    async fn take_over(&mut self, queue: &str, id: &str) {
-        let index = index_key(queue, id);
-        let members = self.call(vec![command("SMEMBERS", &index)]).await;
-        let keys = Vec::from_iter(members[0].items().iter().filter_map(Reply::text));
-        let leases = keys.iter().map(|key| ((*key).to_owned(), queue.to_owned()));
-        if !keys.is_empty() && self.reclaim(leases.collect()).await.is_some() {
-            self.call(vec![command("SREM", (&index, keys))]).await;
+    async fn take_over(&mut self, dead: Vec<ConsumerName>) {
+        let indexes = Vec::from_iter(dead.iter().map(|(queue, id)| index_key(queue, id)));
+        let members = self
+            .call(indexes.iter().map(|it| command("SMEMBERS", it)).collect())
+            .await;
+        let (mut leases, mut removals) = (Vec::new(), Vec::new());
+        for (((queue, _), index), keys) in dead.iter().zip(&indexes).zip(&members) {
+            for key in keys.items().iter().filter_map(Reply::text) {
+                leases.push((key.to_owned(), queue.to_string()));
+                removals.push(command("SREM", (index, key)));
+            }
         }
-        self.unlist(queue, id).await;
+        let returned = removals
+            .into_iter()
+            .zip(self.reclaim(leases).await)
+            .filter(|it| it.1.error().is_none());
+        self.call(returned.map(|it| it.0).collect()).await;
+        self.unlist(dead).await;
     }
 
     /// Lets go of the holders that have ended.
     async fn retire(&mut self) {
-        let ended;
-        (ended, self.holders) = mem::take(&mut self.holders)
-            .into_iter()
-            .partition(|it| Rc::strong_count(it) == 1);
-        for holder in Vec::into_iter(ended).filter(|it| it.index.is_some()) {
-            self.peers.remove(&holder.id);
-            self.unlist(&holder.queue, &holder.id).await;
-        }
+        let ended = self
+            .holders
+            .extract_if(.., |it| Rc::strong_count(it) == 1)
+            .filter(|it| it.index.is_some());
+        let ended = ended
+            .map(|it| (Rc::clone(&it.queue), it.id.clone()))
+            .collect();
+        self.unlist(ended).await;
         if self.holders.is_empty() {
             self.connection = None;
         }
     }
 
     /// A consumer that has left a lease stays listed, so that another one returns it.
-    async fn unlist(&mut self, queue: &str, id: &str) {
-        if self
-            .call(vec![command("EXISTS", index_key(queue, id))])
-            .await
-            == [Reply::Integer(0)]
-        {
-            self.call(vec![command("HDEL", (consumers_key(queue), id))])
-                .await;
-        }
+    async fn unlist(&mut self, consumers: Vec<ConsumerName>) {
+        let questions = consumers
+            .iter()
+            .map(|(queue, id)| command("EXISTS", index_key(queue, id)));
+        let answers = self.call(questions.collect()).await;
+        let clean = consumers
+            .iter()
+            .zip(answers)
+            .filter(|it| it.1 == Reply::Integer(0));
+        self.call(
+            clean
+                .map(|((queue, id), _)| command("HDEL", (consumers_key(queue), id)))
+                .collect(),
+        )
+        .await;
     }
 
     /// Runs commands, even if Redis is full. It logs an error reply.
@@ -360,6 +391,15 @@ impl Keeper {
         }
         self.connection = Some(connection);
         Some(replies)
+    }
+}
+
+/// The list that a message moves to, and its end.
+fn destination(queue: &str, change: Change) -> Option<(String, &'static str)> {
+    match change {
+        Change::PutBack | Change::Recover | Change::Blame => Some((queue.to_owned(), "RIGHT")),
+        Change::Bury => Some((dead_letter_key(queue), "LEFT")),
+        Change::Count(_) => None,
     }
 }
 

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::connection::{Connection, command, even_if_full};
 use crate::consumer::{Consumer, Link};
 use crate::delivery::{Courier, Taken};
-use crate::gate::Slot;
+use crate::gate::{Gate, Slot};
 use crate::lease::{Change, Holder, Lease};
 use crate::resp::Reply;
 use crate::worker::Worker;
@@ -204,7 +204,7 @@ impl Reader {
             Vec::new(),
         );
         if let Some(gate) = &turn {
-            slots.push(self.unless_ended(gate.enter()).await?);
+            slots.push(self.wait_for_slot(gate).await?);
             gate.fill(&mut slots, self.count);
             self.count = slots.len();
         }
@@ -215,7 +215,7 @@ impl Reader {
         if let Some(largest) = taken.iter().map(|it| it.packet.len().max(1)).max() {
             // It was slow, and has lost its slots. To put its message back again would starve this broker.
             if let Some(gate) = turn.filter(|_| slots.is_empty()) {
-                slots.extend(self.unless_ended(gate.enter()).await);
+                slots.extend(self.wait_for_slot(&gate).await);
             }
             let fast_count = self.courier.deliver(taken, slots).await;
             self.count = (2 * fast_count)
@@ -238,6 +238,15 @@ impl Reader {
             self.unless_ended(sleep(RETRY_DELAY)).await?;
         }
         Some(())
+    }
+
+    /// `None` also if the connection closes meanwhile. Without one, `cleanup` would take the queue for abandoned.
+    async fn wait_for_slot(&mut self, gate: &Rc<Gate>) -> Option<Slot> {
+        select! {
+            biased;
+            slot = self.courier.consumer.unless_ended(&self.courier.link, gate.enter()) => slot,
+            _ = self.connection.reply() => None,
+        }
     }
 
     async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {

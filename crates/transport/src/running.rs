@@ -20,7 +20,7 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Delivery {
     pub(crate) lease: Option<Rc<Lease>>,
     pub(crate) slot: Option<Slot>,
-    pub(crate) pause: Option<Pause>,
+    pub(crate) pause: Option<Rc<Pause>>,
 }
 
 /// How a handler or a reply has ended. The worst one decides about the lease.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use imqueue_redis::keys::{ClientName, DEAD_LETTER_SUFFIX, Lease};
+use imqueue_redis::keys::{ClientName, DEAD_LETTER_SUFFIX, Lease, printable};
 use imqueue_udp_net::{Level, unix_millis};
 use redis::Cmd;
 use tokio::time::{Instant, sleep};
@@ -102,7 +102,7 @@ impl Sweep<'_> {
         let is_gone = |owner| {
             clients
                 .as_ref()
-                .is_some_and(|all| all.iter().all(|it| it.owner != owner))
+                .is_some_and(|all| all.iter().all(|it| it.owner != printable(owner)))
         };
 
         let abandoned = leases
@@ -125,9 +125,21 @@ impl Sweep<'_> {
             }
         }
         if !self.orphans.is_empty() {
-            let owned = BTreeSet::from_iter(self.clients().await?.into_iter().map(|it| it.queue));
+            let own = self
+                .worker
+                .consumers()
+                .into_iter()
+                .map(|it| printable(&it.queue));
+            let owned = BTreeSet::from_iter(
+                self.clients()
+                    .await?
+                    .into_iter()
+                    .map(|it| it.queue)
+                    .chain(own),
+            );
             // The keys of a queue begin with its own key.
             self.orphans.retain(|key, _| {
+                let key = printable(key);
                 let mut ends = key.match_indices(':').map(|(at, _)| at).chain([key.len()]);
                 !ends.any(|end| owned.contains(&key[..end]))
             });
@@ -182,7 +194,7 @@ impl Sweep<'_> {
         let clients = ClientName::parse_list(&String::from_utf8_lossy(list.bytes()?));
         clients
             .iter()
-            .any(|it| it.owner == self.worker.settings.owner)
+            .any(|it| it.owner == printable(&self.worker.settings.owner))
             .then_some(clients)
     }
 

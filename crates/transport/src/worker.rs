@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use crate::connection::{command, describe};
 use crate::consumer::Consumer;
-use crate::gate::Gate;
+use crate::gate::{self, Gate};
 use crate::handle::{Mail, Mailbox};
 use crate::lease::{Job, Jobs};
 use crate::resp::Reply;
@@ -357,6 +357,9 @@ impl Worker {
             due_at: self.started_at.elapsed() + time,
             timer_key: timer_key(&key, id),
         });
+        if !is_reply_queue(&key) {
+            gate::note_request();
+        }
         answers.iter().for_each(|id| self.running.expect_reply(*id));
         Message {
             key: key.into(),

@@ -65,6 +65,31 @@ exports['concurrency: a slow broker gets its turn, and a frozen one keeps no slo
     { manager: { concurrency: 1 } },
 );
 
+exports['concurrency: a reader that waits for a slot keeps a connection'] = scenario(
+    async (world, broker) => {
+        const queue = await world.queue();
+        let end;
+
+        queue.prependOnceListener('message', () => new Promise(resolve => (end = resolve)));
+        await world.push(broker, 5);
+        await world.expect('one runs', () => end);
+        for (let round = 0; round < 2; round += 1) {
+            await broker.call(
+                'CLIENT',
+                'KILL',
+                'ID',
+                ...(await world.connections(broker, 'reader')),
+            );
+            await world.expect('a new reader', async () =>
+                /:reader:.* cmd=brpop/.test(await broker.call('CLIENT', 'LIST')),
+            );
+            await world.expect('the rest waits', async () => (await lengths([broker]))[0] === 4);
+        }
+        end();
+    },
+    { brokers: 1, manager: { concurrency: 1 } },
+);
+
 exports['concurrency: replies to a client are not held back'] = scenario(
     async world => {
         const client = await world.queue({ name: 'Caller:client' });
@@ -114,8 +139,14 @@ exports['flush() rejects with the failures since the last one'] = scenario(
             );
             world.check('with their codes', first?.code === 'ERR_NO_BROKER');
         }
-        await world.send(queue);
         await world.resolves('the next flush()', world.manager.flush());
+        await queue.send('Broken', {});
+        await world.destroy(queue);
+        await world.send(await world.queue());
+        world.check(
+            'also that of a destroyed queue',
+            (await flush())?.message.startsWith('1 of the'),
+        );
     },
     { brokers: 1 },
 );

@@ -2,7 +2,8 @@
 
 // `safeDelivery`: consumers die, freeze and block, and messages kill them.
 
-const { once } = require('node:events');
+const { randomUUID } = require('node:crypto');
+const { EventEmitter, once } = require('node:events');
 
 const { sleep } = require('../../../../testing/workload/wait.js');
 
@@ -13,6 +14,9 @@ const scenario = (run, more) => ({ control: false, run, ...more });
 const times = (count, action) => Array.from({ length: count }, action);
 const keys = async (world, pattern) =>
     (await Promise.all(world.fleet.brokers.map(broker => broker.call('KEYS', pattern)))).flat();
+
+/** The packet of a message whose consumer has died twice. */
+const suspect = message => `${JSON.stringify({ from: 'Other', id: randomUUID(), message })}  `;
 
 /** A worker that takes these messages, and never ends one. */
 async function stuckWorker(world, { count = 20, name = 'Work', options = SAFE, send } = {}) {
@@ -258,12 +262,107 @@ exports['dead letters: a message that has come back twice runs alone'] = scenari
         world.traffic(() => world.send(queue));
         for (const broker of [...brokers, ...brokers]) {
             await world.flow(10);
-            const packet = () =>
-                `${JSON.stringify({ message: { ...world.message(), isSuspect: true } })}  `;
+            const packet = () => suspect({ ...world.message(), isSuspect: true });
 
             await broker.call('RPUSH', 'imq:Work', ...times(3, packet));
         }
         await world.settle(3000);
         await world.expect('all end', () => running.size === 0);
     },
+);
+
+exports['dead letters: a message that runs alone waits for another queue of its process'] =
+    scenario(
+        async (world, broker) => {
+            const [front, back] = ['Front', 'Back'].map(name => world.createQueue(name, SAFE));
+            const answers = new EventEmitter();
+
+            await broker.call(
+                'LPUSH',
+                'imq:Front',
+                suspect(world.message()),
+                suspect(world.message()),
+            );
+            front.on('message', async ({ number }) => {
+                await broker.call('RPUSH', 'imq:Back', suspect(world.message()));
+                await front.send('Back', { ...world.message(), question: number });
+                await once(answers, `answer ${number}`);
+            });
+            back.on('message', ({ question }) => answers.emit(`answer ${question}`));
+            await Promise.all([front.start(), back.start()]);
+            await world.expect('all are handled', () => world.sent === 6 && world.lost === 0);
+        },
+        { brokers: 1 },
+    );
+
+exports['dead letters: another queue starts nothing beside a message that runs alone'] = scenario(
+    async (world, broker) => {
+        const report = await world.queue({ name: 'Report', ...SAFE });
+
+        await world.queue(SAFE);
+        report.on('message', async () => {
+            await world.push(broker, 1);
+            await sleep(1500);
+            world.check('it waits', world.lost === 1);
+        });
+        await broker.call('LPUSH', 'imq:Report', suspect(world.message()));
+        await world.expect('both are handled', () => world.sent === 2 && world.lost === 0);
+    },
+    { brokers: 1 },
+);
+
+exports['leases: 30 queues with spaces in their names keep their leases on a slow link'] = scenario(
+    async world => {
+        const { broker, proxy } = await world.remoteBroker();
+        const options = { ...SAFE, watcherCheckDelay: 500 };
+        const names = times(30, (_, index) => `Send mail ${index}`);
+        const direct = world.createManager({ brokers: [broker.address], port: undefined });
+        const child = world.process(
+            `for (const name of ${JSON.stringify(names)}) {
+                new core.ClusteredRedisQueue(name, queue.options).on('message', message => new Promise(() => process.send(message))).start();
+            }`,
+            { options },
+        );
+        const peers = names.map(name =>
+            world.createQueue(name, { ...options, clusterManagers: [direct] }),
+        );
+
+        proxy.latency = 150;
+        child.on('message', world.receive);
+        await Promise.all(
+            names.map(name =>
+                broker.call('LPUSH', `imq:${name}`, JSON.stringify({ message: world.message() })),
+            ),
+        );
+        await world.expect('all run', () => world.lost === 0);
+        await Promise.all(peers.map(peer => peer.start()));
+        const beats = async () =>
+            Math.min(...(await broker.call('HVALS', `imq:${names[0]}:consumers`)));
+
+        await world.expect(
+            'time passes',
+            async () => (await beats()) > 16 || world.duplicated,
+            20_000,
+        );
+    },
+    { brokers: 0 },
+);
+
+exports['leases: a job that ends within the grace of SIGTERM does not run again'] = scenario(
+    async (world, broker) => {
+        await world.push(broker, 1);
+        const child = world.process(
+            `queue.on('message', async message => {
+                process.send(message);
+                process.kill(process.pid, 'SIGTERM');
+                await require('node:timers/promises').setTimeout(300);
+            });
+            await queue.start();`,
+            { name: 'Work', options: SAFE },
+        );
+
+        await once(child.on('message', world.receive), 'exit');
+        world.check('no key is left', (await keys(world, '*')).length === 0);
+    },
+    { brokers: 1 },
 );

@@ -95,7 +95,7 @@ impl Router {
             if let Some(length) = result.length {
                 backlog.release(length, sent_at, now, &mut self.outbox);
             }
-            self.add_strays(vanished, Some(self.brokers[index].id), now);
+            self.add_strays(vanished, self.brokers[index].id, now);
         }
     }
 
@@ -117,7 +117,7 @@ impl Router {
             loss == Loss::Certain || it.is_due_by(now + self.config.search_ahead)
         };
         let (urgent, later): (Vec<_>, _) = messages.filter(|it| it.is_kept()).partition(is_urgent);
-        self.add_strays(later, None, now);
+        self.add_strays(later, self.brokers[index].id, now);
         for batch in self.batches(urgent, now) {
             self.redeliver(Some(index), batch.messages, 0, now);
         }

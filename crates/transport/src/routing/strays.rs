@@ -16,8 +16,8 @@ const MAX_SEARCH_LEN: usize = 200;
 pub(super) struct Stray {
     pub(super) message: Rc<Message>,
     since: Time,
-    /// The broker that has said that it no longer has it.
-    vanished_from: Option<BrokerId>,
+    /// Where it was.
+    origin: BrokerId,
 }
 
 /// There is one at a time.
@@ -28,19 +28,15 @@ pub(super) struct Search {
     pub(super) strays: Vec<Option<Stray>>,
     /// The brokers that have not replied.
     asked: Vec<BrokerId>,
+    answered: Vec<BrokerId>,
 }
 
 impl Router {
-    pub(super) fn add_strays(
-        &mut self,
-        messages: Vec<Rc<Message>>,
-        vanished_from: Option<BrokerId>,
-        now: Time,
-    ) {
+    pub(super) fn add_strays(&mut self, messages: Vec<Rc<Message>>, origin: BrokerId, now: Time) {
         let strays = messages.into_iter().map(|message| Stray {
             message,
             since: now,
-            vanished_from,
+            origin,
         });
         self.strays.extend(strays);
     }
@@ -57,6 +53,9 @@ impl Router {
             return;
         }
         self.search.asked.retain(|id| *id != self.brokers[index].id);
+        self.search
+            .answered
+            .extend((!found.is_empty()).then_some(self.brokers[index].id));
         let places = self.search.strays.iter_mut().zip(found);
         for stray in
             Vec::from_iter(places.filter_map(|(stray, is_found)| stray.take_if(|_| *is_found)))
@@ -83,14 +82,15 @@ impl Router {
                 self.redeliver(None, vec![stray.message], 0, now);
             }
         }
+        self.search.answered.clear();
         self.begin_search(now);
     }
 
-    /// If its broker has not left the fleet, this was no drain. It was `clear()`, or a consumer with a fast clock.
+    /// If its broker denies it, and has never left the fleet, this was no drain or crash. It was `clear()`, or a consumer with a fast clock.
     fn was_deleted(&self, stray: &Stray) -> bool {
-        let broker = stray
-            .vanished_from
-            .and_then(|id| self.index(id))
+        let broker = self
+            .index(stray.origin)
+            .filter(|_| self.search.answered.contains(&stray.origin))
             .map(|index| &self.brokers[index]);
         broker.is_some_and(|it| {
             it.state == State::Connected(Presence::Up) && it.presence_since < stray.since

@@ -226,3 +226,19 @@ fn replies_wait_while_all_brokers_refuse_them() {
     world.run(10_000);
     assert_eq!(world.consumed(1), 400);
 }
+
+#[test]
+fn a_message_that_is_cleared_after_a_stall_does_not_return() {
+    let mut world = world(2);
+    world.send_many(100, Some(10_000));
+    for is_frozen in [false, true, false] {
+        world.brokers[0].is_frozen = is_frozen;
+        world.run(2500);
+    }
+    world.brokers[0].delayed.clear();
+    world.run(5000);
+    assert_eq!(
+        (world.consumed(1), world.router.outbox_stats().messages),
+        (50, 0)
+    );
+}
