@@ -162,13 +162,18 @@ class Reader {
         if (!source && recent.set(name, endpoint).size >= RECENT_MESSAGES) {
             [older, recent] = [recent, new Map()];
         }
-        // A message that is repeated on purpose ends with white space, unless a stock sweeper has returned it.
+        // A message that is repeated on purpose ends with a space, unless a stock sweeper has returned it.
         return (
             source !== undefined &&
-            !/\s/.test(packet.slice(-1)) &&
+            !packet.endsWith(' ') &&
             !(source === endpoint && this.hasLeases)
         );
     }
 }
 
-exports.Reader = Reader;
+/** After a reply has failed, its request may come again from any broker. That is no duplicate. */
+function forgetHandled() {
+    [older, recent] = [new Map(), new Map()];
+}
+
+module.exports = { Reader, forgetHandled };

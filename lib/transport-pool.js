@@ -5,6 +5,7 @@ const { hostname } = require('node:os');
 
 const { oneLine } = require('./logger.js');
 const { Transport } = require('./native/transport.js');
+const { forgetHandled } = require('./reader.js');
 const { after, now } = require('./time.js');
 const tls = require('./tls.js');
 
@@ -151,7 +152,10 @@ class TransportPool {
             hasList: this.#discovery.hasList,
             logger,
             onCircuit,
-            onFailed,
+            onFailed: (...failure) => {
+                forgetHandled();
+                onFailed(...failure);
+            },
             onLost: endpoint => this.#awaitReturn(login, endpoint, now()),
             onUnused: () => {
                 const { forgotten, redelivered } = addStats(transport, {

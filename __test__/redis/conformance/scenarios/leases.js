@@ -366,3 +366,27 @@ exports['leases: a job that ends within the grace of SIGTERM does not run again'
     },
     { brokers: 1 },
 );
+
+exports[
+    'dead letters: a call whose reply always fails is buried, and runs again from another broker'
+] = scenario(
+    async (world, broker, other) => {
+        const worker = world.createQueue('Work', SAFE).removeAllListeners();
+        let tries = 0;
+
+        await Promise.all([broker, other].map(one => one.call('SET', 'imq:Broken:client', '')));
+        await worker
+            .on('message', (_, to) => ++tries && worker.send('Broken:client', { to }))
+            .start();
+        await world.push(broker, 1);
+        await world.expect('it is buried', () => broker.call('EXISTS', 'imq:Work:dead-letters'));
+        world.check(`five tries, not ${tries}`, tries === 5);
+        worker.removeAllListeners().on('message', world.receive);
+        await other.call(
+            'LPUSH',
+            'imq:Work',
+            (await broker.call('RPOP', 'imq:Work:dead-letters')).trim(),
+        );
+    },
+    { manager: { redeliver: true } },
+);
