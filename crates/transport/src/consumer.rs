@@ -9,10 +9,10 @@ use tokio::select;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::broker::{Broker, STABLE_AFTER, backoff};
 use crate::connection::command;
 use crate::gate::Gate;
 use crate::worker::Worker;
-use crate::writer::{Broker, STABLE_AFTER, backoff};
 use crate::{ConsumerKind, pubsub, reader};
 
 pub(crate) struct Consumer {
@@ -20,7 +20,7 @@ pub(crate) struct Consumer {
     /// The key of its queue.
     pub(crate) queue: Rc<str>,
     pub(crate) kind: ConsumerKind,
-    /// With `concurrency` or `safeDelivery`, except for a reply queue.
+    /// Of a reader, unless it reads replies.
     pub(crate) gate: Option<Rc<Gate>>,
     /// Cancelled when the user closes it.
     pub(crate) closed: CancellationToken,

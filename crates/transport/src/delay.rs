@@ -11,10 +11,10 @@ use redis::Cmd;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use crate::broker::Broker;
 use crate::connection::command;
 use crate::resp::Reply;
 use crate::worker::Worker;
-use crate::writer::Broker;
 
 /// The first command writes nothing, but a full Redis then allows the others. Redis does not roll a script
 /// back, so messages are copied before they are deleted. The reply is that of [`ask_next_due`].

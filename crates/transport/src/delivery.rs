@@ -6,6 +6,7 @@ use bytes::Bytes;
 use imqueue_redis::keys::{dead_letter_key, deaths, is_reply_queue};
 use imqueue_udp_net::Level;
 
+use crate::broker::CallError;
 use crate::connection::command;
 use crate::consumer::{Consumer, Link};
 use crate::gate::{Pause, Slot};
@@ -14,7 +15,6 @@ use crate::resp::Reply;
 use crate::routing::Message;
 use crate::running::Delivery;
 use crate::worker::Worker;
-use crate::writer::CallError;
 
 /// A message that has left its queue.
 pub(crate) struct Taken {
@@ -108,7 +108,14 @@ impl Courier {
                 slot: slots.next(),
                 pause: pause.take(),
             };
-            if delivery.lease.is_some() || delivery.slot.is_some() {
+            // Only then does the user tell us when its handlers have ended.
+            if delivery.lease.is_some()
+                || self
+                    .consumer
+                    .gate
+                    .as_ref()
+                    .is_some_and(|it| it.is_limited())
+            {
                 worker.running.add(id, delivery);
             }
             packets.push(packet);

@@ -38,7 +38,7 @@ pub(crate) struct Slot {
     _gate: Rc<Gate>,
 }
 
-/// While it exists, no other handler of its queue starts. Nor does one of another queue that has a gate, unless
+/// While it exists, no other handler of its queue starts. Nor does one of another queue, unless
 /// the message may be waiting for that.
 pub(crate) struct Pause {
     gate: Rc<Gate>,
@@ -55,9 +55,13 @@ impl Gate {
         }
     }
 
+    pub(crate) fn is_limited(&self) -> bool {
+        self.limit < Semaphore::MAX_PERMITS
+    }
+
     /// Whether a message could find no slot.
     pub(crate) fn is_narrow(self: &Rc<Self>) -> bool {
-        self.limit < Semaphore::MAX_PERMITS || self.is_paused()
+        self.is_limited() || self.is_paused()
     }
 
     /// Adds free slots, until there are `count`.

@@ -16,11 +16,11 @@ use tokio::select;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::broker::{Broker, backoff};
 use crate::connection::{Connection, command, even_if_full};
 use crate::lease::{ALONE_AFTER, Change, Holder, Job, Jobs, Lease};
 use crate::resp::Reply;
 use crate::worker::Worker;
-use crate::writer::{Broker, backoff};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// A consumer that has missed so many heartbeats is dead.

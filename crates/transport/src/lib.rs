@@ -6,9 +6,9 @@
 //! | file | what it does |
 //! | --- | --- |
 //! | `api.rs`, `handle.rs` | commands and events, and how they cross between the threads |
-//! | `worker.rs` | executes the commands, and what the router decides |
+//! | `worker/` | executes the commands, and what the router decides |
 //! | `routing/` | decides which broker gets a message, without I/O |
-//! | `writer.rs` | the one connection to a broker that all queues write to |
+//! | `broker/` | a broker, and the one connection to it that all queues write to |
 //! | `reader.rs`, `pubsub.rs` | the connections of one queue: messages, and events |
 //! | `delivery.rs`, `gate.rs`, `running.rs` | a message from its read to the end of its handlers |
 //! | `lease.rs`, `keeper.rs` | `safeDelivery` |
@@ -17,6 +17,7 @@
 //! | `connection.rs`, `resp.rs` | sockets, login, and the replies of Redis |
 
 mod api;
+mod broker;
 mod connection;
 mod consumer;
 mod delay;
@@ -34,7 +35,6 @@ mod routing;
 mod running;
 mod sweep;
 mod worker;
-mod writer;
 
 use std::io::{self, Read};
 

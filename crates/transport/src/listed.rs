@@ -7,11 +7,11 @@ use imqueue_redis::keys::delayed_key;
 use imqueue_udp_net::Level;
 use tokio::time::{Instant, sleep};
 
+use crate::broker::Broker;
 use crate::connection::command;
 use crate::resp::Reply;
 use crate::routing::{Input, Presence};
 use crate::worker::Worker;
-use crate::writer::Broker;
 
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 

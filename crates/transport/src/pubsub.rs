@@ -9,11 +9,11 @@ use redis::{Cmd, cmd};
 use tokio::select;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::broker::{Broker, CallError};
 use crate::connection::{Connection, command};
 use crate::consumer::{Consumer, Link};
 use crate::resp::Reply;
 use crate::worker::Worker;
-use crate::writer::{Broker, CallError};
 use crate::{Event, Failure, Publication};
 
 /// An idle subscription gets a PING after this time.

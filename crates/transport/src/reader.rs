@@ -19,6 +19,7 @@ use redis::Cmd;
 use tokio::select;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::broker::REPLACEMENT_GRACE;
 use crate::connection::{Connection, command, even_if_full};
 use crate::consumer::{Consumer, Link};
 use crate::delivery::{Courier, Taken};
@@ -26,7 +27,6 @@ use crate::gate::{Gate, Slot};
 use crate::lease::{Change, Holder, Lease};
 use crate::resp::Reply;
 use crate::worker::Worker;
-use crate::writer::REPLACEMENT_GRACE;
 use crate::{ConsumerKind, Event, delay};
 
 /// Pops up to `ARGV[1]` messages, but at most `ARGV[2]` bytes. A plain RPOP could exceed the limit for the

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use crate::broker::{Broker, probe};
 use crate::routing::{Presence, State};
 use crate::worker::Worker;
-use crate::writer::{Broker, probe};
 use crate::{BrokerState, ConsumerKind};
 
 /// Just below the interval of the router's PINGs, which an idle broker then does not need.

@@ -12,11 +12,11 @@ use redis::Cmd;
 use tokio::time::{Instant, sleep};
 
 use crate::ConsumerKind;
+use crate::broker::Broker;
 use crate::connection::command;
 use crate::lease::Job;
 use crate::resp::Reply;
 use crate::worker::Worker;
-use crate::writer::Broker;
 
 /// While no queue is read, so often the options are looked at.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);

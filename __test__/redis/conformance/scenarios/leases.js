@@ -299,7 +299,7 @@ exports['dead letters: another queue starts nothing beside a message that runs a
     async (world, broker) => {
         const report = await world.queue({ name: 'Report', ...SAFE });
 
-        await world.queue(SAFE);
+        await world.queue();
         report.on('message', async () => {
             await world.push(broker, 1);
             await sleep(1500);

@@ -1,0 +1,101 @@
+//! The requests of the router, as commands of Redis.
+
+use std::rc::Rc;
+
+use imqueue_redis::keys::delayed_key;
+use imqueue_udp_net::unix_millis;
+use redis::cmd;
+
+use super::{Broker, Purpose};
+use crate::connection::command;
+use crate::delay::{self};
+use crate::resp::Reply;
+use crate::routing::{self, Message, PollResult};
+
+/// A script, so that no other sender writes between LLEN and LPOS. A full Redis would refuse MULTI.
+const POSITIONS: &str = "local length, positions = redis.call('LLEN', KEYS[1]), {}
+for index, packet in ipairs(ARGV) do
+  positions[index] = length - (redis.call('LPOS', KEYS[1], packet) or length)
+end
+return positions";
+
+/// Adds replies even if Redis is full, unless their client has stopped reading. See `even_if_full`.
+const FORCE: &str = "if redis.call('LLEN', KEYS[1]) >= 64 then return {err = 'OOM and the client does not read'} end
+redis.call('LTRIM', KEYS[1], 0, -1)
+return redis.call('LPUSH', KEYS[1], unpack(ARGV))";
+
+impl Broker {
+    pub(crate) fn write(&self, messages: &[Rc<Message>]) {
+        let first = &messages[0];
+        let Some(delay) = &first.delay else {
+            let mut push = cmd("LPUSH");
+            push.arg(&*first.key);
+            for message in messages {
+                push.arg(&message.packet[..]);
+            }
+            return self.request(&[push], Purpose::Write);
+        };
+        // The second command is only for stock services. A consumer finds the message without it.
+        let time_left = delay.score.saturating_sub(unix_millis()).max(1);
+        let commands = [
+            command(
+                "ZADD",
+                (delayed_key(&first.key), delay.score, &first.packet[..]),
+            ),
+            command("SET", (&delay.timer_key, "", "PX", time_left, "NX")),
+        ];
+        self.request(&commands, Purpose::Write);
+    }
+
+    pub(crate) fn force(&self, replies: &[Rc<Message>]) {
+        let packets = Vec::from_iter(replies.iter().map(|it| &it.packet[..]));
+        self.request(
+            &[command("EVAL", (FORCE, 1, &*replies[0].key, packets))],
+            Purpose::Write,
+        );
+    }
+
+    pub(crate) fn search(&self, messages: &[Rc<Message>]) {
+        let ask = |it: &Rc<Message>| command("ZSCORE", (delayed_key(&it.key), &it.packet[..]));
+        self.request(&Vec::from_iter(messages.iter().map(ask)), Purpose::Search);
+    }
+
+    pub(crate) fn poll(&self, poll: &routing::Poll) {
+        let routing::Poll {
+            key,
+            packets,
+            asks_next_due,
+        } = poll;
+        let mut commands = Vec::from_iter(asks_next_due.then(|| delay::ask_next_due(key)));
+        if !packets.is_empty() {
+            let packets = Vec::from_iter(packets.iter().map(|it| &it[..]));
+            commands.push(command("EVAL", (POSITIONS, 1, &**key, packets)));
+        }
+        commands.extend([command("INFO", "replication"), command("LLEN", &**key)]);
+        self.request(
+            &commands,
+            Purpose::Poll {
+                asks_next_due: *asks_next_due,
+            },
+        );
+    }
+}
+
+pub(super) fn poll_result(replies: &[Reply], asks_next_due: bool) -> PollResult {
+    let (next_due, rest) = replies.split_at(usize::from(asks_next_due));
+    let [positions @ .., replication, length] = rest else {
+        return PollResult::default();
+    };
+    PollResult {
+        positions: positions
+            .iter()
+            .flat_map(Reply::items)
+            .filter_map(Reply::integer)
+            .collect(),
+        next_due: next_due.first().and_then(delay::next_due),
+        length: length.integer().map(|it| it as u64),
+        is_replica: replication
+            .text()
+            .is_some_and(|it| it.contains("role:slave")),
+    }
+}
