@@ -28,3 +28,28 @@ jobs:
       - run: bash scripts/asan.sh
       - run: bash scripts/fuzz.sh 1800
       - run: SOAK_SECONDS=1800 SOAK_SEED="$GITHUB_RUN_NUMBER" npx jest stress/soak
+
+  chaos:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        core: [oldest, newest]
+    container:
+      image: rust:1.95.0-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - run: apt-get update && apt-get install --yes iproute2 nftables
+      - run: npm ci
+      - run: npm run build && npm run build:broker
+      - if: matrix.core == 'newest'
+        run: |
+          npm install --prefix "$RUNNER_TEMP/core" @imqueue/core@latest @imqueue/rpc@latest
+          echo "IMQ_CORE_DIR=$RUNNER_TEMP/core" >>"$GITHUB_ENV"
+      # Each week has 60 new seeds.
+      - run: npm run test:chaos -- --seconds 120 --seeds "$((60 * GITHUB_RUN_NUMBER))-$((60 * GITHUB_RUN_NUMBER + 59))"

@@ -1,0 +1,173 @@
+'use strict';
+
+// What must hold after the faults have healed.
+
+const { ALL, OUTAGES, TAKEOVER_MS, around, findExcuse } = require('./excuses.js');
+
+/** A process has a reader, a writer, and a connection for its leases. */
+const CONNECTIONS_PER_BROKER = 3;
+/** The index of leases, and the election of stock services. */
+const PERMANENT_KEY = /:consumers(:[^:]+)?$|:watch:lock$/;
+/** A stall up to this time is no reason to copy a message that is not due. */
+const SHORT_STALL_MS = 2000;
+/** Redis and the senders round their dates. */
+const ROUNDING_MS = 5;
+
+/** Each of our processes reads each broker, and has written to it. Returns the problems. */
+async function checkConvergence(cluster, since) {
+    const writes = cluster.history.events.filter(({ at, writer }) => at > since && writer);
+    const problems = [];
+
+    for (const broker of cluster.living('broker')) {
+        const connections = await broker.process.call('CLIENT', 'LIST');
+
+        for (const { name, process } of cluster.living('client', 'service')) {
+            if (!connections.includes(`:reader:pid:${process.pid}:`)) {
+                problems.push(`${name} does not read ${broker.name}`);
+            }
+            if (!writes.some(({ who, writer }) => who === broker.name && writer === name)) {
+                problems.push(`${name} does not write to ${broker.name}`);
+            }
+        }
+    }
+    return problems;
+}
+
+/** Without load, no message, handler or spare connection stays. Returns the problems. */
+async function checkLeftovers(cluster) {
+    const [brokers, services] = [cluster.living('broker'), cluster.living('service')];
+    const gone = cluster.members.filter(({ hasEnded, role }) => hasEnded && role === 'client');
+    const problems = [];
+
+    for (const { name, process: redis } of brokers) {
+        if ((await redis.call('KEYS', 'imq:Calculator:consumers:*')).length > services.length) {
+            problems.push(`${name} still has the index of a dead consumer`);
+        }
+        for (const key of await redis.call('KEYS', '*')) {
+            if (gone.some(client => key.startsWith(`imq:${client.name}-`))) {
+                // `cleanup` would do this only after a minute.
+                await redis.call('DEL', key);
+            } else if (!PERMANENT_KEY.test(key)) {
+                problems.push(`${name} still has ${key}`);
+            }
+        }
+    }
+    for (const member of cluster.living('client', 'service')) {
+        const { name, outbox } = member;
+        const sockets = await cluster.exec(member, 'ss', '-Htn', 'state', 'established');
+        const count = sockets.split('\n').length - 1;
+        const last = cluster.history.events.findLast(event => event.who === name && event.call);
+
+        if (outbox?.messages > 0 || outbox?.forgotten > 0) {
+            problems.push(`the outbox of ${name} is ${JSON.stringify(outbox)}`);
+        }
+        if (count > CONNECTIONS_PER_BROKER * brokers.length) {
+            problems.push(`${name} has ${count} connections`);
+        }
+        if (last?.running > 0) {
+            problems.push(`${name} still runs a handler`);
+        }
+    }
+    return problems;
+}
+
+/** Checks the promises for each call. Returns the totals. */
+function checkCalls(cluster, settings) {
+    const { history } = cluster;
+    const living = cluster.living('client').map(({ name }) => name);
+    const totals = { calls: history.calls.size, lost: 0, 'ran twice': 0 };
+
+    for (const call of history.calls.values()) {
+        const violate = text => history.violate(`${call.name} ${text}`, call);
+        const [{ at: sentAt, delay }] = call.sent;
+
+        if (call.answered.length === 0 && living.includes(call.client)) {
+            const excuse = findExcuse(history, call, settings);
+
+            totals.lost += 1;
+            if (excuse) {
+                totals[`excused: ${excuse}`] = (totals[`excused: ${excuse}`] ?? 0) + 1;
+            } else {
+                violate('is lost');
+            }
+        }
+        if (call.started.length > 1) {
+            totals['ran twice'] += 1;
+            if (call.started.length > 1 + allowedDuplicates(history, call, settings)) {
+                violate(`ran ${call.started.length} times`);
+            }
+        }
+        if (call.answered.some(({ isRight }) => !isRight)) {
+            violate('got a wrong answer');
+        }
+        if (call.started.some(({ at }) => at < sentAt + delay - ROUNDING_MS)) {
+            violate('ran before its delay had passed');
+        }
+        if (settings.safeDelivery && isTakenOverLate(history, call)) {
+            violate('was answered over 10 s after its service was killed');
+        }
+    }
+    return totals;
+}
+
+/** The faults in a period that hit a member which is known to have had this call. */
+function faultsOf(history, call, period) {
+    const events = [...call.sent, ...call.request, ...call.started, ...call.reply];
+
+    return [...new Set(events.map(({ who }) => who))].flatMap(who =>
+        history.hits(who, ALL, period),
+    );
+}
+
+/** One for each fault that the call has met. By default, only a drain that fails copies a message. */
+function allowedDuplicates(history, call, { redeliver }) {
+    const [{ at, delay }] = call.sent;
+    const period = { from: around(at).from, to: call.started.at(-1).at };
+    const isHarmless = ({ from, kind, ms, to }) =>
+        kind === 'freeze' &&
+        ms <= SHORT_STALL_MS &&
+        from > around(at).to &&
+        to < around(at + delay).from;
+    // A broker that crashes may not report its last write.
+    const faults = new Set([
+        ...faultsOf(history, call, period).filter(fault => !isHarmless(fault)),
+        ...history.hits('broker', ['kill'], around(at)),
+    ]);
+    const kinds = [...faults].map(({ kind }) => kind);
+
+    if (redeliver) {
+        return kinds.filter(kind => kind !== 'fill' && kind !== 'drain').length;
+    }
+    return Number(kinds.includes('drain') && kinds.some(kind => OUTAGES.includes(kind)));
+}
+
+function isTakenOverLate(history, call) {
+    const [[{ work }], [answer], [run]] = [call.sent, call.answered, call.started];
+    const period = { from: run?.at, to: answer?.at };
+    const [kill] = history.hits(run?.who, ['kill'], period);
+
+    return (
+        answer?.at > kill?.to + TAKEOVER_MS + work &&
+        faultsOf(history, call, period).length === 1 &&
+        // Such a service may have taken it without starting it, or was about to put it back.
+        history.hits('service', [...OUTAGES, 'redeploy'], { from: kill.to + 1, to: answer.at })
+            .length === 0
+    );
+}
+
+/** No process has panicked, or has run more handlers than its `concurrency` allows. */
+function checkProcesses({ history, members }) {
+    for (const { concurrency, name } of members.filter(({ role }) => role !== 'stock')) {
+        const events = history.events.filter(({ who }) => who === name);
+        const panic = events.find(({ text }) => /panicked|unhandled/i.test(text));
+
+        if (panic) {
+            history.violate(`${name} logged: ${panic.text}`);
+        }
+        if (events.some(({ running }) => running > concurrency)) {
+            history.violate(`${name} ran more than ${concurrency} handlers at once`);
+        }
+    }
+}
+
+module.exports = { checkCalls, checkConvergence, checkLeftovers, checkProcesses };

@@ -1,0 +1,143 @@
+'use strict';
+
+// The cases in which docs/guarantees.md lets a call be lost. Each needs a fault that hit a member
+// while that member could hold this very call.
+
+/** How long a message travels, or a closed connection stays unnoticed, on a busy machine. */
+const IN_FLIGHT_MS = 500;
+/** A sender has written a message to another broker within this time. */
+const REDELIVERY_MS = 3000;
+/** The calls of a killed service are answered within this time. */
+const TAKEOVER_MS = 10_000;
+/** Core uses a broker until its heartbeats have lapsed, and needs time to find it again. */
+const STOCK_LAG_MS = 8000;
+
+const ENDS = ['kill', 'redeploy'];
+const OUTAGES = ['kill', 'freeze', 'cut', 'reset'];
+const ALL = [...OUTAGES, 'redeploy', 'slow', 'fill', 'drain'];
+
+const around = at => ({ from: at - IN_FLIGHT_MS, to: at + IN_FLIGHT_MS });
+
+/** Returns why a call may be lost, or nothing if its loss is a violation. */
+function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
+    const hits = (who, kinds, period) => history.hits(who, kinds, period);
+    const isHit = (who, kinds, period) => hits(who, kinds, period).length > 0;
+    const happened = (period, fits) =>
+        history.events.some(
+            event => event.at >= period.from && event.at <= period.to && fits(event),
+        );
+
+    // Only the last place of the call counts: on its way to a broker, in one, or in a handler.
+    const [isStarted, isReplied] = [call.started.length > 0, call.reply.length > 0];
+    const runs = isReplied ? [] : call.started;
+    const stays = (isStarted ? call.reply : call.request).map(write => {
+        const to = history.leftBy(write) + IN_FLIGHT_MS;
+        return { ...write, from: write.at, to };
+    });
+    const inLists = stays.filter(({ command }) => command !== 'zadd');
+    const lastWrites = isStarted && call.rejected.length === 0 ? call.finished : call.sent;
+    const unconfirmed = stays.length === 0 || call.rejected.length > 0 ? lastWrites : [];
+
+    /** The faults of a consumer that may have popped the message. */
+    const faultsAfterPop = stay => {
+        const consumer = isReplied ? call.client : 'service';
+        // At SIGTERM, a service cannot give a message back to a broker that does not reply.
+        const ends = isHit(stay.who, [...OUTAGES, 'slow'], stay) ? ENDS : ['kill'];
+        const freezes = redeliver || isReplied ? [] : ['freeze'];
+
+        return [
+            ...hits(consumer, [...ends, ...freezes, 'cut'], stay),
+            ...hits(stay.who, ['reset'], stay),
+        ];
+    };
+
+    /** The end of a service that ran the handler. SIGTERM counts only if time was too short. */
+    const faultsAfterStart = ({ at: from, who }) => {
+        const end = call.finished.find(event => event.who === who)?.at;
+
+        if (!end) {
+            return hits(who, safeDelivery ? ENDS : ['kill'], { from, to: Infinity });
+        }
+        return isHit('broker', [...OUTAGES, 'slow'], around(end))
+            ? hits(who, ENDS, { from, to: end + REDELIVERY_MS })
+            : hits(who, ['kill'], { from, to: end + IN_FLIGHT_MS });
+    };
+
+    const consumerFaults = [...inLists.flatMap(faultsAfterPop), ...runs.flatMap(faultsAfterStart)];
+    const crashes = stays.flatMap(stay => hits(stay.who, ['kill'], stay));
+
+    /** Whether a broker crashed before its lease had to return. Further faults delay the return. */
+    const crashedAfter = (fault, { at, who }) => {
+        const takeover = { from: fault.to, to: fault.to + TAKEOVER_MS };
+        const ends = [who, 'service'].flatMap(one => hits(one, ALL, takeover)).map(({ to }) => to);
+
+        return isHit(who, ['kill'], { from: at, to: Math.max(fault.to, ...ends) + TAKEOVER_MS });
+    };
+    const isLeaseLost = kinds =>
+        consumerFaults
+            .filter(({ kind }) => kinds.includes(kind))
+            .some(fault =>
+                (isReplied ? call.reply : call.request).some(one => crashedAfter(fault, one)),
+            );
+    const stockRuns = call.finished.filter(({ who }) => who.startsWith('stock'));
+
+    const excuses = {
+        'its broker failed': () =>
+            !redeliver && (crashes.length > 0 || inLists.some(one => isHit(one.who, OUTAGES, one))),
+
+        'it was written during an outage': () =>
+            !redeliver &&
+            unconfirmed.some(({ at, who }) =>
+                ['broker', who].some(one => isHit(one, OUTAGES, around(at))),
+            ),
+
+        'its consumer died or lost its connection': () =>
+            !safeDelivery && consumerFaults.length > 0,
+
+        'its service and the broker of its lease ended': () => isLeaseLost(ENDS),
+
+        'its broker crashed while its consumer was cut off': () => isLeaseLost(['cut', 'reset']),
+
+        'its service and the broker of its reply ended': () =>
+            crashes.some(({ to }) =>
+                call.finished.some(({ at, who }) =>
+                    isHit(who, ENDS, { from: at, to: to + REDELIVERY_MS }),
+                ),
+            ),
+
+        'a drain moved it to a broker that crashed': () =>
+            inLists.some(one => one.writer.startsWith('broker') && isHit(one.who, ['kill'], one)),
+
+        'the stock service may have taken it during a fault': () =>
+            hasStock &&
+            !isStarted &&
+            inLists.some(one => isHit(one.who, [...OUTAGES, 'drain'], one)),
+
+        'the stock service replied near a fault': () =>
+            stockRuns.some(({ at }) =>
+                isReplied
+                    ? stays.some(one => isHit(one.who, ALL, one))
+                    : isHit('broker', ALL, { ...around(at), from: at - STOCK_LAG_MS }),
+            ),
+
+        // After a fault, core 2.x may never write to that broker again.
+        'the stock service threw an error': () =>
+            !isReplied &&
+            stockRuns.some(({ at }) => happened(around(at), ({ event }) => event === 'threw')),
+
+        // The manager of core 2.x does this when a broker leaves, or its heartbeats lapse.
+        'the stock service deleted its queue': () =>
+            !isStarted &&
+            stays.some(one =>
+                happened(
+                    one,
+                    ({ event, who, writer }) =>
+                        event === 'deleted' && who === one.who && writer.startsWith('stock'),
+                ),
+            ),
+    };
+
+    return Object.keys(excuses).find(name => excuses[name]());
+}
+
+module.exports = { ALL, OUTAGES, TAKEOVER_MS, around, findExcuse };

@@ -1,0 +1,72 @@
+'use strict';
+
+// `npm run test:chaos`: makes rpc calls during random faults, and checks docs/guarantees.md.
+// A seed repeats the faults and the calls, but not the timing of the machine.
+
+const { fork } = require('node:child_process');
+const { once } = require('node:events');
+const { Option, program } = require('commander');
+
+const ensureRedis = require('../../testing/ensure-redis.js');
+const { coreVersion } = require('../../testing/workload/imqueue.js');
+const { noNamespaces } = require('../helpers/skip-if.js');
+
+const MODES = {
+    default: { redeliver: false, safeDelivery: false },
+    redeliver: { redeliver: true, safeDelivery: false },
+    safe: { redeliver: true, safeDelivery: true },
+};
+
+const totals = { seeds: 0, failed: 0 };
+
+/** Each seed has its own process, so that it cannot delay the faults of another. */
+async function runSeed(seed, { mode = Object.keys(MODES)[seed % 3], seconds }) {
+    // A stock service excuses many losses, so only every second seed has one.
+    const settings = { ...MODES[mode], hasStock: seed % 2 === 1, mode, seconds, seed };
+    const child = fork(require.resolve('./seed.js'), [JSON.stringify(settings)]);
+    const [code] = await once(child.on('message', addToTotals), 'close');
+
+    addToTotals({ failed: Number(code !== 0), seeds: 1 });
+}
+
+function addToTotals(counts) {
+    Object.entries(counts).forEach(([name, count]) => (totals[name] = (totals[name] ?? 0) + count));
+}
+
+function parseNumber(text) {
+    return /^[1-9]\d*$/.test(text)
+        ? Number(text)
+        : program.error(`expected a positive integer, but got "${text}"`);
+}
+
+function parseSeeds(text) {
+    return text.split(',').flatMap(range => {
+        const [first, last = first] = range.split('-').map(parseNumber);
+        return Array.from({ length: last - first + 1 }, (_, index) => first + index);
+    });
+}
+
+async function main({ parallel, seeds, ...options }) {
+    const work = async () => {
+        while (seeds.length > 0) {
+            await runSeed(seeds.shift(), options);
+        }
+    };
+
+    if (noNamespaces('network')) {
+        program.error(noNamespaces('network'));
+    }
+    ensureRedis();
+    await Promise.all(Array.from({ length: parallel }, work));
+    console.log(`total, on core ${coreVersion}:`, totals);
+    console.log(`Tests: ${totals.failed} failed, ${totals.seeds - totals.failed} passed`);
+    process.exitCode = Number(totals.failed > 0 || totals.seeds === 0);
+}
+
+program
+    .option('--seeds <list>', 'such as 7, or 1-20, or 2,5', parseSeeds, [1, 2, 3])
+    .option('--seconds <number>', 'of faults, for each seed', parseNumber, 60)
+    .option('--parallel <number>', 'of seeds that run at once', parseNumber, 3)
+    .addOption(new Option('--mode <name>', 'by default, each in turn').choices(Object.keys(MODES)))
+    .action(main)
+    .parseAsync();

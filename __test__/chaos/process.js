@@ -1,0 +1,82 @@
+'use strict';
+
+// A service or a client of the cluster. It prints what happens to each call.
+// SIGUSR2 stops its calls, and SIGALRM destroys it. It leaves SIGTERM to @imqueue/rpc.
+
+const { RustUDPClusterManager } = require('../../index.js');
+const { Calculator, CalculatorClient } = require('../../testing/workload/calculator.js');
+const { core, rpc } = require('../../testing/workload/imqueue.js');
+const { sleep } = require('../../testing/workload/wait.js');
+const { print } = require('../helpers/ipc.js');
+const { createRandom } = require('./random.js');
+
+const CALL_INTERVAL_MS = 20;
+const MAX_DELAY_MS = 8000;
+/** At SIGTERM, rpc leaves a handler one second. Only a lease saves a longer one. */
+const [SHORT_WORK_MS, LONG_WORK_MS] = [500, 4000];
+
+const { concurrency, name, redeliver, role, safeDelivery, seed } = JSON.parse(process.argv[2]);
+const log = (...parts) => print('log', { text: parts.join(' ').slice(0, 300) });
+const logger = { error: log, info: log, log, warn: log };
+const timers = {};
+
+function startService(options) {
+    let running = 0;
+    const beforeCall = async ({ args: [{ call, work }] }) => {
+        print('started', { call, running: ++running });
+        await (work && sleep(work));
+        print('finished', { call, running: --running });
+    };
+    const service = new Calculator({ ...options, beforeCall }, 'Calculator');
+
+    service.double = ({ number }) => 2 * number;
+    return service.start().then(() => service);
+}
+
+async function startClient(options) {
+    const client = new CalculatorClient(options, 'Calculator', name);
+    const random = createRandom(`${seed} ${name}`);
+    let count = 0;
+
+    await client.start();
+    timers.calls = setInterval(() => {
+        const [call, number] = [`${name}#${++count}`, count];
+        const delay = random.chance(0.1) ? random.between(1, MAX_DELAY_MS) : 0;
+        const maxWork = safeDelivery && random.chance(0.05) ? LONG_WORK_MS : SHORT_WORK_MS;
+        const work = random.chance(0.15) ? random.between(1, maxWork) : 0;
+
+        print('sent', { call, delay, work });
+        client.double({ call, number, work }, ...(delay ? [new rpc.IMQDelay(delay)] : [])).then(
+            answer => print('answered', { call, isRight: answer === 2 * number }),
+            error => print('rejected', { call, code: error.code, text: error.message }),
+        );
+    }, CALL_INTERVAL_MS);
+    return client;
+}
+
+async function startOurs() {
+    const manager = new RustUDPClusterManager({ concurrency, logger, redeliver });
+    const start = role === 'client' ? startClient : startService;
+    const party = await start({ clusterManagers: [manager], logger, safeDelivery });
+
+    timers.outbox = setInterval(() => print('outbox', manager.stats().outbox), 250);
+    process.on('SIGUSR2', () => clearInterval(timers.calls));
+    process.on('SIGTERM', () => clearInterval(timers.calls));
+    process.on('SIGALRM', () => {
+        Object.values(timers).forEach(clearInterval);
+        party.destroy();
+    });
+}
+
+/** Its `cleanup` is off: it would delete the replies of a client that is cut off for a moment. */
+function startStock() {
+    // Core 2.x does not handle the errors of a broker that ends.
+    process.on('uncaughtException', error => print('threw', { text: error.message }));
+    return startService({
+        cleanup: false,
+        clusterManagers: [new core.UDPClusterManager()],
+        logger,
+    });
+}
+
+(role === 'stock' ? startStock() : startOurs()).then(() => print('ready'));

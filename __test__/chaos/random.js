@@ -1,0 +1,19 @@
+'use strict';
+
+const { createHash } = require('node:crypto');
+
+/** Random choices that are the same for the same seed. */
+function createRandom(seed) {
+    let count = 0;
+    const next = () =>
+        createHash('sha256').update(`${seed} ${count++}`).digest().readUInt32BE() / 2 ** 32;
+    const between = (min, max) => min + Math.floor(next() * (max - min + 1));
+
+    return {
+        between,
+        chance: probability => next() < probability,
+        pick: list => list[between(0, list.length - 1)],
+    };
+}
+
+exports.createRandom = createRandom;
