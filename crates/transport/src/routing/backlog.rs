@@ -170,10 +170,8 @@ impl Backlog {
         let gone = self
             .delayed
             .partition_point(|it| Some(score(it)) < result.next_due);
-        let (due, early): (Vec<_>, _) = self
-            .delayed
-            .drain(..gone)
-            .partition(|it| it.is_due_by(now + config.search_ahead));
+        let (due, early): (Vec<_>, _) =
+            self.delayed.drain(..gone).partition(|it| it.is_due_by(now));
         let position = length as i64;
         self.entries
             .extend(due.into_iter().map(|message| Entry { message, position }));

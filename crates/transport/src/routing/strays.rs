@@ -76,24 +76,28 @@ impl Router {
         }
         self.search.asked.clear();
         for stray in Vec::from_iter(self.search.strays.drain(..).flatten()) {
-            if self.was_deleted(&stray) {
-                self.outbox.remove(&stray.message);
-            } else if stray.message.is_kept() {
-                self.redeliver(None, vec![stray.message], 0, now);
+            match self.steady_origin(&stray) {
+                _ if !stray.message.is_kept() => {}
+                None => self.redeliver(None, vec![stray.message], 0, now),
+                // A consumer with a fast clock has moved it to the list. Or we have not heard the `down` yet.
+                Some(index) if stray.message.is_due_by(now + self.config.search_ahead) => {
+                    self.keep(index, &Batch::of(vec![stray.message], now), 0, now, now);
+                }
+                // That was `clear()`.
+                Some(_) => self.outbox.remove(&stray.message),
             }
         }
         self.search.answered.clear();
         self.begin_search(now);
     }
 
-    /// If its broker denies it, and has never left the fleet, this was no drain or crash. It was `clear()`, or a consumer with a fast clock.
-    fn was_deleted(&self, stray: &Stray) -> bool {
-        let broker = self
-            .index(stray.origin)
-            .filter(|_| self.search.answered.contains(&stray.origin))
-            .map(|index| &self.brokers[index]);
-        broker.is_some_and(|it| {
-            it.state == State::Connected(Presence::Up) && it.presence_since < stray.since
+    /// The index of its broker, if that has answered and has never left the fleet. Then there was no drain or crash.
+    fn steady_origin(&self, stray: &Stray) -> Option<usize> {
+        self.index(stray.origin).filter(|index| {
+            let broker = &self.brokers[*index];
+            self.search.answered.contains(&broker.id)
+                && broker.state == State::Connected(Presence::Up)
+                && broker.presence_since < stray.since
         })
     }
 

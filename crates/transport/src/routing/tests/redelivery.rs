@@ -242,3 +242,17 @@ fn a_message_that_is_cleared_after_a_stall_does_not_return() {
         (50, 0)
     );
 }
+
+#[test]
+fn a_message_that_is_drained_just_before_it_is_due_keeps_its_backup() {
+    let mut world = world(2);
+    world.send_many(100, Some(1600));
+    world.run(1100);
+    let moved = std::mem::take(&mut world.brokers[0].delayed);
+    world.brokers[1].delayed.extend(moved);
+    world.tell(0, Input::Source(Presence::Down));
+    world.run(400);
+    world.restart(1);
+    world.run(2000);
+    assert_eq!(world.consumed(1), 100);
+}
