@@ -17,9 +17,10 @@ const json = new Option('--json', 'print JSON');
 const wait = new Option('--wait <seconds>', 'how long to listen for brokers').argParser(
     integer(1, 86_400),
 );
-const http = new Option('--http <host:port>', 'address of the dashboard')
-    .argParser(endpoint)
-    .default(endpoint('127.0.0.1:8080'), '127.0.0.1:8080');
+const http = (/** @type {string} */ address) =>
+    new Option('--http <host:port>', 'address of the dashboard')
+        .argParser(endpoint)
+        .default(endpoint(address), address);
 const prefix = new Option('--prefix <text>', 'the option "prefix" of your services').default('imq');
 
 redisCommand('doctor', 'test the fleet as a service uses it, and say what to fix first')
@@ -45,11 +46,12 @@ redisCommand('watch', 'show brokers and queues, live')
 redisCommand(
     'serve',
     'serve the dashboard, /metrics for Prometheus and /queues.json for KEDA',
-).addOption(http);
-command('dev', 'run a fleet and its dashboard on this machine')
+).addOption(http('127.0.0.1:8080'));
+command('dev', 'run a fleet and its dashboard on this machine; keys break its brokers')
     .option('--brokers <count>', 'how many Redis servers to start', integer(1, 100), 3)
     .addOption(prefix)
-    .addOption(http);
+    // Not 8080: the service under development may need it.
+    .addOption(http('127.0.0.1:63080'));
 command('announce', 'announce running Redis servers, for development').argument(
     '<host:port...>',
     'the Redis servers',

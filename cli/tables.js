@@ -13,6 +13,10 @@ const BORDERS = ['top', 'bottom'].flatMap(side =>
 const RULES = ['left', 'left-mid', 'mid', 'mid-mid', 'right', 'right-mid', 'middle'];
 const CHARS = Object.fromEntries([...BORDERS, ...RULES].map(name => [name, '']));
 
+/** @type {<K extends string>(row: Record<K, number | null> & { atLeast: Record<K, number | null> }, field: K) => string | number | null} */
+const count = (row, field) =>
+    row[field] ?? (row.atLeast[field] === null ? null : `at least ${row.atLeast[field]}`);
+
 /** Each function returns lines. Columns that do not fit into `width` are left out, the last first. */
 function brokerTable(/** @type {Snapshot} */ { brokers }, width = Infinity) {
     const megabytes = (/** @type {number} */ bytes) => Math.round(bytes / 2 ** 20);
@@ -21,7 +25,7 @@ function brokerTable(/** @type {Snapshot} */ { brokers }, width = Infinity) {
         STATE: broker.fault ? `${broker.state}, ${broker.fault.code}` : broker.state,
         MEMORY:
             usedBytes && `${megabytes(usedBytes)}${maxBytes ? `/${megabytes(maxBytes)}` : ''} MB`,
-        WAITING: broker.waiting,
+        WAITING: count(broker, 'waiting'),
         'WRITES/S': broker.rate,
         WRITES: isWritable === null ? null : isWritable ? 'yes' : 'no',
         CONNECTIONS: broker.connections,
@@ -34,12 +38,12 @@ function brokerTable(/** @type {Snapshot} */ { brokers }, width = Infinity) {
 function queueTable(/** @type {Snapshot} */ { queues }, width = Infinity) {
     const rows = queues.map(({ brokers, ...queue }) => ({
         QUEUE: queue.name,
-        CONSUMERS: queue.consumers,
-        WAITING: queue.waiting,
-        DELAYED: queue.delayed,
-        OVERDUE: queue.overdue,
-        LEASED: queue.leased,
-        DEAD: queue.dead,
+        CONSUMERS: count(queue, 'consumers'),
+        WAITING: count(queue, 'waiting'),
+        DELAYED: count(queue, 'delayed'),
+        OVERDUE: count(queue, 'overdue'),
+        LEASED: count(queue, 'leased'),
+        DEAD: count(queue, 'dead'),
         'CONSUMERS BY BROKER': brokers.map(({ consumers }) => consumers ?? '?').join(' '),
     }));
     return draw(rows, width);

@@ -76,6 +76,34 @@ needs('chromium')(
     }),
 );
 
+needs('chromium')(
+    'the page should show the numbers of each queue beside a dead broker, but KEDA should get none',
+    serving(async ({ brokers, get, keep, url }) => {
+        const page = await keep(
+            await chromium.launch({ executablePath: which('chromium') }),
+        ).newPage();
+        const name = 'Invoices'.repeat(15);
+
+        await brokers[0].call('LPUSH', `imq:${name}`, ...Array(121).keys());
+        process.kill(brokers[1].pid, 'SIGKILL');
+        await page.goto(url);
+        await page.locator('#queues tr', { hasText: name }).getByText('at least 121').waitFor();
+        await page.locator('#brokers').getByText('refuses connections').waitFor();
+        for (const width of [1280, 1000, 360]) {
+            await page.setViewportSize({ width, height: 720 });
+            const overflows = await page
+                .locator('section.wide')
+                .evaluateAll(all => all.map(it => it.scrollWidth - it.clientWidth));
+            expect(overflows).toEqual([0, 0, 0]);
+        }
+        expect(
+            (await get('/fleet.json')).charts.waiting.series.map(it => it.values.at(-1)),
+        ).toContain(121);
+        expect((await get(`/queues.json?queue=${name}`)).error).toMatch(brokers[1].address);
+        expect(await (await fetch(`${url}/metrics`)).text()).not.toMatch('fleet_waiting_messages{');
+    }),
+);
+
 needs('promtool')('each alert should fire for the bad fleet only', () => {
     const result = spawnSync('promtool', ['test', 'rules', join(__dirname, 'alerts.yaml')]);
     expect([String(result.stderr), result.status]).toEqual(['', 0]);

@@ -4,6 +4,7 @@
 // need several hosts.
 
 const { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
+const { connect } = require('node:net');
 const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
 const { Redis } = require('ioredis');
@@ -13,6 +14,7 @@ const { startWorkload, waitForReaders } = require('../../testing/workload/index.
 const { makeCertificates } = require('../../testing/workload/kubernetes/certificates.js');
 const { waitFor } = require('../../testing/workload/wait.js');
 const { withFleet } = require('../helpers/cli.js');
+const { startFakeTcpServer } = require('../helpers/fake-tcp-server.js');
 
 jest.setTimeout(90_000);
 
@@ -36,6 +38,19 @@ const freeze =
     index =>
     ({ workload }) =>
         process.kill(workload.processes[index].pid, 'SIGSTOP');
+
+/** Fills the first broker with keys that expire, as a cache does. */
+const cache =
+    policy =>
+    async ({ brokers: [broker] }) => {
+        await broker.call('CONFIG', 'SET', 'maxmemory', '5mb', 'maxmemory-policy', policy);
+        await broker.call(
+            'EVAL',
+            'for i = 1, 9000 do redis.call("setex", i, 999, ARGV[1]) end',
+            0,
+            'x'.repeat(1000),
+        );
+    };
 
 /** Runs one process of the workload with `maxServers: 1`. Its settings are its last argument. */
 const readsOneBroker = role => ({
@@ -94,6 +109,8 @@ const OUTAGES = [
 /** The manager may save the calls, or only make them late. */
 const FAULTS = [
     ['one full broker', 'memoryFull', { make: onOne('CONFIG SET maxmemory 1') }],
+    ['eviction', 'evictionPolicy', { make: cache('allkeys-lru') }],
+    ['paused writes', 'writesPaused', { make: onOne('CLIENT PAUSE 60000 WRITE') }],
     ['too few replicas', 'noReplicas', { make: onOne('CONFIG SET min-replicas-to-write 1') }],
     ['a replica', 'replica', { make: onOne('REPLICAOF 127.0.0.1 1') }],
     ['another password', 'passwordMissing', { make: onOne('CONFIG SET requirepass x') }],
@@ -206,6 +223,48 @@ it.concurrent('should wait for slow heartbeats, and list what it could not check
         expect([exit, passed]).toEqual([0, ['core', 'brokers', 'discovery']]);
         expect(skipped.map(({ reason }) => reason).join()).toMatch(/PEXPIRE.*CONFIG GET.*SCAN/);
     }));
+
+it.concurrent('should only warn of a full cache that evicts no queues', () =>
+    withFleet({ ...FLEET, brokers: 1 }, async world => {
+        await cache('volatile-lru')(world);
+        const { exit, findings } = await doctor(world, []);
+
+        expect([exit, findings.map(it => it.code)]).toEqual([0, ['evictionPolicy', 'memoryHigh']]);
+    }));
+
+it.concurrent('should name missing commands and risky limits, also of a full broker', () =>
+    withFleet(
+        { brokers: 1, args: ['--rename-command', 'RENAMENX', '', '--maxmemory', '1'] },
+        async world => {
+            await world.brokers[0].call(
+                'CONFIG',
+                'SET',
+                'client-output-buffer-limit',
+                'normal 1mb 0 0',
+            );
+            expect((await doctor(world, [])).findings).toMatchObject([
+                { code: 'memoryFull' },
+                { message: 'lacks RENAMENX, which a drain needs' },
+                { code: 'bufferLimit' },
+                { code: 'keepalive' },
+            ]);
+        },
+    ));
+
+it.concurrent.each(['requests', 'replies'])('should notice that long %s are lost', lost =>
+    withFleet({ ...FLEET, brokers: 0 }, async world => {
+        const broker = await world.fleet.add({ announce: false });
+        const proxy = await startFakeTcpServer(client => {
+            const server = connect(broker.port, broker.host).on('error', () => {});
+            const [from, to] = lost === 'requests' ? [client, server] : [server, client];
+            to.pipe(from);
+            from.on('data', data => (data.length > 1400 ? from.pause() : to.write(data)));
+        });
+        await world.start(['announce', world.keep(proxy).address]).logged('Announcing');
+
+        expect((await doctor(world, [])).first.code).toBe('largePackets');
+    }),
+);
 
 it.concurrent('should send no message to a broker that drains', () =>
     withFleet({ brokers: 1 }, async world => {

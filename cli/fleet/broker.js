@@ -16,6 +16,12 @@ const FULL = 0.98;
 const DELIVERY = ['lpush', 'zadd', 'brpop', 'brpoplpush', 'blmove', 'lrange', 'publish'];
 const FAILURES_KEPT_MS = 5000;
 
+const DROPS = [
+    'client_output_buffer_limit_disconnections',
+    'client_query_buffer_limit_disconnections',
+    'evicted_clients',
+];
+
 /** Services drop a broker at once for these reasons, and it is not polled. @type {Record<string, string>} */
 const EXPELLED = {
     unauthenticated: 'signs with a key that was removed',
@@ -38,6 +44,8 @@ class Broker {
     aliveAt = 0;
     /** The recent polls at which Redis had counted new errors. @type {{ at: number, command: string }[]} */
     failures = [];
+    /** When Redis last closed a connection because of a buffer limit. */
+    droppedAt = -Infinity;
     /** @type {number[]} */
     #restarts = [];
     /** @type {number | null} */
@@ -51,6 +59,12 @@ class Broker {
 
     get isExpelled() {
         return String(this.removed) in EXPELLED;
+    }
+
+    /** Which keys it deletes when it is full: `allkeys`, `volatile` for those that expire, or none. */
+    get evicts() {
+        const { maxmemory, maxmemory_policy: policy = '' } = this.reading.info ?? {};
+        return Number(maxmemory) > 0 ? /^(allkeys|volatile)/.exec(policy)?.[0] : undefined;
     }
 
     /** @returns {import('./types.js').State} */
@@ -91,6 +105,9 @@ class Broker {
         this.failures = this.failures
             .filter(({ at }) => now - at < FAILURES_KEPT_MS)
             .concat(command ? { at: now, command } : []);
+        if (dropped(reading) > dropped(this.reading)) {
+            this.droppedAt = now;
+        }
         if (elapsed > MIN_SAMPLE_MS) {
             // The counter starts at 0 when Redis restarts.
             this.#rate = added >= 0 ? Math.round((1000 * added) / elapsed) : null;
@@ -117,7 +134,8 @@ class Broker {
         const isCounted = found && !found.gap && found.queues.every(key => counts?.has(key));
         let fault = this.isExpelled ? { code: removed, message: EXPELLED[removed] } : reading.fault;
 
-        if (maxBytes && Number(usedBytes) > FULL * maxBytes) {
+        // One that evicts keys is always at its limit, and still takes writes.
+        if (maxBytes && Number(usedBytes) > FULL * maxBytes && !this.evicts) {
             fault ??= { code: 'memoryFull', message: 'is full (maxmemory)' };
         }
         return {
@@ -134,6 +152,7 @@ class Broker {
             received: received(reading),
             rate: this.#rate,
             waiting: isCounted ? this.#sum(({ waiting }) => waiting) : null,
+            atLeast: { waiting: this.#sum(({ waiting }) => waiting) },
         };
     }
 
@@ -156,6 +175,11 @@ function failed(/** @type {Broker['reading']} */ { info }, /** @type {string} */
     // A consumer that stops ends its blocking read by CLIENT UNBLOCK ERROR. Redis counts that as failed.
     const errors = command.startsWith('b') ? 0 : Number(counts?.[2] ?? 0);
     return info ? Number(counts?.[1] ?? 0) + errors : NaN;
+}
+
+/** How many connections Redis has closed because of a buffer limit. Redis 6 does not say. */
+function dropped(/** @type {Broker['reading']} */ { info }) {
+    return info ? DROPS.reduce((sum, field) => sum + Number(info[field] ?? 0), 0) : NaN;
 }
 
 /** One Redis may be announced at several addresses. Keeps one of them, if possible one that is up. */

@@ -16,7 +16,11 @@ const TIMEOUT_MS = 2000;
 const FAULTS = [
     [/^NOAUTH/, 'passwordMissing', 'needs a password'],
     [/^WRONGPASS|invalid password/, 'passwordWrong', 'refuses the password or the user'],
-    [/^NOPERM|^ERR (unknown (sub)?command|The user|ACL)/i, 'forbidden', 'forbids COMMAND'],
+    [
+        /^NOPERM|^ERR (unknown (sub)?command|Unknown Redis command|The user|ACL)/i,
+        'forbidden',
+        'forbids COMMAND',
+    ],
     [/^DENIED/, 'protected', 'is in protected mode'],
     [/^OOM/, 'memoryFull', 'is full (maxmemory)'],
     [/^MISCONF/, 'cannotSave', 'cannot save, and refuses writes'],
@@ -29,16 +33,31 @@ const FAULTS = [
     [/ECONNREFUSED/, 'refused', 'refuses connections'],
     [/ENOTFOUND|EAI_AGAIN/, 'unknownHost', 'has an unknown host name'],
     [/EHOSTUNREACH|ENETUNREACH/, 'unreachable', 'is unreachable'],
+    [/^no long reply/, 'largePackets', 'answers PING, but long packets do not arrive'],
+    [/^no write/, 'writesPaused', 'answers reads, but no writes'],
     [/ETIMEDOUT|^no answer/, 'timeout', 'does not answer'],
     [/certificate|SSL|TLS|altnames/i, 'tls', 'fails the TLS handshake: REASON'],
     [/^this is no Redis|^Protocol error/, 'noRedis', 'is no Redis'],
     [/ECONNRESET|EPIPE|closed/, 'closed', 'has closed the connection'],
 ];
 
+/** Begins each script, and gives it `call`. The error of `redis.call` would not name the command. */
+const LUA_CALL = `
+local function call(command, ...)
+  local reply = redis.pcall(command, ...)
+  if type(reply) == 'table' and reply.err then
+    error(command .. ' fails: <' .. reply.err .. '>', 0)
+  end
+  return reply
+end`;
+
 /** Its message continues a sentence that begins with the broker. */
 class BrokerError extends Error {
     constructor(/** @type {any} */ cause, command = 'a command') {
-        const reason = oneLine(String(cause.message || cause.code || cause));
+        const whole = String(cause.message || cause.code || cause);
+        const [, inScript, inner = whole] =
+            /\b([A-Z]{1,20}) fails: <([^>]{1,500})>/.exec(whole) ?? [];
+        const reason = oneLine(inner);
         const [, code = 'other', text = 'fails COMMAND: REASON'] =
             FAULTS.find(([pattern]) => pattern.test(reason)) ?? [];
 
@@ -46,7 +65,7 @@ class BrokerError extends Error {
         const isReply = cause.name === 'ReplyError';
         const shown = isReply && command === 'AUTH' ? 'an error reply' : reason;
 
-        super(text.replace('COMMAND', command).replace('REASON', () => shown));
+        super(text.replace('COMMAND', inScript ?? command).replace('REASON', () => shown));
         this.code = code;
         /** Whether Redis replied with it. The connection then still works. */
         this.isReply = isReply;
@@ -170,4 +189,11 @@ function fallback(value, ...codes) {
     };
 }
 
-module.exports = { BrokerError, Connection, fallback };
+/** For `catch`: the broker has just answered, so a timeout has this cause. */
+function timeoutMeans(/** @type {string} */ cause) {
+    return (/** @type {BrokerError} */ error) => {
+        throw error.code === 'timeout' ? new BrokerError(cause) : error;
+    };
+}
+
+module.exports = { BrokerError, Connection, LUA_CALL, fallback, timeoutMeans };

@@ -6,7 +6,7 @@
 
 const { decode } = require('../../lib/packet.js');
 const { distinct } = require('./broker.js');
-const { Connection } = require('./connection.js');
+const { Connection, LUA_CALL } = require('./connection.js');
 const { DEAD_SUFFIX } = require('./keys.js');
 const { Observer } = require('./observer.js');
 const { error } = require('./problems.js');
@@ -15,10 +15,10 @@ const { error } = require('./problems.js');
 const BATCH = 20;
 
 /** Moves the dead letter ARGV[1], or else the oldest one. Returns 0 if it is gone. */
-const REQUEUE = `
+const REQUEUE = `${LUA_CALL}
 local dead, queue, missing = unpack(KEYS)
-local letter = ARGV[1] or redis.call('LINDEX', dead, -1)
-if not letter or not redis.call('LPOS', dead, letter, 'RANK', -1) then
+local letter = ARGV[1] or call('LINDEX', dead, -1)
+if not letter or not call('LPOS', dead, letter, 'RANK', -1) then
   return 0
 end
 local last = #letter
@@ -26,10 +26,10 @@ while letter:sub(last, last) == ' ' do
   last = last - 1
 end
 -- A full Redis refuses to add data, except in a script that has already run a write command.
-redis.call('LREM', missing, 0, '')
+call('LREM', missing, 0, '')
 -- The push comes first: it may fail, and Redis undoes nothing.
-redis.call('LPUSH', queue, letter:sub(1, last))
-return redis.call('LREM', dead, -1, letter)`;
+call('LPUSH', queue, letter:sub(1, last))
+return call('LREM', dead, -1, letter)`;
 
 /** The dead letters of one queue on one broker. Those that arrive after `length` was read are left alone. */
 class DeadLetterList {

@@ -4,6 +4,8 @@
 // The names that @imqueue/core, our transport and `imq-announcer drain` use in Redis.
 // __test__/fixtures/keys.json has an example of each.
 
+const { decode } = require('../../lib/packet.js');
+
 /** A drain holds this key while it lives. The keys that it stages begin with it. */
 const DRAIN_LOCK = 'imqueue-broker:drain';
 
@@ -17,10 +19,8 @@ const UUID = '[0-9a-f-]{36}';
 const STAGED = new RegExp(`^${DRAIN_LOCK}:\\d+:(.+)$`, 's');
 const LEASE = new RegExp(`^(.+):worker:${UUID}:(?:pid:\\d+:host:.*:)?\\d+$`, 's');
 const PROBE = new RegExp(`:doctor:${UUID}`);
+const ID = new RegExp(`^${UUID}$`, 'i');
 const CONNECTION = /^(.+):(reader|writer|watcher|subscription|leases):(pid:\d+:host:.*)$/;
-
-/** Core 2.x returns the lease of a reply to its key without ":client". Nobody is meant to read that. */
-const STRAY_REPLIES = /Client-[^:]+-\d+$/;
 
 /**
  * @param {string} key
@@ -34,7 +34,7 @@ function parseKey(key, type) {
         const parsed = parseKey(original, type);
         return parsed && { role: 'staged', queue: parsed.queue };
     }
-    if (PROBE.test(key) || STRAY_REPLIES.test(key)) {
+    if (PROBE.test(key)) {
         return undefined;
     }
     if (type === 'list' && key.endsWith(DEAD_SUFFIX)) {
@@ -60,17 +60,37 @@ function isReplyQueue(/** @type {string} */ key) {
     return /-\d+:client$/.test(key);
 }
 
-/** Whether a value begins like a message of core: JSON, gzip or zstd. */
-function isMessage(/** @type {string} */ value) {
-    return /^(\{"id":"[^"]*","(message|from)":|\x1f\x8b|ZKLUv\/)/.test(value);
+/** Core 2.x returns the lease of a reply to its key without ":client". But a real queue may have such a name. */
+function mayHoldStrayReplies(/** @type {string} */ key) {
+    return /Client-[^:]+-\d+$/.test(key);
+}
+
+/**
+ * Other applications have messages with an id and a sender, too. So nothing may differ, as for the drain.
+ *
+ * @returns {'message' | 'reply' | 'foreign'} `reply` is the answer to an rpc call
+ */
+function parsePacket(/** @type {string} */ value) {
+    try {
+        const { from, id, message, ...others } = /** @type {any} */ (decode(value));
+        const hasFields = typeof from === 'string' && message !== undefined;
+
+        if (!hasFields || !ID.test(id) || Object.keys(others).length > 0) {
+            return 'foreign';
+        }
+        return ID.test(message?.to) && message.request ? 'reply' : 'message';
+    } catch {
+        return 'foreign';
+    }
 }
 
 module.exports = {
     DEAD_SUFFIX,
     DRAIN_INDEX,
     DRAIN_LOCK,
-    isMessage,
     isReplyQueue,
+    mayHoldStrayReplies,
     parseConnectionName,
     parseKey,
+    parsePacket,
 };

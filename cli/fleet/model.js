@@ -80,7 +80,7 @@ class Fleet {
 
         this.queues = [...shown, ...keys.filter(isReplyQueue).slice(0, MAX_QUEUES)];
         const symptoms = [
-            ...all.flatMap(broker => [...brokerSymptoms(broker)]),
+            ...all.flatMap(broker => [...brokerSymptoms(broker, now)]),
             ...this.queues.flatMap(key => [...queueSymptoms(key, this.nameOf(key), live)]),
         ];
         if (isDiscovered && !all.some(({ state }) => state === 'up')) {
@@ -98,6 +98,7 @@ class Fleet {
         const queues = shown.map(key => ({
             name: this.nameOf(key),
             ...totals(key, isDiscovered ? live : []),
+            atLeast: totals(key, live, 'some'),
             brokers: live.map(broker => ({ address: broker.address, ...totals(key, [broker]) })),
         }));
         const hasPending = problems.length < symptoms.length;
@@ -116,11 +117,12 @@ class Fleet {
                 this.#consumedAt.delete(key);
             }
         }
-        // Each rpc client has a reply queue. Those that are read everywhere need no count.
+        // Each rpc client has a reply queue. Those that it alone reads, and everywhere, need no count.
         const isRead = (/** @type {string} */ key) =>
             brokers.every(
                 ({ reading: { consumers } }) =>
-                    !consumers || consumers.get(key)?.every(it => it.idle < 2),
+                    !consumers ||
+                    consumers.get(key)?.every((it, index) => index === 0 && it.idle < 2),
             );
         const counted = [...new Set(consumed)].filter(key => !(isReplyQueue(key) && isRead(key)));
 
@@ -161,12 +163,19 @@ function gapsOf(/** @type {Broker} */ { reading }, /** @type {string[]} */ queue
     );
 }
 
-/** A sum is known only if all its parts are. @returns {import('./types.js').Totals} */
-function totals(/** @type {string} */ key, /** @type {Broker[]} */ brokers) {
+/**
+ * @param {string} key
+ * @param {Broker[]} brokers
+ * @param {'every' | 'some'} needed - how many parts of a sum must be known
+ * @returns {import('./types.js').Totals}
+ */
+function totals(key, brokers, needed = 'every') {
     const readings = brokers.map(({ reading }) => reading);
     const sum = (/** @type {(reading: Broker['reading']) => number | undefined} */ read) => {
-        const total = readings.reduce((before, reading) => before + (read(reading) ?? NaN), 0);
-        return readings.length === 0 || Number.isNaN(total) ? null : total;
+        const known = readings.flatMap(reading => read(reading) ?? []);
+        const isEnough =
+            known.length > 0 && (needed === 'some' || known.length === readings.length);
+        return isEnough ? known.reduce((a, b) => a + b) : null;
     };
     const owners = readings
         .flatMap(({ consumers }) => consumers?.get(key) ?? [])

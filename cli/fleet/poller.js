@@ -5,7 +5,7 @@ const { randomUUID } = require('node:crypto');
 
 const { probeTcp } = require('./probe-tcp.js');
 const { now } = require('../../lib/time.js');
-const { BrokerError, Connection, fallback } = require('./connection.js');
+const { BrokerError, Connection, fallback, timeoutMeans } = require('./connection.js');
 const {
     DEAD_SUFFIX,
     DRAIN_INDEX,
@@ -68,7 +68,9 @@ class BrokerPoller {
      */
     async poll(queues, mayConnect) {
         try {
-            if (mayConnect && !(this.#session?.connection.isOpen && this.#last.pingMs)) {
+            const isBlocked = !this.#last.pingMs || this.#last.fault?.code === 'writesPaused';
+
+            if (mayConnect && (isBlocked || !this.#session?.connection.isOpen)) {
                 this.close();
                 const connection = await Connection.open(this.#endpoint, this.#settings.access);
                 const scanner = new Scanner(connection, this.#settings.prefix);
@@ -102,6 +104,7 @@ class BrokerPoller {
 
     close() {
         this.#session?.connection.close();
+        this.#session = undefined;
     }
 
     /**
@@ -124,7 +127,7 @@ class BrokerPoller {
         const start = now();
         await connection.ping();
         const pingMs = now() - start;
-        const info = await readInfo(connection).catch(refused);
+        const info = await readInfo(connection).catch(timeoutMeans('no long reply')).catch(refused);
         const steps = isEager && !scanner.last ? STEPS.eager : STEPS.poll;
         const found = await scanner.advance(steps).catch(refused);
         let { consumers, counts } = this.#last;
@@ -140,9 +143,13 @@ class BrokerPoller {
             consumers = await listConsumers(connection).catch(refused);
         }
         const reading = { consumers, counts, found, info, pingMs, refusals };
-        const writes = await tryWrite(connection, prefix);
 
-        return { ...reading, ...writes, isDraining: await isDraining(connection) };
+        // The write comes last: if it hangs, so does the connection.
+        return {
+            ...reading,
+            isDraining: await isDraining(connection),
+            ...(await tryWrite(connection, prefix)),
+        };
     }
 
     /** The cost of CLIENT LIST grows with the connections. It is urgent only if something happens. */
@@ -164,7 +171,9 @@ function toFault(/** @type {unknown} */ error) {
 /** Redis refuses LPUSHX whenever it refuses LPUSH. Without the key, it writes nothing. */
 async function tryWrite(/** @type {Connection} */ { call }, /** @type {string} */ prefix) {
     try {
-        await call('LPUSHX', `${prefix}:doctor:${randomUUID()}`, '');
+        await call('LPUSHX', `${prefix}:doctor:${randomUUID()}`, '').catch(
+            timeoutMeans('no write'),
+        );
         return { isWritable: true };
     } catch (/** @type {any} */ error) {
         // A read-only user says nothing about services.

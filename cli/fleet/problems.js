@@ -4,6 +4,7 @@
 // What the polls show to be wrong. `doctor`, the tables and the dashboard all report these.
 
 const { list, plural } = require('../format.js');
+const { isReplyQueue } = require('./keys.js');
 
 /** @typedef {import('./broker.js').Broker} Broker */
 /** @typedef {import('./types.js').Problem} Problem */
@@ -18,6 +19,7 @@ const STALLED_SECONDS = 5;
 const NEARLY_FULL = 0.8;
 const MIN_FREE_CONNECTIONS = 10;
 const LONG_BACKLOG = 100;
+const DROP_SHOWN_MS = 60_000;
 
 /** Routing avoids a broker from here on. */
 const SLOW_MS = 300;
@@ -29,12 +31,23 @@ const error = (code, message, subject) => ({ level: 'error', code, subject, mess
 const warning = (code, message, subject) => ({ level: 'warning', code, subject, message });
 
 /** @returns {Generator<Symptom>} */
-function* brokerSymptoms(/** @type {Broker} */ broker) {
+function* brokerSymptoms(/** @type {Broker} */ broker, /** @type {number} */ now) {
     const { backlog, failures, reading, removed } = broker;
     const { address, fault, maxBytes, pingMs, state, usedBytes } = broker.view();
     const memory = maxBytes ? Number(usedBytes) / maxBytes : 0;
     const free = Number(reading.info?.maxclients) - Number(reading.info?.connected_clients);
+    const evicted = Number(reading.info?.evicted_keys);
 
+    if (broker.evicts === 'allkeys' && evicted > 0) {
+        yield error(
+            'evictionPolicy',
+            `has evicted ${plural(evicted, 'key')}, maybe queues`,
+            address,
+        );
+    }
+    if (now - broker.droppedAt < DROP_SHOWN_MS) {
+        yield error('bufferLimit', 'closes connections that exceed a buffer limit', address);
+    }
     if (reading.found?.staged.size && reading.isDraining === false) {
         const message = 'has messages that a killed drain has staged. No consumer gets them';
         yield { ...error('drainKilled', message, address), forMs: CONFIRM_MS };
@@ -102,6 +115,10 @@ function* queueSymptoms(key, name, brokers) {
     );
     const missed = up.filter(part => owners([part]).length < all.length);
 
+    if (isReplyQueue(key) && all.length > 1) {
+        const message = `is the reply queue of several clients, which take each other's replies: ${list(all)}`;
+        yield { ...error('sharedReplyQueue', message, name), forMs: CONFIRM_MS };
+    }
     if (unread.length > 0) {
         const messages = plural(sum('waiting', unread) + sum('overdue', unread), 'message');
         const problem =
@@ -140,8 +157,9 @@ function* queueSymptoms(key, name, brokers) {
     }
 }
 
-/** Most other problems can cause these, also in another queue. So they come last, in this order. */
-const rank = (/** @type {Problem} */ { code }) => ['failedCommands', 'overdue'].indexOf(code);
+/** Eviction has lost messages, so it is first. Most other problems can cause the last two. @type {Record<string, number>} */
+const RANKS = { evictionPolicy: -1, failedCommands: 1, overdue: 2 };
+const rank = (/** @type {Problem} */ { code }) => RANKS[code] ?? 0;
 
 /** Otherwise it keeps the order. @type {<T extends Problem>(problems: T[]) => T[]} */
 const errorsFirst = problems =>

@@ -3,7 +3,7 @@
 
 const { now } = require('../../lib/time.js');
 const { fallback } = require('./connection.js');
-const { isMessage, isReplyQueue, parseKey } = require('./keys.js');
+const { isReplyQueue, mayHoldStrayReplies, parseKey, parsePacket } = require('./keys.js');
 
 /** @typedef {import('./connection.js').Connection} Connection */
 
@@ -23,7 +23,7 @@ class Scan {
     queues = new Map();
     /** @type {Set<string>} */
     staged = new Set();
-    /** Whether the keys under other prefixes hold messages. @type {Map<string, boolean>} */
+    /** What the keys hold whose names do not tell. @type {Map<string, string>} */
     inspected = new Map();
 
     hasRoom(/** @type {Map<string, unknown> | Set<string>} */ map, /** @type {string} */ key) {
@@ -104,27 +104,32 @@ class Scanner {
             role === 'lease' ||
             role === 'staged' ||
             [':', '-'].some(separator => key.startsWith(this.#prefix + separator)) ||
-            (await this.#holdsMessages(key, type));
-        if (isOurs && scan.hasRoom(scan.queues, queue)) {
+            ['message', 'reply'].includes(await this.#inspect(key, type));
+        const isStray =
+            role === 'queue' &&
+            mayHoldStrayReplies(key) &&
+            (await this.#inspect(key, type)) === 'reply';
+
+        if (isOurs && !isStray && scan.hasRoom(scan.queues, queue)) {
             scan.queues.set(queue, (scan.queues.get(queue) ?? 0) + Number(role === 'lease'));
         }
     }
 
     /** Reads one element, once for as long as the key exists. */
-    async #holdsMessages(/** @type {string} */ key, /** @type {string} */ type) {
+    async #inspect(/** @type {string} */ key, /** @type {string} */ type) {
         const { inspected } = this.#current;
         if (!this.#current.hasRoom(inspected, key)) {
-            return false;
+            return 'unknown';
         }
-        let verdict = this.last?.inspected.get(key);
+        let verdict = inspected.get(key) ?? this.last?.inspected.get(key);
         if (verdict === undefined) {
             const { call } = this.#connection;
             const reply = type === 'list' ? call('LINDEX', key, 0) : call('ZRANGE', key, 0, 0);
             const [first] = [await reply.catch(fallback('', 'forbidden', 'wrongType'))].flat();
             if (typeof first !== 'string') {
-                return false;
+                return 'unknown';
             }
-            verdict = isMessage(first);
+            verdict = parsePacket(first);
         }
         inspected.set(key, verdict);
         return verdict;

@@ -39,6 +39,8 @@ export interface BrokerView {
     /** Writes a second. Each has one message, or a batch. */
     rate: number | null;
     waiting: number | null;
+    /** The part that was counted. */
+    atLeast: { waiting: number | null };
 }
 
 /** Numbers of messages. Those that a drain has staged count for their queue. */
@@ -59,6 +61,8 @@ export type Totals = Record<keyof Counts | 'leased' | 'consumers', number | null
 export interface QueueView extends Totals {
     /** Its key in Redis, without the prefix that `--prefix` names. */
     name: string;
+    /** The sums of the brokers that could be counted. A total is `null` unless all could. */
+    atLeast: Totals;
     brokers: (Totals & { address: string })[];
 }
 

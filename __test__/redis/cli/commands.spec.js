@@ -5,7 +5,10 @@ const { once } = require('node:events');
 const { tmpdir } = require('node:os');
 const { Redis } = require('ioredis');
 
+const { Connection } = require('../../../cli/fleet/connection.js');
+const { BrokerPoller } = require('../../../cli/fleet/poller.js');
 const { probeTcp } = require('../../../cli/fleet/probe-tcp.js');
+const { freeTcpPort } = require('../../../testing/ports.js');
 const { waitFor } = require('../../../testing/workload/wait.js');
 const { COMMAND, RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
 const { counterReaches } = require('../../helpers/events.js');
@@ -81,6 +84,51 @@ scenario(
         expect(await probeTcp(redis.options)).toMatchObject({ code: 'ECONNREFUSED' });
     },
 );
+
+scenario('dev should break and repair a broker by keys', 0, async ({ fleet, keep }) => {
+    const http = `127.0.0.1:${await freeTcpPort()}`;
+    const dev = spawn(COMMAND[0], [COMMAND[1], 'dev', '--port', fleet.port, '--http', http]);
+    const second = async () => (await (await fetch(`http://${http}/fleet.json`)).json()).brokers[1];
+    const becomes = (state, code) =>
+        waitFor(
+            () =>
+                second().then(
+                    it => it?.state === state && it.fault?.code === code && it,
+                    () => false,
+                ),
+            20_000,
+        );
+
+    keep({ close: () => dev.kill() });
+    await becomes('up');
+    for (const [keys, ...result] of [
+        ['2m', 'up', 'memoryFull'],
+        ['f', 'up', 'timeout'],
+        ['h', 'up'],
+        ['k', 'lost', 'refused'],
+        ['r', 'up'],
+    ]) {
+        dev.stdin.write(keys);
+        await becomes(...result);
+    }
+    await new Redis((await second()).address, { retryStrategy: null }).shutdown().catch(() => {});
+    await becomes('lost', 'refused');
+    dev.stdin.write('q');
+    expect(await once(dev, 'exit')).toEqual([0, null]);
+});
+
+it('should close the connection to a dead broker only once', () =>
+    withFleet({ brokers: 1 }, async ({ brokers: [broker] }) => {
+        const poller = new BrokerPoller(broker, { access: {}, prefix: 'imq' });
+        const disconnect = jest.spyOn(Connection.prototype, 'close');
+
+        await poller.poll([], true);
+        await broker.kill();
+        for (let count = 0; count < 3; count++) {
+            await poller.poll([], true);
+        }
+        expect(new Set(disconnect.mock.contexts).size).toBe(disconnect.mock.calls.length);
+    }));
 
 scenario(
     'watch should survive hostile replies, and hide the password',

@@ -115,6 +115,12 @@ scenario('should not requeue again what dies meanwhile', async ({ brokers: [a], 
     expect(await oldestFirst(a, DEAD)).toEqual([await died]);
 });
 
+scenario('should name the command that a script may not run', async ({ brokers: [a], run }) => {
+    await bury(a, [packet('a')]);
+    await a.call('ACL', 'SETUSER', 'default', '-lpos');
+    expect(await run(['requeue', 'Orders'])).toEqual(exit(1, `${a.address} forbids LPOS`));
+});
+
 scenario('should name an unknown queue or id', async ({ brokers: [a], run }) => {
     await bury(a, [packet('a')]);
     const lines = ['dead-letters Typo', 'requeue Typo', 'requeue Orders --id b'];

@@ -5,10 +5,12 @@ const { request } = require('node:http');
 const { gzipSync } = require('node:zlib');
 
 const { waitFor } = require('../../../testing/workload/wait.js');
-const { keys } = require('../../fixtures/keys.json');
+const { foreignElements, keys } = require('../../fixtures/keys.json');
 const { withFleet } = require('../../helpers/cli.js');
 
-const MESSAGE = JSON.stringify({ id: 'a', message: 1, from: 'b' });
+const id = '0b9e7c52-3f41-4d6a-9c1e-5a7d2e8f4b60';
+const MESSAGE = JSON.stringify({ id, message: 1, from: 'b' });
+const REPLY = JSON.stringify({ id, message: { to: id, request: {} }, from: 'b' });
 const WRITES = { hash: 'HSET a', list: 'LPUSH', set: 'SADD', string: 'SET', zset: 'ZADD 1' };
 
 const scenario = (title, test) => it.concurrent(`${title}`, () => withFleet({}, test));
@@ -23,8 +25,9 @@ scenario(
             await a.call(command, key, ...args, MESSAGE);
         }
         await b.call('LPUSH', 'imqueue-broker:drain:1:imq:Orders:dead-letters', MESSAGE);
-        await b.call('LPUSH', 'zipped:Orders', gzipSync(MESSAGE).toString('binary'));
-        await b.call('LPUSH', 'imq:OrdersClient-api-0', MESSAGE);
+        await b.call('LPUSH', 'zipped:Orders', `${gzipSync(MESSAGE).toString('binary')}\0 `);
+        await Promise.all(foreignElements.map((it, index) => b.call('LPUSH', `chat:${index}`, it)));
+        await b.call('LPUSH', 'imq:OrdersClient-api-0', REPLY);
         await b.call('LPUSH', 'bull:mail:wait', '{"id":"1"}');
         await b.call('ZADD', 'imq:Orders:delayed', Date.now() + 3_600_000, MESSAGE);
         const { get, url } = await serve();
@@ -38,6 +41,7 @@ scenario(
             'imq:mail:worker:high': 1,
             Orders: 4,
             'shop:eu:Orders': 1,
+            'SmsClient-eu-1': 1,
             'zipped:Orders': 1,
         });
         expect(await metrics()).toContain('fleet_leased_messages{queue="Orders"} 2\n');

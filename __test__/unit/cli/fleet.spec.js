@@ -3,7 +3,7 @@
 const { Broker } = require('../../../cli/fleet/broker.js');
 const { isReplyQueue, parseConnectionName, parseKey } = require('../../../cli/fleet/keys.js');
 const { Fleet } = require('../../../cli/fleet/model.js');
-const { brokerTable } = require('../../../cli/tables.js');
+const { brokerTable, queueTable } = require('../../../cli/tables.js');
 const { connections, keys } = require('../../fixtures/keys.json');
 
 describe('the names of all cores', () => {
@@ -44,9 +44,10 @@ describe('the model, in virtual time', () => {
     it('should know a sum only if it knows all parts', () => {
         expect(fleet.update(0).queues).toMatchObject([{ consumers: 1, waiting: 6, leased: null }]);
         b.polled({ ...reading(0), found: { queues: ['imq:Hidden'] } }, 0);
-        expect(b.view().waiting).toBeNull();
+        expect(b.view()).toMatchObject({ waiting: null, atLeast: { waiting: 0 } });
         b.polled(REFUSED, 0);
         expect(fleet.update(0).queues).toMatchObject([{ consumers: null, waiting: null }]);
+        expect(queueTable(fleet.update(0))[1]).toMatch(/^Orders +at least 1 +at least 3 /);
     });
 
     it('should give consumers time to reach a broker', () => {
@@ -114,6 +115,27 @@ describe('the model, in virtual time', () => {
             ]);
         }
         expect([problems(0), fleet.update(0).unknown]).toEqual([['error stalledConsumer'], []]);
+    });
+
+    it('should report a reply queue that two clients read', () => {
+        const readers = ['x', 'y'].map(owner => ({ owner, idle: 0 }));
+        [a, b].forEach(it => it.reading.consumers.set('imq:C-0:client', readers));
+        expect([problems(0), problems(3000)]).toEqual([[], ['error sharedReplyQueue']]);
+    });
+
+    it('should report connections that Redis drops, for a minute', () => {
+        const after = (now, count) => {
+            a.polled(
+                { ...reading(0, 'x'), info: { client_output_buffer_limit_disconnections: count } },
+                now,
+            );
+            return problems(now);
+        };
+        expect([after(0, 5), after(1, 6), after(60_001, 6)]).toEqual([
+            [],
+            ['error bufferLimit'],
+            [],
+        ]);
     });
 
     it('should report error replies while they last, but not those of a rollout', () => {

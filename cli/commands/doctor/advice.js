@@ -31,6 +31,7 @@ function advise(code, { port }) {
     const advice = {
         announcedTwice: 'Use one module or one sidecar for each Redis',
         backlog: 'If it does not shrink, start more consumers',
+        bufferLimit: `${set('client-output-buffer-limit normal 0 0 0')}. Also check its pubsub limit, client-query-buffer-limit and maxmemory-clients`,
         cannotSave: 'Make room on its disk, and check that Redis may write there',
         clockSkew: `Synchronize the clocks of the ${isPod ? 'nodes' : 'hosts'} by NTP`,
         cluster: set('cluster-enabled no'),
@@ -45,11 +46,13 @@ function advise(code, { port }) {
         badSignature: attack,
         keepalive: set('tcp-keepalive 15'),
         keyspaceEvents: set('notify-keyspace-events Ex'),
+        largePackets: 'Check the MTU on the way to this broker, and let ICMP pass',
         loading: 'Wait until it is done',
         maxClients: 'Raise maxclients of this Redis',
         memoryFull: memory,
         memoryHigh: memory,
         missedBroker: `Give each consumer the manager, with the same port, name and keys. Check that ${firewall} does not cut it off`,
+        missingCommand: 'Remove rename-command for it. An ACL can forbid it to other users',
         noConsumer: `Start the service that reads this queue${isPod ? ' (kubectl get pods)' : ''}. If it runs, run doctor beside it`,
         noRedis: 'Announce the port of Redis instead',
         noReplicas: 'Start its replicas, or lower min-replicas-to-write',
@@ -67,6 +70,8 @@ function advise(code, { port }) {
         refused: 'Start this Redis. If it runs, add this address to its setting "bind"',
         replica: 'Announce its primary instead',
         severalNames: 'Set --name here, and the option "name" in your services',
+        sharedReplyQueue:
+            'Give each container its own /etc/machine-id: rpc names the reply queue after it',
         slow: 'Check its CPU, its SLOWLOG, and the network',
         stalledConsumer: `Read the log of this ${isPod ? 'pod' : 'process'}, and restart it. It is frozen, or its event loop is blocked`,
         timeout: `Check whether Redis hangs, or ${firewall} drops the connection`,
@@ -78,6 +83,7 @@ function advise(code, { port }) {
         unknownKey: keys,
         unreachable: address,
         unsigned: keys,
+        writesPaused: 'CLIENT PAUSE or a failover holds them back. CLIENT UNPAUSE ends a pause',
         wrongAddress: address,
     };
     return advice[code] ?? log;

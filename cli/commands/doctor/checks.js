@@ -31,6 +31,12 @@ const OLDEST_CORE = '2.0.26';
 const MAX_CLOCK_SKEW_MS = 5000;
 const MAX_KEEPALIVE_SECONDS = 60;
 
+/** What a drain needs beyond the commands of the round trips. `rename-command` can remove each. */
+const DRAIN_COMMANDS =
+    'DEL EVAL EXEC LTRIM MULTI PEXPIRE RENAMENX SADD SCAN SREM TYPE WATCH ZRANGE ZREMRANGEBYRANK'.split(
+        ' ',
+    );
+
 /**
  * Causes come before their effects: the first error is the one to fix. A check passes only if it
  * yields nothing.
@@ -52,7 +58,11 @@ function checks(facts) {
         ['messages', delivered, trip(message)],
         ['delayed messages', delivered, trip(delayedMessage)],
         ['events', delivered, trip(event)],
-        ['settings', 'as recommended', onEachBroker(facts, broker => checkSettings(broker, facts))],
+        [
+            'settings',
+            'as recommended',
+            onEachBroker(facts, it => checkSettings(it, facts), 'reads'),
+        ],
         ['queues', read, checkQueues(facts)],
     ];
 }
@@ -150,7 +160,7 @@ function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, mana
 }
 
 async function* checkSettings(
-    /** @type {Broker} */ { endpoint, reading },
+    /** @type {Broker} */ { endpoint, evicts, reading },
     /** @type {Facts} */ facts,
 ) {
     const { info = {} } = reading;
@@ -159,10 +169,13 @@ async function* checkSettings(
     if (!reading.info) {
         yield 'forbids INFO';
     }
-    if (Number(info.maxmemory) > 0 && info.maxmemory_policy !== 'noeviction') {
-        yield Number(info.evicted_keys) > 0
-            ? error('evictionPolicy', `has evicted ${plural(Number(info.evicted_keys), 'key')}`)
-            : warning('evictionPolicy', 'evicts keys when it is full');
+    if (evicts === 'volatile') {
+        yield warning(
+            'evictionPolicy',
+            'evicts keys that expire when it is full, such as the timers of delayed messages',
+        );
+    } else if (evicts && !Number(info.evicted_keys)) {
+        yield warning('evictionPolicy', 'evicts queues when it is full');
     }
     try {
         connection = await Connection.open(endpoint, facts.settings.access);
@@ -172,6 +185,17 @@ async function* checkSettings(
                 'clockSkew',
                 `has a clock that differs from ours by ${Math.round(skew / 1000)} s`,
             );
+        }
+        const known = await connection.call('COMMAND INFO', ...DRAIN_COMMANDS).catch(String);
+        const missing = DRAIN_COMMANDS.filter((_, index) => !known[index]);
+        if (typeof known === 'string') {
+            yield 'does not list its commands';
+        } else if (missing.length > 0) {
+            yield warning('missingCommand', `lacks ${missing.join(', ')}, which a drain needs`);
+        }
+        const [, limits] = await connection.call('CONFIG GET', 'client-output-buffer-limit');
+        if (/normal (?!0 0 )/.test(limits)) {
+            yield warning('bufferLimit', 'drops long replies, with the messages in them');
         }
         const [, keepalive] = await connection.call('CONFIG GET', 'tcp-keepalive');
         if (keepalive === undefined) {
@@ -199,13 +223,18 @@ function* checkQueues(/** @type {Facts} */ { observer, snapshot }) {
     }
 }
 
-/** Checks all brokers at once. @type {(facts: Facts, check: (broker: Broker) => Outcomes) => Outcomes} */
-async function* onEachBroker({ observer, snapshot }, check) {
-    const results = snapshot.brokers.map(async ({ address, fault }) => {
+/**
+ * Checks all brokers at once. A check that only reads also runs on a broker that refuses writes: it may find the cause.
+ *
+ * @type {(facts: Facts, check: (broker: Broker) => Outcomes, needs?: 'reads' | 'writes') => Outcomes}
+ */
+async function* onEachBroker({ observer, snapshot }, check, needs = 'writes') {
+    const results = snapshot.brokers.map(async ({ address, fault, pingMs }) => {
         const broker = /** @type {Broker} */ (observer.fleet.brokers.get(address));
         // A drain would take our messages away, and Redis may stop at any moment.
         const isLeaving = broker.removed === 'leaving' || broker.reading.isDraining;
-        const reason = fault?.message ?? (isLeaving && 'is leaving');
+        const obstacle = needs === 'reads' && pingMs && !broker.isExpelled ? undefined : fault;
+        const reason = obstacle?.message ?? (isLeaving && 'is leaving');
         const outcomes = reason ? [reason] : await collect(check(broker));
 
         return outcomes.map(it =>

@@ -6,7 +6,7 @@
 const { randomUUID } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
 
-const { Connection } = require('../../fleet/connection.js');
+const { Connection, LUA_CALL, timeoutMeans } = require('../../fleet/connection.js');
 const { error, warning } = require('../../fleet/problems.js');
 
 /** @typedef {{ call: Connection['call'], subscriber: Connection, key: string, prefix: string }} Probe */
@@ -16,14 +16,19 @@ const { error, warning } = require('../../fleet/problems.js');
 const TTL_MS = 10_000;
 const DELAY_MS = 20;
 
-const MOVE_DUE = `
-    local due = redis.call('zrangebyscore', KEYS[1], 0, ARGV[1])
-    redis.call('lpush', KEYS[2], unpack(due))
-    redis.call('pexpire', KEYS[2], ${TTL_MS})
-    redis.call('zremrangebyscore', KEYS[1], 0, ARGV[1])`;
+/** Longer than a packet of any network. */
+const LONG_TEXT = 'x'.repeat(10_000);
+
+const MOVE_DUE = `${LUA_CALL}
+    local due = call('ZRANGEBYSCORE', KEYS[1], 0, ARGV[1])
+    if #due == 0 then return end
+    call('LPUSH', KEYS[2], unpack(due))
+    call('PEXPIRE', KEYS[2], ${TTL_MS})
+    call('ZREMRANGEBYSCORE', KEYS[1], 0, ARGV[1])`;
 
 /** @type {Test} */
 async function* message({ call, key }) {
+    await call('PING', LONG_TEXT).catch(timeoutMeans('no long reply'));
     await Promise.all([call('LPUSH', key, key), call('PEXPIRE', key, TTL_MS)]);
     yield* receive(call, key);
     try {
@@ -106,7 +111,7 @@ async function hears(subscriber, type, text, send) {
  * @param {import('../../options.js').Settings} settings
  * @returns {AsyncGenerator<Outcome>}
  */
-async function* roundTrip(test, { endpoint }, { access, prefix }) {
+async function* roundTrip(test, { endpoint, evicts, reading }, { access, prefix }) {
     const key = `${prefix}:doctor:${randomUUID()}`;
     let writer, subscriber;
 
@@ -121,7 +126,11 @@ async function* roundTrip(test, { endpoint }, { access, prefix }) {
             await writer.call('BRPOP', key, 0.01);
             yield 'forbids PEXPIRE, which the test keys need';
         } else {
-            yield* test({ call: writer.call, key, prefix, subscriber });
+            for await (const outcome of test({ call: writer.call, key, prefix, subscriber })) {
+                const isLoss = typeof outcome !== 'string' && outcome.code === 'notDelivered';
+                const hasEvicted = evicts && Number(reading.info?.evicted_keys) > 0;
+                yield isLoss && hasEvicted ? 'may have evicted the test keys' : outcome;
+            }
         }
     } catch (/** @type {any} */ fault) {
         yield error(fault.code ?? 'other', fault.message);

@@ -88,7 +88,7 @@ function createRoutes(/** @type {Observer} */ observer) {
     observer.on('change', change => (changes = [change, ...changes].slice(0, MAX_CHANGES)));
     observer.on('tick', () => {
         charts.rate.record(observer.snapshot.brokers.map(it => [it.address, it.rate]));
-        charts.waiting.record(observer.snapshot.queues.map(it => [it.name, it.waiting]));
+        charts.waiting.record(observer.snapshot.queues.map(it => [it.name, it.atLeast.waiting]));
     });
     return {
         '/': file('./page/index.html', 'html'),

@@ -33,6 +33,14 @@ function element(/** @type {string} */ tag, className = '', /** @type {Child[]} 
     return made;
 }
 
+/** @type {(queue: Dashboard['queues'][0], field: keyof typeof queue.atLeast) => Child} */
+function total(queue, field) {
+    const known = queue.atLeast[field];
+    return queue[field] === null && known !== null
+        ? element('span', '', element('small', '', 'at least '), number(known))
+        : number(known);
+}
+
 /** Replaces only the nodes that differ, so that a selection stays. */
 function patch(/** @type {Node} */ parent, /** @type {Node[]} */ children) {
     [...parent.childNodes].slice(children.length).forEach(node => node.remove());
@@ -53,8 +61,11 @@ function drawTable(selector, rows) {
     const head = Object.keys(rows[0]?.cells ?? { 'None seen.': '' }).map(it =>
         element('th', '', it),
     );
+    // A narrow screen has no head, and shows the label in each cell.
+    const cell = (/** @type {[string, Child]} */ [label, content]) =>
+        element('td', '', element('span', 'label', label), content);
     const body = rows.map(({ level, cells }) =>
-        element('tr', level, ...Object.values(cells).map(cell => element('td', '', cell))),
+        element('tr', level, ...Object.entries(cells).map(cell)),
     );
     patch(find(selector), [element('tr', '', ...head), ...body]);
 }
@@ -95,12 +106,12 @@ function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queue
         level: levels.get(queue.name),
         cells: {
             Queue: queue.name,
-            Consumers: number(queue.consumers),
-            Waiting: number(queue.waiting),
-            Delayed: number(queue.delayed),
-            Overdue: number(queue.overdue),
-            Leased: number(queue.leased),
-            'Dead letters': number(queue.dead),
+            Consumers: total(queue, 'consumers'),
+            Waiting: total(queue, 'waiting'),
+            Delayed: total(queue, 'delayed'),
+            Overdue: total(queue, 'overdue'),
+            Leased: total(queue, 'leased'),
+            'Dead letters': total(queue, 'dead'),
             'Consumers by broker': queue.brokers.map(it => number(it.consumers)).join(' · '),
             'Waiting by broker': queue.brokers.map(it => number(it.waiting)).join(' · '),
         },
@@ -109,8 +120,8 @@ function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queue
         level: levels.get(broker.address),
         cells: {
             Broker: broker.address,
-            Memory: memory(broker),
             State: broker.fault ? `${broker.state}: ${broker.fault.message}` : broker.state,
+            Memory: memory(broker),
             'Writes/s': number(broker.rate),
             Connections: number(broker.connections),
             Ping: broker.pingMs ? `${broker.pingMs.toFixed(1)} ms` : '?',
@@ -125,6 +136,7 @@ function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queue
     drawTable('#queues', queueRows);
     drawTable('#brokers', brokerRows);
     drawTable('#changes', changeRows);
+    find('#partial').textContent = queues.some(it => it.waiting === null) ? '(at least)' : '';
     patch(find('#usable'), [
         element('span', usable > 0 && usable === brokers.length ? 'good' : 'error', summary),
     ]);
