@@ -7,7 +7,14 @@
 const { Command, CommanderError, Option } = require('commander');
 
 const { name, version } = require('../package.json');
-const { UsageError, endpoint, endpoints, integer, readAccess } = require('./options.js');
+const {
+    UsageError,
+    endpoint,
+    endpoints,
+    integer,
+    readAccess,
+    readSources,
+} = require('./options.js');
 
 /** The exit code for a wrong argument or variable. */
 const USAGE = 2;
@@ -24,7 +31,7 @@ const http = (/** @type {string} */ address) =>
 const prefix = new Option('--prefix <text>', 'the option "prefix" of your services').default('imq');
 
 redisCommand('doctor', 'test the fleet as a service uses it, and say what to fix first')
-    .argument('[host:port...]', 'also test these Redis servers, announced or not', endpoints)
+    .argument('[host:port...]', 'more brokers; with --port, they must be announced', endpoints)
     .option('--expect <brokers>', 'fail with fewer brokers; ends --wait early', integer(1, 100_000))
     .addOption(wait)
     .addOption(json);
@@ -58,7 +65,7 @@ command('announce', 'announce running Redis servers, for development').argument(
     endpoints,
 );
 
-function command(/** @type {string} */ verb, /** @type {string} */ description) {
+function command(/** @type {string} */ verb, /** @type {string} */ description, takesList = false) {
     return program
         .command(verb)
         .description(description)
@@ -70,15 +77,26 @@ function command(/** @type {string} */ verb, /** @type {string} */ description) 
             const access = readAccess(options, process.env);
             const [argument = []] = this.processedArgs;
             const named = Array.isArray(argument) ? { endpoints: argument } : { queue: argument };
-            const settings = { ...options, ...named, access };
+            const hasPort = this.getOptionValueSource('port') === 'cli';
+            const sources = takesList
+                ? readSources({ ...options, ...named }, hasPort, process.env)
+                : { listens: true };
+            const settings = { ...options, ...named, ...sources, access };
 
+            if (settings.list) {
+                const { entries, origin } = settings.list;
+                console[options.json ? 'error' : 'log'](
+                    `Brokers from ${origin}: ${entries.join(', ')}`,
+                );
+            }
             exit(await require(`./commands/${verb}`).run(settings));
         });
 }
 
 /** A command that connects to brokers. */
 function redisCommand(/** @type {string} */ verb, /** @type {string} */ description) {
-    return command(verb, description)
+    return command(verb, description, true)
+        .option('--brokers <list>', 'host:port or dns+name:port, with commas (env: REDIS_CLUSTER)')
         .option('--username <name>', 'ACL user of Redis (env: REDIS_USERNAME)')
         .option('--password-file <file>', 'password of Redis (or its text in REDIS_PASSWORD)')
         .option('--tls', 'connect with TLS (env: IMQ_REDIS_TLS and IMQ_REDIS_TLS_*)')

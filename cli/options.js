@@ -4,6 +4,8 @@
 const { readFileSync } = require('node:fs');
 const { InvalidArgumentError } = require('commander');
 
+const { readBrokerList } = require('../lib/broker-list.js');
+const { endpointOf } = require('../lib/server.js');
 const { readEndpoint, readFlag } = require('../lib/validate.js');
 
 /** @typedef {Record<string, string | undefined>} Variables */
@@ -16,6 +18,7 @@ const { readEndpoint, readFlag } = require('../lib/validate.js');
  *     access: import('./fleet/connection.js').Access, endpoints: Endpoint[], http: Endpoint,
  *     port: number, prefix: string, name?: string, keyFile?: string, queue?: string, id?: string,
  *     brokers: number, limit: number, expect?: number, wait?: number, events?: boolean, json?: boolean,
+ *     list?: { entries: string[], origin: string }, listens: boolean,
  * }} Settings
  */
 
@@ -41,6 +44,50 @@ function endpoint(/** @type {string} */ text) {
 
 function endpoints(/** @type {string} */ text, /** @type {Endpoint[]} */ earlier = []) {
     return [...earlier, endpoint(text)];
+}
+
+/**
+ * Where the brokers come from. With a list, only `--port` makes a command listen for heartbeats, too.
+ *
+ * @param {{ brokers?: string, endpoints?: Endpoint[] }} options
+ * @param {boolean} hasPort
+ * @param {Variables} env
+ * @returns {Pick<Settings, 'list' | 'listens'>}
+ * @throws {UsageError}
+ */
+function readSources({ brokers, endpoints: named = [] }, hasPort, env) {
+    const [origin, text] =
+        brokers === undefined ? ['REDIS_CLUSTER', listVariable(env)] : ['--brokers', brokers];
+    /** @type {Record<string, string[]>} */
+    const lists = {};
+
+    try {
+        if (text !== undefined) {
+            lists[origin] = readBrokerList(text, origin);
+        }
+        if (named.length > 0 && !hasPort) {
+            lists['the arguments'] = readBrokerList(named.map(endpointOf).join(), 'the arguments');
+        }
+    } catch (/** @type {any} */ error) {
+        throw new UsageError(error.message);
+    }
+    const entries = [...new Set(Object.values(lists).flat())];
+
+    return entries.length > 0
+        ? { list: { entries, origin: Object.keys(lists).join(' and ') }, listens: hasPort }
+        : { listens: true };
+}
+
+/** `REDIS_CLUSTER`, if services with these variables use it. */
+function listVariable(
+    /** @type {Variables} */ { DISABLE_CLUSTER_MANAGER: flag, REDIS_CLUSTER: text = '' },
+) {
+    const isUsed = readFlag(flag, text.trim() !== '');
+
+    if (isUsed === undefined) {
+        throw new UsageError(`DISABLE_CLUSTER_MANAGER must be 1 or 0, got "${flag}"`);
+    }
+    return isUsed ? text : undefined;
 }
 
 /**
@@ -95,4 +142,4 @@ function read(/** @type {string} */ file, /** @type {string} */ label) {
     }
 }
 
-module.exports = { UsageError, endpoint, endpoints, integer, readAccess };
+module.exports = { UsageError, endpoint, endpoints, integer, readAccess, readSources };

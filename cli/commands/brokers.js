@@ -4,7 +4,7 @@
 const { Observer } = require('../fleet/observer.js');
 const { brokerTable, problemLines } = require('../tables.js');
 
-/** Prints the brokers once. Resolves with 1 if none was heard. */
+/** Prints the brokers once. Resolves with 1 if none was found. */
 exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {
     const snapshot = await Observer.inspect(settings);
     const { brokers, problems, unknown } = snapshot;

@@ -21,15 +21,18 @@ exports.run = async (/** @type {import('../options.js').Settings} */ settings) =
         });
         await interrupted();
     } else {
-        observer.on('tick', () => draw(observer.snapshot));
-        draw(observer.snapshot);
+        observer.on('tick', () => draw(observer.snapshot, settings));
+        draw(observer.snapshot, settings);
         await Promise.race([interrupted(), quitKey()]);
     }
     return 0;
 };
 
 /** Draws only the snapshot, so no line outlives its cause. */
-function draw(/** @type {import('../fleet/types.js').Snapshot} */ snapshot) {
+function draw(
+    /** @type {import('../fleet/types.js').Snapshot} */ snapshot,
+    /** @type {import('../options.js').Settings} */ { list },
+) {
     // Some terminals do not say how large they are.
     const [width, height] = [stdout.columns || 80, stdout.rows || 24];
     const { brokers, queues } = snapshot;
@@ -40,7 +43,7 @@ function draw(/** @type {import('../fleet/types.js').Snapshot} */ snapshot) {
     };
     const usable = brokers.filter(({ isUsable }) => isUsable).length;
     const lines = [
-        `${usable} of ${brokers.length} brokers take messages. Press q to quit.`,
+        `${usable} of ${brokers.length} brokers${list ? ` from ${list.origin}` : ''} take messages. Press q to quit.`,
         ...problemLines(snapshot),
         '',
         ...brokerTable(visible, width),

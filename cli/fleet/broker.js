@@ -32,6 +32,8 @@ const EXPELLED = {
 class Broker {
     name = '';
     interval = 0;
+    /** Whether a list names it. It then needs no heartbeats. */
+    isListed = false;
     /** Why it is not announced. @type {import('../../index.js').RemovalReason | 'unheard' | undefined} */
     removed = 'unheard';
     /** @type {import('./poller.js').Reading} */
@@ -70,7 +72,7 @@ class Broker {
     /** @returns {import('./types.js').State} */
     get state() {
         if (!this.removed) {
-            return 'up';
+            return this.isListed ? 'listed' : 'up';
         }
         if (this.isExpelled || (this.reading.fault && !this.reading.pingMs)) {
             return 'lost';
@@ -143,7 +145,7 @@ class Broker {
             name,
             state,
             fault,
-            isUsable: (state === 'up' || state === 'silent') && pingMs !== null && !fault,
+            isUsable: (!removed || state === 'silent') && pingMs !== null && !fault,
             isWritable,
             pingMs,
             usedBytes,

@@ -7,7 +7,7 @@ const { oneLine } = require('../../lib/logger.js');
 const { probeTcp } = require('./probe-tcp.js');
 const { withTimeout } = require('../../lib/time.js');
 
-/** @typedef {{ host: string, port: number }} Endpoint */
+/** @typedef {{ host: string, port: number, serverName?: string }} Endpoint - `serverName` is in its certificate */
 /** @typedef {{ username?: string, password?: string, tls?: object }} Access - `tls` is for `tls.connect()` */
 
 const TIMEOUT_MS = 2000;
@@ -77,13 +77,13 @@ class Connection {
     /** Why it closed. ioredis tells commands only that it did. @type {Error | undefined} */
     #error;
 
-    constructor(/** @type {Endpoint} */ { host, port }, /** @type {Access} */ { tls }) {
+    constructor(/** @type {Endpoint} */ { host, port, serverName }, /** @type {Access} */ { tls }) {
         this.client = new Redis(port, host, {
             disableClientInfo: true,
             enableReadyCheck: false,
             lazyConnect: true,
             retryStrategy: null,
-            tls,
+            tls: tls && { servername: serverName, ...tls },
         });
         this.client.on('error', error => (this.#error ??= error));
         this.client.on('connect', () => guardParser(this.client.stream));

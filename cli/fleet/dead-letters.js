@@ -123,7 +123,7 @@ async function visitDeadLetters(settings, visit) {
         try {
             // A stranger may have its address by now, and must not get the password.
             if (removed) {
-                throw new Error('is no longer announced');
+                throw new Error(`is no longer ${removed === 'unlisted' ? 'listed' : 'announced'}`);
             }
             connection = await Connection.open(endpoint, access);
             for (const key of keys) {

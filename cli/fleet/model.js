@@ -33,6 +33,9 @@ class Fleet {
     queues = [];
     /** @type {number | undefined} */
     firstHeardAt;
+    /** The entries of the list that have no address yet. Brokers may be missing. @type {Set<string>} */
+    unresolved = new Set();
+    #listens;
     /** When each queue last had a consumer. @type {Map<string, number>} */
     #consumedAt = new Map();
     /** Since when each symptom is seen. @type {Map<string, number>} */
@@ -40,18 +43,32 @@ class Fleet {
     #prefix;
     #startedAt;
 
-    constructor(/** @type {string} */ prefix, /** @type {number} */ now) {
+    constructor(/** @type {string} */ prefix, /** @type {number} */ now, listens = true) {
+        this.#listens = listens;
         this.#prefix = `${prefix}:`;
         this.#startedAt = now;
     }
 
-    /** How many Redis servers are announced. */
+    /** How many Redis servers are announced or listed. */
     get announced() {
         return distinct([...this.brokers.values()].filter(it => !it.removed)).length;
     }
 
+    /** Why it is not discovered. */
+    get awaited() {
+        return this.unresolved.size > 0
+            ? `${list([...this.unresolved])} has no address`
+            : 'still listening for brokers';
+    }
+
     /** Whether each broker had the time to be heard. */
     isDiscovered(/** @type {number} */ now) {
+        if (this.unresolved.size > 0) {
+            return false;
+        }
+        if (!this.#listens) {
+            return true;
+        }
         const intervals = [...this.brokers.values()].map(({ interval }) => interval || 1000);
         const isRoundOver = now - this.#startedAt > RELAY_MS + Math.max(0, ...intervals);
 
@@ -71,8 +88,10 @@ class Fleet {
                 this.brokers.delete(address);
             }
         }
-        const all = [...this.brokers.values()].sort((a, b) => compare(a.address, b.address));
-        const live = distinct(all.filter(({ state }) => state !== 'lost'));
+        const all = distinct(
+            [...this.brokers.values()].sort((a, b) => compare(a.address, b.address)),
+        );
+        const live = all.filter(({ state }) => state !== 'lost');
         const keys = this.#findQueues(live, now);
         const named = keys.filter(key => !isReplyQueue(key));
         const shown = named.slice(0, MAX_QUEUES).sort(compare);
@@ -83,14 +102,14 @@ class Fleet {
             ...all.flatMap(broker => [...brokerSymptoms(broker, now)]),
             ...this.queues.flatMap(key => [...queueSymptoms(key, this.nameOf(key), live)]),
         ];
-        if (isDiscovered && !all.some(({ state }) => state === 'up')) {
+        if (isDiscovered && all.every(({ removed }) => removed)) {
             symptoms.push(error('nothingHeard', 'No broker is announced. `doctor` says why'));
         }
         const problems = this.#confirm(symptoms, now);
         const unknown = live.flatMap(it => gapsOf(it, shown).map(gap => `${it.address} ${gap}`));
 
         if (!isDiscovered || live.length === 0) {
-            unknown.push('still listening for brokers');
+            unknown.push(this.awaited);
         }
         if (keys.length > this.queues.length) {
             unknown.push(`only ${this.queues.length} of ${keys.length} queues are counted`);

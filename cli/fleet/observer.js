@@ -19,9 +19,10 @@ const { BrokerPoller, OVERDUE_MS } = require('./poller.js');
 
 const POLL_MS = 1000;
 const DEFAULT_WAIT_SECONDS = 15;
+const DEFAULT_LOOKUP_SECONDS = 5;
 
 /**
- * Feeds the model: hears brokers, and polls each one. It takes no heartbeat from the services of
+ * Feeds the model: hears brokers or reads their list, and polls each one. It takes no heartbeat from the services of
  * this host. It runs until the process exits.
  *
  * @extends {EventEmitter<{ tick: [], change: [import('./types.js').Change], notice: [string] }>}
@@ -30,33 +31,31 @@ class Observer extends EventEmitter {
     #settings;
     /** @type {Map<Broker, { poller: BrokerPoller, running?: Promise<void> }>} */
     #polls = new Map();
+    /** @type {InstanceType<typeof UDPClusterManager>[]} */
+    #lists = [];
     /** The text of the last change. @type {WeakMap<Broker, string>} */
     #reported = new WeakMap();
 
     /** @throws {UsageError} if it cannot listen, such as with an unreadable key file */
     constructor(/** @type {ObserverOptions} */ settings) {
         super();
-        const { keyFile, name, port, prefix } = settings;
-        const notice = (/** @type {string} */ line) =>
-            this.emit('notice', line.replace(/^\w+: /, ''));
-        const logger = { info() {}, warn: notice, error: notice };
+        const { keyFile, list, listens, name, port, prefix } = settings;
 
         this.#settings = settings;
-        this.fleet = new Fleet(prefix, now());
+        this.fleet = new Fleet(prefix, now(), listens);
+        this.fleet.unresolved = new Set(list?.entries);
         /** At most a second old. */
         this.snapshot = this.fleet.update(now());
-        try {
-            this.manager = new UDPClusterManager({ keyFile, logger, name, passive: true, port });
-        } catch (/** @type {any} */ error) {
-            throw new UsageError(error.message);
+        /** It hears the heartbeats. */
+        this.manager = listens ? this.#follow({ keyFile, name, port }) : undefined;
+        this.manager?.on('add', server => this.#announced(server));
+        this.manager?.on('update', server => this.#announced(server, true));
+        // One manager for each entry tells which entries have an address, even if they overlap.
+        for (const entry of list?.entries ?? []) {
+            const manager = this.#follow({ brokers: [entry] });
+
+            this.#lists.push(manager.on('add', server => this.#listed(server, entry)));
         }
-        this.manager.on('add', server => this.#announced(server));
-        this.manager.on('update', server => this.#announced(server, true));
-        this.manager.on('remove', (server, reason) => {
-            const broker = this.add(server);
-            broker.removed = reason;
-            this.#report(broker);
-        });
         setInterval(() => {
             this.#refresh();
             this.emit('tick');
@@ -82,12 +81,13 @@ class Observer extends EventEmitter {
 
     /**
      * Listens until each broker had its turn and `expect` are heard, for at most `wait` seconds.
-     * With `wait` alone, it listens for all that time.
+     * With `wait` alone, it listens for all that time. A list is complete once DNS has answered.
      *
      * @param {{ expect?: number, wait?: number }} limits
      */
-    async discover({ wait, expect = wait ? Infinity : 1 }) {
-        const deadline = now() + 1000 * (wait ?? DEFAULT_WAIT_SECONDS);
+    async discover({ wait, expect = wait && this.manager ? Infinity : 1 }) {
+        const deadline =
+            now() + 1000 * (wait ?? (this.manager ? DEFAULT_WAIT_SECONDS : DEFAULT_LOOKUP_SECONDS));
         const isDone = () => this.fleet.isDiscovered(now()) && this.fleet.announced >= expect;
 
         while (!isDone() && now() < deadline) {
@@ -131,22 +131,66 @@ class Observer extends EventEmitter {
      */
     async backlog(name) {
         const keys = this.keysOf(name);
+
+        // The first poll of a broker tells whether it is another address of a known one.
+        await Promise.all(
+            [...this.#polls].map(([{ reading }, { running }]) =>
+                reading.pingMs || reading.fault ? undefined : running,
+            ),
+        );
         const brokers = distinct([...this.#polls.keys()].filter(({ state }) => state !== 'lost'));
         const live = [...this.#polls].filter(([broker]) => brokers.includes(broker));
 
         if (live.length === 0 || !this.fleet.isDiscovered(now())) {
-            throw new Error('still listening for brokers');
+            throw new Error(this.fleet.awaited);
         }
-        const counts = live.map(async ([{ address, reading }, { poller, running }]) => {
-            if (!reading.pingMs && !reading.fault) {
-                await running;
-            }
+        const counts = live.map(async ([{ address }, { poller }]) => {
             const byKey = await poller.count(keys).catch(error => {
                 throw new Error(`${address} ${error.message}`);
             });
             return [...byKey.values()];
         });
         return (await Promise.all(counts)).flat().reduce((sum, it) => sum + it.waiting + it.due, 0);
+    }
+
+    /** Starts a manager, and follows its removals. */
+    #follow(/** @type {Partial<import('../../index.js').RustUDPClusterManagerOptions>} */ options) {
+        const notice = (/** @type {string} */ line) =>
+            this.emit('notice', line.replace(/^\w+: /, ''));
+        const logger = { info() {}, warn: notice, error: notice };
+
+        try {
+            return new UDPClusterManager({ ...options, logger, passive: true }).on(
+                'remove',
+                (server, reason) => {
+                    const broker = this.add(server);
+                    const isIn = (/** @type {Observer['manager']} */ manager) =>
+                        manager?.servers.some(it => endpointOf(it) === broker.address);
+
+                    broker.isListed = this.#lists.some(isIn);
+                    if (!broker.isListed && !(reason === 'unlisted' && isIn(this.manager))) {
+                        broker.removed = reason;
+                    }
+                    this.#report(broker);
+                },
+            );
+        } catch (/** @type {any} */ error) {
+            throw new UsageError(error.message);
+        }
+    }
+
+    #listed(
+        /** @type {import('../../index.js').ClusterServer} */ server,
+        /** @type {string} */ entry,
+    ) {
+        const broker = this.add(server);
+
+        broker.isListed = true;
+        broker.endpoint.serverName ??= /^dns\+(.+):/.exec(entry)?.[1];
+        this.fleet.unresolved.delete(entry);
+        if (broker.removed) {
+            this.#announced(server);
+        }
     }
 
     #announced(/** @type {import('../../index.js').ClusterServer} */ server, isRestart = false) {

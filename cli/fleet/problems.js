@@ -53,13 +53,13 @@ function* brokerSymptoms(/** @type {Broker} */ broker, /** @type {number} */ now
         yield { ...error('drainKilled', message, address), forMs: CONFIRM_MS };
     }
     if (state === 'lost' && removed !== 'unheard') {
-        const message = `is no longer announced, and ${fault?.message}`;
+        const message = `is no longer ${removed === 'unlisted' ? 'listed' : 'announced'}, and ${fault?.message}`;
         yield backlog > 0 && !broker.wasDraining
             ? error('lost', `${message}. It last had ${plural(backlog, 'message')}`, address)
             : warning('lost', message, address);
     } else if (fault) {
         yield error(fault.code, fault.message, address);
-    } else if (state !== 'up' && !reading.isDraining) {
+    } else if (removed && removed !== 'unlisted' && !reading.isDraining) {
         const report = removed === 'unheard' ? error : warning;
         yield report('notAnnounced', 'answers, but is not announced', address);
     } else if (failures.length > 0 && !reading.isDraining) {
@@ -94,9 +94,9 @@ function* brokerSymptoms(/** @type {Broker} */ broker, /** @type {number} */ now
  * @returns {Generator<Symptom>}
  */
 function* queueSymptoms(key, name, brokers) {
-    const parts = brokers.map(({ address, reading, state }) => ({
+    const parts = brokers.map(({ address, reading, removed }) => ({
         address,
-        isUp: state === 'up',
+        isUp: !removed,
         consumers: reading.consumers && (reading.consumers.get(key) ?? []),
         // A drain takes care of its messages.
         ...(!reading.isDraining && reading.counts?.get(key)),

@@ -14,11 +14,12 @@ export interface Snapshot {
 
 /**
  * - `up`: it sends heartbeats
+ * - `listed`: a fixed list or DNS names it, whether it answers or not
  * - `silent`: its heartbeats have lapsed, but it answers. Services still use it
  * - `unannounced`: it answers, but gets no new messages. A sidecar announces `down` for any cause
  * - `lost`: it is not announced, and does not answer
  */
-export type State = 'up' | 'silent' | 'unannounced' | 'lost';
+export type State = 'up' | 'listed' | 'silent' | 'unannounced' | 'lost';
 
 export interface BrokerView {
     address: string;

@@ -11,7 +11,7 @@ const DOCS = `${homepage}/blob/main/docs`;
  * @param {string} code
  * @param {import('../../options.js').Settings} settings
  */
-function advise(code, { port }) {
+function advise(code, { listens, port }) {
     const isPod = Boolean(process.env.KUBERNETES_SERVICE_HOST);
     const cli = (/** @type {string} */ line) =>
         `"npx imqueue-udp-cluster ${line}${port === 63_000 ? '' : ` --port ${port}`}"`;
@@ -48,6 +48,7 @@ function advise(code, { port }) {
         keyspaceEvents: set('notify-keyspace-events Ex'),
         largePackets: 'Check the MTU on the way to this broker, and let ICMP pass',
         loading: 'Wait until it is done',
+        lookupFailed: 'Check this name, and that its brokers run',
         maxClients: 'Raise maxclients of this Redis',
         memoryFull: memory,
         memoryHigh: memory,
@@ -78,7 +79,9 @@ function advise(code, { port }) {
         tls: 'Check IMQ_REDIS_TLS_CA_FILE and IMQ_REDIS_TLS_SERVERNAME',
         tlsMissing: 'Set IMQ_REDIS_TLS=1 here, and the option "tls" in your services',
         tlsNeedless: 'Set IMQ_REDIS_TLS=0 here, and remove the option "tls" from your services',
-        tooFewBrokers: `Test a missing one by ${cli('doctor HOST:PORT')}. ${log}`,
+        tooFewBrokers: listens
+            ? `Test a missing one by "npx imqueue-udp-cluster doctor HOST:PORT --port ${port}". ${log}`
+            : 'Check the list and DNS. Two addresses of one Redis count once',
         unknownHost: 'Use its IP address',
         unknownKey: keys,
         unreachable: address,

@@ -54,7 +54,11 @@ function checks(facts) {
     return [
         ['core', 'supports cluster managers', checkCore()],
         ['brokers', 'all answer', checkBrokers(facts)],
-        ['discovery', `${plural(brokers.length, 'broker')} heard`, checkDiscovery(facts)],
+        [
+            'discovery',
+            `${plural(brokers.length, 'broker')} ${facts.settings.list ? 'found' : 'heard'}`,
+            checkDiscovery(facts),
+        ],
         ['messages', delivered, trip(message)],
         ['delayed messages', delivered, trip(delayedMessage)],
         ['events', delivered, trip(event)],
@@ -92,7 +96,7 @@ async function* checkBrokers(/** @type {Facts} */ facts) {
     );
     const isOwn = (/** @type {string} */ host) => isLoopback(host) || own.includes(host);
 
-    for (const { host, port, source } of observer.manager.servers) {
+    for (const { host, port, source } of observer.manager?.servers ?? []) {
         if (isOwn(host) && source !== 'relay' && !isOwn(source.replace(/:\d+$/, ''))) {
             yield error(
                 'wrongAddress',
@@ -105,7 +109,7 @@ async function* checkBrokers(/** @type {Facts} */ facts) {
         const broker = observer.fleet.brokers.get(String(problem.subject));
         return broker ? [explainTls(problem, broker, Boolean(settings.access.tls))] : [];
     });
-    yield* snapshot.brokers.length > 0 ? await Promise.all(problems) : ['no broker was heard'];
+    yield* snapshot.brokers.length > 0 ? await Promise.all(problems) : ['no broker was found'];
 }
 
 /**
@@ -133,8 +137,18 @@ async function explainTls(problem, { address, endpoint }, usesTls) {
 
 function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, manager }, settings }) {
     const { expect = 1, name, port } = settings;
-    const { unauthenticated, ignored, rejectedFrom } = manager.stats();
     const heard = fleet.announced;
+
+    for (const entry of fleet.unresolved) {
+        yield error('lookupFailed', 'has no address', entry);
+    }
+    if (!manager) {
+        if (heard > 0 && heard < expect) {
+            yield error('tooFewBrokers', `The list has ${heard} of ${expect} expected brokers`);
+        }
+        return;
+    }
+    const { unauthenticated, ignored, rejectedFrom } = manager.stats();
     const names = [...new Set(manager.servers.map(server => server.name))];
 
     for (const [code, text] of notices) {
@@ -151,7 +165,7 @@ function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, mana
         yield error('nothingHeard', `No broker was heard on UDP port ${port}${garbage}`);
     } else if (heard < expect) {
         yield error('tooFewBrokers', `Heard ${heard} of ${expect} expected brokers`);
-    } else if (!fleet.isDiscovered(now())) {
+    } else if (fleet.unresolved.size === 0 && !fleet.isDiscovered(now())) {
         yield 'too little time to hear all brokers: raise --wait';
     }
     if (names.length > 1) {
@@ -217,7 +231,7 @@ function* checkQueues(/** @type {Facts} */ { observer, snapshot }) {
     const { brokers, problems, queues, unknown } = snapshot;
 
     yield* problems.filter(({ subject }) => subject && !observer.fleet.brokers.has(subject));
-    yield* brokers.length > 0 ? unknown : ['no broker was heard'];
+    yield* brokers.length > 0 ? unknown : ['no broker was found'];
     if (queues.length === 0 && unknown.length === 0) {
         yield 'no service is connected, and no message waits';
     }
@@ -241,7 +255,7 @@ async function* onEachBroker({ observer, snapshot }, check, needs = 'writes') {
             typeof it === 'string' ? `${address} ${it}` : { ...it, subject: address },
         );
     });
-    yield* results.length > 0 ? (await Promise.all(results)).flat() : ['no broker was heard'];
+    yield* results.length > 0 ? (await Promise.all(results)).flat() : ['no broker was found'];
 }
 
 /** `Array.fromAsync` of Node 22. */

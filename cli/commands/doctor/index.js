@@ -47,23 +47,10 @@ async function collectFacts(/** @type {Settings} */ settings) {
         notices.set(code, message.replace(/^\w+: /, ''));
     });
     const observer = new Observer({ ...settings, isEager: true });
-    const named = settings.endpoints.map(endpoint => observer.add(endpoint));
-    const { brokers } = observer.fleet;
 
+    // Without a UDP port, they are part of the list.
+    (settings.listens ? settings.endpoints : []).forEach(endpoint => observer.add(endpoint));
     await observer.discover(settings);
-    if (named.length > 0) {
-        await observer.settle();
-    }
-    // An argument may be another address of an announced broker.
-    const announced = [...brokers.values()]
-        .filter(it => !it.removed)
-        .map(it => it.reading.info?.run_id);
-    named
-        .filter(
-            ({ reading: { info }, removed }) => removed && info && announced.includes(info.run_id),
-        )
-        .forEach(({ address }) => brokers.delete(address));
-
     return { notices, observer, settings, snapshot: await observer.settle() };
 }
 

@@ -5,7 +5,7 @@ const { Counter, Gauge, Registry } = require('prom-client');
 
 /** @typedef {[labels: Record<string, string>, value: number | boolean | null]} Sample */
 
-const STATES = ['up', 'silent', 'unannounced', 'lost'];
+const STATES = ['up', 'listed', 'silent', 'unannounced', 'lost'];
 
 const QUEUE_METRICS = /** @type {const} */ ([
     ['waiting', 'waiting_messages', 'Messages that no consumer has taken'],
