@@ -36,8 +36,12 @@ function brokerTable(/** @type {Snapshot} */ { brokers }, width = Infinity) {
 }
 
 function queueTable(/** @type {Snapshot} */ { queues }, width = Infinity) {
+    // A long name must not push the numbers off the screen.
+    const half = Math.max(8, Math.floor(width / 5));
+    const shorten = (/** @type {string} */ name) =>
+        name.length > 2 * half ? `${name.slice(0, half)}…${name.slice(1 - half)}` : name;
     const rows = queues.map(({ brokers, ...queue }) => ({
-        QUEUE: queue.name,
+        QUEUE: shorten(queue.name),
         CONSUMERS: count(queue, 'consumers'),
         WAITING: count(queue, 'waiting'),
         DELAYED: count(queue, 'delayed'),

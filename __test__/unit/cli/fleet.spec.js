@@ -148,6 +148,11 @@ describe('the model, in virtual time', () => {
         expect([after(3, 8, 2), after(4, 9, 2), after(6000, 9, 2)]).toEqual([0, 1, 0]);
     });
 
+    it('should keep the numbers of a long name on a narrow screen', () => {
+        const queues = [{ ...fleet.update(0).queues[0], name: 'Orders'.repeat(20) }];
+        expect(queueTable({ queues }, 80)[1]).toMatch(/^Orders\w+…\w+Orders +1 +6 /);
+    });
+
     it('should drop whole columns on a narrow screen', () => {
         expect(brokerTable(fleet.update(0), 36)[0]).toMatch(/^BROKER +STATE +MEMORY$/);
     });
