@@ -6,6 +6,7 @@ const { gzipSync } = require('node:zlib');
 const { RedisQueue } = require('@imqueue/core');
 
 const { sleep, waitFor } = require('../../../testing/workload/wait.js');
+const { foreignElements } = require('../../fixtures/keys.json');
 const { Broker } = require('../../helpers/broker.js');
 const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
 const { Sender, datagram } = require('../../helpers/udp.js');
@@ -115,13 +116,28 @@ describe('what a drain moves', () => {
         expect(await from.call('EXISTS', 'shop:recent', 'bull:mail:delayed')).toBe(2);
     });
 
+    testFleet('should not be a list that only resembles a queue', async fleet => {
+        const [from, to] = await fleet.brokers(2);
+        const zipped = foreignElements.map(text => gzipSync(text).toString('latin1'));
+        for (const [index, text] of [...foreignElements, ...zipped].entries()) {
+            await from.call('LPUSH', `chat:room:${index}`, text);
+            await from.call('ZADD', `chat:room:${index}:delayed`, 1, text);
+        }
+        await from.call('LPUSH', 'audit:log', 'started', message(0));
+
+        expect([await fleet.drain(from), await to.call('DBSIZE')]).toEqual([
+            exit(1, 'left in chat:room:0'),
+            0,
+        ]);
+    });
+
     testFleet('should include dead letters, which stay dead letters', async fleet => {
         const [from, to] = await fleet.brokers(2);
         const zipped = gzipSync(message(1)).toString('latin1');
         const lists = {
             'imq:A:dead-letters': [`${message(1)}     `, `${message(0)}     `],
             'shop:A:dead-letters': [`${message(0, 1000)}     `],
-            'zipped:A:dead-letters': [`${zipped}     `],
+            'zipped:A:dead-letters': [`${zipped}\0     `],
         };
         for (const [key, packets] of Object.entries(lists)) {
             await from.call('RPUSH', key, ...packets);
@@ -230,6 +246,40 @@ describe('where a drain moves messages', () => {
         expect(await from.call('PTTL', 'imqueue-broker:leaving')).toBeGreaterThan(30_000);
     });
 
+    testFleet('should be a list, without this Redis and without duplicates', async fleet => {
+        const [from, a, b] = await fleet.brokers(3, { announcer: null, ...limited(20) });
+        const to = [
+            from.address,
+            a.address,
+            `localhost:${a.port}`,
+            ` dns+localhost:${b.port},`,
+        ].join();
+        await fill(from, 5000, { size: 1000 });
+
+        expect(
+            (await fleet.drain(from, '--to', to, '--dry-run')).log.match(/^target /gm),
+        ).toHaveLength(2);
+        expect(await fleet.drain(from, '--to', to)).toEqual(exit(0, `were moved to ${b.address}`));
+        expect(await allIds([a, b])).toEqual(numbers(5000));
+        expect(await fleet.drain(from, '--to', `${a.address},dns+b:x`)).toEqual(exit(2, 'b:x'));
+    });
+
+    testFleet('should be a full cache that evicts no queues, as a last resort', async fleet => {
+        const from = await fleet.broker();
+        const to = await fleet.broker(limited(5, '--maxmemory-policy', 'volatile-lru'));
+        await to.call(
+            'EVAL',
+            'for i = 1, 9000 do redis.call("setex", i, 999, ARGV[1]) end',
+            0,
+            'x'.repeat(1000),
+        );
+        await fill(from, 1000, { size: 1000 });
+
+        expect(await fleet.drain(from)).toEqual(exit(1, 'no room'));
+        await fleet.drain(from, '--stopping', '--timeout', '8');
+        expect(await ids(to)).toEqual(numbers(1000));
+    });
+
     testFleet('should be past brokers that are full, refuse writes or hang', async fleet => {
         const [from, to] = [await fleet.broker(), await fleet.broker(limited(20))];
         await fleet.broker(limited(1));
@@ -303,6 +353,15 @@ describe('the end of a drain', () => {
             expect(await from.call('EXISTS', 'imqueue-broker:leaving')).toBe(1);
         },
     );
+
+    for (const command of ['DEL', 'LTRIM', 'RENAMENX', 'SMEMBERS']) {
+        testFleet(`should name ${command} if Redis lacks it`, async fleet => {
+            const from = await fleet.broker({ config: ['--rename-command', command, ''] });
+            await Promise.all([fleet.broker(), fill(from, 1)]);
+
+            expect((await fleet.drain(from, '--timeout', '4')).log).toMatch(`${command} fails`);
+        });
+    }
 
     testFleet('should be a failure if Redis has restarted', async fleet => {
         const [from] = await fleet.brokers(2);

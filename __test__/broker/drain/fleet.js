@@ -7,6 +7,7 @@ const { UdpRecorder } = require('../../helpers/udp-recorder.js');
 const { freePort } = require('../../helpers/udp.js');
 
 const TIMEOUT_MS = 120_000;
+const UUID = '0b9e7c52-3f41-4d6a-9c1e-5a7d2e8f4b60';
 
 /** The brokers and drains of one test, on a UDP port of their own. */
 class Fleet {
@@ -103,7 +104,8 @@ function testFleet(title, body) {
 }
 
 const numbers = count => Array.from({ length: count }, (_, id) => id);
-const message = (id, size = 0) => JSON.stringify({ id, message: 'x'.repeat(size), from: 'Test' });
+const message = (id, size = 0) =>
+    JSON.stringify({ id: UUID, message: [id, 'x'.repeat(size)], from: 'Test' });
 const exit = (code, pattern = '') => ({ code, log: expect.stringMatching(pattern) });
 
 /** Sends messages with the ids from 0. */
@@ -121,7 +123,9 @@ async function fill(broker, count, { key = 'imq:A', size } = {}) {
 
 /** The ids in a queue, oldest first. */
 async function ids(broker, key = 'imq:A') {
-    return (await broker.call('LRANGE', key, 0, -1)).toReversed().map(text => JSON.parse(text).id);
+    return (await broker.call('LRANGE', key, 0, -1))
+        .toReversed()
+        .map(text => JSON.parse(text).message[0]);
 }
 
 /** The ids on all these brokers, sorted. */

@@ -129,8 +129,9 @@ pub(crate) struct DrainArgs {
     #[arg(long, env = "IMQ_ANNOUNCER_STOPPING", value_parser = yes_or_no)]
     pub(crate) stopping: bool,
 
-    /// The Redis that gets all messages [default: the other brokers of the fleet, by free memory]
-    #[arg(long, env = TO, value_name = "HOST:PORT")]
+    /// The brokers that get the messages, separated by commas: host:port, or dns+name:port for all
+    /// addresses of a name [default: the brokers that are announced]
+    #[arg(long, env = TO, value_name = "BROKERS")]
     pub(crate) to: Option<String>,
 
     /// Give up after this time. In Kubernetes, set less than terminationGracePeriodSeconds

@@ -12,7 +12,7 @@ use imqueue_udp_net::{Destination, KeyFile, ListenerOptions};
 use thiserror::Error;
 
 use crate::cli::{Command, DrainArgs, FleetArgs, PodArgs, RedisArgs, SidecarArgs};
-use crate::drain::{Discovery, DrainOptions};
+use crate::drain::{Discovery, DrainOptions, ListEntry};
 use crate::sidecar::{Advertiser, Audience, SidecarOptions};
 
 pub(crate) enum Settings {
@@ -82,10 +82,7 @@ fn sidecar(args: SidecarArgs, audience: Audience) -> Result<SidecarOptions, Conf
 
 fn drain(args: DrainArgs) -> Result<DrainOptions, ConfigError> {
     let discovery = match args.to {
-        Some(to) => {
-            let (host, port) = host_and_port("--to", &to, REDIS_PORT)?;
-            Discovery::Fixed(ConnectionAddr::Tcp(host, port))
-        }
+        Some(to) => Discovery::List(targets(&to)?),
         None => Discovery::Heartbeats(ListenerOptions {
             port: args.fleet.port,
             fleet: FleetConfig {
@@ -106,6 +103,21 @@ fn drain(args: DrainArgs) -> Result<DrainOptions, ConfigError> {
         dry_run: args.dry_run,
         stopping: args.stopping,
     })
+}
+
+/// Parses a list of brokers, as services have it in `REDIS_CLUSTER`.
+fn targets(text: &str) -> Result<Vec<ListEntry>, ConfigError> {
+    let parse = |entry: &str| {
+        let name = entry.strip_prefix("dns+");
+        let (host, port) = host_and_port("--to", name.unwrap_or(entry), REDIS_PORT)?;
+        Ok(ListEntry {
+            host,
+            port,
+            is_dns: name.is_some(),
+            found: Vec::new(),
+        })
+    };
+    entries(text)?.into_iter().map(parse).collect()
 }
 
 fn signatures(fleet: &FleetArgs) -> Result<Signatures, ConfigError> {
@@ -229,7 +241,8 @@ fn pod_options(args: PodArgs) -> Result<PodsOptions, ConfigError> {
     Ok(options)
 }
 
-fn destinations(text: &str, port: u16) -> Result<Vec<Destination>, ConfigError> {
+/// Splits the value of `--to`.
+fn entries(text: &str) -> Result<Vec<&str>, ConfigError> {
     let hosts: Vec<_> = text
         .split(',')
         .map(str::trim)
@@ -238,7 +251,11 @@ fn destinations(text: &str, port: u16) -> Result<Vec<Destination>, ConfigError> 
     if hosts.is_empty() {
         return Err(invalid("--to", "expected hosts, separated by commas"));
     }
-    hosts
+    Ok(hosts)
+}
+
+fn destinations(text: &str, port: u16) -> Result<Vec<Destination>, ConfigError> {
+    entries(text)?
         .iter()
         .map(|host| destination("--to", host, port))
         .collect()

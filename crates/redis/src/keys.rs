@@ -1,4 +1,4 @@
-//! How @imqueue names its keys and connections, and what its messages look like.
+//! How @imqueue names its keys and connections.
 //!
 //! The source is "Messages in Redis" in docs/protocol.md. A *queue* is the key `PREFIX:NAME`. An *owner*
 //! is a process: `pid:N:host:NAME`. Dates are in ms since 1970.
@@ -130,14 +130,4 @@ pub fn printable(text: &str) -> String {
 fn split_owner(text: &str) -> Option<(&str, &str)> {
     let at = text[..text.rfind(":host:")?].rfind(":pid:")?;
     Some((&text[..at], &text[at + 1..]))
-}
-
-/// Whether the two ends of an element are those of a message: JSON with `id`, `message` and `from`; gzip
-/// (RFC 1952) in which each byte is written as one character; or `Z` and zstd (RFC 8878) in base64.
-pub fn is_message(ends: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(ends);
-    let is_json = text.starts_with(r#"{"id":"#)
-        && text.contains(r#""message":"#)
-        && text.contains(r#""from":"#);
-    is_json || text.starts_with("\u{1f}\u{8b}\u{8}") || text.starts_with("ZKLUv/")
 }

@@ -1,7 +1,16 @@
 //! What a key is to a drain. `__test__/fixtures/keys.json` has examples from all versions of core.
 
+use std::io::{BufReader, Read};
+
+use flate2::read::GzDecoder;
 use imqueue_broker::drain::STAGED_PREFIX;
 use imqueue_redis::keys::{DELAYED_SUFFIX, Lease};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use uuid::fmt::Hyphenated;
+
+/// Redis takes no longer string, so a gzip packet that unpacks to more is no message.
+const MAX_MESSAGE_BYTES: u64 = 512 << 20;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum KeyType {
@@ -32,6 +41,34 @@ impl<'a> Layout<'a> {
                 .or(key.contains(':').then_some(Self::Queue(key))),
         }
     }
+}
+
+/// Whether an element is a packet, as "Messages in Redis" in docs/protocol.md describes it.
+pub(super) fn is_message(element: &[u8]) -> bool {
+    match str::from_utf8(element) {
+        Ok(text) if text.starts_with('\x1f') => {
+            let bytes: Vec<_> = text.chars().map(|it| it as u8).collect();
+            is_envelope(GzDecoder::new(&*bytes).take(MAX_MESSAGE_BYTES))
+        }
+        // Only @imqueue writes `Z` before zstd in base64.
+        Ok(text) => text.starts_with("ZKLUv/") || is_envelope(element),
+        Err(_) => false,
+    }
+}
+
+/// Other applications have messages with an id and a sender, too. So nothing may differ.
+fn is_envelope(json: impl Read) -> bool {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Envelope {
+        id: String,
+        #[serde(rename = "message")]
+        _message: IgnoredAny,
+        #[serde(rename = "from")]
+        _from: String,
+    }
+    serde_json::from_reader(BufReader::new(json))
+        .is_ok_and(|it: Envelope| it.id.parse::<Hyphenated>().is_ok())
 }
 
 #[cfg(test)]

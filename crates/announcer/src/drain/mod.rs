@@ -10,6 +10,7 @@
 //! but loses nothing.
 
 mod keys;
+mod list;
 mod peers;
 mod plan;
 mod report;
@@ -30,6 +31,7 @@ use thiserror::Error;
 use tokio::time::{sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
 
+pub(crate) use self::list::ListEntry;
 pub(crate) use self::peers::Discovery;
 use self::peers::Peers;
 use self::plan::{Fill, Key, Move, Origin, Plan, QUIET_PERIOD, Reclaim};
@@ -173,7 +175,8 @@ impl Drain {
             options.source.clone(),
             options.discovery.clone(),
             options.interval,
-        )?;
+        )
+        .await?;
         let connect = async || {
             let mut source = Source::open(options.source.clone()).await?;
             Ok::<_, SourceError>((source.write_stats().await?, source))
@@ -456,9 +459,13 @@ impl Drain {
         if self.leaving_since.is_some_and(|it| it.elapsed() > HANDOVER)
             && self.peers.is_source_announced()
         {
-            warn!(
-                "this Redis is still announced, so services may send more: its announcer ignores the drain"
-            );
+            let cause = match self.options.discovery {
+                Discovery::List(_) => "in --to. If services list it too, they may send more",
+                Discovery::Heartbeats(_) => {
+                    "announced, so services may send more: its announcer ignores the drain"
+                }
+            };
+            warn!("this Redis is still {cause}");
         }
         self.peers.check_all().await;
     }

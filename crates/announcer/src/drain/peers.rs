@@ -10,20 +10,23 @@ use imqueue_redis::{ConnectionAddr, ConnectionInfo, backoff};
 use imqueue_udp_core::{Change, Signatures, Transport};
 use imqueue_udp_net::{Level, Listener, ListenerOptions, StartError};
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
+use super::list::ListEntry;
 use super::plan::{Capacity, Fill, choose};
 use super::source::Batch;
 use super::target::{Target, TargetError};
 use crate::log;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Limits the sockets and the memory of a drain in a very large fleet.
 const MAX_CONNECTIONS: usize = 128;
 
 #[derive(Clone)]
 pub(crate) enum Discovery {
-    Fixed(ConnectionAddr),
+    List(Vec<ListEntry>),
     Heartbeats(ListenerOptions),
 }
 
@@ -66,10 +69,12 @@ pub(super) struct Peers {
     /// By then, each broker has sent a heartbeat.
     heard_all_at: Instant,
     connecting: JoinSet<(usize, Result<Target, TargetError>)>,
+    /// The next lookup of the list, if there is a list.
+    lookup: JoinSet<Vec<ListEntry>>,
 }
 
 impl Peers {
-    pub(super) fn new(
+    pub(super) async fn new(
         source: ConnectionInfo,
         discovery: Discovery,
         interval: Duration,
@@ -80,9 +85,10 @@ impl Peers {
             listeners: Vec::new(),
             heard_all_at: Instant::now(),
             connecting: JoinSet::new(),
+            lookup: JoinSet::new(),
         };
         match discovery {
-            Discovery::Fixed(addr) => peers.entry(addr, false).is_trusted = true,
+            Discovery::List(list) => peers.use_list(resolve(list).await),
             Discovery::Heartbeats(options) => {
                 if options.fleet.signatures == Signatures::Warn {
                     let mut strict = options.clone();
@@ -128,7 +134,17 @@ impl Peers {
     /// Takes in heartbeats and new connections. It never waits: a broker that hangs delays no other.
     pub(super) fn refresh(&mut self, source_run_id: &str) {
         self.read_heartbeats();
+        if let Some(Ok(list)) = self.lookup.try_join_next() {
+            self.use_list(list);
+        }
         while let Some(Ok((index, result))) = self.connecting.try_join_next() {
+            let result = result.and_then(|target| {
+                let mut others = self.capacities();
+                match others.any(|(other, _)| self.all[other].run_id == target.run_id) {
+                    true => Err(TargetError::Duplicate),
+                    false => Ok(target),
+                }
+            });
             let peer = &mut self.all[index];
             match result {
                 Ok(target) => {
@@ -151,6 +167,23 @@ impl Peers {
             let target = Target::open(peer.info.clone(), source_run_id.to_owned());
             self.connecting.spawn(async move { (index, target.await) });
         }
+    }
+
+    /// Makes the addresses of the list the only targets, and plans its next lookup.
+    fn use_list(&mut self, list: Vec<ListEntry>) {
+        self.all.iter_mut().for_each(|it| it.is_announced = false);
+        for entry in &list {
+            for addr in &entry.found {
+                let peer = self.entry(addr.clone(), false);
+                (peer.is_announced, peer.is_trusted) = (true, true);
+                // A certificate has the name, not the addresses behind it.
+                peer.info.tls.name.get_or_insert_with(|| entry.host.clone());
+            }
+        }
+        self.lookup.spawn(async {
+            sleep(LOOKUP_INTERVAL).await;
+            resolve(list).await
+        });
     }
 
     fn read_heartbeats(&mut self) {
@@ -267,4 +300,8 @@ impl Peers {
         peer.moved += if has_arrived { batch.len() } else { 0 };
         Some(has_arrived)
     }
+}
+
+async fn resolve(list: Vec<ListEntry>) -> Vec<ListEntry> {
+    join_all(list.into_iter().map(ListEntry::resolve)).await
 }

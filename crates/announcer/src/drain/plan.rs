@@ -28,7 +28,7 @@ pub(super) struct Key {
     pub(super) len: u64,
     /// Its memory. Zero if that was not measured.
     pub(super) bytes: u64,
-    /// Whether its first or last element looks like a message.
+    /// Whether its first and last element are messages.
     pub(super) has_messages: bool,
 }
 
@@ -157,7 +157,8 @@ impl Plan {
 pub(super) enum Fill {
     /// Up to 85 %, so that services can go on sending.
     LeaveHeadroom,
-    /// Up to 97 %: the messages would be lost otherwise. Not for a target that evicts keys.
+    /// Up to 97 %: the messages would be lost otherwise. Not for a target that evicts queues.
+    /// One that evicts only other keys is written to until it refuses.
     LastResort,
 }
 
@@ -168,6 +169,8 @@ pub(super) struct Capacity {
     /// Its `maxmemory`, or else the memory of its host.
     pub(super) limit: u64,
     pub(super) evicts: bool,
+    /// Whether it evicts only keys that expire, as with `volatile-lru`. A queue never expires.
+    pub(super) spares_queues: bool,
     /// How many writes to it have failed.
     pub(super) failures: u32,
 }
@@ -179,11 +182,20 @@ impl Capacity {
         } else {
             85
         };
-        (self.limit / 100 * percent).saturating_sub(self.used)
+        let free = (self.limit / 100 * percent).saturating_sub(self.used);
+        // Nobody knows how much it can evict. A small number lets other targets go first.
+        free.max(u64::from(self.may_evict(fill)) * self.limit / 100)
+    }
+
+    fn may_evict(&self, fill: Fill) -> bool {
+        self.spares_queues && fill == Fill::LastResort
     }
 
     /// While Redis runs a write, it has the batch three times: as input, as arguments, and in the key.
     pub(super) fn fits(&self, cost: u64, fill: Fill) -> bool {
+        if self.may_evict(fill) {
+            return 3 * cost <= self.limit;
+        }
         cost <= self.free(fill) && (!self.evicts || self.used + 3 * cost <= self.limit)
     }
 

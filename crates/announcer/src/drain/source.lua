@@ -2,48 +2,58 @@
 local lock, leaving, index = KEYS[1], KEYS[2], KEYS[3]
 local steps = {}
 
+-- The error of `redis.call` would not name the command.
+local function call(command, ...)
+  local reply = redis.pcall(command, ...)
+  if type(reply) == 'table' and reply.err then
+    error(command .. ' fails: ' .. reply.err, 0)
+  end
+  return reply
+end
+
 local function length(key, kind)
-  return redis.call(kind == 'list' and 'LLEN' or 'ZCARD', key)
+  return call(kind == 'list' and 'LLEN' or 'ZCARD', key)
 end
 
 -- A full Redis refuses to add data, except in a script that has already run a write command.
 local function allow_writes_when_full()
-  redis.call('SREM', index, '')
+  call('SREM', index, '')
 end
 
 -- Takes or renews the lock, and publishes the state of the drain. Returns 0 if another drain has the lock.
 function steps.lock(token, ttl, state)
-  if (redis.call('GET', lock) or token) ~= token then
+  if (call('GET', lock) or token) ~= token then
     return 0
   end
   allow_writes_when_full()
-  redis.call('SET', lock, token, 'PX', ttl)
+  call('SET', lock, token, 'PX', ttl)
   -- "RUN_ID?" must not replace the "RUN_ID" of an earlier drain: services would come back for a moment.
-  local earlier = redis.call('GET', leaving)
-  redis.call('SET', leaving, earlier and earlier .. '?' == state and earlier or state, 'PX', ttl)
+  local earlier = call('GET', leaving)
+  call('SET', leaving, earlier and earlier .. '?' == state and earlier or state, 'PX', ttl)
   return 1
 end
 
 -- The state stays for `ttl` more ms.
 function steps.unlock(token, ttl)
-  if redis.call('GET', lock) == token then
-    redis.call('PEXPIRE', leaving, ttl)
-    redis.call('DEL', lock)
+  if call('GET', lock) == token then
+    call('PEXPIRE', leaving, ttl)
+    call('DEL', lock)
   end
 end
 
 -- One page of lists and sorted sets. SCAN alone can filter by only one type.
 function steps.scan(cursor, measure)
-  local page, found = redis.call('SCAN', cursor, 'COUNT', 1000), {}
+  local page, found = call('SCAN', cursor, 'COUNT', 1000), {}
   for _, key in ipairs(page[2]) do
-    local kind = redis.call('TYPE', key).ok
+    local kind = call('TYPE', key).ok
     if kind == 'list' or kind == 'zset' then
-      local function ends_of(position)
-        local text = redis.call(kind == 'list' and 'LRANGE' or 'ZRANGE', key, position, position)[1]
-        return text:sub(1, 128) .. text:sub(-384)
+      -- Only what may be a packet leaves Redis. The drain knows its staged keys by their names.
+      local function packet(position)
+        local text = key:find(lock, 1, true) ~= 1 and call(kind == 'list' and 'LRANGE' or 'ZRANGE', key, position, position)[1]
+        return text and (text:find('^{"id":"') or text:find('^[\31Z]')) and text or ''
       end
       local bytes = measure == '1' and tonumber(redis.pcall('MEMORY', 'USAGE', key, 'SAMPLES', 0)) or 0
-      found[#found + 1] = { key, kind, length(key, kind), bytes, ends_of(0), ends_of(-1) }
+      found[#found + 1] = { key, kind, length(key, kind), bytes, packet(0), packet(-1) }
     end
   end
   return { page[1], found }
@@ -51,10 +61,10 @@ end
 
 -- Consumers may have emptied the key since the scan.
 function steps.stage(key, staged)
-  if redis.call('EXISTS', key) == 1 then
+  if call('EXISTS', key) == 1 then
     allow_writes_when_full()
-    redis.call('SADD', index, staged)
-    redis.call('RENAMENX', key, staged)
+    call('SADD', index, staged)
+    call('RENAMENX', key, staged)
   end
 end
 
@@ -68,10 +78,10 @@ function steps.read(key, kind, skip, max_len, max_bytes)
     local last = math.min(count + stride, wanted)
     local chunk, from, to, step
     if kind == 'list' then
-      chunk = redis.call('LRANGE', key, -skip - last, -skip - count - 1)
+      chunk = call('LRANGE', key, -skip - last, -skip - count - 1)
       from, to, step = #chunk, 1, -1
     else
-      chunk = redis.call('ZRANGE', key, skip + count, skip + last - 1, 'WITHSCORES')
+      chunk = call('ZRANGE', key, skip + count, skip + last - 1, 'WITHSCORES')
       from, to, step = 1, #chunk, 2
     end
     for position = from, to, step do
@@ -96,13 +106,17 @@ function steps.trim(key, kind, total, count)
   if length(key, kind) ~= tonumber(total) then
     return
   elseif kind == 'list' then
-    redis.call('LTRIM', key, 0, -count - 1)
+    call('LTRIM', key, 0, -count - 1)
   else
-    redis.call('ZREMRANGEBYRANK', key, 0, count - 1)
+    call('ZREMRANGEBYRANK', key, 0, count - 1)
   end
   if count == total then
-    redis.call('SREM', index, key)
+    call('SREM', index, key)
   end
 end
 
-return steps[ARGV[1]](unpack(ARGV, 2))
+local ok, result = pcall(steps[ARGV[1]], unpack(ARGV, 2))
+if not ok then
+  return redis.error_reply('ERR ' .. result)
+end
+return result

@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant};
 
 use imqueue_broker::drain::{INDEX_KEY, LEAVING_KEY, LOCK_KEY, STAGED_PREFIX, recover_args};
-use imqueue_redis::keys::{ClientName, is_message};
+use imqueue_redis::keys::ClientName;
 use imqueue_redis::{ClientError, Connection, ConnectionInfo, with_timeout};
 use redis::{Cmd, FromRedisValue, InfoDict, ToRedisArgs, cmd};
 use thiserror::Error;
 use tracing::warn;
 use uuid::Uuid;
 
-use super::keys::KeyType;
+use super::keys::{KeyType, is_message};
 use super::plan::{Key, Move, Origin, batch_cost};
 use crate::log;
 
@@ -296,7 +296,7 @@ impl Source {
                         },
                         len,
                         bytes,
-                        has_messages: is_message(&first) || is_message(&last),
+                        has_messages: is_message(&first) && is_message(&last),
                     }),
             );
             cursor = next;

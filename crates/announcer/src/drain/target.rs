@@ -19,6 +19,8 @@ pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) enum TargetError {
     #[error("it is the Redis that is drained")]
     Source,
+    #[error("it is another address of a target")]
+    Duplicate,
     #[error("it is a replica")]
     Replica,
     #[error("it is being drained")]
@@ -89,6 +91,7 @@ impl Target {
             .or(size("total_system_memory"))
             .unwrap_or(1 << 40);
         self.capacity.evicts = text("maxmemory_policy") != "noeviction";
+        self.capacity.spares_queues = text("maxmemory_policy").starts_with("volatile");
         Ok(())
     }
 
