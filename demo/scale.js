@@ -11,11 +11,11 @@ const { promisify } = require('node:util');
 const { waitForReaders } = require('../testing/workload/index.js');
 
 const SIDECAR = join(__dirname, '..', 'dist', 'imq-announcer');
-/** Calls a second, in each step. A call is two messages. */
+/** Calls a second, in each step. */
 const RATES = [50, 200, 350, 500, 650, 650, 650, 450, 300, 150, 50, 50, 50];
 const STEP_SECONDS = 2;
-/** Messages a second for one broker. A real one takes a hundred times as many. */
-const TARGET_LOAD = 280;
+/** Calls a second for one broker. A real one takes a hundred times as many. */
+const TARGET_LOAD = 140;
 const MAX_BROKERS = 5;
 const MAX_DELAY_MS = 10_000;
 
@@ -34,8 +34,7 @@ exports.run = async (fleet, workload, timeline) => {
 
     for (const rate of RATES) {
         await workload.setRate(rate, { maxDelay: MAX_DELAY_MS });
-        const loads = await timeline.watch(STEP_SECONDS);
-        const load = active.reduce((sum, broker) => sum + loads.get(broker), 0);
+        const load = await timeline.watch(STEP_SECONDS);
         const desired = Math.min(Math.ceil(load / TARGET_LOAD) || 1, MAX_BROKERS);
 
         if (desired > active.length) {

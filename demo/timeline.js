@@ -24,7 +24,7 @@ class Timeline {
         console.log(`${seconds.toFixed(1).padStart(5)} s  ${text}`);
     }
 
-    /** Measures the traffic for some seconds, and prints it. Returns the writes/s by broker. */
+    /** Measures the traffic for some seconds, and prints it. Returns the calls a second that were made. */
     async watch(seconds) {
         const before = await this.#sample();
         await sleep(seconds * 1000);
@@ -42,17 +42,17 @@ class Timeline {
         );
 
         this.print(`${calls} calls/s answered    writes/s: ${columns.join('').trimEnd()}`);
-        return rates;
+        return rate(before.sent, after.sent);
     }
 
     async #sample() {
-        const { answered } = await this.#workload.stats();
+        const { answered, sent } = await this.#workload.stats();
         // A stopped or frozen broker has no count.
         const counts = this.#fleet.brokers.map(broker =>
             Promise.race([countMessages(broker).catch(() => NaN), sleep(250, NaN)]),
         );
 
-        return { answered, at: monotonicNow(), messages: await Promise.all(counts) };
+        return { answered, at: monotonicNow(), messages: await Promise.all(counts), sent };
     }
 }
 
