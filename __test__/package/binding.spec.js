@@ -99,7 +99,7 @@ describe('the native binding', () => {
 
             expect(code).toBe('ERR_NATIVE_BINDING');
             expect(message).toContain(`version ${version}`);
-            expect(message).toContain(`${PLATFORM_PACKAGE}@9.8.7`);
+            expect(message).toContain('Reinstall imqueue-udp-cluster@9.8.7');
         },
     );
 
@@ -109,8 +109,8 @@ describe('the native binding', () => {
         expect(code).toBe('ERR_NATIVE_BINDING');
         expect(message).toContain(process.version);
         expect(message).toContain(`  - Cannot find module './${basename(BUILT)}'\n`);
-        expect(message).toContain(`  - Cannot find module '${PLATFORM_PACKAGE}'\n`);
-        expect(message).toContain(`${PLATFORM_PACKAGE}, version ${version}`);
+        expect(message).toContain(`${basename(BUILT)}, version ${version}`);
+        expect(message).not.toContain(PLATFORM_PACKAGE);
         expect(message).not.toMatch(/wasi|Require stack|npm has a bug/);
         expect(message).toContain(`Rust ${fromCargo('rust-version')}`);
     });
@@ -178,7 +178,7 @@ describe('the native binding', () => {
             const before = whenRead('/proc/self/maps', "return '/lib/ld-musl-x86_64.so.1'");
 
             expect((await load({ before })).message).toContain(
-                PLATFORM_PACKAGE.replace('gnu', 'musl'),
+                basename(BUILT).replace('gnu', 'musl'),
             );
         });
 

@@ -31,7 +31,7 @@ function checkVersion(/** @type {Binding} */ found) {
     }
     throw bindingError(
         `imqueue-udp-cluster ${version} found a native binary of version ${found.VERSION}.` +
-            ` Reinstall imqueue-udp-cluster-${platform()}@${version}.` +
+            ` Reinstall imqueue-udp-cluster@${version}.` +
             ` If you built the binary yourself, build it again from version ${version}.`,
     );
 }
@@ -117,30 +117,34 @@ function explain(/** @type {unknown} */ error) {
     return [
         `imqueue-udp-cluster cannot load its native binary with Node.js ${process.version}:`,
         ...reasonsOf(error).map(reason => `  - ${reason}`),
-        `It comes with the package imqueue-udp-cluster-${platform()}, version ${version}.`,
+        `It needs the file imqueue-udp-cluster.${platform()}.node, version ${version}.`,
         'What helps:',
-        '  - Is that package missing? Install without --omit=optional and --no-optional.',
+        '  - Did you install a tarball? It has only the binaries that were built before `npm pack`,' +
+            ' and Alpine needs its own. Build this one in a checkout (needs Rust 1.89 or newer), and' +
+            ' pack again: see docs/deployment.md.',
+        '  - Did you install from a registry? Do so without --omit=optional and --no-optional.',
         '  - Did you copy node_modules from another platform, or into a container? Install' +
             ' on the platform that runs it.',
         '  - Does Node.js run with --permission? Add --allow-addons.',
         '  - Do you use a bundler? Let it copy .node files (esbuild: --loader:.node=copy), or leave' +
             ' this package out of the bundle.',
-        '  - Is there no such package for your platform? Run `npm install && npm run build` in a' +
-            ' checkout (needs Rust 1.89 or newer).',
         '  - Is the binary somewhere else? Set NAPI_RS_NATIVE_LIBRARY_PATH to its absolute path.',
     ].join('\n');
 }
 
 /**
  * The first lines of the errors of all attempts, which `binding.js` chains as causes. Its own
- * headline is often wrong. It also tries WebAssembly, which this package does not have.
+ * headline is often wrong. It also tries WebAssembly, which this package does not have, and a
+ * package for the platform, which a tarball does not use.
  */
 function reasonsOf(/** @type {any} */ error) {
     const reasons = [];
     for (let next = error; next; next = next.cause) {
         reasons.unshift(String(next.message ?? next).split('\n')[0]);
     }
-    return reasons.filter(reason => !/^Cannot find native binding|wasi/i.test(reason));
+    return reasons.filter(
+        reason => !/^Cannot find (native binding|module 'imqueue-udp-cluster-)|wasi/i.test(reason),
+    );
 }
 
 /**
