@@ -30,7 +30,7 @@ const UNUSED_AFTER_MS = 5000;
 const UNUSED =
     'Pass it as `clusterManagers: [manager]`. If you did, run `npm ls @imqueue/core`:' +
     ' core 1.x ignores this option, so override it with 2.0.26 or newer.' +
-    ' @imqueue/job ignores it, too: see docs/troubleshooting.md';
+    ' @imqueue/job has no such option: use `node --import imqueue-udp-cluster/register` instead';
 
 const BLIND = 'core carries the messages of a queue, since that gets discovery only';
 

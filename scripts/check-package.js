@@ -75,6 +75,7 @@ function tarballHasTheRightFiles() {
         'index.js',
         'lib',
         'package.json',
+        'register',
         'testing',
     ]);
     assert.ok(!fs.existsSync(join(directory, 'testing', 'workload')), 'the workload is packed');

@@ -11,12 +11,13 @@ const ROOT = path.join(__dirname, '..', '..');
  *
  * @param {string[]} args - what follows `node`
  * @param {object} [options]
+ * @param {string} [options.cwd] - another folder
  * @param {number} [options.timeout] - ms until it is killed; then `signal` is SIGKILL
  * @param {Record<string, string>} [options.env] - added to the environment
  * @returns {Promise<{ code: number, signal: string | null, stdout: string, stderr: string }>}
  */
-function runNode(args, { timeout = 20_000, env = {} } = {}) {
-    const options = { cwd: ROOT, env: { ...process.env, ...env }, killSignal: 'SIGKILL', timeout };
+function runNode(args, { cwd = ROOT, timeout = 20_000, env = {} } = {}) {
+    const options = { cwd, env: { ...process.env, ...env }, killSignal: 'SIGKILL', timeout };
 
     return new Promise(resolve => {
         execFile(process.execPath, args, options, (error, stdout, stderr) => {

@@ -1,5 +1,7 @@
 // Compiled, never run: as an ES module under nodenext.
 
+// oxlint-disable-next-line import/no-unassigned-import -- it exports nothing
+import 'imqueue-udp-cluster/register';
 import { RustUDPClusterManager, clusterOptions } from 'imqueue-udp-cluster';
 import udp from 'imqueue-udp-cluster';
 import type { IMQOptions } from '@imqueue/core';

@@ -1,0 +1,175 @@
+'use strict';
+
+const { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { dirname, join } = require('node:path');
+
+const { startFleet } = require('../../testing/index.js');
+const { corePath } = require('../../testing/workload/imqueue.js');
+const { ROOT, runNode } = require('../helpers/run-node.js');
+const { freePort } = require('../helpers/udp.js');
+
+const REGISTER = 'imqueue-udp-cluster/register';
+const SCOPE = dirname(dirname(corePath));
+
+const PRELUDE = `
+    const { once } = require('node:events');
+    const IMQ = require('@imqueue/core').default;
+    const logger = { log() {}, info() {}, warn() {}, error: console.error };
+    async function echo(options) {
+        const queue = IMQ.create('Echo', { logger, ...options });
+        const received = once(queue, 'message');
+        await queue.start();
+        await queue.send('Echo', 'hello');
+        console.log((await received)[0]);
+        await queue.destroy();
+    }`;
+
+let directory, env, fleet, other;
+
+beforeAll(async () => {
+    fleet = await startFleet({ brokers: 2 });
+    other = await fleet.add({ announce: false });
+});
+
+afterAll(() => fleet.stop());
+
+beforeEach(() => {
+    const list = fleet.brokers.slice(0, 2).map(({ address }) => address);
+
+    directory = mkdtempSync(join(tmpdir(), 'imqueue-register-'));
+    env = { DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER: list.join() };
+    link(ROOT, 'app/node_modules/imqueue-udp-cluster');
+});
+
+afterEach(() => rmSync(directory, { recursive: true }));
+
+function place(name) {
+    mkdirSync(dirname(join(directory, name)), { recursive: true });
+    return join(directory, name);
+}
+
+const link = (target, name) => symlinkSync(target, place(name));
+const write = (name, text) => writeFileSync(place(name), text);
+const run = (...args) => runNode(args, { cwd: join(directory, 'app'), env });
+
+function runProgram(source, flags = ['--import', REGISTER]) {
+    link(SCOPE, 'app/node_modules/@imqueue');
+    write('app/main.js', `${PRELUDE}\n(async () => { ${source} })();`);
+    return run(...flags, 'main.js');
+}
+
+const success = stdout => ({ code: 0, signal: null, stderr: '', stdout });
+
+/** The name of the class says whether a client has got the manager. */
+const CLIENT = `
+    class Client extends rpc.IMQClient {}
+    console.log(new Client().imq.constructor.name);`;
+
+test.each(['--import', '--require'])('%s gives a service and its client the fleet', async flag => {
+    cpSync(join(ROOT, 'examples', 'calculator.js'), place('app/calculator.js'));
+    const result = await runProgram(
+        `const { Calculator, CalculatorClient } = require('./calculator.js');
+        const both = [new Calculator({ logger }), new CalculatorClient({ logger })];
+        await Promise.all(both.map(one => one.start()));
+        console.log(await both[1].double(21));
+        await Promise.all(both.map(one => one.destroy()));`,
+        [flag, REGISTER],
+    );
+
+    expect(result).toEqual(success('42\n'));
+});
+
+test('NODE_OPTIONS works, also for a queue that follows the last one', async () => {
+    env.NODE_OPTIONS = `--import ${REGISTER}`;
+
+    expect(await runProgram('await echo(); await echo();', [])).toEqual(success('hello\nhello\n'));
+});
+
+describe('with heartbeats', () => {
+    const usePort = port =>
+        `require('imqueue-udp-cluster').DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS.port = ${port};`;
+
+    beforeEach(() => (env = {}));
+
+    test('it listens again after the last queue, and then lets the process end', async () => {
+        const result = await runProgram(`${usePort(fleet.port)} await echo(); await echo();`);
+
+        expect(result).toEqual(success('hello\nhello\n'));
+    });
+
+    test('a program without a queue ends', async () => {
+        expect(await runProgram(usePort(fleet.port))).toEqual(success(''));
+    });
+
+    test('a service that has no broker yet stays alive', async () => {
+        const result = await runProgram(`${usePort(await freePort())}
+            await IMQ.create('Waiting', { logger }).on('message', () => {}).start();
+            setTimeout(() => (console.log('alive'), process.exit()), 100).unref();`);
+
+        expect(result).toEqual(success('alive\n'));
+    });
+});
+
+test.each([
+    ['host', ({ host, port }) => JSON.stringify({ host, port })],
+    ['cluster', ({ host, port }) => JSON.stringify({ cluster: [{ host, port }] })],
+    [
+        'clusterManagers',
+        ({ address }) =>
+            `require('imqueue-udp-cluster').clusterOptions({ ...process.env, REDIS_CLUSTER: '${address}' }, { logger })`,
+    ],
+])('a queue keeps its own %s', async (_, options) => {
+    env.REDIS_CLUSTER = 'a manager would throw';
+    await other.call('CONFIG', 'RESETSTAT');
+
+    expect(await runProgram(`await echo(${options(other)}); process.exit();`)).toEqual(
+        success('hello\n'),
+    );
+    expect(await other.call('INFO', 'commandstats')).toContain('cmdstat_lpush');
+});
+
+test('a queue without a password takes REDIS_PASSWORD', async () => {
+    const { address } = await fleet.add({ announce: false, args: ['--requirepass', 'secret'] });
+
+    Object.assign(env, { REDIS_CLUSTER: address, REDIS_PASSWORD: 'secret' });
+    expect(await runProgram('await echo();')).toEqual(success('hello\n'));
+});
+
+test('it finds the core of rpc, if the service cannot see it, as with pnpm', async () => {
+    link(join(SCOPE, 'rpc'), 'app/node_modules/@imqueue/rpc');
+    write('app/main.mjs', `import * as rpc from '@imqueue/rpc'; ${CLIENT}`);
+
+    expect(await run('--import', REGISTER, 'main.mjs')).toEqual(success('ClusteredRedisQueue\n'));
+});
+
+test('it finds the core of a global command, and not that of the current folder', async () => {
+    write('app/node_modules/@imqueue/core/index.js', 'throw new Error("the wrong core");');
+    link(SCOPE, 'lib/cli/node_modules/@imqueue');
+    write('lib/cli/index.js', `const rpc = require('@imqueue/rpc'); ${CLIENT}`);
+    link(place('lib/cli/index.js'), 'bin/imq');
+
+    expect(await run('--import', REGISTER, '../bin/imq')).toEqual(success('ClusteredRedisQueue\n'));
+});
+
+test.each([
+    ['1.15.0', /register cannot work: @imqueue\/core 1\.15\.0 is loaded.*overrides/],
+    ['9.0.0', /register cannot work: .* does not export IMQ\.create/],
+])('it stops the process if core %s cannot take a manager', async (version, message) => {
+    write('app/node_modules/@imqueue/core/index.js', '');
+    write('app/node_modules/@imqueue/core/package.json', JSON.stringify({ version }));
+    const { code, stderr } = await run('--import', REGISTER, '--eval', '0');
+
+    expect(stderr).toMatch(message);
+    expect(code).toBe(1);
+});
+
+test('it stops the process if there is no core', async () => {
+    for (const name of ['index.js', 'lib', 'package.json', 'register']) {
+        cpSync(join(ROOT, name), place(`copy/${name}`), { recursive: true });
+    }
+    const { code, stderr } = await run('--require', '../copy/register', '--eval', '0');
+
+    expect(stderr).toContain('register cannot work: @imqueue/core is installed neither');
+    expect(code).toBe(1);
+});
