@@ -24,11 +24,15 @@ function readEntry(/** @type {string} */ entry) {
         : undefined;
 }
 
-const checkEntry = validate.primitive(
+const checkText = validate.primitive(
     'string',
     "'host:port' (IPv6 in brackets) or 'dns+name:port'",
     entry => Boolean(readEntry(entry)),
 );
+
+/** A URL is no entry, and the error must not show its password. @type {validate.Check} */
+const checkEntry = (entry, label) =>
+    checkText(typeof entry === 'string' ? entry.replace(/:(?!\/\/).*@/, ':***@') : entry, label);
 
 /**
  * Splits a list with commas into the entries of the option `brokers`.

@@ -110,7 +110,7 @@ class Discovery {
 
     stats() {
         const stats = this.heartbeats?.stats() ?? structuredClone(NO_DATAGRAMS);
-        const { added, removed } = /** @type {Record<string, any>} */ (stats);
+        const { added = 0, removed = 0 } = /** @type {Record<string, any>} */ (stats);
 
         return {
             ...stats,

@@ -194,6 +194,7 @@ class Queue {
         if (typeof handler === 'function') {
             subscription.handlers.push(handler);
         }
+        this.#updateReader();
         await subscription.ready;
     }
 
@@ -295,6 +296,11 @@ class Queue {
         const transport = this.#open?.transport;
         const isWanted = this.#state === 'started' && this.#imq.listenerCount('message') > 0;
 
+        if (this.#state === 'started' || (this.#state === 'new' && this.#subscription)) {
+            this.#pool.started.add(this);
+        } else {
+            this.#pool.started.delete(this);
+        }
         if (transport && isWanted && !this.#reader) {
             this.#reader = this.#newReader(transport);
         } else if (transport && !isWanted && this.#reader) {

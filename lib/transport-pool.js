@@ -42,6 +42,8 @@ class TransportPool {
     #discovery;
     /** By login. @type {Map<string, Transport>} */
     #transports = new Map();
+    /** The queues that are started, or have only subscribed. @type {Set<object>} */
+    started = new Set();
 
     /**
      * @param {import('./discovery.js').Discovery} discovery
@@ -80,7 +82,7 @@ class TransportPool {
         const used = [...this.#transports.values()].filter(transport => transport.hasOpenQueues);
         const obstacle = used.map(({ native }) => native.obstacle()).find(Boolean);
 
-        if (used.length === 0) {
+        if (this.started.size === 0) {
             return 'no queue is started';
         }
         return obstacle

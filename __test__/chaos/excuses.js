@@ -11,6 +11,8 @@ const REDELIVERY_MS = 3000;
 const TAKEOVER_MS = 10_000;
 /** Core uses a broker until its heartbeats have lapsed, and needs time to find it again. */
 const STOCK_LAG_MS = 8000;
+/** A broker can lapse if its heartbeats stop for this time. */
+const LAPSE_MS = 5000;
 
 const ENDS = ['kill', 'redeploy'];
 const OUTAGES = ['kill', 'freeze', 'cut', 'reset'];
@@ -112,6 +114,16 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
             hasStock &&
             !isStarted &&
             inLists.some(one => isHit(one.who, [...OUTAGES, 'drain'], one)),
+
+        // Core drops the listeners of a lapsed broker at once, but its reader only after TCP has recovered.
+        'the stock service may have taken it after a lapse': () =>
+            hasStock &&
+            !isStarted &&
+            inLists.some(({ at, who }) =>
+                hits(who, ['cut'], { from: at - STOCK_LAG_MS, to: at }).some(
+                    ({ ms }) => ms > LAPSE_MS,
+                ),
+            ),
 
         'the stock service replied near a fault': () =>
             stockRuns.some(({ at }) =>

@@ -11,10 +11,12 @@ describe('clusterOptions', () => {
         ({ clusterOptions } = harness.facade);
     });
 
-    const listOf = ({ clusterManagers: [manager] }) =>
-        manager.servers
-            .filter(({ source }) => source === 'list')
-            .map(({ host, port }) => [host, port]);
+    function listOf({ clusterManagers: [manager] }) {
+        const listed = manager.servers.filter(({ source }) => source === 'list');
+
+        manager.destroy();
+        return listed.map(({ host, port }) => [host, port]);
+    }
     const fixed = REDIS_CLUSTER =>
         listOf(clusterOptions({ DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER }, { port: 63001 }));
 
@@ -39,11 +41,10 @@ describe('clusterOptions', () => {
     it.each([
         [undefined, [['a', 1]]],
         ['off', []],
-    ])('should also listen if DISABLE_CLUSTER_MANAGER is %j', async (value, list) => {
+    ])('should also listen if DISABLE_CLUSTER_MANAGER is %j', (value, list) => {
         const options = clusterOptions({ DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'a:1' });
 
         expect([listOf(options), harness.listener.port]).toEqual([list, 63000]);
-        await options.clusterManagers[0].destroy();
     });
 
     it.each(['please', 'ture', '2'])('should throw if DISABLE_CLUSTER_MANAGER is %j', value => {
@@ -140,6 +141,7 @@ describe('clusterOptions', () => {
         ['dns+:1', 'dns+:1'],
         ['dns+10.0.0.1:1', 'dns+10.0.0.1:1'],
         ['dnssrv+a:1', 'dnssrv+a:1'],
+        ['redis://user:secret@a:1', 'redis://user:***@a:1'],
         ['user@a:1', 'user@a:1'],
         ['a:1,redis://b:2', 'redis://b:2'],
     ])('should reject %j, naming the entry', (text, entry) => {

@@ -347,6 +347,8 @@ describe('RustUDPClusterManager', () => {
             harness.listener.wake();
 
             expect(manager.stats()).toEqual({
+                added: 0,
+                removed: 0,
                 brokers: {},
                 discoveryOnly: {},
                 outbox: { bytes: 0, forgotten: 0, messages: 0, redelivered: 0 },

@@ -10,19 +10,22 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures_util::future::select_ok;
 use imqueue_redis::keys::ClientName;
 use imqueue_redis::{Stream, secure};
 use redis::{Cmd, cmd};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::Settings;
 use crate::resp::{Malformed, Reply};
 
 /// Enough for three attempts of TCP. A new connection is faster than its next ones.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
+/// Between the attempts at two addresses of a name, as in RFC 8305.
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Anybody can announce a server whose reply never ends. These are the limits before and after the login.
@@ -65,7 +68,7 @@ impl Connection {
         first: &Cmd,
     ) -> io::Result<(Self, Reply)> {
         let tls = settings.tls.clone().transpose().map_err(io::Error::other)?;
-        let connect = TcpStream::connect(target.addresses);
+        let connect = connect_to_any(target.addresses);
         let socket = within(CONNECT_TIMEOUT, "no answer", connect).await?;
         SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
 
@@ -236,11 +239,28 @@ pub(crate) fn describe(error: &io::Error) -> String {
     }
 }
 
+async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    let attempt = async |(address, index): (&SocketAddr, u32)| {
+        if index > 0 {
+            sleep(ATTEMPT_DELAY * index).await;
+        }
+        TcpStream::connect(address).await
+    };
+    if addresses.is_empty() {
+        return Err(ErrorKind::AddrNotAvailable.into());
+    }
+    Ok(
+        select_ok(addresses.iter().zip(0..).map(|it| Box::pin(attempt(it))))
+            .await?
+            .0,
+    )
+}
+
 fn no_redis() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "this is no Redis, or it uses TLS")
 }
 
-pub(crate) async fn within<T>(
+async fn within<T>(
     time: Duration,
     problem: &str,
     step: impl Future<Output = io::Result<T>>,

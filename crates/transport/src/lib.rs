@@ -13,7 +13,7 @@
 //! | `delivery.rs`, `gate.rs`, `running.rs` | a message from its read to the end of its handlers |
 //! | `lease.rs`, `keeper.rs` | `safeDelivery` |
 //! | `delay.rs`, `sweep.rs` | delayed messages, and what other processes have left |
-//! | `listed.rs`, `readiness.rs` | names and DNS; whether a service can work |
+//! | `listed.rs`, `resolver.rs`, `readiness.rs` | names and DNS; whether a service can work |
 //! | `connection.rs`, `resp.rs` | sockets, login, and the replies of Redis |
 
 mod api;
@@ -30,6 +30,7 @@ mod listed;
 mod pubsub;
 mod reader;
 mod readiness;
+mod resolver;
 mod resp;
 mod routing;
 mod running;

@@ -1,11 +1,11 @@
-//! What only brokers of a list need: a name that moves, and an address that has left the DNS.
+//! What brokers of a list need: two addresses of one Redis, a name that moves, and an address that has left the DNS.
 
-use std::net::SocketAddr;
+use std::rc::Rc;
 use std::time::Duration;
 
 use imqueue_redis::keys::delayed_key;
 use imqueue_udp_net::Level;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::broker::Broker;
 use crate::connection::command;
@@ -15,30 +15,64 @@ use crate::worker::Worker;
 
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 
+/// After this time, a second address is checked again. It may lead to another Redis by then.
+const STANDBY_TIME: Duration = Duration::from_secs(30);
+
 /// Other processes may still have the address in a cache, and write there.
 const EMPTY_FOR: Duration = Duration::from_secs(60);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Resolves with the address of the writer, when the name of its broker leads to another Redis that works. That
-/// is how a managed Redis fails over. The old one may go on as a replica, so no connection would close.
-pub(crate) async fn moved(worker: &Worker, broker: &Broker) -> SocketAddr {
+/// The broker that is connected to the Redis with this id.
+pub(crate) fn twin(worker: &Worker, id: Option<&str>) -> Option<Rc<Broker>> {
+    let is_twin =
+        |it: &Rc<Broker>| it.run_id.borrow().as_deref() == id && worker.state(it).is_connected();
+    id.and_then(|_| worker.brokers().into_iter().find(is_twin))
+}
+
+/// Waits while the Redis with this id is used under another address. That one makes way if it hangs, or if its
+/// source has given it up.
+pub(crate) async fn stand_by(worker: &Worker, broker: &Broker, id: Option<&str>) {
+    let deadline = Instant::now() + STANDBY_TIME;
+    while let Some(twin) = twin(worker, id).filter(|_| Instant::now() < deadline) {
+        let is_given_up = |it| {
+            matches!(
+                worker.state(it).presence(),
+                Some(Presence::Silent | Presence::Unlisted)
+            )
+        };
+        let leaver = if is_given_up(broker) {
+            Some(broker.id)
+        } else {
+            let is_hung = worker.silence(&twin) > worker.settings.routing.write_timeout;
+            (is_hung || is_given_up(&twin)).then_some(twin.id)
+        };
+        leaver.inspect(|id| worker.route(|router, now| router.transition(*id, Input::Dead, now)));
+        sleep(worker.settings.routing.tick_interval).await;
+    }
+}
+
+/// Resolves when the name of a broker leads to another Redis that works. That is how a managed Redis fails over.
+/// The old one may go on as a replica, so no connection would close.
+pub(crate) async fn moved(worker: &Worker, broker: &Broker) {
     loop {
         sleep(LOOKUP_INTERVAL).await;
         if let Some(old) = broker.address.get()
-            && broker.look_up().await.is_ok_and(|all| !all.contains(&old))
+            && broker
+                .resolver
+                .addresses()
+                .await
+                .is_ok_and(|all| !all.contains(&old))
             && let Ok((connection, id)) = broker.open_writer(worker).await
         {
             if id.is_none() || id != *broker.run_id.borrow() {
-                let line = format!("its name now leads to {}, not to {old}", connection.peer);
-                worker.log_about(broker, Level::Info, "nameMoved", line);
-                return old;
+                return;
             }
             broker.address.set(Some(connection.peer));
         }
     }
 }
 
-/// Drops an unlisted broker once the queues that we read have been empty there for a while.
+/// Drops an unlisted broker once it has had no message of our queues for a while, or has not replied.
 pub(crate) async fn drop_when_empty(worker: &Worker, broker: &Broker) {
     let mut busy_at = Instant::now();
     while worker.state(broker).presence() == Some(Presence::Unlisted) {
@@ -47,20 +81,37 @@ pub(crate) async fn drop_when_empty(worker: &Worker, broker: &Broker) {
             .into_iter()
             .map(|it| it.queue.to_string());
         let keys = Vec::from_iter(queues.flat_map(|queue| [delayed_key(&queue), queue]));
-        let is_empty = keys.is_empty()
-            || broker.call_one(worker, &command("EXISTS", keys)).await == Ok(Reply::Integer(0));
+        let ask = command("EXISTS", (&worker.settings.first_queue, keys));
+        let reply = timeout(CHECK_INTERVAL, broker.call_one(worker, &ask)).await;
         let has_leases = broker
             .keeper
             .borrow()
             .as_ref()
             .is_some_and(|it| worker.running.has_lease_of(it));
+        let is_needed = has_leases || worker.route(|router, now| router.is_needed(broker.id, now));
+        // A replica has the keys of its primary, and cannot be read.
+        let is_replica = broker
+            .probe_refusal
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| it.starts_with("READONLY"));
 
-        if !is_empty || has_leases || worker.route(|router, now| router.is_needed(broker.id, now)) {
+        if matches!(&reply, Ok(Ok(count)) if is_needed || *count != Reply::Integer(0)) {
             busy_at = Instant::now();
-        } else if busy_at.elapsed() > EMPTY_FOR {
-            worker.route(|router, now| {
-                router.transition(broker.id, Input::Source(Presence::Banned), now)
-            });
+        }
+        if is_replica || busy_at.elapsed() > EMPTY_FOR {
+            let (level, cause) = match reply {
+                Ok(Ok(_)) if is_replica => (Level::Info, "is a replica"),
+                Ok(Ok(_)) => (Level::Info, "is empty"),
+                _ => (Level::Warn, "does not reply"),
+            };
+            worker.log_about(
+                broker,
+                level,
+                "unlisted",
+                format!("it has left the DNS, and {cause}. It is dropped"),
+            );
+            worker.route(|router, now| router.transition(broker.id, Input::Dead, now));
         }
         sleep(CHECK_INTERVAL).await;
     }

@@ -12,15 +12,20 @@ use crate::{BrokerState, ConsumerKind};
 /// Just below the interval of the router's PINGs, which an idle broker then does not need.
 const PROBE_INTERVAL: Duration = Duration::from_millis(900);
 
+/// No probe shows that an ACL allows a write again. So its refusal counts only for this time.
+const DENIAL_TIME: Duration = Duration::from_secs(2);
+
 /// Finds out whether a broker would take a write. A service that is not ready may get nothing to write.
 pub(crate) async fn keep_probing(worker: &Worker, broker: &Broker) {
     while broker.connected(worker).await {
         if let Ok(reply) = broker.call_one(worker, &probe(worker)).await {
             // An ACL may allow all that a queue needs, but not the probe.
-            let refusal = reply
-                .error()
-                .filter(|it| !it.starts_with("NOPERM") && !it.contains("unknown command"));
-            broker.refuses_writes.set(refusal.is_some());
+            let refusal = reply.error().filter(|it| {
+                !["NOPERM", "WRONGTYPE", "unknown command"]
+                    .iter()
+                    .any(|text| it.contains(text))
+            });
+            broker.probe_refusal.replace(refusal.map(Into::into));
             refusal.iter().for_each(|it| broker.note_error(it));
         }
         sleep(PROBE_INTERVAL).await;
@@ -28,11 +33,17 @@ pub(crate) async fn keep_probing(worker: &Worker, broker: &Broker) {
 }
 
 pub(crate) fn state(worker: &Worker, broker: &Broker) -> BrokerState {
+    let is_denied = broker
+        .denied_at
+        .get()
+        .is_some_and(|at| at.elapsed() < DENIAL_TIME);
     match worker.state(broker) {
         State::Connected(_) if worker.silence(broker) > worker.settings.routing.redeliver_after => {
             BrokerState::Hung
         }
-        State::Connected(_) if broker.refuses_writes.get() => BrokerState::Refusing,
+        State::Connected(_) if is_denied || broker.probe_refusal.borrow().is_some() => {
+            BrokerState::Refusing
+        }
         State::Connected(Presence::Up) => BrokerState::Ready,
         State::Connected(_) => BrokerState::Leaving,
         _ => BrokerState::Disconnected,

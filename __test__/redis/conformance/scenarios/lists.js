@@ -72,6 +72,53 @@ exports['list: two addresses of one Redis are one broker, and the second stands 
     { brokers: 1 },
 );
 
+exports['list: the second address takes over from one that hangs, and a `down` counts for both'] =
+    scenario(async (world, broker, other) => {
+        const proxy = await TcpProxy.start(broker);
+        const first = `127.0.0.1:${proxy.port}`;
+
+        await broker.silence();
+        const manager = useList(world, [first, other.address], {
+            port: world.fleet.port,
+            redeliver: true,
+        });
+        const state = address => manager.stats().brokers[address]?.state;
+        const queue = await world.queue();
+
+        world.defer(() => proxy.close());
+        await broker.announce();
+        await world.expect(
+            'it stands by',
+            () => manager.servers.length === 3 && !state(broker.address),
+        );
+        await broker.leave();
+        await world.expect('it leaves', () => state(first) === 'leaving');
+        await broker.announce();
+        await world.expect('it is back', () => state(first) === 'ready');
+        proxy.partition();
+        await world.expect('it takes over', () => state(broker.address) === 'ready');
+        proxy.heal();
+        await world.send(queue);
+    });
+
+exports['readiness: not while each write is forbidden, nor after stop()'] = scenario(
+    async (world, broker) => {
+        const queue = await world.queue();
+
+        await broker.call('ACL', 'SETUSER', 'default', '-lpush');
+        world.traffic(() => queue.send('Nobody', {}, 0, () => {}));
+        await world.expect('not ready', () => !world.manager.isReady, 3000);
+        await broker.call('ACL', 'SETUSER', 'default', '+lpush');
+        await world.expect('ready', () => world.manager.isReady, 3000);
+        world.stopTraffic();
+        await world.send(queue);
+        await world.settle(3000);
+        await queue.stop();
+        world.check('not after stop()', !world.manager.isReady);
+    },
+    { brokers: 1 },
+);
+
 exports['list: with a port, brokers that send heartbeats are used too'] = scenario(
     async (world, announced) => {
         const listed = await world.fleet.add({ announce: false });

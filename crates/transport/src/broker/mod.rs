@@ -17,7 +17,6 @@ use std::{mem, slice};
 use backon::{BackoffBuilder, ExponentialBuilder};
 use imqueue_redis::ConnectionAddr;
 use redis::Cmd;
-use tokio::net::lookup_host;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -26,6 +25,7 @@ use crate::BrokerAddress;
 use crate::connection::{Connection, Target, args, command, even_if_full};
 use crate::delay::Timer;
 use crate::lease::Jobs;
+use crate::resolver::Resolver;
 use crate::resp::Reply;
 use crate::routing::{BrokerId, State};
 use crate::worker::Worker;
@@ -45,15 +45,19 @@ pub(crate) enum CallError {
 pub(crate) struct Broker {
     pub(crate) id: BrokerId,
     pub(crate) endpoint: Arc<str>,
-    pub(crate) place: BrokerAddress,
+    pub(crate) resolver: Rc<Resolver>,
+    /// The name in its certificate.
+    pub(crate) server_name: RefCell<String>,
     /// Where its last writer has led. All other connections go there, so that they reach the same Redis.
     pub(crate) address: Cell<Option<SocketAddr>>,
     /// Of the Redis of its last writer, if that tells it.
     pub(crate) run_id: RefCell<Option<String>>,
     /// Whether we use its Redis under another address.
     pub(crate) is_duplicate: Cell<bool>,
-    /// Whether its last probe has failed.
-    pub(crate) refuses_writes: Cell<bool>,
+    /// The error reply to its last probe.
+    pub(crate) probe_refusal: RefCell<Option<String>>,
+    /// When an ACL has refused its last write.
+    pub(crate) denied_at: Cell<Option<Instant>>,
     pub(crate) last_error: RefCell<Option<String>>,
     /// Cancelled when its Redis is lost. The next Redis at this address gets a new one.
     pub(crate) life: RefCell<CancellationToken>,
@@ -98,11 +102,13 @@ impl Broker {
         Self {
             id,
             endpoint: endpoint(&place).into(),
-            place,
+            resolver: Resolver::new(place.host, place.port),
+            server_name: RefCell::new(place.server_name),
             address: Cell::new(None),
             run_id: RefCell::default(),
             is_duplicate: Cell::new(false),
-            refuses_writes: Cell::new(false),
+            probe_refusal: RefCell::default(),
+            denied_at: Cell::new(None),
             last_error: RefCell::default(),
             life: RefCell::default(),
             state_changed: Notify::new(),
@@ -121,7 +127,7 @@ impl Broker {
         channel: &str,
         first: &Cmd,
     ) -> io::Result<(Connection, Reply)> {
-        let (address, server_name) = (self.address.get(), &self.place.server_name);
+        let (address, server_name) = (self.address.get(), &self.server_name.borrow().clone());
         let target = Target {
             addresses: address.as_slice(),
             server_name,
@@ -130,12 +136,6 @@ impl Broker {
         };
         // Boxed, so that the task that waits here stays small afterwards.
         Box::pin(Connection::open(target, &worker.settings, first)).await
-    }
-
-    pub(crate) async fn look_up(&self) -> io::Result<Vec<SocketAddr>> {
-        Ok(lookup_host((&*self.place.host, self.place.port))
-            .await?
-            .collect())
     }
 
     pub(crate) fn note_error(&self, error: &str) {

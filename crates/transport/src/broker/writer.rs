@@ -4,9 +4,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::mem;
-use std::rc::Rc;
 use std::task::{Poll, Waker};
-use std::time::Duration;
 
 use imqueue_udp_net::Level;
 use tokio::select;
@@ -14,21 +12,26 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::commands::poll_result;
 use super::{Broker, Purpose, REPLACEMENT_GRACE, STABLE_AFTER, Writer, backoff, probe};
-use crate::connection::{CONNECT_TIMEOUT, Connection, Target, command, describe, within};
+use crate::connection::{Connection, Target, command, describe};
+use crate::listed;
 use crate::resp::Reply;
 use crate::routing::{Input, Outcome, Presence};
 use crate::worker::Worker;
-use crate::{BrokerAddress, listed};
-
-/// If a lookup takes longer, the last address is used.
-const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Broker {
     /// Keeps a writer open until the Redis is lost.
     pub(crate) async fn keep_connected(&self, worker: &Worker) {
         // This is also the way back after a panic.
         self.close_writer(worker, "the transport has failed");
-        let (mut known_id, mut spare, mut delays) = (None, None, backoff());
+        let (mut spare, mut delays) = (None, backoff());
+        // An address that a name has left is read only if it still has the same Redis.
+        let is_unlisted = worker.state(self).presence() == Some(Presence::Unlisted);
+        let mut known_id = self
+            .run_id
+            .borrow()
+            .clone()
+            .filter(|_| is_unlisted)
+            .map(Some);
         loop {
             let opened = match spare.take() {
                 Some(spare) => Ok(spare),
@@ -38,6 +41,10 @@ impl Broker {
             self.is_duplicate.set(false);
             let presence = worker.state(self).presence();
             match opened {
+                // It may still have messages. `listed.rs` gives it up in the end.
+                Err(error) if presence == Some(Presence::Unlisted) => {
+                    self.note_error(&describe(&error))
+                }
                 Err(error) => {
                     if presence != Some(Presence::Down) {
                         worker.connection_failed(self, &error);
@@ -54,16 +61,30 @@ impl Broker {
                 {
                     break;
                 }
-                Ok((_, id)) if self.has_twin(worker, id.as_deref()) => {
-                    // It stands by, in case the other address fails. Its readers have to end.
-                    self.has_failed.set(true);
-                    if known_id.is_some() || presence != Some(Presence::Up) {
+                Ok((connection, id)) if listed::twin(worker, id.as_deref()).is_some() => {
+                    // Its readers have to end first.
+                    if known_id.is_some() {
                         break;
                     }
+                    drop(connection);
+                    self.has_failed.set(true);
+                    self.is_duplicate.set(true);
+                    self.run_id.replace(id.clone());
+                    listed::stand_by(worker, self, id.as_deref()).await;
                 }
                 Ok((connection, id)) => {
-                    self.address.set(Some(connection.peer));
-                    self.run_id.replace(id.clone());
+                    let (old, old_id) = (
+                        self.address.replace(Some(connection.peer)),
+                        self.run_id.replace(id.clone()),
+                    );
+                    if let Some(old) =
+                        old.filter(|it| *it != connection.peer && (id.is_none() || id != old_id))
+                    {
+                        let line =
+                            format!("its name now leads to {}, not to {old}", connection.peer);
+                        worker.log_about(self, Level::Info, "nameMoved", line);
+                        worker.empty_out(old, &self.server_name.borrow(), old_id);
+                    }
                     known_id = Some(id);
                     let opened_at = Instant::now();
                     spare = self.serve(worker, connection).await;
@@ -78,42 +99,15 @@ impl Broker {
         worker.route(|router, now| router.transition(self.id, Input::Dead, now));
     }
 
-    /// Whether another broker is connected to this Redis. One that its source has given up makes way.
-    fn has_twin(&self, worker: &Worker, id: Option<&str>) -> bool {
-        let is_twin = |it: &Rc<Self>| {
-            id.is_some() && it.run_id.borrow().as_deref() == id && worker.state(it).is_connected()
-        };
-        let Some(twin) = worker.brokers().into_iter().find(is_twin) else {
-            return false;
-        };
-        if worker.state(self).presence() == Some(Presence::Up)
-            && matches!(
-                worker.state(&twin).presence(),
-                Some(Presence::Silent | Presence::Unlisted)
-            )
-        {
-            worker.route(|router, now| router.transition(twin.id, Input::Dead, now));
-            return false;
-        }
-        self.is_duplicate.set(true);
-        true
-    }
-
     /// Looks up its name anew. Returns the connection, and the `run_id` of its Redis.
     pub(crate) async fn open_writer(
         &self,
         worker: &Worker,
     ) -> io::Result<(Connection, Option<String>)> {
-        let last = self.address.get();
-        let limit = if last.is_some() {
-            LOOKUP_TIMEOUT
-        } else {
-            CONNECT_TIMEOUT
-        };
-        let found = within(limit, "no answer of the DNS", self.look_up()).await;
+        let server_name = self.server_name.borrow().clone();
         let target = Target {
-            addresses: &found.or_else(|error| last.map(|it| vec![it]).ok_or(error))?,
-            server_name: &self.place.server_name,
+            addresses: &self.resolver.addresses().await?,
+            server_name: &server_name,
             queue: &worker.settings.first_queue,
             channel: "writer",
         };
@@ -143,12 +137,7 @@ impl Broker {
             biased;
             error = self.take_replies(worker) => (describe(&error), None),
             spare = self.replacement(worker) => ("no reply".into(), Some(spare)),
-            old = listed::moved(worker, self) => {
-                // This ends the task. The source then says `Up` again.
-                worker.route(|router, now| router.transition(self.id, Input::Dead, now));
-                worker.empty_out(BrokerAddress { host: old.ip().to_string(), ..self.place.clone() });
-                return std::future::pending().await;
-            }
+            () = listed::moved(worker, self) => ("its name has moved".into(), None),
         };
         self.note_error(&cause);
         self.close_writer(worker, &cause);
@@ -167,10 +156,15 @@ impl Broker {
                 Err(error) => return error,
             };
             let outcome = match (purpose, &replies[0]) {
-                (Purpose::Write, Reply::Integer(length)) => Outcome::Written(*length as u64),
+                (Purpose::Write, Reply::Integer(length)) => {
+                    self.denied_at.set(None);
+                    Outcome::Written(*length as u64)
+                }
                 (Purpose::Write, reply) => {
                     let error = reply.error().unwrap_or("an unexpected reply");
                     self.note_error(error);
+                    self.denied_at
+                        .set(error.starts_with("NOPERM").then(Instant::now));
                     Outcome::Refused(error.into())
                 }
                 (Purpose::Poll { asks_next_due }, _) => {

@@ -485,7 +485,9 @@ impl Router {
         if self.balancer.is_slow(broker) {
             self.open_circuit(index, Cause::Slow(self.config.slow_after), now);
         }
-        if silence > self.config.ping_timeout && state.presence() != Some(Presence::Up) {
+        if silence > self.config.ping_timeout
+            && matches!(state.presence(), Some(Presence::Silent | Presence::Down))
+        {
             self.lose_backlogs(index, Loss::Suspected, now);
             self.transition(id, Input::Dead, now);
         } else if silence > self.config.write_timeout {

@@ -1,6 +1,7 @@
 //! Takes the user's messages and commands, in their order.
 
 use std::cell::Cell;
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 use imqueue_redis::keys::{is_reply_queue, timer_key};
@@ -92,38 +93,54 @@ impl Worker {
     }
 
     fn on_source(self: &Rc<Self>, place: BrokerAddress, presence: Presence) {
-        let endpoint = endpoint(&place);
-        let known = self
-            .brokers
-            .borrow()
-            .values()
-            .find(|it| *it.endpoint == endpoint)
-            .cloned();
-        if let Some(broker) = known {
-            self.route(|router, now| router.transition(broker.id, Input::Source(presence), now));
-            // If its host has rebooted, the writer is half-open. It closes when it is used.
-            drop(broker.call(self, &[cmd("PING")]));
-            if presence == Presence::Unlisted {
-                self.spawn_for(&broker, listed::drop_when_empty);
+        let Some(broker) = self.broker_at(&place) else {
+            if presence == Presence::Up {
+                let broker = Rc::new(Broker::new(self.route(Router::add_broker), place));
+                self.brokers
+                    .borrow_mut()
+                    .insert(broker.id, Rc::clone(&broker));
+                self.connect(&broker);
             }
-        } else if presence == Presence::Up {
-            let broker = Rc::new(Broker::new(self.route(Router::add_broker), place));
-            self.brokers
-                .borrow_mut()
-                .insert(broker.id, Rc::clone(&broker));
-            self.connect(&broker);
+            return;
+        };
+        broker.server_name.replace(place.server_name);
+        // A Redis that is listed by its name may say under its address that it leaves, or is back.
+        let is_shared =
+            broker.is_duplicate.get() && matches!(presence, Presence::Up | Presence::Down);
+        let twin = listed::twin(self, broker.run_id.borrow().as_deref()).filter(|_| is_shared);
+        for id in twin.map(|it| it.id).into_iter().chain([broker.id]) {
+            self.route(|router, now| router.transition(id, Input::Source(presence), now));
+        }
+        // If its host has rebooted, the writer is half-open. It closes when it is used.
+        drop(broker.call(self, &[cmd("PING")]));
+        if presence == Presence::Unlisted {
+            self.spawn_for(&broker, listed::drop_when_empty);
         }
     }
 
+    fn broker_at(&self, place: &BrokerAddress) -> Option<Rc<Broker>> {
+        let endpoint = endpoint(place);
+        self.brokers
+            .borrow()
+            .values()
+            .find(|it| *it.endpoint == endpoint)
+            .cloned()
+    }
+
     /// Reads a Redis that no source knows, until it is empty.
-    pub(crate) fn empty_out(&self, place: BrokerAddress) {
-        if let Some(worker) = self.this.upgrade()
-            && self
-                .brokers()
-                .iter()
-                .all(|it| *it.endpoint != endpoint(&place))
+    pub(crate) fn empty_out(&self, address: SocketAddr, server_name: &str, run_id: Option<String>) {
+        let place = BrokerAddress {
+            host: address.ip().to_string(),
+            port: address.port(),
+            server_name: server_name.to_owned(),
+        };
+        if let Some(worker) = self
+            .this
+            .upgrade()
+            .filter(|_| self.broker_at(&place).is_none())
         {
             worker.on_source(place.clone(), Presence::Up);
+            self.broker_at(&place).map(|it| it.run_id.replace(run_id));
             worker.on_source(place, Presence::Unlisted);
         }
     }

@@ -1,0 +1,60 @@
+//! The addresses of one broker. A slow answer of the DNS still counts, and a failed lookup removes nothing.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::net::lookup_host;
+use tokio::sync::Notify;
+use tokio::task::spawn_local;
+use tokio::time::timeout;
+
+/// If a lookup takes longer, the last answer is used.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
+const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) struct Resolver {
+    host: String,
+    port: u16,
+    found: RefCell<Result<Vec<SocketAddr>, String>>,
+    is_running: Cell<bool>,
+    ended: Notify,
+}
+
+impl Resolver {
+    pub(crate) fn new(host: String, port: u16) -> Rc<Self> {
+        let found = RefCell::new(Err("no answer of the DNS".to_owned()));
+        Rc::new(Self {
+            host,
+            port,
+            found,
+            is_running: Cell::new(false),
+            ended: Notify::new(),
+        })
+    }
+
+    /// Looks up the name anew.
+    pub(crate) async fn addresses(self: &Rc<Self>) -> io::Result<Vec<SocketAddr>> {
+        if !self.is_running.replace(true) {
+            spawn_local(Rc::clone(self).look_up());
+        }
+        let limit = if self.found.borrow().is_ok() {
+            LOOKUP_TIMEOUT
+        } else {
+            FIRST_LOOKUP_TIMEOUT
+        };
+        timeout(limit, self.ended.notified()).await.ok();
+        self.found.borrow().clone().map_err(io::Error::other)
+    }
+
+    async fn look_up(self: Rc<Self>) {
+        let result = lookup_host((&*self.host, self.port)).await;
+        if result.is_ok() || self.found.borrow().is_err() {
+            *self.found.borrow_mut() = result.map(Vec::from_iter).map_err(|it| it.to_string());
+        }
+        self.is_running.set(false);
+        self.ended.notify_waiters();
+    }
+}
