@@ -365,15 +365,18 @@ impl Reader {
             Duration::ZERO => command("RPOP", queue),
             _ => command("BRPOP", (queue, block_time.as_secs_f64())),
         });
-        if more > 0 {
-            self.connection.send(&command(
+        match more {
+            0 => {}
+            // Each lone call comes here, and a script would slow it down.
+            1 => self.connection.send(&command("RPOP", (queue, 1))),
+            _ => self.connection.send(&command(
                 "EVAL",
                 (POP_MORE, 1, queue, more, MAX_BATCH_BYTES),
-            ));
+            )),
         }
         let first = self.reply(block_time).await?;
         keep(first.items().get(1).unwrap_or(&first));
-        // If an ACL refuses the script, each read takes one message.
+        // If an ACL refuses this one, the batches stay small.
         if more > 0 {
             self.reply(Duration::ZERO)
                 .await?
