@@ -40,8 +40,15 @@ async function checkLeftovers(cluster) {
     const problems = [];
 
     for (const { name, process: redis } of brokers) {
-        if ((await redis.call('KEYS', 'imq:Calculator:consumers:*')).length > services.length) {
-            problems.push(`${name} still has the index of a dead consumer`);
+        const indexes = await redis.call('KEYS', 'imq:Calculator:consumers:*');
+
+        if (indexes.length > services.length) {
+            const leases = await redis.call('SUNION', ...indexes);
+            const heartbeats = await redis.call('HGETALL', 'imq:Calculator:consumers');
+
+            problems.push(
+                `${name} still has the index of a dead consumer: ${JSON.stringify({ heartbeats, indexes, leases })}`,
+            );
         }
         for (const key of await redis.call('KEYS', '*')) {
             if (gone.some(client => key.startsWith(`imq:${client.name}-`))) {

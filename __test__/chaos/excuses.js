@@ -48,6 +48,8 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
         const freezes = redeliver || isReplied ? [] : ['freeze'];
 
         return [
+            // Redis may not know yet that a killed consumer is gone.
+            ...hits(consumer, ['kill'], around(stay.at)).filter(({ to }) => to <= stay.at),
             ...hits(consumer, [...ends, ...freezes, 'cut'], stay),
             ...hits(stay.who, ['reset'], stay),
         ];

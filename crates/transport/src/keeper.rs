@@ -211,14 +211,15 @@ impl Keeper {
         let index = |name, lease: &Lease, key: &str| {
             Some(command(name, (lease.holder.index.as_ref()?, key)))
         };
-        let adds = due
-            .iter()
-            .filter_map(|(lease, (new, _))| index("SADD", lease, new));
+        // A connection that we have given up may deliver this late. With a heartbeat, the index is still found.
+        let adds = due.iter().filter_map(|(lease, (new, _))| {
+            Some([lease.holder.heartbeat(), index("SADD", lease, new)?])
+        });
         let renames = due
             .iter()
             .map(|(lease, (new, _))| command("RENAME", (&*lease.key.borrow(), new)));
         let replies = self
-            .call(adds.chain(renames).collect())
+            .call(adds.flatten().chain(renames).collect())
             .await
             .into_iter()
             .rev();
