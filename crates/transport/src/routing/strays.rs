@@ -16,6 +16,7 @@ const MAX_SEARCH_LEN: usize = 200;
 pub(super) struct Stray {
     pub(super) message: Rc<Message>,
     since: Time,
+    not_before: Time,
     /// Where it was.
     origin: BrokerId,
 }
@@ -36,6 +37,7 @@ impl Router {
         let strays = messages.into_iter().map(|message| Stray {
             message,
             since: now,
+            not_before: now,
             origin,
         });
         self.strays.extend(strays);
@@ -76,10 +78,16 @@ impl Router {
         }
         self.search.asked.clear();
         for stray in Vec::from_iter(self.search.strays.drain(..).flatten()) {
+            let not_before = stray.since + self.config.ping_timeout;
             match self.steady_origin(&stray) {
                 _ if !stray.message.is_kept() => {}
                 None => self.redeliver(None, vec![stray.message], 0, now),
-                // A consumer with a fast clock has moved it to the list. Or we have not heard the `down` yet.
+                // A drain begins to move messages before its `down` is announced.
+                Some(_) if now < not_before => self.strays.push(Stray {
+                    not_before,
+                    ..stray
+                }),
+                // A consumer with a fast clock has moved it to the list.
                 Some(index) if stray.message.is_due_by(now + self.config.search_ahead) => {
                     self.keep(index, &Batch::of(vec![stray.message], now), 0, now, now);
                 }
@@ -103,14 +111,22 @@ impl Router {
 
     fn begin_search(&mut self, now: Time) {
         let mut bytes = 0;
-        let due = self.strays.extract_if(.., |Stray { message, since, .. }| {
-            let is_due = message.is_due_by(now + self.config.search_ahead)
-                || now >= *since + self.config.search_after
-                || self.closing.contains_key(&message.sender);
-            let is_taken = is_due && bytes < self.config.window_bytes / 4;
-            bytes += if is_taken { message.packet.len() } else { 0 };
-            is_taken
-        });
+        let due = self.strays.extract_if(
+            ..,
+            |Stray {
+                 message,
+                 since,
+                 not_before,
+                 ..
+             }| {
+                let is_due = message.is_due_by(now + self.config.search_ahead)
+                    || now >= *since + self.config.search_after
+                    || self.closing.contains_key(&message.sender);
+                let is_taken = is_due && now >= *not_before && bytes < self.config.window_bytes / 4;
+                bytes += if is_taken { message.packet.len() } else { 0 };
+                is_taken
+            },
+        );
         self.search
             .strays
             .extend(due.take(MAX_SEARCH_LEN).map(Some));

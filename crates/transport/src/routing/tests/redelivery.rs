@@ -250,9 +250,10 @@ fn a_message_that_is_drained_just_before_it_is_due_keeps_its_backup() {
     world.run(1100);
     let moved = std::mem::take(&mut world.brokers[0].delayed);
     world.brokers[1].delayed.extend(moved);
-    world.tell(0, Input::Source(Presence::Down));
-    world.run(400);
+    world.run(300);
     world.restart(1);
-    world.run(2000);
+    world.run(600);
+    world.tell(0, Input::Source(Presence::Down));
+    world.run(3000);
     assert_eq!(world.consumed(1), 100);
 }
