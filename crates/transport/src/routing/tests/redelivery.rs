@@ -248,11 +248,9 @@ fn a_message_that_is_drained_just_before_it_is_due_keeps_its_backup() {
     let mut world = world(2);
     world.send_many(100, Some(1600));
     world.run(1100);
-    let moved = std::mem::take(&mut world.brokers[0].delayed);
-    world.brokers[1].delayed.extend(moved);
-    world.run(300);
-    world.restart(1);
-    world.run(600);
+    // Its target crashes at once, and the `down` comes after the messages were due.
+    world.brokers[0].delayed.clear();
+    world.run(900);
     world.tell(0, Input::Source(Presence::Down));
     world.run(3000);
     assert_eq!(world.consumed(1), 100);
