@@ -121,7 +121,8 @@ function checkCalls(cluster, settings) {
 function faultsOf(history, call, period) {
     const events = [...call.sent, ...call.request, ...call.started, ...call.reply];
 
-    return [...new Set(events.map(({ who }) => who))].flatMap(who =>
+    // A consumer that has put it back is the writer of that event.
+    return [...new Set(events.flatMap(({ who, writer }) => [who, writer]))].flatMap(who =>
         history.hits(who, ALL, period),
     );
 }
