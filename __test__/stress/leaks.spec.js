@@ -8,6 +8,19 @@ const MEGABYTE = 2 ** 20;
 
 const itOnLinux = onLinux('only Linux shows descriptors and threads as files', it);
 
+/** Runs a program that prints two measurements, and compares them. */
+async function expectNoLeak(source) {
+    // V8 would grow its young generation, which is no leak.
+    const flags = ['--expose-gc', '--max-semi-space-size=1'];
+    const { stdout, code } = await runNode([...flags, '--eval', source], { timeout: 110_000 });
+
+    expect(code).toBe(0);
+    const [before, after] = JSON.parse(stdout);
+    expect(after.descriptors).toBe(before.descriptors);
+    expect(after.threads).toBe(before.threads);
+    expect(after.rss - before.rss).toBeLessThan(8 * MEGABYTE);
+}
+
 describe('ten thousand managers, one after the other', () => {
     itOnLinux(
         'should leave no memory, no threads and no descriptors behind',
@@ -45,17 +58,8 @@ describe('ten thousand managers, one after the other', () => {
                 console.log(JSON.stringify([before, measure()]));
             })();
         `;
-            // V8 would grow its young generation, which is no leak.
-            const flags = ['--expose-gc', '--max-semi-space-size=1'];
-            const { stdout, code } = await runNode([...flags, '--eval', source], {
-                timeout: 110_000,
-            });
 
-            expect(code).toBe(0);
-            const [before, after] = JSON.parse(stdout);
-            expect(after.descriptors).toBe(before.descriptors);
-            expect(after.threads).toBe(before.threads);
-            expect(after.rss - before.rss).toBeLessThan(8 * MEGABYTE);
+            await expectNoLeak(source);
         },
         120_000,
     );
@@ -112,17 +116,8 @@ describe('a thousand transports, one after the other', () => {
                 await fleet.stop();
             })();
         `;
-            const flags = ['--expose-gc', '--max-semi-space-size=1'];
-            const { stdout, code } = await runNode([...flags, '--eval', source], {
-                timeout: 110_000,
-            });
 
-            expect(code).toBe(0);
-            const [before, after] = JSON.parse(stdout);
-            expect(after.descriptors).toBe(before.descriptors);
-            expect(after.threads).toBe(before.threads);
-            // One message of each transport would be 20 MB.
-            expect(after.rss - before.rss).toBeLessThan(8 * MEGABYTE);
+            await expectNoLeak(source);
         },
         120_000,
     );
