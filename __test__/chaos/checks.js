@@ -2,6 +2,7 @@
 
 // What must hold after the faults have healed.
 
+const { monotonicNow } = require('../../testing/workload/wait.js');
 const { ALL, OUTAGES, TAKEOVER_MS, around, findExcuse } = require('./excuses.js');
 
 /** A process has a reader, a writer, and a connection for its leases. */
@@ -10,6 +11,8 @@ const CONNECTIONS_PER_BROKER = 3;
 const PERMANENT_KEY = /:consumers(:[^:]+)?$|:watch:lock$/;
 /** A stall up to this time is no reason to copy a message that is not due. */
 const SHORT_STALL_MS = 2000;
+/** The places of a call are checked one after another, so no call must have moved for this time. */
+const QUIET_MS = 2000;
 /** Redis and the senders round their dates. */
 const ROUNDING_MS = 5;
 
@@ -37,6 +40,7 @@ async function checkConvergence(cluster, since) {
 async function checkLeftovers(cluster) {
     const [brokers, services] = [cluster.living('broker'), cluster.living('service')];
     const gone = cluster.members.filter(({ hasEnded, role }) => hasEnded && role === 'client');
+    const { events } = cluster.history;
     const problems = [];
 
     for (const { name, process: redis } of brokers) {
@@ -63,7 +67,6 @@ async function checkLeftovers(cluster) {
         const { name, outbox } = member;
         const sockets = await cluster.exec(member, 'ss', '-Htn', 'state', 'established');
         const count = sockets.split('\n').length - 1;
-        const last = cluster.history.events.findLast(event => event.who === name && event.call);
 
         if (outbox?.messages > 0 || outbox?.forgotten > 0) {
             problems.push(`the outbox of ${name} is ${JSON.stringify(outbox)}`);
@@ -71,9 +74,15 @@ async function checkLeftovers(cluster) {
         if (count > CONNECTIONS_PER_BROKER * brokers.length) {
             problems.push(`${name} has ${count} connections`);
         }
-        if (last?.running > 0) {
+    }
+    // A call that is still on its way would count as lost, so these include the stock service.
+    for (const { name } of cluster.living('service', 'stock')) {
+        if (events.findLast(({ call, who }) => who === name && call)?.running > 0) {
             problems.push(`${name} still runs a handler`);
         }
+    }
+    if (events.some(({ at, call }) => call && at > monotonicNow() - QUIET_MS)) {
+        problems.push('calls are still on their way');
     }
     return problems;
 }

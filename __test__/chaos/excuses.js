@@ -11,6 +11,8 @@ const REDELIVERY_MS = 3000;
 const TAKEOVER_MS = 10_000;
 /** Core uses a broker until its heartbeats have lapsed, and needs time to find it again. */
 const STOCK_LAG_MS = 8000;
+/** A sender takes a delayed message for delivered if it leaves its broker so shortly before its time. */
+const NEARLY_DUE_MS = 1000;
 /** A broker can lapse if its heartbeats stop for this time. */
 const LAPSE_MS = 5000;
 
@@ -83,6 +85,7 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
             .some(fault =>
                 (isReplied ? call.reply : call.request).some(one => crashedAfter(fault, one)),
             );
+    const dueAt = call.sent[0].at + call.sent[0].delay;
     const stockRuns = call.finished.filter(({ who }) => who.startsWith('stock'));
 
     const excuses = {
@@ -109,8 +112,10 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
                 ),
             ),
 
-        'a drain moved it to a broker that crashed': () =>
-            inLists.some(one => one.writer.startsWith('broker') && isHit(one.who, ['kill'], one)),
+        'a drain moved it when it was due, to a broker that crashed': () =>
+            stays
+                .filter(({ at, command }) => command !== 'zadd' || at > dueAt - NEARLY_DUE_MS)
+                .some(one => one.writer.startsWith('broker') && isHit(one.who, ['kill'], one)),
 
         'the stock service may have taken it during a fault': () =>
             hasStock &&
