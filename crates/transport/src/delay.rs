@@ -2,19 +2,14 @@
 //! once: the sender does it on time, and a reader does it in case the sender has ended.
 
 use std::cell::Cell;
-use std::rc::Rc;
-use std::time::Duration;
 
 use imqueue_redis::keys::delayed_key;
 use imqueue_udp_net::unix_millis;
 use redis::Cmd;
 use tokio::sync::Notify;
-use tokio::time::timeout;
 
-use crate::broker::Broker;
 use crate::connection::command;
 use crate::resp::Reply;
-use crate::worker::Worker;
 
 /// The first command writes nothing, but a full Redis then allows the others. Redis does not roll a script
 /// back, so messages are copied before they are deleted. The reply is that of [`ask_next_due`].
@@ -26,9 +21,6 @@ if due[1] then
   redis.call('ZREMRANGEBYRANK', waiting, 0, #due - 1)
 end
 return redis.call('ZRANGE', waiting, 0, 0, 'WITHSCORES')";
-
-/// The sender's clock may be stepped while it waits.
-const MAX_SLEEP: Duration = Duration::from_secs(10);
 
 pub(crate) fn ask_next_due(queue: &str) -> Cmd {
     command("ZRANGE", (delayed_key(queue), 0, 0, "WITHSCORES"))
@@ -64,49 +56,7 @@ pub(crate) fn next_due(reply: &Reply) -> Option<u64> {
 /// When the delayed messages that we have sent to one queue on one broker are due.
 #[derive(Default)]
 pub(crate) struct Timer {
-    first: Cell<u64>,
-    last: Cell<u64>,
-    changed: Notify,
-}
-
-/// A broker has confirmed a message with this score.
-pub(crate) fn schedule(worker: &Rc<Worker>, broker: &Rc<Broker>, queue: &Rc<str>, score: u64) {
-    let mut timers = broker.timers.borrow_mut();
-    let timer = timers.entry(Rc::clone(queue)).or_insert_with(|| {
-        let timer = Rc::new(Timer {
-            first: Cell::new(score),
-            ..Timer::default()
-        });
-        let (queue, running) = (Rc::clone(queue), Rc::clone(&timer));
-        worker.spawn_for(broker, async move |worker, broker| {
-            running.run(worker, broker, &queue).await;
-            broker.timers.borrow_mut().remove(&queue);
-        });
-        timer
-    });
-    timer.last.set(timer.last.get().max(score));
-    if score < timer.first.get() {
-        timer.first.set(score);
-        timer.changed.notify_one();
-    }
-}
-
-impl Timer {
-    /// If Redis refuses, it gives up. The readers go on trying, and report the cause.
-    async fn run(&self, worker: &Worker, broker: &Broker, queue: &str) {
-        while self.first.get() <= self.last.get() && broker.connected(worker).await {
-            let time_left = Duration::from_millis(self.first.get().saturating_sub(unix_millis()));
-            if !time_left.is_zero() {
-                timeout(time_left.min(MAX_SLEEP), self.changed.notified())
-                    .await
-                    .ok();
-                continue;
-            }
-            // Messages that are confirmed meanwhile lower it again.
-            let first = self.first.replace(u64::MAX);
-            let reply = broker.call_one(worker, &move_due(queue)).await;
-            let next = reply.map_or(first, |reply| next_due(&reply).unwrap_or(u64::MAX));
-            self.first.set(self.first.get().min(next));
-        }
-    }
+    pub(crate) first: Cell<u64>,
+    pub(crate) last: Cell<u64>,
+    pub(crate) changed: Notify,
 }

@@ -3,38 +3,37 @@
 //! A [`Transport`] takes [`Command`]s, and answers with [`Event`]s. It does not know where its brokers come
 //! from: a source tells it by [`Command::Source`]. docs/protocol.md has the format in Redis.
 //!
+//! Each row uses only the rows below it.
+//!
 //! | file | what it does |
 //! | --- | --- |
-//! | `api.rs`, `handle.rs` | commands and events, and how they cross between the threads |
-//! | `worker/` | executes the commands, and what the router decides |
+//! | `handle.rs` | the side of the user, and the thread |
+//! | `worker/` | executes the user's commands, and what the router decides |
+//! | `tasks/` | what runs for each broker: the writer, readers, subscriptions, leases and delays |
+//! | `calls.rs` | how tasks call a broker, and wait for it |
+//! | `context.rs` | what the tasks share |
+//! | `broker/`, `consumer.rs`, `delay.rs` | the state of a broker and of a consumer, and their commands |
+//! | `running.rs`, `gate.rs`, `lease.rs` | the messages whose handlers run, `concurrency`, and `safeDelivery` |
+//! | `connection.rs`, `resp.rs`, `resolver.rs` | sockets and login, the replies of Redis, and names |
+//! | `api.rs`, `mailbox.rs` | commands and events, and how they cross between the threads |
 //! | `routing/` | decides which broker gets a message, without I/O |
-//! | `broker/` | a broker, and the one connection to it that all queues write to |
-//! | `reader.rs`, `pubsub.rs` | the connections of one queue: messages, and events |
-//! | `delivery.rs`, `gate.rs`, `running.rs` | a message from its read to the end of its handlers |
-//! | `lease.rs`, `keeper.rs` | `safeDelivery` |
-//! | `delay.rs`, `sweep.rs` | delayed messages, and what other processes have left |
-//! | `listed.rs`, `resolver.rs`, `readiness.rs` | names and DNS; whether a service can work |
-//! | `connection.rs`, `resp.rs` | sockets, login, and the replies of Redis |
 
 mod api;
 mod broker;
+mod calls;
 mod connection;
 mod consumer;
+mod context;
 mod delay;
-mod delivery;
 mod gate;
 mod handle;
-mod keeper;
 mod lease;
-mod listed;
-mod pubsub;
-mod reader;
-mod readiness;
+mod mailbox;
 mod resolver;
 mod resp;
 mod routing;
 mod running;
-mod sweep;
+mod tasks;
 mod worker;
 
 use std::io::{self, Read};

@@ -8,7 +8,7 @@ use redis::cmd;
 
 use super::{Broker, Purpose};
 use crate::connection::command;
-use crate::delay::{self};
+use crate::delay;
 use crate::resp::Reply;
 use crate::routing::{self, Message, PollResult};
 
@@ -81,7 +81,7 @@ impl Broker {
     }
 }
 
-pub(super) fn poll_result(replies: &[Reply], asks_next_due: bool) -> PollResult {
+pub(crate) fn poll_result(replies: &[Reply], asks_next_due: bool) -> PollResult {
     let (next_due, rest) = replies.split_at(usize::from(asks_next_due));
     let [positions @ .., replication, length] = rest else {
         return PollResult::default();

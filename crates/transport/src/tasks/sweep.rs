@@ -4,6 +4,7 @@
 //! The leases of our own consumers have an index, which `keeper.rs` watches. This finds those of stock ones.
 
 use std::collections::{BTreeSet, HashMap};
+use std::rc::Rc;
 use std::time::Duration;
 
 use imqueue_redis::keys::{ClientName, DEAD_LETTER_SUFFIX, Lease, printable};
@@ -11,12 +12,13 @@ use imqueue_udp_net::{Level, unix_millis};
 use redis::Cmd;
 use tokio::time::{Instant, sleep};
 
+use super::keeper;
 use crate::ConsumerKind;
 use crate::broker::Broker;
 use crate::connection::command;
+use crate::context::Context;
 use crate::lease::Job;
 use crate::resp::Reply;
-use crate::worker::Worker;
 
 /// While no queue is read, so often the options are looked at.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,16 +33,16 @@ const CLEANUP_GRACE: Duration = Duration::from_secs(60);
 const MAX_PAGES: usize = 10;
 
 /// Runs for as long as the broker lives.
-pub(crate) async fn run(worker: &Worker, broker: &Broker) {
+pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
     let mut sweep = Sweep {
-        worker,
+        context,
         broker,
         cursors: HashMap::new(),
         orphans: HashMap::new(),
     };
-    while broker.connected(worker).await {
+    while broker.connected(context).await {
         let (mut prefixes, mut patterns, mut interval) = (BTreeSet::new(), BTreeSet::new(), None);
-        for consumer in worker.consumers() {
+        for consumer in context.consumers() {
             let ConsumerKind::Reader(options) = &consumer.kind else {
                 continue;
             };
@@ -71,7 +73,7 @@ pub(crate) async fn run(worker: &Worker, broker: &Broker) {
 
 /// Its steps return `None` if Redis has not answered.
 struct Sweep<'a> {
-    worker: &'a Worker,
+    context: &'a Rc<Context>,
     broker: &'a Broker,
     /// By pattern: where the next sweep goes on.
     cursors: HashMap<String, String>,
@@ -82,7 +84,7 @@ struct Sweep<'a> {
 impl Sweep<'_> {
     /// A lease goes back to its queue if it has expired, or if its owner has no connection.
     async fn return_leases(&mut self, prefix: &str) -> Option<()> {
-        let (seen_at, own) = (unix_millis(), Some(&*self.worker.settings.owner));
+        let (seen_at, own) = (unix_millis(), Some(&*self.context.settings.owner));
         let keys = self.scan(&format!("{prefix}:*:worker:*")).await?;
         let leases = keys
             .iter()
@@ -109,8 +111,7 @@ impl Sweep<'_> {
             .iter()
             .filter(|(_, it)| it.expiry < seen_at || it.owner.is_some_and(is_gone));
         let abandoned = abandoned.map(|(key, it)| ((*key).clone(), it.queue.to_owned()));
-        self.worker
-            .keeper(self.broker)?
+        keeper::jobs(self.context, self.broker)?
             .send(Job::Reclaim(abandoned.collect()))
             .ok()
     }
@@ -126,7 +127,7 @@ impl Sweep<'_> {
         }
         if !self.orphans.is_empty() {
             let own = self
-                .worker
+                .context
                 .consumers()
                 .into_iter()
                 .map(|it| printable(&it.queue));
@@ -153,7 +154,7 @@ impl Sweep<'_> {
         {
             let line =
                 format!("cleanup has deleted {count} keys without an owner, such as {example}");
-            self.worker
+            self.context
                 .log_about(self.broker, Level::Info, "cleanedUp", line);
         }
         Some(())
@@ -194,15 +195,15 @@ impl Sweep<'_> {
         let clients = ClientName::parse_list(&String::from_utf8_lossy(list.bytes()?));
         clients
             .iter()
-            .any(|it| it.owner == printable(&self.worker.settings.owner))
+            .any(|it| it.owner == printable(&self.context.settings.owner))
             .then_some(clients)
     }
 
     async fn call(&self, command: Cmd) -> Option<Reply> {
-        let reply = self.broker.call_one(self.worker, &command).await.ok()?;
+        let reply = self.broker.call_one(self.context, &command).await.ok()?;
         if let Some(error) = reply.error() {
             let problem = format!("it refuses what \"cleanup\" or \"safeDelivery\" needs: {error}");
-            self.worker
+            self.context
                 .log_about(self.broker, Level::Warn, "sweepRefused", problem);
             return None;
         }

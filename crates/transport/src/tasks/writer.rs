@@ -10,22 +10,23 @@ use imqueue_udp_net::Level;
 use tokio::select;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::commands::poll_result;
-use super::{Broker, Purpose, REPLACEMENT_GRACE, STABLE_AFTER, Writer, backoff, probe};
-use crate::connection::{Connection, Target, command, describe};
-use crate::listed;
+use super::listed;
+use crate::broker::commands::poll_result;
+use crate::broker::{Broker, Purpose, Writer};
+use crate::calls::{REPLACEMENT_GRACE, STABLE_AFTER, backoff, probe};
+use crate::connection::{Connection, describe};
+use crate::context::Context;
 use crate::resp::Reply;
 use crate::routing::{Input, Outcome, Presence};
-use crate::worker::Worker;
 
 impl Broker {
     /// Keeps a writer open until the Redis is lost.
-    pub(crate) async fn keep_connected(&self, worker: &Worker) {
+    pub(crate) async fn keep_connected(&self, context: &Context) {
         // This is also the way back after a panic.
-        self.close_writer(worker, "the transport has failed");
+        self.close_writer(context, "the transport has failed");
         let (mut spare, mut delays) = (None, backoff());
         // An address that a name has left is read only if it still has the same Redis.
-        let is_unlisted = worker.state(self).presence() == Some(Presence::Unlisted);
+        let is_unlisted = context.state(self).presence() == Some(Presence::Unlisted);
         let mut known_id = self
             .run_id
             .borrow()
@@ -35,11 +36,11 @@ impl Broker {
         loop {
             let opened = match spare.take() {
                 Some(spare) => Ok(spare),
-                None => self.open_writer(worker).await,
+                None => self.open_writer(context).await,
             };
             self.has_failed.set(opened.is_err());
             self.is_duplicate.set(false);
-            let presence = worker.state(self).presence();
+            let presence = context.state(self).presence();
             match opened {
                 // It may still have messages. `listed.rs` gives it up in the end.
                 Err(error) if presence == Some(Presence::Unlisted) => {
@@ -47,7 +48,7 @@ impl Broker {
                 }
                 Err(error) => {
                     if presence != Some(Presence::Down) {
-                        worker.connection_failed(self, &error);
+                        context.connection_failed(self, &error);
                     }
                     if error.kind() == ErrorKind::ConnectionRefused
                         || presence != Some(Presence::Up)
@@ -61,7 +62,7 @@ impl Broker {
                 {
                     break;
                 }
-                Ok((connection, id)) if listed::twin(worker, id.as_deref()).is_some() => {
+                Ok((connection, id)) if listed::twin(context, id.as_deref()).is_some() => {
                     // Its readers have to end first.
                     if known_id.is_some() {
                         break;
@@ -70,7 +71,7 @@ impl Broker {
                     self.has_failed.set(true);
                     self.is_duplicate.set(true);
                     self.run_id.replace(id.clone());
-                    listed::stand_by(worker, self, id.as_deref()).await;
+                    listed::stand_by(context, self, id.as_deref()).await;
                 }
                 Ok((connection, id)) => {
                     let (old, old_id) = (
@@ -82,12 +83,12 @@ impl Broker {
                     {
                         let line =
                             format!("its name now leads to {}, not to {old}", connection.peer);
-                        worker.log_about(self, Level::Info, "nameMoved", line);
-                        worker.empty_out(old, &self.server_name.borrow(), old_id);
+                        context.log_about(self, Level::Info, "nameMoved", line);
+                        listed::abandon(context, self, old, old_id);
                     }
                     known_id = Some(id);
                     let opened_at = Instant::now();
-                    spare = self.serve(worker, connection).await;
+                    spare = self.serve(context, connection).await;
                     if opened_at.elapsed() > STABLE_AFTER {
                         delays = backoff();
                         continue;
@@ -96,33 +97,13 @@ impl Broker {
             }
             sleep(delays.next().unwrap_or_default()).await;
         }
-        worker.route(|router, now| router.transition(self.id, Input::Dead, now));
-    }
-
-    /// Looks up its name anew. Returns the connection, and the `run_id` of its Redis.
-    pub(crate) async fn open_writer(
-        &self,
-        worker: &Worker,
-    ) -> io::Result<(Connection, Option<String>)> {
-        let server_name = self.server_name.borrow().clone();
-        let target = Target {
-            addresses: &self.resolver.addresses().await?,
-            server_name: &server_name,
-            queue: &worker.settings.first_queue,
-            channel: "writer",
-        };
-        let ask = command("INFO", "server");
-        let (connection, info) = Box::pin(Connection::open(target, &worker.settings, &ask)).await?;
-        let id = info
-            .text()
-            .and_then(|it| it.lines().find_map(|it| it.strip_prefix("run_id:")));
-        Ok((connection, id.map(Into::into)))
+        context.route(|router, now| router.transition(self.id, Input::Dead, now));
     }
 
     /// Uses a connection until it closes, or until a new one works better. Returns that one.
     async fn serve(
         &self,
-        worker: &Worker,
+        context: &Context,
         connection: Connection,
     ) -> Option<(Connection, Option<String>)> {
         self.writer.replace(Some(Writer {
@@ -132,26 +113,26 @@ impl Broker {
             replies: Vec::new(),
             waker: Waker::noop().clone(),
         }));
-        worker.route(|router, now| router.transition(self.id, Input::Connected, now));
+        context.route(|router, now| router.transition(self.id, Input::Connected, now));
         let (cause, spare) = select! {
             biased;
-            error = self.take_replies(worker) => (describe(&error), None),
-            spare = self.replacement(worker) => ("no reply".into(), Some(spare)),
-            () = listed::moved(worker, self) => ("its name has moved".into(), None),
+            error = self.take_replies(context) => (describe(&error), None),
+            spare = self.replacement(context) => ("no reply".into(), Some(spare)),
+            () = listed::moved(context, self) => ("its name has moved".into(), None),
         };
         self.note_error(&cause);
-        self.close_writer(worker, &cause);
+        self.close_writer(context, &cause);
         spare
     }
 
-    fn close_writer(&self, worker: &Worker, cause: &str) {
+    fn close_writer(&self, context: &Context, cause: &str) {
         let unsent = self.disconnect();
-        worker.route(|router, now| router.on_closed(self.id, unsent, cause, now));
+        context.route(|router, now| router.on_closed(self.id, unsent, cause, now));
     }
 
-    async fn take_replies(&self, worker: &Worker) -> io::Error {
+    async fn take_replies(&self, context: &Context) -> io::Error {
         loop {
-            let (purpose, replies) = match poll_fn(|context| self.poll_replies(context)).await {
+            let (purpose, replies) = match poll_fn(|task| self.poll_replies(task)).await {
                 Ok(answered) => answered,
                 Err(error) => return error,
             };
@@ -171,7 +152,7 @@ impl Broker {
                     if let Some(error) = replies.iter().find_map(Reply::error) {
                         let problem =
                             format!("it refuses a poll, which \"redeliver\" needs: {error}");
-                        worker.log_about(self, Level::Warn, "pollRefused", problem);
+                        context.log_about(self, Level::Warn, "pollRefused", problem);
                     }
                     Outcome::Polled(poll_result(&replies, asks_next_due))
                 }
@@ -184,23 +165,23 @@ impl Broker {
                     Outcome::Other
                 }
             };
-            worker.route(|router, now| router.on_reply(self.id, outcome, now));
+            context.route(|router, now| router.on_reply(self.id, outcome, now));
         }
     }
 
     /// All replies to the oldest request.
     fn poll_replies(
         &self,
-        context: &mut std::task::Context<'_>,
+        task: &mut std::task::Context<'_>,
     ) -> Poll<io::Result<(Purpose, Vec<Reply>)>> {
         let mut writer = self.writer.borrow_mut();
         // It was dropped, and this task is about to end.
         let Some(writer) = &mut *writer else {
             return Poll::Pending;
         };
-        writer.waker.clone_from(context.waker());
+        writer.waker.clone_from(task.waker());
         loop {
-            let reply = std::task::ready!(writer.connection.poll_reply(context))?;
+            let reply = std::task::ready!(writer.connection.poll_reply(task))?;
             if writer.pending.is_empty() {
                 return Poll::Ready(Err(io::Error::other(
                     reply.error().unwrap_or("a reply to nothing"),
@@ -217,22 +198,22 @@ impl Broker {
 
     /// A silent writer is kept, since Redis may still run its commands. But after a partition, TCP can take
     /// minutes to try again. So a new connection that can write replaces it.
-    async fn replacement(&self, worker: &Worker) -> (Connection, Option<String>) {
-        let limit = worker.settings.routing.write_timeout;
+    async fn replacement(&self, context: &Context) -> (Connection, Option<String>) {
+        let limit = context.settings.routing.write_timeout;
         loop {
             sleep(
                 limit
-                    .saturating_sub(worker.silence(self))
+                    .saturating_sub(context.silence(self))
                     .max(REPLACEMENT_GRACE),
             )
             .await;
-            if worker.silence(self) > limit
-                && let Ok((mut connection, id)) = self.open_writer(worker).await
+            if context.silence(self) > limit
+                && let Ok((mut connection, id)) = self.open_writer(context).await
             {
-                connection.send(&probe(worker));
+                connection.send(&probe(context));
                 if let Ok(Ok(_)) = timeout(limit, connection.reply()).await {
                     sleep(REPLACEMENT_GRACE).await;
-                    if worker.silence(self) > limit {
+                    if context.silence(self) > limit {
                         return (connection, id);
                     }
                 }

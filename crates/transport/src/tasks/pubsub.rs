@@ -9,11 +9,12 @@ use redis::{Cmd, cmd};
 use tokio::select;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::broker::{Broker, CallError};
+use crate::broker::Broker;
+use crate::calls::CallError;
 use crate::connection::{Connection, command};
 use crate::consumer::{Consumer, Link};
+use crate::context::Context;
 use crate::resp::Reply;
-use crate::worker::Worker;
 use crate::{Event, Failure, Publication};
 
 /// An idle subscription gets a PING after this time.
@@ -27,9 +28,9 @@ const MAX_UNTAKEN_BYTES: usize = 32_000_000;
 
 type Published = Result<u64, (Failure, String)>;
 
-pub(crate) async fn publish(worker: &Worker, event: &Publication) -> Published {
+pub(crate) async fn publish(context: &Context, event: &Publication) -> Published {
     let (config, publish) = (
-        &worker.settings.routing,
+        &context.settings.routing,
         command("PUBLISH", (&event.channel, &event.payload)),
     );
     let (mut refused_by, mut refusal) = (Vec::new(), None);
@@ -37,22 +38,22 @@ pub(crate) async fn publish(worker: &Worker, event: &Publication) -> Published {
     let deadline = Instant::now() + config.ping_timeout;
     loop {
         let picked =
-            worker.route(|router, now| router.pick_for_event(&refused_by, event.settle_time, now));
-        let Some(broker) = picked.and_then(|id| worker.broker(id)) else {
+            context.route(|router, now| router.pick_for_event(&refused_by, event.settle_time, now));
+        let Some(broker) = picked.and_then(|id| context.broker(id)) else {
             match refusal {
                 Some(refusal) => return Err(refusal),
                 None if Instant::now() > deadline => {
-                    return Err((Failure::OutcomeUnknown, worker.last_failure()));
+                    return Err((Failure::OutcomeUnknown, context.last_failure()));
                 }
                 None => sleep(config.tick_interval).await,
             }
             continue;
         };
         if event.fans_out {
-            return publish_to_all(worker, &publish).await;
+            return publish_to_all(context, &publish).await;
         }
         refused_by.push(broker.id);
-        match publish_to(worker, broker, &publish).await {
+        match publish_to(context, broker, &publish).await {
             Err(failure @ (Failure::NoBroker, _)) => refusal = Some(failure),
             Ok(0) => break,
             result => return result,
@@ -60,9 +61,9 @@ pub(crate) async fn publish(worker: &Worker, event: &Publication) -> Published {
     }
     // Nobody has got it. The subscribers may be unable to reach that broker.
     let second =
-        worker.route(|router, now| router.pick_for_event(&refused_by, event.settle_time, now));
-    if let Some(broker) = second.and_then(|id| worker.broker(id)) {
-        timeout(config.slow_after, publish_to(worker, broker, &publish))
+        context.route(|router, now| router.pick_for_event(&refused_by, event.settle_time, now));
+    if let Some(broker) = second.and_then(|id| context.broker(id)) {
+        timeout(config.slow_after, publish_to(context, broker, &publish))
             .await
             .ok();
     }
@@ -70,11 +71,11 @@ pub(crate) async fn publish(worker: &Worker, event: &Publication) -> Published {
 }
 
 /// One confirmation is enough, since a subscriber listens to all brokers.
-async fn publish_to_all(worker: &Worker, publish: &Cmd) -> Published {
-    let brokers = worker.brokers().into_iter();
+async fn publish_to_all(context: &Context, publish: &Cmd) -> Published {
+    let brokers = context.brokers().into_iter();
     let mut results =
-        FuturesUnordered::from_iter(brokers.map(|it| publish_to(worker, it, publish)));
-    let mut failure = (Failure::NoBroker, worker.last_failure());
+        FuturesUnordered::from_iter(brokers.map(|it| publish_to(context, it, publish)));
+    let mut failure = (Failure::NoBroker, context.last_failure());
     while let Some(result) = results.next().await {
         match result {
             Err(next) if failure.0 == Failure::NoBroker => failure = next,
@@ -85,11 +86,11 @@ async fn publish_to_all(worker: &Worker, publish: &Cmd) -> Published {
     Err(failure)
 }
 
-async fn publish_to(worker: &Worker, broker: Rc<Broker>, publish: &Cmd) -> Published {
-    let limit = worker.settings.routing.write_timeout;
+async fn publish_to(context: &Context, broker: Rc<Broker>, publish: &Cmd) -> Published {
+    let limit = context.settings.routing.write_timeout;
     let failed = |failure, cause: &str| Err((failure, format!("{}: {cause}", broker.endpoint)));
     match broker
-        .unless_silent(worker, limit, broker.call_one(worker, publish))
+        .unless_silent(context, limit, broker.call_one(context, publish))
         .await
     {
         Some(Ok(Reply::Error(error))) => failed(Failure::NoBroker, &error),
@@ -104,7 +105,7 @@ async fn publish_to(worker: &Worker, broker: Rc<Broker>, publish: &Cmd) -> Publi
 
 /// Returns when the connection has closed or is given up, or when the consumer has ended.
 pub(crate) async fn listen(
-    worker: &Worker,
+    context: &Context,
     consumer: &Consumer,
     link: &Link,
     mut connection: Connection,
@@ -115,7 +116,7 @@ pub(crate) async fn listen(
             "{}: {} cannot subscribe: {error}",
             link.broker.endpoint, consumer.queue
         );
-        return worker.emit(Event::ConsumerFailed {
+        return context.emit(Event::ConsumerFailed {
             consumer: consumer.id,
             step: "OnSubscribe",
             message,
@@ -124,14 +125,14 @@ pub(crate) async fn listen(
     let listening = async {
         loop {
             let received = connection.received;
-            if timeout(PING_INTERVAL, forward(worker, consumer, &mut connection))
+            if timeout(PING_INTERVAL, forward(context, consumer, &mut connection))
                 .await
                 .is_ok()
             {
                 return;
             }
             if connection.received == received
-                && !is_alive(worker, consumer, link, &mut connection).await
+                && !is_alive(context, consumer, link, &mut connection).await
             {
                 return;
             }
@@ -139,7 +140,7 @@ pub(crate) async fn listen(
     };
     if consumer.unless_ended(link, listening).await.is_none() && !link.life.is_cancelled() {
         connection.send(&cmd("QUIT"));
-        timeout(CLOSE_TIMEOUT, forward(worker, consumer, &mut connection))
+        timeout(CLOSE_TIMEOUT, forward(context, consumer, &mut connection))
             .await
             .ok();
     }
@@ -147,38 +148,38 @@ pub(crate) async fn listen(
 
 /// False if it has closed, or stays silent although its broker replies on another connection.
 async fn is_alive(
-    worker: &Worker,
+    context: &Context,
     consumer: &Consumer,
     link: &Link,
     connection: &mut Connection,
 ) -> bool {
-    let (received, limit) = (connection.received, worker.settings.routing.ping_timeout);
+    let (received, limit) = (connection.received, context.settings.routing.ping_timeout);
     connection.send(&cmd("PING"));
-    if timeout(limit, forward(worker, consumer, connection))
+    if timeout(limit, forward(context, consumer, connection))
         .await
         .is_ok()
     {
         return false;
     }
-    if connection.received > received || worker.mailbox.published_bytes() > MAX_UNTAKEN_BYTES {
+    if connection.received > received || context.mailbox.published_bytes() > MAX_UNTAKEN_BYTES {
         return true;
     }
     select! {
-        () = forward(worker, consumer, connection) => false,
-        () = link.broker.replied_a_while_ago(worker) => connection.received > received,
+        () = forward(context, consumer, connection) => false,
+        () = link.broker.replied_a_while_ago(context) => connection.received > received,
     }
 }
 
 /// Passes events to the user until the connection closes.
-async fn forward(worker: &Worker, consumer: &Consumer, connection: &mut Connection) {
+async fn forward(context: &Context, consumer: &Consumer, connection: &mut Connection) {
     while let Ok(reply) = connection.reply().await {
         if let [kind, _, Reply::Text(payload)] = reply.items()
             && kind.text() == Some("message")
         {
-            worker.emit(Event::Published(consumer.id, payload.clone()));
+            context.emit(Event::Published(consumer.id, payload.clone()));
         }
-        while worker.mailbox.published_bytes() > MAX_UNTAKEN_BYTES {
-            sleep(worker.settings.routing.tick_interval).await;
+        while context.mailbox.published_bytes() > MAX_UNTAKEN_BYTES {
+            sleep(context.settings.routing.tick_interval).await;
         }
     }
 }

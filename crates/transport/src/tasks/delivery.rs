@@ -6,15 +6,15 @@ use bytes::Bytes;
 use imqueue_redis::keys::{dead_letter_key, deaths, is_reply_queue};
 use imqueue_udp_net::Level;
 
-use crate::broker::CallError;
+use crate::calls::CallError;
 use crate::connection::command;
 use crate::consumer::{Consumer, Link};
+use crate::context::Context;
 use crate::gate::{Pause, Slot};
 use crate::lease::{ALONE_AFTER, Change, Lease, MAX_DEATHS};
 use crate::resp::Reply;
 use crate::routing::Message;
 use crate::running::Delivery;
-use crate::worker::Worker;
 
 /// A message that has left its queue.
 pub(crate) struct Taken {
@@ -24,7 +24,7 @@ pub(crate) struct Taken {
 
 /// One consumer on one broker.
 pub(crate) struct Courier {
-    pub(crate) worker: Rc<Worker>,
+    pub(crate) context: Rc<Context>,
     pub(crate) consumer: Rc<Consumer>,
     pub(crate) link: Rc<Link>,
 }
@@ -57,7 +57,7 @@ impl Courier {
 
     /// Takes one message, whose consumer has died before.
     async fn deliver_alone(&self, mut taken: Vec<Taken>) {
-        let (worker, broker, queue) = (&self.worker, &self.link.broker, &self.consumer.queue);
+        let (context, broker, queue) = (&self.context, &self.link.broker, &self.consumer.queue);
         let (Some(lease), Some(gate)) = (taken[0].lease.clone(), &self.consumer.gate) else {
             return;
         };
@@ -68,7 +68,7 @@ impl Courier {
                 let line = format!(
                     "a message is now in {list}, since its consumer has died {deaths} times"
                 );
-                worker.log_about(broker, Level::Error, "deadLetter", line);
+                context.log_about(broker, Level::Error, "deadLetter", line);
             }
             return;
         }
@@ -79,10 +79,10 @@ impl Courier {
             let line = format!(
                 "a message of {queue} runs alone, since its consumer has died {deaths} times"
             );
-            worker.log_about(broker, Level::Warn, "runsAlone", line);
+            context.log_about(broker, Level::Warn, "runsAlone", line);
             let counted = lease.change(Change::Count(deaths + 1));
             broker
-                .unless_silent(worker, worker.settings.routing.ping_timeout, counted)
+                .unless_silent(context, context.settings.routing.ping_timeout, counted)
                 .await;
             drop(lease);
             (_, taken) = self.dispatch(taken, vec![slot], Some(pause)).await;
@@ -100,8 +100,8 @@ impl Courier {
         if taken.is_empty() || self.consumer.closed.is_cancelled() {
             return (0, taken);
         }
-        let (worker, mut slots) = (&self.worker, slots.into_iter());
-        let (first, mut packets) = (worker.new_message_ids(taken.len()), Vec::new());
+        let (context, mut slots) = (&self.context, slots.into_iter());
+        let (first, mut packets) = (context.new_message_ids(taken.len()), Vec::new());
         for (id, Taken { packet, lease }) in (first..).zip(taken) {
             let delivery = Delivery {
                 lease,
@@ -116,11 +116,11 @@ impl Courier {
                     .as_ref()
                     .is_some_and(|it| it.is_limited())
             {
-                worker.running.add(id, delivery);
+                context.running.add(id, delivery);
             }
             packets.push(packet);
         }
-        let (count, is_fast) = worker
+        let (count, is_fast) = context
             .dispatch(self.consumer.id, first, &self.link.broker, packets.clone())
             .await;
         let left = (first..)
@@ -128,7 +128,7 @@ impl Courier {
             .skip(count)
             .map(|(id, packet)| Taken {
                 packet,
-                lease: worker.running.withdraw(id).and_then(|it| it.lease),
+                lease: context.running.withdraw(id).and_then(|it| it.lease),
             });
         (if is_fast { count } else { 0 }, left.collect())
     }
@@ -138,14 +138,14 @@ impl Courier {
         if taken.is_empty() {
             return;
         }
-        let (worker, broker, queue) = (&self.worker, &self.link.broker, &self.consumer.queue);
-        let config = &worker.settings.routing;
+        let (context, broker, queue) = (&self.context, &self.link.broker, &self.consumer.queue);
+        let config = &context.settings.routing;
         let is_back = match config.outbox_bytes {
             None => self.push_back(&taken).await,
             // A duplicate is better than a wait.
             Some(_) => {
                 let pushed =
-                    broker.unless_silent(worker, config.redeliver_after, self.push_back(&taken));
+                    broker.unless_silent(context, config.redeliver_after, self.push_back(&taken));
                 Some(pushed.await == Some(Some(true)))
             }
         };
@@ -157,14 +157,14 @@ impl Courier {
         });
         match is_back {
             // Their sender has seen them leave the queue, so the backup is now ours.
-            Some(true) => worker
+            Some(true) => context
                 .route(|router, now| router.adopt(broker.id, messages.map(Rc::new).collect(), now)),
-            Some(false) => worker.send(messages),
+            Some(false) => context.send(messages),
             None => {
                 let problem = format!(
                     "{count} messages of {queue} were put back, but it did not confirm that"
                 );
-                worker.log_about(broker, Level::Error, "putBackFailed", problem);
+                context.log_about(broker, Level::Error, "putBackFailed", problem);
             }
         }
     }
@@ -180,7 +180,12 @@ impl Courier {
             "RPUSH",
             (queue, Vec::from_iter(newest_first.map(|it| &it.packet[..]))),
         );
-        match self.link.broker.move_data(&self.worker, queue, &push).await {
+        match self
+            .link
+            .broker
+            .move_data(&self.context, queue, &push)
+            .await
+        {
             Err(CallError::Unknown) => None,
             reply => Some(matches!(reply, Ok(Reply::Integer(_)))),
         }

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::broker::{Broker, probe};
+use crate::broker::Broker;
+use crate::calls::probe;
+use crate::context::Context;
 use crate::routing::{Presence, State};
-use crate::worker::Worker;
 use crate::{BrokerState, ConsumerKind};
 
 /// Just below the interval of the router's PINGs, which an idle broker then does not need.
@@ -16,9 +17,9 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(900);
 const DENIAL_TIME: Duration = Duration::from_secs(2);
 
 /// Finds out whether a broker would take a write. A service that is not ready may get nothing to write.
-pub(crate) async fn keep_probing(worker: &Worker, broker: &Broker) {
-    while broker.connected(worker).await {
-        if let Ok(reply) = broker.call_one(worker, &probe(worker)).await {
+pub(crate) async fn keep_probing(context: &Context, broker: &Broker) {
+    while broker.connected(context).await {
+        if let Ok(reply) = broker.call_one(context, &probe(context)).await {
             // An ACL may allow all that a queue needs, but not the probe.
             let refusal = reply.error().filter(|it| {
                 !["NOPERM", "WRONGTYPE", "unknown command"]
@@ -32,13 +33,15 @@ pub(crate) async fn keep_probing(worker: &Worker, broker: &Broker) {
     }
 }
 
-pub(crate) fn state(worker: &Worker, broker: &Broker) -> BrokerState {
+pub(crate) fn state(context: &Context, broker: &Broker) -> BrokerState {
     let is_denied = broker
         .denied_at
         .get()
         .is_some_and(|at| at.elapsed() < DENIAL_TIME);
-    match worker.state(broker) {
-        State::Connected(_) if worker.silence(broker) > worker.settings.routing.redeliver_after => {
+    match context.state(broker) {
+        State::Connected(_)
+            if context.silence(broker) > context.settings.routing.redeliver_after =>
+        {
             BrokerState::Hung
         }
         State::Connected(_) if is_denied || broker.probe_refusal.borrow().is_some() => {
@@ -51,29 +54,33 @@ pub(crate) fn state(worker: &Worker, broker: &Broker) -> BrokerState {
 }
 
 /// `None` if a broker takes writes, and each reader reads from one.
-pub(crate) fn obstacle(worker: &Worker) -> Option<String> {
+pub(crate) fn obstacle(context: &Context) -> Option<String> {
     let brokers = Vec::from_iter(
-        worker
+        context
             .brokers()
             .into_iter()
             .filter(|it| !it.is_duplicate.get()),
     );
-    let can_write =
-        |it: &Broker| matches!(state(worker, it), BrokerState::Ready | BrokerState::Leaving);
+    let can_write = |it: &Broker| {
+        matches!(
+            state(context, it),
+            BrokerState::Ready | BrokerState::Leaving
+        )
+    };
     let replies = |it: &Broker| {
         !matches!(
-            state(worker, it),
+            state(context, it),
             BrokerState::Hung | BrokerState::Disconnected
         )
     };
-    let mut readers = worker
+    let mut readers = context
         .consumers()
         .into_iter()
         .filter(|it| matches!(it.kind, ConsumerKind::Reader(_)));
 
     let problem = if brokers.is_empty() {
-        return Some(worker.last_failure());
-    } else if !worker.is_available() || !brokers.iter().any(|it| can_write(it)) {
+        return Some(context.last_failure());
+    } else if !context.is_available() || !brokers.iter().any(|it| can_write(it)) {
         "no broker takes writes".to_owned()
     } else {
         format!(
@@ -82,7 +89,7 @@ pub(crate) fn obstacle(worker: &Worker) -> Option<String> {
         )
     };
     let causes = brokers.iter().take(3).map(|it| {
-        let cause = match state(worker, it) {
+        let cause = match state(context, it) {
             BrokerState::Hung => Some("no reply".to_owned()),
             _ => it.last_error.borrow().clone(),
         };

@@ -16,11 +16,12 @@ use tokio::select;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::broker::{Broker, backoff};
+use crate::broker::Broker;
+use crate::calls::backoff;
 use crate::connection::{Connection, command, even_if_full};
+use crate::context::Context;
 use crate::lease::{ALONE_AFTER, Change, Holder, Job, Jobs, Lease};
 use crate::resp::Reply;
-use crate::worker::Worker;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// A consumer that has missed so many heartbeats is dead.
@@ -44,7 +45,7 @@ return 1";
 type ConsumerName = (Rc<str>, String);
 
 struct Keeper {
-    worker: Rc<Worker>,
+    context: Rc<Context>,
     broker: Rc<Broker>,
     connection: Option<Connection>,
     holders: Vec<Rc<Holder>>,
@@ -52,17 +53,24 @@ struct Keeper {
     peers: HashMap<ConsumerName, (Reply, u32)>,
 }
 
-/// Starts a keeper, which ends when the Redis of this broker is lost.
-pub(crate) fn start(worker: &Rc<Worker>, broker: &Rc<Broker>) -> Jobs {
+/// The way to the keeper of this broker, which starts with the first call. `None` if the broker is gone.
+pub(crate) fn jobs(context: &Rc<Context>, broker: &Broker) -> Option<Jobs> {
+    let broker = context.broker(broker.id)?;
+    let mut jobs = broker.keeper.borrow_mut();
+    Some(jobs.get_or_insert_with(|| start(context, &broker)).clone())
+}
+
+/// A keeper ends when the Redis of its broker is lost.
+fn start(context: &Rc<Context>, broker: &Rc<Broker>) -> Jobs {
     let ((jobs, mut receiver), life) = (mpsc::unbounded_channel(), broker.life.borrow().clone());
     let mut keeper = Keeper {
-        worker: Rc::clone(worker),
+        context: Rc::clone(context),
         broker: Rc::clone(broker),
         connection: None,
         holders: Vec::new(),
         peers: HashMap::new(),
     };
-    worker.spawn(async move |_| {
+    context.spawn(async move |_| {
         select! {
             biased;
             () = life.cancelled() => {}
@@ -189,7 +197,7 @@ impl Keeper {
             .count();
         if count > 0 {
             let line = format!("{count} messages of abandoned leases are back in their queues");
-            self.worker
+            self.context
                 .log_about(&self.broker, Level::Warn, "leasesReturned", line);
         }
         replies
@@ -327,7 +335,7 @@ impl Keeper {
     async fn call(&mut self, commands: Vec<Cmd>) -> Vec<Reply> {
         let mut replies = self.repeat_until_answered(&commands).await;
         if replies.iter().any(Reply::is_out_of_memory) {
-            let queue = &self.worker.settings.first_queue;
+            let queue = &self.context.settings.first_queue;
             let refused = commands
                 .iter()
                 .zip(&replies)
@@ -346,7 +354,7 @@ impl Keeper {
             .find(|it| !is_missing_key(it))
         {
             let problem = format!("it refuses what \"safeDelivery\" needs: {error}");
-            self.worker
+            self.context
                 .log_about(&self.broker, Level::Warn, "leaseFailed", problem);
         }
         replies
@@ -366,16 +374,21 @@ impl Keeper {
     }
 
     async fn attempt(&mut self, commands: &[Cmd]) -> Option<Vec<Reply>> {
-        let (worker, broker) = (&self.worker, &self.broker);
+        let (context, broker) = (&self.context, &self.broker);
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => {
-                broker.connected(worker).await.then_some(())?;
+                broker.connected(context).await.then_some(())?;
                 let opened = broker
-                    .connect(worker, &worker.settings.first_queue, "leases", &cmd("PING"))
+                    .connect(
+                        context,
+                        &context.settings.first_queue,
+                        "leases",
+                        &cmd("PING"),
+                    )
                     .await;
                 opened
-                    .inspect_err(|error| worker.connection_failed(broker, error))
+                    .inspect_err(|error| context.connection_failed(broker, error))
                     .ok()?
                     .0
             }
@@ -384,7 +397,7 @@ impl Keeper {
         let mut replies = Vec::new();
         while replies.len() < commands.len() {
             let before = (connection.delivered(), connection.received);
-            match timeout(worker.settings.routing.ping_timeout, connection.reply()).await {
+            match timeout(context.settings.routing.ping_timeout, connection.reply()).await {
                 Ok(reply) => replies.push(reply.ok()?),
                 Err(_) if (connection.delivered(), connection.received) == before => return None,
                 Err(_) => {}

@@ -19,14 +19,15 @@ use redis::Cmd;
 use tokio::select;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::broker::REPLACEMENT_GRACE;
+use super::delivery::{Courier, Taken};
+use super::keeper;
+use crate::calls::REPLACEMENT_GRACE;
 use crate::connection::{Connection, command, even_if_full};
 use crate::consumer::{Consumer, Link};
-use crate::delivery::{Courier, Taken};
+use crate::context::Context;
 use crate::gate::{Gate, Slot};
 use crate::lease::{Change, Holder, Lease};
 use crate::resp::Reply;
-use crate::worker::Worker;
 use crate::{ConsumerKind, Event, delay};
 
 /// Pops up to `ARGV[1]` messages, but at most `ARGV[2]` bytes. A plain RPOP could exceed the limit for the
@@ -72,7 +73,7 @@ struct Watch {
 
 /// Returns when the connection has closed or is given up, or when the consumer has ended.
 pub(crate) async fn read(
-    worker: &Rc<Worker>,
+    context: &Rc<Context>,
     consumer: &Rc<Consumer>,
     link: &Rc<Link>,
     connection: Connection,
@@ -89,12 +90,12 @@ pub(crate) async fn read(
     };
     let holder = match options
         .lease_ttl
-        .map(|ttl| (ttl, worker.keeper(&link.broker)))
+        .map(|ttl| (ttl, keeper::jobs(context, &link.broker)))
     {
         Some((ttl, Some(jobs))) => Some(Holder::new(
             jobs,
             &consumer.queue,
-            &worker.settings.owner,
+            &context.settings.owner,
             ttl,
         )),
         Some((_, None)) => return,
@@ -102,7 +103,7 @@ pub(crate) async fn read(
     };
     let reader = Reader {
         courier: Courier {
-            worker: Rc::clone(worker),
+            context: Rc::clone(context),
             consumer: Rc::clone(consumer),
             link: Rc::clone(link),
         },
@@ -120,11 +121,11 @@ pub(crate) async fn read(
         biased;
         () = &mut reading => return,
         () = link.life.cancelled() => {}
-        () = overdue(worker, link, &watch, block_time) => {}
-        () = unblock_when_closed(worker, consumer, link, &watch, client_id) => {}
+        () = overdue(context, link, &watch, block_time) => {}
+        () = unblock_when_closed(context, consumer, link, &watch, client_id) => {}
     }
     watch.is_retired.set(true);
-    worker.spawn_once(async move {
+    context.spawn_once(async move {
         while timeout(LAST_READ_TIMEOUT, &mut reading).await.is_err()
             && watch.deadline.get().is_none()
         {}
@@ -132,12 +133,12 @@ pub(crate) async fn read(
 }
 
 /// Resolves when this connection is silent although its broker replies on another.
-async fn overdue(worker: &Worker, link: &Link, watch: &Watch, block_time: Duration) {
+async fn overdue(context: &Context, link: &Link, watch: &Watch, block_time: Duration) {
     loop {
         let deadline = watch.deadline.get();
         sleep_until(deadline.unwrap_or_else(|| Instant::now() + block_time)).await;
         if deadline.is_some() && watch.deadline.get() == deadline {
-            link.broker.replied_a_while_ago(worker).await;
+            link.broker.replied_a_while_ago(context).await;
             if watch.deadline.get() == deadline {
                 return;
             }
@@ -148,7 +149,7 @@ async fn overdue(worker: &Worker, link: &Link, watch: &Watch, block_time: Durati
 /// To close the connection would lose a message that is on its way. If Redis refuses to unblock it, the pop
 /// ends by its own timeout. This never resolves.
 async fn unblock_when_closed(
-    worker: &Worker,
+    context: &Context,
     consumer: &Consumer,
     link: &Link,
     watch: &Watch,
@@ -160,7 +161,7 @@ async fn unblock_when_closed(
         && watch.deadline.get().is_some()
         && let Ok(Reply::Integer(0)) = link
             .broker
-            .call_one(worker, &command("CLIENT", ("UNBLOCK", id)))
+            .call_one(context, &command("CLIENT", ("UNBLOCK", id)))
             .await
     {
         sleep(Duration::from_millis(10)).await;
@@ -260,11 +261,11 @@ impl Reader {
     async fn reply(&mut self, block_time: Duration) -> io::Result<Reply> {
         let (connection, watch) = (&mut self.connection, &self.watch);
         let (patience, mut received) = (
-            block_time + self.courier.worker.settings.routing.ping_timeout,
+            block_time + self.courier.context.settings.routing.ping_timeout,
             None,
         );
-        let reply = poll_fn(|context| {
-            let poll = connection.poll_reply(context);
+        let reply = poll_fn(|task| {
+            let poll = connection.poll_reply(task);
             if poll.is_pending()
                 && received.replace(connection.received) != Some(connection.received)
             {
@@ -453,7 +454,7 @@ impl Reader {
             // These keys may have got a message. Redis may also not know yet that the connection has closed,
             // and fill them until the pop times out.
             let holder = Rc::clone(holder);
-            self.courier.worker.spawn_once(async move {
+            self.courier.context.spawn_once(async move {
                 holder.change(unanswered.clone(), Change::Recover).await;
                 sleep(block_time + REPLACEMENT_GRACE).await;
                 holder.change(unanswered, Change::PutBack).await;
@@ -481,7 +482,7 @@ impl Reader {
         );
         self.courier.link.broker.note_error(error);
         let message = format!("{endpoint}: {action} {queue}: {error}");
-        self.courier.worker.emit(Event::ConsumerFailed {
+        self.courier.context.emit(Event::ConsumerFailed {
             consumer: self.courier.consumer.id,
             step,
             message,

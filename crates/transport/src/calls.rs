@@ -1,0 +1,179 @@
+//! How tasks call a broker, and wait for it.
+
+use std::pin::pin;
+use std::time::Duration;
+use std::{io, slice};
+
+use backon::{BackoffBuilder, ExponentialBuilder};
+use redis::Cmd;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::broker::{Broker, Purpose};
+use crate::connection::{Connection, Target, args, command, even_if_full};
+use crate::context::Context;
+use crate::resp::Reply;
+use crate::routing::State;
+
+/// A new connection replaces a silent one only if that stays silent for this time after the new one works.
+pub(crate) const REPLACEMENT_GRACE: Duration = Duration::from_millis(500);
+
+/// Why a call has no replies.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum CallError {
+    NotSent,
+    /// Redis may have run it.
+    Unknown,
+}
+
+impl Broker {
+    /// Opens another connection to the Redis of its writer, with the reply to its first command.
+    pub(crate) async fn connect(
+        &self,
+        context: &Context,
+        queue: &str,
+        channel: &str,
+        first: &Cmd,
+    ) -> io::Result<(Connection, Reply)> {
+        let (address, server_name) = (self.address.get(), &self.server_name.borrow().clone());
+        let target = Target {
+            addresses: address.as_slice(),
+            server_name,
+            queue,
+            channel,
+        };
+        // Boxed, so that the task that waits here stays small afterwards.
+        Box::pin(Connection::open(target, &context.settings, first)).await
+    }
+
+    /// Looks up its name anew. Returns the connection, and the `run_id` of its Redis.
+    pub(crate) async fn open_writer(
+        &self,
+        context: &Context,
+    ) -> io::Result<(Connection, Option<String>)> {
+        let server_name = self.server_name.borrow().clone();
+        let target = Target {
+            addresses: &self.resolver.addresses().await?,
+            server_name: &server_name,
+            queue: &context.settings.first_queue,
+            channel: "writer",
+        };
+        let ask = command("INFO", "server");
+        let (connection, info) =
+            Box::pin(Connection::open(target, &context.settings, &ask)).await?;
+        let id = info
+            .text()
+            .and_then(|it| it.lines().find_map(|it| it.strip_prefix("run_id:")));
+        Ok((connection, id.map(Into::into)))
+    }
+
+    /// Sends commands at once, and waits for their replies. It has no timeout.
+    pub(crate) fn call(
+        &self,
+        context: &Context,
+        commands: &[Cmd],
+    ) -> impl Future<Output = Result<Vec<Reply>, CallError>> + use<> {
+        let has_writer = self.writer.borrow().is_some();
+        let replies = has_writer.then(oneshot::channel).map(|(sender, receiver)| {
+            let bytes = commands.iter().flat_map(args).map(<[u8]>::len);
+            context.route(|router, now| router.begin(self.id, bytes.sum(), now));
+            self.request(commands, Purpose::Call(sender));
+            receiver
+        });
+        async {
+            replies
+                .ok_or(CallError::NotSent)?
+                .await
+                .or(Err(CallError::Unknown))
+        }
+    }
+
+    pub(crate) async fn call_one(
+        &self,
+        context: &Context,
+        command: &Cmd,
+    ) -> Result<Reply, CallError> {
+        let mut replies = self.call(context, slice::from_ref(command)).await?;
+        replies.pop().ok_or(CallError::Unknown)
+    }
+
+    /// Runs a command that moves data of this list, even if Redis is full. It waits for a writer.
+    pub(crate) async fn move_data(
+        &self,
+        context: &Context,
+        list: &str,
+        command: &Cmd,
+    ) -> Result<Reply, CallError> {
+        self.connected(context).await;
+        match self.call_one(context, command).await? {
+            reply if reply.is_out_of_memory() => {
+                self.call_one(context, &even_if_full(list, command)).await
+            }
+            reply => Ok(reply),
+        }
+    }
+
+    /// Waits until it has a writer. Returns false if it is lost or gone instead.
+    pub(crate) async fn connected(&self, context: &Context) -> bool {
+        loop {
+            match context.state(self) {
+                State::Connecting(_) => self.state_changed.notified().await,
+                state => return state.is_connected(),
+            }
+        }
+    }
+
+    /// Waits until its writer has replied to this command, or until it is lost or gone.
+    pub(crate) async fn replied(&self, context: &Context, command: &Cmd) {
+        while self.connected(context).await && self.call_one(context, command).await.is_err() {}
+    }
+
+    /// Another connection to it that is still silent after this is broken.
+    pub(crate) async fn replied_a_while_ago(&self, context: &Context) {
+        self.replied(context, &probe(context)).await;
+        sleep(REPLACEMENT_GRACE).await;
+    }
+
+    /// Waits for some work on this broker, but gives up if the broker is silent for `limit`, or cannot be
+    /// reached.
+    pub(crate) async fn unless_silent<T>(
+        &self,
+        context: &Context,
+        limit: Duration,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let (mut work, mut connected_at) = (pin!(work), Instant::now());
+        loop {
+            if let Ok(result) = timeout(context.settings.routing.tick_interval, &mut work).await {
+                return Some(result);
+            }
+            if context.state(self).is_connected() {
+                connected_at = Instant::now();
+            }
+            if self.has_failed.get() || context.silence(self).max(connected_at.elapsed()) > limit {
+                return None;
+            }
+        }
+    }
+}
+
+/// A connection that has lasted so long is reopened without a delay.
+pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(1);
+
+/// The delays between attempts to connect: from 20 ms to 1 s. Jitter adds up to 100 %.
+pub(crate) fn backoff() -> impl Iterator<Item = Duration> {
+    ExponentialBuilder::new()
+        .with_min_delay(Duration::from_millis(20))
+        .with_max_delay(Duration::from_secs(1))
+        .with_jitter()
+        .without_max_times()
+        .build()
+}
+
+/// It writes nothing, since its key does not exist. But unlike PING, it waits during `CLIENT PAUSE WRITE`.
+pub(crate) fn probe(context: &Context) -> Cmd {
+    command(
+        "LPUSHX",
+        (format!("{}:probe", context.settings.first_queue), ""),
+    )
+}

@@ -1,0 +1,46 @@
+//! The tasks that run for each broker.
+//!
+//! | file | what it does |
+//! | --- | --- |
+//! | `writer.rs` | keeps the one connection that all queues write to |
+//! | `link.rs` | keeps the connection of one consumer, for `reader.rs` (messages) or `pubsub.rs` (events) |
+//! | `delivery.rs` | hands what was read to the user, or puts it back |
+//! | `keeper.rs` | renews our leases, and returns those of dead consumers |
+//! | `timer.rs` | moves delayed messages when they are due |
+//! | `sweep.rs` | looks after what other processes have left |
+//! | `listed.rs` | follows the name of a broker in the DNS |
+//! | `readiness.rs` | finds out whether a service can work |
+
+mod delivery;
+mod keeper;
+mod link;
+pub(crate) mod listed;
+pub(crate) mod pubsub;
+mod reader;
+pub(crate) mod readiness;
+mod sweep;
+pub(crate) mod timer;
+mod writer;
+
+use std::rc::Rc;
+
+use tokio_util::sync::CancellationToken;
+
+use crate::broker::Broker;
+use crate::context::Context;
+
+/// Starts the tasks for a new Redis.
+pub(crate) fn start(context: &Rc<Context>, broker: &Rc<Broker>) {
+    broker.life.replace(CancellationToken::new());
+    broker.keeper.take();
+    for consumer in context.consumers() {
+        consumer.attach(context, broker);
+    }
+    context.spawn_for(broker, async |context, broker| {
+        broker.keep_connected(context).await
+    });
+    context.spawn_for(broker, sweep::run);
+    context.spawn_for(broker, async |context, broker| {
+        readiness::keep_probing(context, broker).await
+    });
+}

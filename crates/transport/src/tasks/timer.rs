@@ -1,0 +1,55 @@
+//! Moves the delayed messages of a sender into their queue, on time.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use imqueue_udp_net::unix_millis;
+use tokio::time::timeout;
+
+use crate::broker::Broker;
+use crate::context::Context;
+use crate::delay::{Timer, move_due, next_due};
+
+/// The sender's clock may be stepped while it waits.
+const MAX_SLEEP: Duration = Duration::from_secs(10);
+
+/// A broker has confirmed a message with this score.
+pub(crate) fn schedule(context: &Rc<Context>, broker: &Rc<Broker>, queue: &Rc<str>, score: u64) {
+    let mut timers = broker.timers.borrow_mut();
+    let timer = timers.entry(Rc::clone(queue)).or_insert_with(|| {
+        let timer = Rc::new(Timer {
+            first: Cell::new(score),
+            ..Timer::default()
+        });
+        let (queue, running) = (Rc::clone(queue), Rc::clone(&timer));
+        context.spawn_for(broker, async move |context, broker| {
+            run(context, broker, &running, &queue).await;
+            broker.timers.borrow_mut().remove(&queue);
+        });
+        timer
+    });
+    timer.last.set(timer.last.get().max(score));
+    if score < timer.first.get() {
+        timer.first.set(score);
+        timer.changed.notify_one();
+    }
+}
+
+/// If Redis refuses, it gives up. The readers go on trying, and report the cause.
+async fn run(context: &Context, broker: &Broker, timer: &Timer, queue: &str) {
+    while timer.first.get() <= timer.last.get() && broker.connected(context).await {
+        let time_left = Duration::from_millis(timer.first.get().saturating_sub(unix_millis()));
+        if !time_left.is_zero() {
+            timeout(time_left.min(MAX_SLEEP), timer.changed.notified())
+                .await
+                .ok();
+            continue;
+        }
+        // Messages that are confirmed meanwhile lower it again.
+        let first = timer.first.replace(u64::MAX);
+        let reply = broker.call_one(context, &move_due(queue)).await;
+        let next = reply.map_or(first, |reply| next_due(&reply).unwrap_or(u64::MAX));
+        timer.first.set(timer.first.get().min(next));
+    }
+}
