@@ -47,12 +47,15 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
         const consumer = isReplied ? call.client : 'service';
         // At SIGTERM, a service cannot give a message back to a broker that does not reply.
         const ends = isHit(stay.who, [...OUTAGES, 'slow'], stay) ? ENDS : ['kill'];
-        const freezes = redeliver || isReplied ? [] : ['freeze'];
+        // A frozen consumer keeps the message in its socket for longer than `stay`.
+        const isFatal = ({ from, to, who }) => isHit(who, ['kill'], { from, to: around(to).to });
+        const freezes = hits(consumer, ['freeze'], stay);
 
         return [
             // Redis may not know yet that a killed consumer is gone.
             ...hits(consumer, ['kill'], around(stay.at)).filter(({ to }) => to <= stay.at),
-            ...hits(consumer, [...ends, ...freezes, 'cut'], stay),
+            ...hits(consumer, [...ends, 'cut'], stay),
+            ...(redeliver || isReplied ? freezes.filter(isFatal) : freezes),
             ...hits(stay.who, ['reset'], stay),
         ];
     };
