@@ -163,8 +163,8 @@ export interface TransportOptions {
   tls?: TlsOptions
   /** With it, messages are redelivered. */
   outboxBytes?: number
-  /** How long a message waits for a broker, in ms. */
-  sendTimeout: number
+  /** The timings that differ from their defaults, in ms. index.d.ts explains them. */
+  routing: Record<string, number>
 }
 
 /** The version of this binary. `lib/native/load.js` refuses a binary of another version. */

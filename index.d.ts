@@ -193,7 +193,7 @@ export interface RustUDPClusterManagerOptions {
 
     /**
      * At-least-once delivery while the sender lives. It keeps each message in an outbox until a consumer has taken
-     * it, and writes it to another broker if its broker crashes, or does not reply for 1 s.
+     * it, and writes it to another broker if its broker crashes, or hangs.
      *
      * @remarks
      * A handler can then run twice, so it must be idempotent. Set this in clients and services: a reply is a message,
@@ -222,6 +222,34 @@ export interface RustUDPClusterManagerOptions {
      * @defaultValue no limit
      */
     concurrency?: number;
+
+    /** The timings of routing. A name that does not exist throws a `RangeError`, and so does {@link discoveryOnly}. */
+    routing?: RoutingOptions;
+}
+
+/**
+ * Each is a number of milliseconds from 1 to 2^31. docs/guarantees.md has the defaults. Silence is the time in which
+ * a broker has a request, but takes no byte of it and sends no reply. It is checked 20 times a second.
+ */
+export interface RoutingOptions {
+    /** A broker whose reply is so much later than those of the others is skipped until it replies. */
+    skipAfter?: number;
+    /** If a reply is so much later than those of other brokers, the circuit opens. */
+    slowAfter?: number;
+    /** How long a circuit stays open. It doubles with each failed trial. */
+    openFor?: number;
+    /** The limit of the doubling of `openFor`. */
+    maxOpenFor?: number;
+    /** After this silence, a broker without heartbeats is dropped, and `start()` no longer waits for a broker. */
+    pingTimeout?: number;
+    /** After this silence, the senders of unconfirmed messages get `ERR_OUTCOME_UNKNOWN`. */
+    writeTimeout?: number;
+    /** How long a message waits while no broker takes any. Then its sender gets `ERR_NO_BROKER`. */
+    sendTimeout?: number;
+    /** After this silence, a broker counts as hung. With `redeliver`, its messages are written to another one. */
+    redeliverAfter?: number;
+    /** With `redeliver`: how often a sender asks whether its messages were taken. */
+    pollInterval?: number;
 }
 
 /** The defaults of {@link RustUDPClusterManagerOptions}. Each constructor reads them. */
@@ -420,7 +448,7 @@ export type BrokerAddress = Pick<ClusterServer, 'host' | 'port'>;
 
 /** Why the circuit of a broker opened. */
 export interface CircuitCause {
-    /** `refused`: an error reply to a write. `slow`: no reply in 300 ms, while another broker was fast. */
+    /** `refused`: an error reply to a write. `slow`: no reply within `routing.slowAfter`, while another broker was fast. */
     reason: 'refused' | 'slow';
     /** For people, such as the error reply of Redis. */
     message: string;

@@ -253,7 +253,7 @@ class ClusterManager extends EventEmitter {
     };
 
     #listen() {
-        const { concurrency, maxOutboxBytes, redeliver } = this.#settings;
+        const { concurrency, maxOutboxBytes, redeliver, routing } = this.#settings;
         /** @param {(user: ClusterSync | TransportPool) => void} call */
         const tell = call => {
             call(pool);
@@ -274,6 +274,7 @@ class ClusterManager extends EventEmitter {
             onCircuit: this.#onCircuit,
             onFailed: this.#failures.add,
             outboxBytes: redeliver ? maxOutboxBytes : undefined,
+            routing,
         });
 
         this.#pool = pool;

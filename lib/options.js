@@ -53,6 +53,19 @@ const checkSignatures = validate.primitive('string', "'off', 'warn' or 'require'
     return ['off', 'warn', 'require'].includes(value);
 });
 
+/** Their defaults are in crates/transport/src/routing/config.rs. @type {(keyof import('../index.js').RoutingOptions)[]} */
+const ROUTING_TIMINGS = [
+    'skipAfter',
+    'slowAfter',
+    'openFor',
+    'maxOpenFor',
+    'pingTimeout',
+    'writeTimeout',
+    'sendTimeout',
+    'redeliverAfter',
+    'pollInterval',
+];
+
 /** @type {Record<keyof ManagerOptions, Check>} */
 const MANAGER_CHECKS = {
     port: validate.integer(1, 65535),
@@ -72,6 +85,7 @@ const MANAGER_CHECKS = {
     passive: validate.boolean,
     redeliver: validate.boolean,
     relay: validate.boolean,
+    routing: validate.objectOf(ROUTING_TIMINGS, validate.number(1, 2 ** 31, 'milliseconds')),
     signatures: checkSignatures,
 };
 
@@ -119,7 +133,7 @@ function readManagerOptions(given) {
     const { address, limitedAddress } = options;
     const isEveryInterface = !address || address === '0.0.0.0' || address === limitedAddress;
 
-    for (const name of /** @type {const} */ (['concurrency', 'redeliver'])) {
+    for (const name of /** @type {const} */ (['concurrency', 'redeliver', 'routing'])) {
         if (options[name] && options.discoveryOnly) {
             throw new RangeError(
                 `option "${name}" needs the transport, which "discoveryOnly" switches off`,
@@ -144,6 +158,7 @@ function readManagerOptions(given) {
             maxOutboxBytes: options.maxOutboxBytes,
             redeliver: options.redeliver,
             relay: options.relay,
+            routing: readRouting(options),
             passive: options.passive,
             correction: options.useAliveCheck ? options.aliveTimeoutCorrection : null,
             maxServers: options.maxServers,
@@ -153,6 +168,15 @@ function readManagerOptions(given) {
         },
         warnings,
     };
+}
+
+/** The timings that are set. Core 3.x has the same variable. */
+function readRouting(/** @type {Partial<ManagerOptions>} */ { routing = {} }) {
+    const sendTimeout = routing.sendTimeout ?? Number(process.env.IMQ_SEND_INIT_TIMEOUT);
+
+    return Object.fromEntries(
+        Object.entries({ ...routing, sendTimeout }).filter(([, ms]) => ms > 0),
+    );
 }
 
 /** Options come first, then environment variables. */

@@ -20,6 +20,7 @@ const tls = require('./tls.js');
  * @property {import('./native/transport.js').Owner['onFailed']} onFailed
  * @property {number} [concurrency]
  * @property {number} [outboxBytes] - with the option `redeliver`
+ * @property {Record<string, number>} routing - the timings that are set
  */
 
 /** @type {Record<RemovalReason, 'silent' | 'unlisted' | 'down' | 'banned'>} */
@@ -137,14 +138,13 @@ class TransportPool {
 
     /** @type {(login: string, firstQueue: string, options: QueueOptions) => Transport} */
     #open(login, firstQueue, { password, tls: tlsOptions, username }) {
-        const { bridge, logger, onCircuit, onFailed, outboxBytes } = this.#options;
+        const { bridge, logger, onCircuit, onFailed, outboxBytes, routing } = this.#options;
         const options = {
             firstQueue,
             outboxBytes,
             owner: `pid:${process.pid}:host:${hostname()}`,
             password: password ? String(password) : undefined,
-            // Core 3.x has the same variable and default.
-            sendTimeout: Number(process.env.IMQ_SEND_INIT_TIMEOUT) || 30_000,
+            routing,
             tls: tlsOptions
                 ? tls.nativeOptions(tlsOptions, text => logger.report('error', 'tls', text))
                 : undefined,

@@ -85,6 +85,31 @@ function arrayOf(expected, check) {
 }
 
 /**
+ * An object with any of these properties, and no other.
+ *
+ * @param {string[]} names
+ * @param {Check} check - for each property that is not `undefined`
+ * @returns {Check}
+ */
+function objectOf(names, check) {
+    return (value, label) => {
+        if (typeof value !== 'object' || value === null || Array.isArray(value)) {
+            throw new TypeError(mismatch(label, 'an object', value));
+        }
+        for (const [name, item] of Object.entries(value)) {
+            if (!names.includes(name)) {
+                throw new RangeError(
+                    mismatch(`${label}: each name`, `one of ${names.join(', ')}`, name),
+                );
+            }
+            if (item !== undefined) {
+                check(item, `${label}.${name}`);
+            }
+        }
+    };
+}
+
+/**
  * Throws a `TypeError` if a value lacks one of the methods.
  *
  * @param {any} value
@@ -180,6 +205,7 @@ module.exports = {
     methods,
     mismatch,
     number,
+    objectOf,
     primitive,
     readEndpoint,
     readFlag,

@@ -5,6 +5,7 @@
     reason = "an object would cost time for each message"
 )]
 
+use std::collections::HashMap;
 use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
@@ -37,8 +38,8 @@ pub struct TransportOptions {
     pub tls: Option<TlsOptions>,
     /// With it, messages are redelivered.
     pub outbox_bytes: Option<i64>,
-    /// How long a message waits for a broker, in ms.
-    pub send_timeout: f64,
+    /// The timings that differ from their defaults, in ms. index.d.ts explains them.
+    pub routing: HashMap<String, f64>,
 }
 
 /// Certificates and keys are PEM.
@@ -97,12 +98,16 @@ impl Transport {
             name: tls.servername,
             verifies: tls.reject_unauthorized,
         });
+        let mut routing = Config {
+            outbox_bytes: options.outbox_bytes.map(|bytes| bytes as usize),
+            ..Config::default()
+        };
+        for (name, ms) in options.routing {
+            let unknown = || invalid(format!("{name} is no timing of routing"));
+            *routing.timing(&name).ok_or_else(unknown)? = duration(ms);
+        }
         let settings = Settings {
-            routing: Config {
-                outbox_bytes: options.outbox_bytes.map(|bytes| bytes as usize),
-                send_timeout: duration(options.send_timeout),
-                ..Config::default()
-            },
+            routing,
             owner: options.owner,
             first_queue: options.first_queue,
             user: options.username,

@@ -145,6 +145,34 @@ exports['a broker is frozen for good'] = {
     },
 };
 
+exports['the option routing sets the timings'] = {
+    brokers: 1,
+    control: false,
+    manager: {
+        routing: {
+            maxOpenFor: 1,
+            openFor: 1,
+            pingTimeout: 400,
+            pollInterval: 1,
+            redeliverAfter: 1,
+            sendTimeout: undefined,
+            skipAfter: 1,
+            slowAfter: 1,
+            writeTimeout: 250,
+        },
+    },
+    async run(world, broker) {
+        const queue = await world.queue();
+        let error;
+
+        broker.freeze();
+        await queue.send('Work', world.message(), 0, failure => (error = failure));
+        await world.expect('an error', () => error);
+        world.check('it names the timeout', error.message.includes('no reply in 250 ms'));
+        broker.resume();
+    },
+};
+
 exports['queueLength() answers while a broker hangs, and is dropped'] = {
     control: false,
     async run(world, broker, other) {

@@ -77,6 +77,24 @@ pub struct Config {
     pub max_losses: u32,
 }
 
+impl Config {
+    /// A timing that users can set, by its name in the option `routing`.
+    pub fn timing(&mut self, name: &str) -> Option<&mut Duration> {
+        Some(match name {
+            "skipAfter" => &mut self.skip_after,
+            "slowAfter" => &mut self.slow_after,
+            "openFor" => &mut self.open_for,
+            "maxOpenFor" => &mut self.max_open_for,
+            "pingTimeout" => &mut self.ping_timeout,
+            "writeTimeout" => &mut self.write_timeout,
+            "sendTimeout" => &mut self.send_timeout,
+            "redeliverAfter" => &mut self.redeliver_after,
+            "pollInterval" => &mut self.poll_interval,
+            _ => return None,
+        })
+    }
+}
+
 impl Default for Config {
     fn default() -> Self {
         let ms = Duration::from_millis;

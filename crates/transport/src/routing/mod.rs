@@ -7,7 +7,8 @@
 //! | The reply is later than those of other brokers | skips the broker, and later opens its circuit |
 //! | The broker is silent, or the connection closes | reports an unknown outcome. Only a message in the outbox is written again |
 //!
-//! `router.rs` is this table. `balancer.rs` picks brokers, and `state.rs` says whether one is usable.
+//! `router.rs` is the first row of this table, and `failures.rs` the others.
+//! `balancer.rs` picks brokers, and `state.rs` says whether one is usable.
 //! `redelivery.rs`, `backlog.rs`, `strays.rs` and `outbox.rs` matter only with an outbox.
 
 mod backlog;
@@ -15,6 +16,7 @@ mod balancer;
 mod broker;
 mod circuit;
 mod config;
+mod failures;
 mod message;
 mod outbox;
 mod redelivery;

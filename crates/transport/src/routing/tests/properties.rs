@@ -1,10 +1,12 @@
 //! What holds after any faults, once all brokers have recovered.
 
+use std::time::Duration;
+
 use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::simulation::World;
-use super::{Failure, Input, OUTBOX, Presence, State};
+use super::{Config, Failure, Input, OUTBOX, Presence, State};
 
 /// It gets a broker, and a size from 0 to 20.
 type Fault = fn(&mut World, usize, usize);
@@ -56,8 +58,32 @@ const FAULTS: [(&str, Fault); 16] = [
     ("restart", |world, at, _| world.restart(at)),
 ];
 
-/// The number of brokers, and for each step: a fault, its broker, its size, and the time after it.
-type Plan = (usize, Vec<(&'static str, usize, usize, u64)>);
+/// The number of brokers, the timings, and for each step: a fault, its broker, its size, and the time after it.
+type Plan = (usize, Config, Vec<(&'static str, usize, usize, u64)>);
+
+/// Users can set these in any proportion.
+const TIMINGS: [&str; 9] = [
+    "skipAfter",
+    "slowAfter",
+    "openFor",
+    "maxOpenFor",
+    "pingTimeout",
+    "writeTimeout",
+    "sendTimeout",
+    "redeliverAfter",
+    "pollInterval",
+];
+
+fn configs() -> impl Strategy<Value = Config> {
+    let change = (select(TIMINGS.to_vec()), select(vec![1, 40, 700, 3000]));
+    prop::collection::vec(change, 0..4).prop_map(|changes| {
+        let mut config = Config::default();
+        for (name, ms) in changes {
+            *config.timing(name).unwrap() = Duration::from_millis(ms);
+        }
+        config
+    })
+}
 
 fn plans() -> impl Strategy<Value = Plan> {
     let pause = select(vec![0, 0, 5, 30, 250, 450, 1200, 5200]);
@@ -67,11 +93,11 @@ fn plans() -> impl Strategy<Value = Plan> {
         0..=20_usize,
         pause,
     );
-    (1..=3_usize, prop::collection::vec(step, 0..30))
+    (1..=3_usize, configs(), prop::collection::vec(step, 0..30))
 }
 
-fn after(&(count, ref steps): &Plan, outbox: Option<usize>) -> World {
-    let mut world = World::new(count, outbox);
+fn after(&(count, config, ref steps): &Plan, outbox: Option<usize>) -> World {
+    let mut world = World::with(count, outbox, config);
     world.brokers.iter_mut().for_each(|it| it.pops = 0);
     for &(name, broker, size, pause) in steps {
         FAULTS.iter().find(|it| it.0 == name).unwrap().1(&mut world, broker % count, size);
@@ -89,7 +115,7 @@ fn after(&(count, ref steps): &Plan, outbox: Option<usize>) -> World {
         world.tell(index, Input::Source(Presence::Up));
         world.tell(index, Input::Connected);
     }
-    world.run(4000);
+    world.run(3000 + 4 * config.poll_interval.as_millis() as u64);
     assert_eq!(
         (
             world.router.is_flushed(0),
@@ -113,9 +139,9 @@ proptest! {
     }
 
     #[test]
-    fn each_broker_has_its_share_again_within_10_s(plan in plans()) {
+    fn each_broker_has_its_share_again_after_the_longest_open_circuit(plan in plans()) {
         let mut world = after(&plan, None);
-        world.load(7000);
+        world.load(plan.1.max_open_for.max(plan.1.open_for).as_millis() as u64);
         let shares = world.load(300).into_iter().zip(0..);
         let shares = Vec::from_iter(shares.filter(|(_, id)| world.router.state(*id) != State::Gone));
         prop_assert!(shares.iter().all(|it| it.0 == 60 / shares.len() as u64), "{shares:?}");

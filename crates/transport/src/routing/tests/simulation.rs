@@ -48,14 +48,13 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(count: usize, outbox_bytes: Option<usize>) -> Self {
+        Self::with(count, outbox_bytes, Config::default())
+    }
+
+    pub(super) fn with(count: usize, outbox_bytes: Option<usize>, mut config: Config) -> Self {
+        config.outbox_bytes = outbox_bytes;
         let mut world = Self {
-            router: Router::new(
-                Config {
-                    outbox_bytes,
-                    ..Config::default()
-                },
-                0,
-            ),
+            router: Router::new(config, 0),
             brokers: Vec::from_iter((0..count).map(|_| Redis {
                 pops: usize::MAX,
                 ..Redis::default()
