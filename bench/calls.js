@@ -1,12 +1,11 @@
 'use strict';
 
 // Calls of a real rpc service over three brokers: core alone with a fixed list, against our transport.
-// Client and service are two processes. Draws docs/calls.svg, and exits with 1 if a target is missed.
+// Client and service are two processes. Updates docs/gain.svg, and exits with 1 if a target is missed.
 //
 //   --rounds N   the median of so many runs, in turns. Default: 5
 
 const { readFileSync, readdirSync } = require('node:fs');
-const { join } = require('node:path');
 const { parseArgs } = require('node:util');
 
 const ensureRedis = require('../testing/ensure-redis.js');
@@ -14,7 +13,7 @@ const { startFleet } = require('../testing/index.js');
 const { startEcho } = require('../testing/workload/echo.js');
 const { coreVersion } = require('../testing/workload/imqueue.js');
 const { median } = require('../testing/workload/median.js');
-const { judge, printHeader, printRow, writeChart } = require('./report.js');
+const { judge, printHeader, printRow, updateChart } = require('./report.js');
 
 const SUBJECTS = { 'core alone': undefined, ours: {}, 'ours with redeliver': { redeliver: true } };
 
@@ -42,6 +41,8 @@ const ROWS = [
     ['one at a time', 'latency', 'median latency, ms', { max: 1.3 }],
     ['100 kB, 16 in flight', 'rate', 'calls a second', { min: 1 }],
 ];
+
+const CHARTED = ['256 in flight', '16 in flight', '100 kB, 16 in flight'];
 
 /** The CPU time of these processes in µs: of their main threads, or of all. */
 function cpuTime(pids, threadsOf = pid => readdirSync(`/proc/${pid}/task`)) {
@@ -105,13 +106,10 @@ async function main() {
     ROWS.forEach(([load, figure, label]) =>
         printRow([load, label, ...figures(load, figure).map(one => one.toLocaleString('en'))]),
     );
-    writeChart(join(__dirname, '..', 'docs', 'calls.svg'), {
-        rows: ROWS.filter(([, figure]) => figure === 'rate').map(([load]) => [
-            load,
-            figures(load, 'rate'),
-        ]),
-        series: Object.keys(SUBJECTS),
-        title: `Calls a second of an rpc service (three brokers, two cores, core ${coreVersion})`,
+    updateChart('calls', {
+        note: `three brokers, two cores, core ${coreVersion}`,
+        rows: Object.fromEntries(CHARTED.map(load => [load, figures(load, 'rate')])),
+        title: 'Calls a second',
     });
     for (const [load, figure, label, target] of ROWS.filter(row => row[3])) {
         const [control, ours] = figures(load, figure);

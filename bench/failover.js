@@ -7,7 +7,7 @@
 //   --list        our managers get a fixed list, instead of heartbeats
 //   --only TEXT   only the faults whose names have this text
 //
-// Without options, it draws docs/failover.svg. It drops packets with `nft`, inside a network
+// Without options, it updates docs/gain.svg. It drops packets with `nft`, inside a network
 // namespace of its own, for which it needs `unshare` and `ip`.
 
 const { execFileSync, spawnSync } = require('node:child_process');
@@ -19,7 +19,7 @@ const { startFleet } = require('../testing/index.js');
 const { coreVersion } = require('../testing/workload/imqueue.js');
 const { countMessages, startWorkload, waitForReaders } = require('../testing/workload/index.js');
 const { monotonicNow, sleep, waitFor } = require('../testing/workload/wait.js');
-const { printHeader, printRow, writeChart } = require('./report.js');
+const { printHeader, printRow, updateChart } = require('./report.js');
 
 const ROOT = join(__dirname, '..');
 const RATE = 200;
@@ -91,6 +91,13 @@ const FAULTS = {
             await Promise.all(services.map(service => service.call('start')));
         },
     },
+};
+
+/** The faults in the chart, and their labels. */
+const CHARTED = {
+    'is full': 'is full',
+    'loses power': 'loses power',
+    'is killed while 200 calls wait on it': 'dies with a backlog',
 };
 
 async function freeze(broker, ms) {
@@ -183,7 +190,7 @@ function holds({ lost = 10 }, [, plain, redelivered]) {
 
 async function compare({ bad = '1', list, only = '' }) {
     const faults = Object.entries(FAULTS).filter(([name]) => name.includes(only));
-    const rows = [];
+    const lostBy = {};
 
     if (faults.length === 0 || !['1', '2'].includes(bad)) {
         throw new Error(
@@ -213,16 +220,16 @@ async function compare({ bad = '1', list, only = '' }) {
             `${(results[1].recovery / 1000).toFixed(1)} s`,
             isGood ? 'hold' : 'MISSED',
         ]);
-        rows.push([name, results.map(({ late, lost }) => lost + late)]);
+        lostBy[name] = results.map(({ lost }) => lost);
         process.exitCode ||= Number(!isGood);
     }
     if (bad === '1' && !list && !only) {
-        const title = `Calls lost or late if one broker of three ... (200 calls/s for 12 s, core ${coreVersion})`;
-
-        writeChart(join(ROOT, 'docs', 'failover.svg'), {
-            rows,
-            series: Object.keys(SUBJECTS),
-            title,
+        updateChart('failover', {
+            note: `${RATE} calls a second for ${FAULT_MS / 1000} s, core ${coreVersion}`,
+            rows: Object.fromEntries(
+                Object.entries(CHARTED).map(([name, label]) => [label, lostBy[name]]),
+            ),
+            title: 'Calls lost if one broker of three ...',
         });
     }
 }

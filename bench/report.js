@@ -1,10 +1,14 @@
 'use strict';
 
-const { writeFileSync } = require('node:fs');
+const { readFileSync, writeFileSync } = require('node:fs');
+const { join } = require('node:path');
+
+const CHART = join(__dirname, '..', 'docs', 'gain');
 
 /** Grey for the control; then blue and green of the palette of Okabe and Ito. */
-const COLORS = ['#999999', '#0072b2', '#009e73'];
-const [WIDTH, LABEL_WIDTH, BAR_WIDTH, BAR_HEIGHT, TOP] = [800, 290, 440, 15, 68];
+const SERIES = { core: '#999999', 'this package': '#0072b2', 'with redeliver': '#009e73' };
+const [PANEL_WIDTH, LABEL_WIDTH, BAR_WIDTH, BAR_HEIGHT, TOP] = [420, 170, 190, 16, 58];
+const ROW_HEIGHT = 4 * BAR_HEIGHT;
 
 /** Prints a row of a Markdown table. */
 function printRow(cells) {
@@ -16,47 +20,60 @@ function printHeader(cells) {
     printRow(cells.map(() => '---'));
 }
 
-/**
- * Writes a bar chart as SVG.
- *
- * @param {string} file
- * @param {{ title: string, series: string[], rows: [label: string, values: number[]][] }} chart
- */
-function writeChart(file, { rows, series, title }) {
-    const max = Math.max(1, ...rows.flatMap(([, values]) => values));
-    const rowHeight = (series.length + 1) * BAR_HEIGHT;
-    const text = (x, y, content, style = '') =>
-        `<text x="${x}" y="${y}" ${style}>${content}</text>`;
-    const bar = (x, y, width, index, label) =>
-        `<rect x="${x}" y="${y}" width="${width}" height="${BAR_HEIGHT - 2}" fill="${COLORS[index]}"/>` +
-        text(x + width + 5, y + BAR_HEIGHT - 4, label);
-    const drawRow = ([label, values], row) => {
-        const y = TOP + row * rowHeight;
+const text = (x, y, content, style = '') => `<text x="${x}" y="${y}" ${style}>${content}</text>`;
 
-        return [
-            text(LABEL_WIDTH - 10, y + rowHeight / 2 - 4, label, 'text-anchor="end"'),
-            ...values.map((value, index) =>
-                bar(
-                    LABEL_WIDTH,
-                    y + index * BAR_HEIGHT,
-                    1 + Math.round((BAR_WIDTH * value) / max),
-                    index,
-                    value.toLocaleString('en'),
-                ),
-            ),
-        ];
+const bar = (x, y, width, index, label) =>
+    `<rect x="${x}" y="${y}" width="${width}" height="${BAR_HEIGHT - 2}" fill="${Object.values(SERIES)[index]}"/>` +
+    text(x + width + 5, y + BAR_HEIGHT - 4, label);
+
+function drawPanel({ note, rows, title }, column) {
+    const left = column * PANEL_WIDTH;
+    const max = Math.max(1, ...Object.values(rows).flat());
+    const drawRow = ([label, values], row) => {
+        const [x, y] = [left + LABEL_WIDTH, TOP + row * ROW_HEIGHT];
+        const drawBar = (value, index) =>
+            bar(
+                x,
+                y + index * BAR_HEIGHT,
+                1 + Math.round((BAR_WIDTH * value) / max),
+                index,
+                value.toLocaleString('en'),
+            );
+
+        return [text(x - 10, y + 28, label, 'text-anchor="end"'), ...values.map(drawBar)];
     };
+
+    return [
+        text(left + 16, 24, title, 'font-size="15" font-weight="bold"'),
+        text(left + 16, 42, note, 'fill="#555555"'),
+        ...Object.entries(rows).flatMap(drawRow),
+    ];
+}
+
+/**
+ * Replaces one panel of the README's chart, docs/gain.svg. docs/gain.json keeps the other one.
+ *
+ * @param {'calls' | 'failover'} name
+ * @param {{ title: string, note: string, rows: Record<string, number[]> }} panel - a value for each series
+ */
+function updateChart(name, panel) {
+    const data = { ...JSON.parse(readFileSync(`${CHART}.json`, 'utf8')), [name]: panel };
+    const panels = Object.values(data);
+    const bottom =
+        TOP + ROW_HEIGHT * Math.max(...panels.map(({ rows }) => Object.keys(rows).length));
     const lines = [
-        `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${TOP + rows.length * rowHeight}" font-family="sans-serif" font-size="13">`,
+        `<svg xmlns="http://www.w3.org/2000/svg" width="${panels.length * PANEL_WIDTH}" height="${bottom + 26}" font-family="sans-serif" font-size="13">`,
         '<rect width="100%" height="100%" fill="white"/>',
-        text(16, 24, title, 'font-size="15" font-weight="bold"'),
-        ...series.map((name, index) => bar(LABEL_WIDTH + index * 150, 38, 13, index, name)),
-        ...rows.flatMap(drawRow),
+        ...panels.flatMap(drawPanel),
+        ...Object.keys(SERIES).map((label, index) =>
+            bar(220 + index * 140, bottom, 14, index, label),
+        ),
         '</svg>\n',
     ];
 
-    writeFileSync(file, lines.join('\n'));
-    console.log(`\nChart: ${file}`);
+    writeFileSync(`${CHART}.json`, `${JSON.stringify(data)}\n`);
+    writeFileSync(`${CHART}.svg`, lines.join('\n'));
+    console.log(`\nChart: ${CHART}.svg`);
 }
 
 /** Prints whether a ratio meets its target. If not, the exit code is 1. */
@@ -69,4 +86,4 @@ function judge(what, ratio, { max = Infinity, min = -Infinity }) {
     process.exitCode ||= Number(!holds);
 }
 
-module.exports = { judge, printHeader, printRow, writeChart };
+module.exports = { judge, printHeader, printRow, updateChart };

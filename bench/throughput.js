@@ -2,11 +2,10 @@
 
 // Messages a second through brokers whose CPU is limited, so that they are the limit, and not
 // Node.js. The control is `discoveryOnly`: core's own round-robin. It needs root, for control groups.
-// Draws docs/throughput.svg, and exits with 1 if a target is missed.
+// Exits with 1 if a target is missed.
 
 const { fork } = require('node:child_process');
 const { once } = require('node:events');
-const { join } = require('node:path');
 
 const ensureRedis = require('../testing/ensure-redis.js');
 const { startFleet } = require('../testing/index.js');
@@ -14,7 +13,7 @@ const { limitCpu } = require('../testing/workload/cpu-quota.js');
 const { coreVersion } = require('../testing/workload/imqueue.js');
 const { waitForReaders } = require('../testing/workload/index.js');
 const { median } = require('../testing/workload/median.js');
-const { judge, printHeader, printRow, writeChart } = require('./report.js');
+const { judge, printHeader, printRow } = require('./report.js');
 
 /** Of one CPU, for each broker. A fifth of it is the least that Linux allows. */
 const SHARE = 0.05;
@@ -88,15 +87,9 @@ async function main() {
     }
     const rows = Object.keys(FLEETS).map((name, row) => [name, samples[row].map(median)]);
     const routed = Object.fromEntries(rows.map(([name, [, rate]]) => [name, rate]));
-    const title = `Messages a second, by the number of brokers (${100 * SHARE} % of a CPU each, core ${coreVersion})`;
 
     printHeader(['brokers', ...Object.keys(SUBJECTS)]);
     rows.forEach(([name, rates]) => printRow([name, ...rates]));
-    writeChart(join(__dirname, '..', 'docs', 'throughput.svg'), {
-        rows,
-        series: Object.keys(SUBJECTS),
-        title,
-    });
     judge('4 brokers against 1', routed[4] / routed[1], { min: 3.5 });
     judge('with a weak third broker against 2', routed[WEAK] / routed[2], { min: 0.9 });
 }
