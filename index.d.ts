@@ -228,7 +228,7 @@ export interface RustUDPClusterManagerOptions {
 }
 
 /**
- * Each is a number of milliseconds from 1 to 2^31. docs/guarantees.md has the defaults. Silence is the time in which
+ * Each is a number of milliseconds from 100 to 2^31; `skipAfter` starts at 1. docs/guarantees.md has the defaults. Silence is the time in which
  * a broker has a request, but takes no byte of it and sends no reply. It is checked 20 times a second.
  */
 export interface RoutingOptions {

@@ -53,18 +53,25 @@ const checkSignatures = validate.primitive('string', "'off', 'warn' or 'require'
     return ['off', 'warn', 'require'].includes(value);
 });
 
-/** Their defaults are in crates/transport/src/routing/config.rs. @type {(keyof import('../index.js').RoutingOptions)[]} */
-const ROUTING_TIMINGS = [
-    'skipAfter',
-    'slowAfter',
-    'openFor',
-    'maxOpenFor',
-    'pingTimeout',
-    'writeTimeout',
-    'sendTimeout',
-    'redeliverAfter',
-    'pollInterval',
-];
+/** Most timings are checked only 20 times a second. */
+const checkTiming = validate.number(100, 2 ** 31, 'milliseconds');
+
+/**
+ * The defaults are in crates/transport/src/routing/config.rs.
+ *
+ * @type {Record<keyof import('../index.js').RoutingOptions, Check>}
+ */
+const ROUTING_CHECKS = {
+    skipAfter: validate.number(1, 2 ** 31, 'milliseconds'),
+    slowAfter: checkTiming,
+    openFor: checkTiming,
+    maxOpenFor: checkTiming,
+    pingTimeout: checkTiming,
+    writeTimeout: checkTiming,
+    sendTimeout: checkTiming,
+    redeliverAfter: checkTiming,
+    pollInterval: checkTiming,
+};
 
 /** @type {Record<keyof ManagerOptions, Check>} */
 const MANAGER_CHECKS = {
@@ -85,7 +92,7 @@ const MANAGER_CHECKS = {
     passive: validate.boolean,
     redeliver: validate.boolean,
     relay: validate.boolean,
-    routing: validate.objectOf(ROUTING_TIMINGS, validate.number(1, 2 ** 31, 'milliseconds')),
+    routing: validate.objectOf(ROUTING_CHECKS),
     signatures: checkSignatures,
 };
 

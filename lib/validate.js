@@ -87,11 +87,12 @@ function arrayOf(expected, check) {
 /**
  * An object with any of these properties, and no other.
  *
- * @param {string[]} names
- * @param {Check} check - for each property that is not `undefined`
+ * @param {Record<string, Check>} checks - for each property that is not `undefined`
  * @returns {Check}
  */
-function objectOf(names, check) {
+function objectOf(checks) {
+    const names = Object.keys(checks);
+
     return (value, label) => {
         if (typeof value !== 'object' || value === null || Array.isArray(value)) {
             throw new TypeError(mismatch(label, 'an object', value));
@@ -103,7 +104,7 @@ function objectOf(names, check) {
                 );
             }
             if (item !== undefined) {
-                check(item, `${label}.${name}`);
+                checks[name](item, `${label}.${name}`);
             }
         }
     };

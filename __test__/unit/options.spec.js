@@ -35,7 +35,7 @@ describe('options of RustUDPClusterManager', () => {
             aliveTimeoutCorrection: [-1, NaN, Infinity, 2 ** 31 + 1],
             brokers: [[], ['redis'], ['a:1', 'dns+redis']],
             concurrency: [0, 1.5, NaN, Infinity],
-            routing: [{ slowAfter: 0 }, { openFor: NaN }, { slow: 300 }],
+            routing: [{ slowAfter: 5 }, { openFor: NaN }, { slow: 300 }],
             maxServers: [0, -1, 1.5, 1_000_001, NaN],
             name: ['', [], [''], ['a', ''], 'a\tb', 'n'.repeat(256)],
         }),

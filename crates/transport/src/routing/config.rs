@@ -71,6 +71,8 @@ pub struct Config {
     pub search_after: Duration,
     /// If it is due earlier, it is searched so long before that.
     pub search_ahead: Duration,
+    /// A drain begins to move messages before its `down` is announced, but at most so long before.
+    pub down_within: Duration,
     /// The backoff if all brokers refuse a redelivery or a reply.
     pub retry_after: Duration,
     /// A message that is lost so often in a row may be the cause. Its next unconfirmed write fails.
@@ -128,6 +130,7 @@ impl Default for Config {
             reconnect_within: ms(2000),
             search_after: ms(30_000),
             search_ahead: ms(500),
+            down_within: ms(2000),
             retry_after: ms(1000),
             max_losses: 10,
         }

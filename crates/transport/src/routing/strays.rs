@@ -78,11 +78,11 @@ impl Router {
         }
         self.search.asked.clear();
         for stray in Vec::from_iter(self.search.strays.drain(..).flatten()) {
-            let not_before = stray.since + self.config.ping_timeout;
+            let not_before = stray.since + self.config.down_within;
             match self.steady_origin(&stray) {
                 _ if !stray.message.is_kept() => {}
                 None => self.redeliver(None, vec![stray.message], 0, now),
-                // A drain begins to move messages before its `down` is announced.
+                // It may be a drain whose `down` is still to come.
                 Some(_) if now < not_before => self.strays.push(Stray {
                     not_before,
                     ..stray
