@@ -3,6 +3,7 @@
 
 const { ThrottledLogger } = require('./logger.js');
 const { readAnnouncerOptions } = require('./options.js');
+const { endpointOf } = require('./server.js');
 
 /** Announces one Redis. Its public side is documented in index.d.ts. */
 class Announcer {
@@ -29,7 +30,7 @@ class Announcer {
         const { logger, settings, warnings } = readAnnouncerOptions(options);
 
         this.#bridge = bridge;
-        this.#logger = new ThrottledLogger(logger, `Announcer ${settings.host}:${settings.port}`);
+        this.#logger = new ThrottledLogger(logger, `Announcer ${endpointOf(settings)}`);
         this.#settings = settings;
         warnings.forEach(warning => this.#logger.write('warn', 'option', warning));
     }

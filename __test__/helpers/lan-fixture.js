@@ -36,10 +36,10 @@ function createFixture(hosts, usual) {
             );
         },
 
-        async sidecar(host, args, { env, within = [] } = {}) {
+        async sidecar(host, args, { within = [], ...options } = {}) {
             return keep(
                 await Sidecar.start(args, {
-                    env,
+                    ...options,
                     within: [...fixture.lan.within(host), ...within],
                 }),
             );
@@ -47,18 +47,19 @@ function createFixture(hosts, usual) {
 
         /**
          * Starts a Kubernetes API on a host, with other hosts as its pods. Resolves with options
-         * that make a Redis or a sidecar run as in a pod, on any host.
+         * that make a Redis or a sidecar run as in a pod, on any host. The addresses are `prefix`
+         * and the number of a host.
          */
-        async kubernetes(host, pods) {
+        async kubernetes(host, pods, prefix = '10.77.0.') {
             const api = fixture.lan.run(host, 'kubernetes-api-process.js', {
-                host: `10.77.0.${host}`,
+                host: prefix + host,
             });
             // It removes its files when it ends.
             keep({ close: () => api.end() });
             const { env } = await api.line(({ event }) => event === 'listening');
             const call = async (...args) => (await api.request(JSON.stringify(args))).value;
             for (const pod of pods) {
-                await call('setPod', `pod-${pod}`, { ip: `10.77.0.${pod}` });
+                await call('setPod', `pod-${pod}`, { ip: prefix + pod });
             }
             return { env, within: await call('inPod', []) };
         },

@@ -99,6 +99,17 @@ class Lan {
         ip('-n', host, 'addr', 'add', `10.77.${network}.${last}/24`, 'brd', '+', 'dev', device);
     }
 
+    /** Gives a host an IPv6 address in network 0: fd77::1 and so on. */
+    addIpv6(number, { removesIpv4 }) {
+        const host = this.#host(number);
+
+        if (removesIpv4) {
+            ip('-n', host, '-4', 'addr', 'flush', 'dev', 'eth0');
+        }
+        // With duplicate address detection, the address could not be used for a second.
+        ip('-n', host, 'addr', 'add', `fd77::${number}/64`, 'dev', 'eth0', 'nodad');
+    }
+
     /** Sets a host's interface to a network `up` or `down`. */
     setLink(number, network, state) {
         ip('-n', this.#host(number), 'link', 'set', `eth${network}`, state);

@@ -15,11 +15,12 @@ class Sidecar extends LoggedProcess {
      * @param {string[]} args
      * @param {object} [options]
      * @param {Record<string, string>} [options.env]
+     * @param {string} [options.health] - another value of `--health-port`. `get` does not use it
      * @param {string[]} [options.within] - the command that runs it, with its arguments
      */
     static async start(args, options) {
         const healthPort = await freeTcpPort();
-        const all = ['--health-port', `127.0.0.1:${healthPort}`, ...args];
+        const all = ['--health-port', options?.health ?? `127.0.0.1:${healthPort}`, ...args];
         const sidecar = new Sidecar(healthPort, all, options);
         await sidecar.logged(/started/);
         return sidecar;

@@ -78,10 +78,13 @@ class Connection {
     #error;
 
     constructor(/** @type {Endpoint} */ { host, port, serverName }, /** @type {Access} */ { tls }) {
-        this.client = new Redis(port, host, {
+        // As an argument, ioredis would read the host as a URL, and refuse an IPv6 address.
+        this.client = new Redis({
             disableClientInfo: true,
             enableReadyCheck: false,
+            host,
             lazyConnect: true,
+            port,
             retryStrategy: null,
             tls: tls && { servername: serverName, ...tls },
         });

@@ -5,8 +5,9 @@ const { createRequire } = require('node:module');
 const { networkInterfaces } = require('node:os');
 const { resolve } = require('node:path');
 
-const { isLoopback } = require('../../../lib/server.js');
+const { endpointOf, isLoopback } = require('../../../lib/server.js');
 const { now } = require('../../../lib/time.js');
+const { readEndpoint } = require('../../../lib/validate.js');
 const { Connection } = require('../../fleet/connection.js');
 const { error, warning } = require('../../fleet/problems.js');
 const { list, plural } = require('../../format.js');
@@ -97,11 +98,11 @@ async function* checkBrokers(/** @type {Facts} */ facts) {
     const isOwn = (/** @type {string} */ host) => isLoopback(host) || own.includes(host);
 
     for (const { host, port, source } of observer.manager?.servers ?? []) {
-        if (isOwn(host) && source !== 'relay' && !isOwn(source.replace(/:\d+$/, ''))) {
+        if (isOwn(host) && source !== 'relay' && !isOwn(readEndpoint(source)?.host ?? '')) {
             yield error(
                 'wrongAddress',
                 `is on this host, but ${source} announces it`,
-                `${host}:${port}`,
+                endpointOf({ host, port }),
             );
         }
     }

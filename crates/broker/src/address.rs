@@ -4,6 +4,7 @@ use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
+use imqueue_udp_core::join_host_port;
 use imqueue_udp_net::{InterfaceAddress, interface_addresses};
 use socket2::{Domain, Socket, Type};
 use thiserror::Error;
@@ -27,7 +28,7 @@ pub struct Address {
 #[non_exhaustive]
 pub enum AddressError {
     /// No interface, or none that was selected.
-    #[error("no network interface of this host is up{}", selected(.0))]
+    #[error("no network interface of this host is up with an IPv4 address{}", selected(.0))]
     NoInterface(Selection),
     /// The services are on this host, and its loopback addresses are not selected.
     #[error("only this host can reach {0}")]
@@ -68,12 +69,7 @@ fn selected(selection: &Selection) -> String {
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { host, port, .. } = self;
-        if host.contains(':') {
-            write!(f, "[{host}]:{port}")
-        } else {
-            write!(f, "{host}:{port}")
-        }
+        f.write_str(&join_host_port(&self.host, self.port))
     }
 }
 

@@ -54,4 +54,4 @@ pub use keys::{KeyError, KeyId, Keys};
 pub use outcome::{AuthError, IgnoreReason, Outcome};
 pub use server::Server;
 pub use throttle::Throttle;
-pub use wire::{Datagram, DatagramKind, MAX_INTERVAL, Transport};
+pub use wire::{Datagram, DatagramKind, MAX_INTERVAL, Transport, join_host_port};

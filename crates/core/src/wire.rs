@@ -113,12 +113,8 @@ impl fmt::Display for Datagram<'_> {
             port,
             ..
         } = self;
-        write!(f, "{name}\t{id}\t{}\t", self.kind.as_str())?;
-        if host.contains(':') {
-            write!(f, "[{host}]:{port}")?;
-        } else {
-            write!(f, "{host}:{port}")?;
-        }
+        let (kind, address) = (self.kind.as_str(), join_host_port(host, *port));
+        write!(f, "{name}\t{id}\t{kind}\t{address}")?;
         if self.kind == DatagramKind::Down {
             // Old listeners read a fifth field of a `down` as an interval.
             return Ok(());
@@ -128,6 +124,15 @@ impl fmt::Display for Datagram<'_> {
             Some(transport) => write!(f, "\t{}", transport.as_str()),
             None => Ok(()),
         }
+    }
+}
+
+/// `host:port`, with an IPv6 address in brackets.
+pub fn join_host_port(host: &str, port: u16) -> String {
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
     }
 }
 

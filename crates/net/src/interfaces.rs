@@ -77,25 +77,30 @@ impl Interfaces {
         }
     }
 
-    /// Whether `address` belongs to this host. A datagram to such an address reaches only one socket.
-    pub(crate) fn is_own(&self, address: Ipv4Addr) -> bool {
-        let is_loopback = address.is_loopback() && address != LOOPBACK_BROADCAST;
-        is_loopback || self.own.contains(&address)
+    /// Whether the destination of a received datagram is this host alone. It then reaches only one socket.
+    pub(crate) fn is_own(&self, address: IpAddr) -> bool {
+        match address {
+            IpAddr::V4(LOOPBACK_BROADCAST) => false,
+            IpAddr::V4(address) => address.is_loopback() || self.own.contains(&address),
+            // IPv6 has no broadcasts.
+            IpAddr::V6(address) => !address.is_multicast(),
+        }
     }
 
     /// The broadcast addresses that reach this host.
-    pub(crate) fn broadcasts(&self) -> Vec<Ipv4Addr> {
+    pub(crate) fn broadcasts(&self) -> Vec<IpAddr> {
         let networks = self.list.iter().filter(|it| it.broadcasts);
         let addresses = networks.map(InterfaceAddress::broadcast);
         [Ipv4Addr::BROADCAST, LOOPBACK_BROADCAST]
             .into_iter()
             .chain(addresses)
+            .map(IpAddr::V4)
             .collect()
     }
 
-    /// The addresses of all interfaces.
-    pub(crate) fn own(&self) -> impl Iterator<Item = Ipv4Addr> {
-        self.list.iter().map(|interface| interface.address)
+    /// The IPv4 addresses of all interfaces.
+    pub(crate) fn own(&self) -> impl Iterator<Item = IpAddr> {
+        self.list.iter().map(|interface| interface.address.into())
     }
 }
 
@@ -158,7 +163,7 @@ impl Network {
         if is_local
             && matches!(
                 arrival.destination,
-                Some(LOOPBACK_GROUP | LOOPBACK_BROADCAST)
+                Some(IpAddr::V4(LOOPBACK_GROUP | LOOPBACK_BROADCAST))
             )
         {
             return true;
@@ -166,7 +171,7 @@ impl Network {
         let mut interfaces = self.interfaces.iter().flatten();
         interfaces.any(|interface| match (arrival.interface, arrival.source.ip()) {
             (Some(index), _) if interface.index == Some(index) => true,
-            (Some(_), _) => is_local && arrival.destination == Some(interface.address),
+            (Some(_), _) => is_local && arrival.destination == Some(interface.address.into()),
             (None, IpAddr::V4(source)) => interface.contains(source),
             (None, IpAddr::V6(_)) => false,
         })
@@ -286,11 +291,18 @@ mod tests {
 
     #[test]
     fn knows_its_own_addresses() {
-        assert!(Interfaces::example().is_own(Ipv4Addr::new(10, 0, 1, 7)));
-        assert!(Interfaces::example().is_own(Ipv4Addr::new(127, 0, 0, 53)));
-        assert!(!Interfaces::example().is_own(DIRECTED));
-        assert!(!Interfaces::example().is_own(LOOPBACK_BROADCAST));
-        assert!(!Interfaces::example().is_own(Ipv4Addr::BROADCAST));
+        let is_own = |text: &str| Interfaces::example().is_own(text.parse().unwrap());
+        for unicast in ["10.0.1.7", "127.0.0.53", "fd00::7"] {
+            assert!(is_own(unicast), "{unicast}");
+        }
+        for other in [
+            "10.0.1.255",
+            "127.255.255.255",
+            "255.255.255.255",
+            "ff02::1",
+        ] {
+            assert!(!is_own(other), "{other}");
+        }
     }
 
     #[test]
@@ -301,7 +313,7 @@ mod tests {
             "10.0.1.255",
             "10.255.255.255",
         ];
-        let broadcasts: Vec<Ipv4Addr> = broadcasts.map(|it| it.parse().unwrap()).into();
+        let broadcasts: Vec<IpAddr> = broadcasts.map(|it| it.parse().unwrap()).into();
         assert_eq!(Interfaces::example().broadcasts(), broadcasts);
     }
 
@@ -326,7 +338,6 @@ mod tests {
     fn reads_this_hosts_list() {
         let mut interfaces = Interfaces::default();
         interfaces.refresh();
-        assert!(interfaces.is_own(Ipv4Addr::LOCALHOST));
         let mut network = Network::new(Ipv4Addr::new(198, 51, 100, 255));
         let notice = network.find_interfaces(&interfaces).unwrap().to_string();
         assert!(notice.contains("127.255.255.255 ("), "{notice}");

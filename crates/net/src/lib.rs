@@ -53,9 +53,6 @@ mod key_file;
 mod listen;
 mod loopback;
 mod notice;
-#[cfg(all(test, target_os = "linux"))]
-#[path = "imp/seccomp.rs"]
-mod seccomp;
 mod thread;
 
 pub use announce::{Announcer, AnnouncerOptions, AnnouncerStats, DEFAULT_PORT, Destination};

@@ -67,8 +67,6 @@ pub enum NoticeCode {
     NameChanged,
     /// No broker was found in time.
     NothingHeard,
-    /// The system forbids `recvmmsg`.
-    RecvmmsgDenied,
     /// A task panicked, and was restarted.
     Panicked,
     /// The event loop cannot watch the socket, so it is polled.
@@ -107,7 +105,6 @@ impl NoticeCode {
             Self::LongInterval => "longInterval",
             Self::NameChanged => "nameChanged",
             Self::NothingHeard => "nothingHeard",
-            Self::RecvmmsgDenied => "recvmmsgDenied",
             Self::Panicked => "panicked",
             Self::Polling => "polling",
             Self::ReceiveFailed => "receiveFailed",

@@ -277,7 +277,7 @@ class KubernetesApi {
     }
 
     #answer(request, response) {
-        const { pathname, searchParams } = new URL(request.url, this.url);
+        const { pathname, searchParams } = new URL(request.url, 'https://localhost');
         const query = Object.fromEntries(searchParams);
         const verb = query.watch === undefined ? 'list' : 'watch';
         const entry = { at: monotonicNow(), verb, query, code: undefined };

@@ -129,7 +129,7 @@ impl Advertiser {
         let mut failure = AddressError::NoRoute("no address found".to_owned());
         for service in services {
             let no_route = |error: &str| AddressError::NoRoute(format!("{service}: {error}"));
-            let addresses = match service {
+            let mut addresses = match service {
                 Destination::Address(address) => vec![*address],
                 Destination::Name(host, port) => {
                     match timeout(LOOKUP_TIMEOUT, lookup_host((&**host, *port))).await {
@@ -145,6 +145,8 @@ impl Advertiser {
                     }
                 }
             };
+            // IPv4 comes first, as for the heartbeats: the manager of core cannot read an IPv6 address.
+            addresses.sort_by_key(SocketAddr::is_ipv6);
             for address in addresses {
                 match address_towards(address, &self.selection) {
                     Ok(own) => return Ok(own),

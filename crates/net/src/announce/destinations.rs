@@ -61,6 +61,10 @@ impl FromStr for Destination {
         }
 
         let (host, port) = match text.split_once(':') {
+            // An IPv6 address without brackets.
+            Some((_, rest)) if rest.contains(':') => {
+                return Err(DestinationError::Host(text.into()));
+            }
             Some((host, port)) => (host, parse_port(text, port)?),
             None => (text, DEFAULT_PORT),
         };
@@ -282,7 +286,7 @@ async fn resolve(name: Destination, delay: Duration) -> (Destination, io::Result
     (name, result.map(Iterator::collect).and_then(choose))
 }
 
-/// The addresses to use. Services listen on IPv4, so IPv6 addresses are used only if there are no others.
+/// The addresses to use. The manager of core listens only on IPv4, so IPv6 addresses are used only if there are no others.
 fn choose(mut addresses: Vec<SocketAddr>) -> io::Result<Vec<SocketAddr>> {
     if addresses.iter().any(SocketAddr::is_ipv4) {
         addresses.retain(SocketAddr::is_ipv4);
@@ -335,6 +339,7 @@ mod tests {
             "[10.0.0.1]:1",
             "[x]",
             "a/b",
+            "fd00::2",
         ] {
             assert_eq!(read(text), Err(DestinationError::Host(text.into())));
         }
@@ -342,9 +347,7 @@ mod tests {
 
     #[test]
     fn reject_ports() {
-        for text in [
-            "a:", "a:0", "a:65536", "a:+1", "a:1x", "::1", "fd00::2", "[::1]1", "[::1]:",
-        ] {
+        for text in ["a:", "a:0", "a:65536", "a:+1", "a:1x", "[::1]1", "[::1]:"] {
             assert_eq!(read(text), Err(DestinationError::Port(text.into())));
         }
     }

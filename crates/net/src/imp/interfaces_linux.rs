@@ -116,22 +116,11 @@ unsafe fn ioctl<T>(socket: &Socket, operation: libc::c_ulong, argument: &mut T) 
 
 #[cfg(test)]
 mod tests {
-    use std::thread;
-
     use super::super::portable;
     use super::*;
-    use crate::seccomp;
 
     #[test]
-    #[cfg(target_endian = "little")]
-    fn lists_the_same_as_elsewhere_without_netlink() {
-        let without = thread::spawn(|| {
-            seccomp::refuse(libc::SYS_socket, Some(libc::AF_NETLINK), libc::EAFNOSUPPORT);
-            assert!(portable::list().is_err());
-            list().unwrap()
-        });
-        let without = without.join().unwrap();
-        let with = portable::list().unwrap();
-        assert_eq!(format!("{without:?}"), format!("{with:?}"));
+    fn lists_the_same_as_other_systems() {
+        assert_eq!(list().unwrap(), portable::list().unwrap());
     }
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use imqueue_udp_core::{Event, Fleet, FleetCounters, RemovalReason, Server};
+use imqueue_udp_core::{Event, Fleet, FleetCounters, RemovalReason, Server, join_host_port};
 
 use crate::notice::sender;
 use crate::{Level, Notice, NoticeCode};
@@ -171,10 +171,8 @@ impl Diagnostics {
 
 /// The address and the name of a broker, for the log.
 fn describe(server: &Server) -> String {
-    let Server {
-        name, host, port, ..
-    } = server;
-    format!("{host}:{port} ({name})")
+    let address = join_host_port(&server.host, server.port);
+    format!("{address} ({})", server.name)
 }
 
 /// The notice that no broker was found, with the most likely cause.

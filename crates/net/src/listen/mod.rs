@@ -4,7 +4,7 @@
 //! `relay.rs`, and the tracker tells its listeners what changed.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddrV4;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use imqueue_udp_core::Change;
@@ -26,6 +26,7 @@ mod neighbors;
 mod options;
 mod port;
 mod reader;
+mod receive;
 mod relay;
 mod socket;
 mod subscriber;
@@ -76,8 +77,8 @@ impl Listener {
         })
     }
 
-    /// The address that the socket is bound to. `None` while the port is not bound.
-    pub fn local_addr(&self) -> Option<SocketAddrV4> {
+    /// The address that the IPv4 socket is bound to. `None` while the port is not bound.
+    pub fn local_addr(&self) -> Option<SocketAddr> {
         self.subscriber.status().address
     }
 

@@ -21,7 +21,7 @@ mod linux {
     use std::fs::File;
     use std::io::{self, Read};
 
-    /// Sockets that are bound to no address. Most IPv6 sockets hear IPv4, too. The list does not say which,
+    /// Sockets that are bound to no address. An IPv6 socket may hear IPv4, too. The list does not say which,
     /// so all of them count.
     const WILDCARD: [&str; 2] = ["00000000", "00000000000000000000000000000000"];
 
@@ -37,7 +37,11 @@ mod linux {
     /// Whether other sockets than our `own` ones hear what is sent to the loopback group on `port`. `None` if
     /// that is unknown now.
     pub(in crate::listen) fn others_listen(port: u16, own: usize) -> Option<bool> {
-        match count(port, &[WILDCARD[0], WILDCARD[1], COPIES]) {
+        exceeds(count(port, &[WILDCARD[0], WILDCARD[1], COPIES]), own)
+    }
+
+    fn exceeds(count: io::Result<usize>, own: usize) -> Option<bool> {
+        match count {
             Ok(count) => Some(count > own),
             // This process has no file descriptor left to read the lists with. The next try may succeed.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) => None,
@@ -84,7 +88,6 @@ mod linux {
         use socket2::{Domain, Socket, Type};
 
         use super::*;
-        use crate::seccomp;
 
         fn bind(address: &str, port: u16) -> Socket {
             let address = SocketAddr::new(address.parse::<IpAddr>().unwrap(), port);
@@ -123,8 +126,7 @@ mod linux {
 
         #[test]
         fn without_a_free_descriptor_nothing_is_known() {
-            let answer =
-                |errno| seccomp::with_refused(libc::SYS_openat, errno, || others_listen(1, 1));
+            let answer = |errno| exceeds(Err(io::Error::from_raw_os_error(errno)), 1);
             assert_eq!(answer(libc::EMFILE), None);
             assert_eq!(answer(libc::EACCES), Some(true));
         }

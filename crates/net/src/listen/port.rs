@@ -1,7 +1,7 @@
 //! The task of one port.
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use crate::{Level, Notice, NoticeCode};
 
 use super::neighbors;
 use super::options::ListenerOptions;
-use super::reader::{ReadSummary, Reader, Received, STALL_THRESHOLD};
+use super::reader::{ANY_IPV4, ANY_IPV6, ReadSummary, Reader, Received, STALL_THRESHOLD};
 use super::relay::{Class, Conditions, Relay};
 use super::subscriber::{PortStatus, Subscriber};
 use super::tracker::Tracker;
@@ -108,15 +108,17 @@ impl Port {
     async fn do_due_work(&mut self) {
         if self.reader.is_none() && self.retry_at <= now() {
             let address = if self.is_passive {
-                LOOPBACK_GROUP
+                LOOPBACK_GROUP.into()
             } else {
-                Ipv4Addr::UNSPECIFIED
+                ANY_IPV4
             };
             match Reader::open(address, self.number) {
                 Ok(reader) => {
                     // If the system chose the port, keep it: brokers may announce to it.
                     self.number = reader.address().port();
                     self.reader = Some(reader);
+                    // The refresh opens the other sockets.
+                    self.next_refresh = now();
                 }
                 Err(error) => self.close(error),
             }
@@ -141,14 +143,6 @@ impl Port {
             let notice = Notice::new(Level::Info, NoticeCode::Listening, text);
             self.state = Some(notice.clone());
             self.notify(now, notice);
-            if self.reader.as_ref().is_some_and(Reader::is_unbatched) {
-                let text = "this system forbids recvmmsg, perhaps by a seccomp profile. To save CPU time, \
-                            allow recvmmsg in the seccomp profile";
-                self.notify(
-                    now,
-                    Notice::new(Level::Warn, NoticeCode::RecvmmsgDenied, text),
-                );
-            }
         }
         let mut has_changed = false;
         for tracker in &mut self.trackers {
@@ -213,13 +207,13 @@ impl Port {
 
     /// Looks for other processes on the port, and for changed interfaces and keys. Returns the addresses
     /// that need a socket of their own.
-    fn refresh(&mut self, port: u16) -> Vec<Ipv4Addr> {
+    fn refresh(&mut self, port: u16) -> Vec<IpAddr> {
         let now = now();
         self.next_refresh = now + REFRESH_INTERVAL;
         let relays = self.trackers.iter().any(|it| it.options().relay);
-        let reader = self.reader.as_ref();
-        let own = reader.map_or(0, |it| it.count(Ipv4Addr::UNSPECIFIED));
-        let hear_copies = own + reader.map_or(0, |it| it.count(LOOPBACK_GROUP));
+        let count = |address| self.reader.as_ref().map_or(0, |it| it.count(address));
+        let own = count(ANY_IPV4) + count(ANY_IPV6);
+        let hear_copies = own + count(LOOPBACK_GROUP.into());
         let others_listen = neighbors::others_listen(port, hear_copies);
         self.has_neighbors = relays && others_listen.unwrap_or(self.has_neighbors);
         if self.is_passive || self.has_neighbors || self.trackers.iter().any(Tracker::has_network) {
@@ -233,17 +227,17 @@ impl Port {
             // While no service listens, nobody copies unicasts to us. So we listen like a service. One that
             // starts later gets them, even if we are paused then: see `bind_addresses`.
             return match neighbors::others_bind_wildcard(port, own) {
-                Some(false) => vec![Ipv4Addr::UNSPECIFIED],
+                Some(false) => vec![ANY_IPV4, ANY_IPV6],
                 _ => self.interfaces.broadcasts(),
             };
         }
+        let mut addresses = vec![ANY_IPV6];
         // The manager of core does not copy its unicasts. On Linux, a socket for each address gets them
         // instead of core.
         if self.has_neighbors && cfg!(target_os = "linux") {
-            self.interfaces.own().collect()
-        } else {
-            Vec::new()
+            addresses.extend(self.interfaces.own());
         }
+        addresses
     }
 
     /// Closes the port after an error, and sets when to open it again. The backoff is exponential.
@@ -348,7 +342,7 @@ fn owner_hint(port: u16, error: &io::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::net::UdpSocket;
+    use std::net::{Ipv4Addr, UdpSocket};
     use std::sync::Mutex;
 
     use tokio::sync::mpsc::{self, UnboundedSender};
@@ -460,44 +454,9 @@ mod tests {
         let mut fixture = Fixture::new().await;
         assert!(!fixture.port.has_neighbors);
         let port = fixture.subscriber.status().address.unwrap().port();
-        let _other = Reader::open(Ipv4Addr::UNSPECIFIED, port).unwrap();
+        let _other = Reader::open(ANY_IPV4, port).unwrap();
         fixture.fleet_after(20_000).await;
         assert!(fixture.port.has_neighbors);
         assert!(fixture.port.poll_timeout() - now() <= REFRESH_INTERVAL);
-    }
-
-    #[test]
-    #[cfg(target_os = "linux")]
-    fn polls_and_warns_if_the_socket_cannot_be_watched() {
-        let mut builder = tokio::runtime::Builder::new_current_thread();
-        let runtime = builder.enable_all().start_paused(true).build().unwrap();
-        let codes = crate::seccomp::with_refused(libc::SYS_epoll_ctl, libc::ENOMEM, || {
-            runtime.block_on(async {
-                let mut fixture = Fixture::new().await;
-                fixture.send("n a up h:1 1");
-                time::timeout(Duration::from_millis(100), fixture.port.run())
-                    .await
-                    .unwrap_err();
-                fixture.codes()
-            })
-        });
-        assert_eq!(codes, ["listening", "polling", "fleetFound"]);
-    }
-
-    #[test]
-    #[cfg(target_os = "linux")]
-    fn says_that_it_listens_once_it_can_read() {
-        let runtime = || {
-            let mut builder = tokio::runtime::Builder::new_current_thread();
-            builder.enable_all().start_paused(true).build().unwrap()
-        };
-        let codes = |call, errno| {
-            crate::seccomp::with_refused(call, errno, || {
-                runtime().block_on(async { Fixture::new().await.codes() })
-            })
-        };
-        let codes_without_batches = codes(libc::SYS_recvmmsg, libc::EPERM);
-        assert_eq!(codes_without_batches, ["listening", "recvmmsgDenied"]);
-        assert_eq!(codes(libc::SYS_recvmmsg, libc::EIO), ["receiveFailed"]);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::future;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
@@ -12,14 +12,19 @@ use tokio::time;
 use crate::arrival::Arrival;
 use crate::clock::now;
 
-use super::socket::{Buffers, Socket};
+use super::receive::Buffers;
+use super::socket::Socket;
+
+/// Sockets with these addresses hear everything.
+pub(super) const ANY_IPV4: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+pub(super) const ANY_IPV6: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
 
 /// The open sockets of a port.
 #[derive(Debug)]
 pub(super) struct Reader {
     /// The first one stays open. Each of the others hears only what is sent to its address.
-    sockets: Vec<(Ipv4Addr, Socket)>,
-    address: SocketAddrV4,
+    sockets: Vec<(IpAddr, Socket)>,
+    address: SocketAddr,
     /// How many bytes fit into the receive buffer of a socket.
     capacity: usize,
     buffers: Buffers,
@@ -65,8 +70,8 @@ const MAX_ADDRESSES: usize = 64;
 impl Reader {
     /// Binds the port. With port 0 the system chooses one.
     ///
-    /// With the address 0.0.0.0 it hears everything, otherwise only what is sent to that address.
-    pub(super) fn open(address: Ipv4Addr, port: u16) -> io::Result<Self> {
+    /// With the address 0.0.0.0 it hears all of IPv4, otherwise only what is sent to that address.
+    pub(super) fn open(address: IpAddr, port: u16) -> io::Result<Self> {
         let socket = Socket::bind(address, port)?;
         Ok(Self {
             address: socket.address()?,
@@ -79,27 +84,22 @@ impl Reader {
         })
     }
 
-    pub(super) fn address(&self) -> SocketAddrV4 {
+    pub(super) fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// How many of its sockets are bound to this address.
-    pub(super) fn count(&self, address: Ipv4Addr) -> usize {
+    pub(super) fn count(&self, address: IpAddr) -> usize {
         let sockets = self.sockets.iter();
         sockets.filter(|(other, _)| *other == address).count()
-    }
-
-    /// Whether the system refuses to receive many datagrams at a time.
-    pub(super) fn is_unbatched(&self) -> bool {
-        self.buffers.is_unbatched()
     }
 
     /// Opens one more socket for each of these addresses, and closes those of other addresses. Linux
     /// prefers such a socket to one that hears everything, even if that one belongs to another process.
     ///
-    /// Skips an address that cannot be bound. Its unicasts go to a socket that hears everything.
-    pub(super) fn bind_addresses(&mut self, addresses: &[Ipv4Addr]) {
-        let first = *self.address.ip();
+    /// Skips an address that cannot be bound, such as `::` on a host without IPv6.
+    pub(super) fn bind_addresses(&mut self, addresses: &[IpAddr]) {
+        let first = self.address.ip();
         self.sockets
             .retain(|(address, _)| *address == first || addresses.contains(address));
         for &address in addresses {
@@ -107,7 +107,7 @@ impl Reader {
                 && self.sockets.iter().all(|(other, _)| *other != address)
                 && let Ok(socket) = Socket::bind(address, self.address.port())
             {
-                if address.is_unspecified() {
+                if address == ANY_IPV4 {
                     socket.leave_unicasts_to_newer();
                 }
                 self.sockets.push((address, socket));
@@ -156,14 +156,14 @@ impl Reader {
         let mut has_missed = self.polled_at.is_none();
         let (mut drops, mut total) = (0, 0);
         for (_, socket) in &mut self.sockets {
-            let (mut is_empty, mut read) = (false, 0);
-            while !is_empty && read < self.capacity {
+            let mut read = 0;
+            while read < self.capacity {
                 let result = socket.receive(&mut self.buffers);
                 let now = now();
                 let polled_at = self.polled_at.replace(now);
                 has_missed |= polled_at.is_some_and(|at| now - at > STALL_THRESHOLD);
                 match result {
-                    Ok(is_all) => is_empty = is_all,
+                    Ok(()) => {}
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                     Err(error) => return Err(error),
                 }
@@ -249,10 +249,10 @@ mod tests {
     use crate::loopback::LOOPBACK_GROUP;
 
     const MS: Duration = Duration::from_millis(1);
-    const ONE: Ipv4Addr = Ipv4Addr::LOCALHOST;
-    const OTHER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
+    const ONE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    const OTHER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
-    fn send(reader: &Reader, to: Ipv4Addr, datagram: &[u8]) {
+    fn send(reader: &Reader, to: IpAddr, datagram: &[u8]) {
         let sender = UdpSocket::bind((ONE, 0)).unwrap();
         sender.set_broadcast(true).unwrap();
         let port = reader.address().port();
@@ -272,7 +272,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn says_up_to_when_it_has_read_and_whether_it_missed_something() {
-        let mut reader = Reader::open(Ipv4Addr::UNSPECIFIED, 0).unwrap();
+        let mut reader = Reader::open(ANY_IPV4, 0).unwrap();
         send(&reader, ONE, b"before");
         // Datagrams may have been missed before the socket was opened.
         let (texts, reading) = read(&mut reader).await;
@@ -300,17 +300,17 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_passive_reader_leaves_unicasts_to_newer_sockets() {
-        let mut passive = Reader::open(LOOPBACK_GROUP, 0).unwrap();
-        passive.bind_addresses(&[Ipv4Addr::UNSPECIFIED]);
+        let mut passive = Reader::open(LOOPBACK_GROUP.into(), 0).unwrap();
+        passive.bind_addresses(&[ANY_IPV4]);
         let port = passive.address().port();
-        let mut newer = Reader::open(Ipv4Addr::UNSPECIFIED, port).unwrap();
+        let mut newer = Reader::open(ANY_IPV4, port).unwrap();
         (0..50).for_each(|_| send(&newer, ONE, b"up"));
         assert_eq!(read(&mut newer).await.0.len(), 50);
     }
 
     #[tokio::test]
     async fn a_flood_neither_keeps_it_reading_nor_makes_everything_late() {
-        let mut reader = Reader::open(Ipv4Addr::UNSPECIFIED, 0).unwrap();
+        let mut reader = Reader::open(ANY_IPV4, 0).unwrap();
         let sender = UdpSocket::bind((ONE, 0)).unwrap();
         let to = (ONE, reader.address().port());
         (0..100).for_each(|_| drop(sender.send_to(b"up", to)));
@@ -345,7 +345,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn what_comes_fast_is_read_together() {
-        let mut reader = Reader::open(Ipv4Addr::UNSPECIFIED, 0).unwrap();
+        let mut reader = Reader::open(ANY_IPV4, 0).unwrap();
         let started = now();
         for _ in 0..2 {
             send(&reader, ONE, b"up");
@@ -362,8 +362,8 @@ mod tests {
     #[tokio::test]
     #[cfg(target_os = "linux")]
     async fn unicasts_reach_the_socket_of_their_address_before_others() {
-        let mut reader = Reader::open(Ipv4Addr::UNSPECIFIED, 0).unwrap();
-        let foreign = Ipv4Addr::new(192, 0, 2, 1);
+        let mut reader = Reader::open(ANY_IPV4, 0).unwrap();
+        let foreign = IpAddr::from([192, 0, 2, 1]);
         reader.bind_addresses(&[foreign, ONE, ONE]);
         assert_eq!(reader.sockets.len(), 2);
 
@@ -374,16 +374,27 @@ mod tests {
         core.bind(&reader.address().into()).unwrap();
         let core = UdpSocket::from(core);
         (0..9).for_each(|_| send(&reader, ONE, b"up"));
-        send(&reader, Ipv4Addr::new(127, 255, 255, 255), b"to all");
+        send(&reader, IpAddr::from([127, 255, 255, 255]), b"to all");
         assert_eq!(read(&mut reader).await.0.len(), 10);
         assert_eq!(core.recv(&mut [0; 9]).unwrap(), 6);
         assert!(core.recv(&mut [0; 9]).is_err());
     }
 
+    #[tokio::test(start_paused = true)]
+    #[cfg(target_os = "linux")]
+    async fn polls_a_socket_that_cannot_be_watched() {
+        let reader = Reader::open(ANY_IPV4, 0).unwrap();
+        // The event loop refuses to watch a socket twice.
+        let _watch = reader.sockets[0].1.watch().unwrap();
+        let started = now();
+        assert!(reader.readable().await.is_err());
+        assert_eq!(now() - started, POLL_INTERVAL);
+    }
+
     #[test]
     fn has_a_socket_for_each_address() {
-        let mut reader = Reader::open(Ipv4Addr::UNSPECIFIED, 0).unwrap();
-        let mut bound = |addresses: &[Ipv4Addr]| {
+        let mut reader = Reader::open(ANY_IPV4, 0).unwrap();
+        let mut bound = |addresses: &[IpAddr]| {
             reader.bind_addresses(addresses);
             let own = reader.sockets.iter().skip(1);
             own.map(|(address, _)| *address).collect::<Vec<_>>()
@@ -391,7 +402,7 @@ mod tests {
         assert_eq!(bound(&[ONE, OTHER]), [ONE, OTHER]);
         assert_eq!(bound(&[OTHER]), [OTHER]);
         assert!(bound(&[]).is_empty());
-        let many: Vec<_> = (1..=100).map(|n| Ipv4Addr::new(127, 0, 1, n)).collect();
+        let many: Vec<_> = (1..=100).map(|n| IpAddr::from([127, 0, 1, n])).collect();
         assert_eq!(bound(&many).len(), MAX_ADDRESSES);
     }
 }

@@ -1,7 +1,7 @@
 //! A socket that listens.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::task::Context;
 
 use socket2::{Domain, Protocol, Type};
@@ -10,20 +10,7 @@ use tokio::io::{Interest, unix::AsyncFd};
 
 use crate::loopback;
 
-use self::receive::Receiver;
-
-pub(super) use self::receive::Buffers;
-
-// The code that receives datagrams.
-#[cfg_attr(target_os = "linux", path = "../imp/receive_linux.rs")]
-#[cfg_attr(not(target_os = "linux"), path = "../imp/receive.rs")]
-mod receive;
-
-// The code for other systems works on Linux, too, and is tested there.
-#[cfg(all(test, target_os = "linux"))]
-#[expect(dead_code, reason = "only receiving is tested")]
-#[path = "../imp/receive.rs"]
-mod receive_portable;
+use super::receive::{self, Buffers, Receiver};
 
 /// In bytes. Has room for the heartbeats of thousands of brokers while the network thread does not run.
 const RECEIVE_BUFFER: usize = 4 * 1024 * 1024;
@@ -37,10 +24,16 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    /// Binds a socket that shares the port with other processes. With the address 0.0.0.0, it hears all
-    /// that arrives on the port. With an address of this host, it hears only what is sent there, on Linux.
-    pub(super) fn bind(address: Ipv4Addr, port: u16) -> io::Result<Self> {
-        let socket = socket2::Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
+    /// Binds a socket that shares the port with other processes. With the address 0.0.0.0 or `::`, it hears
+    /// all of IPv4 or IPv6 on the port. With an address of this host, it hears only what is sent there, on Linux.
+    pub(super) fn bind(address: IpAddr, port: u16) -> io::Result<Self> {
+        let local = SocketAddr::new(address, port);
+        let domain = Domain::for_address(local);
+        let socket = socket2::Socket::new(domain, Type::DGRAM, Some(Protocol::UDP))?;
+        if address.is_ipv6() {
+            // Otherwise it would hear IPv4 too, and each broadcast would come twice.
+            socket.set_only_v6(true)?;
+        }
         socket.set_reuse_address(true)?;
         // Some programs set only one of these two options.
         #[cfg(unix)]
@@ -48,10 +41,10 @@ impl Socket {
         // The system may set a smaller size without an error.
         socket.set_recv_buffer_size(RECEIVE_BUFFER).ok();
         socket.set_nonblocking(true)?;
-        socket.bind(&SocketAddrV4::new(address, port).into())?;
+        socket.bind(&local.into())?;
 
         let socket = UdpSocket::from(socket);
-        if address.is_unspecified() || address.is_multicast() {
+        if address.is_ipv4() && (address.is_unspecified() || address.is_multicast()) {
             // A host without multicast must still hear its network. Senders to the group report the error.
             loopback::join(&socket).ok();
         }
@@ -63,8 +56,8 @@ impl Socket {
         })
     }
 
-    /// Linux divides unicasts between sockets with SO_REUSEPORT. Without this option, the newest socket gets
-    /// them all.
+    /// Linux divides unicasts between sockets with SO_REUSEPORT. Without this option, the newest IPv4 socket
+    /// gets them all. With IPv6, this socket would get them all.
     pub(super) fn leave_unicasts_to_newer(&self) {
         #[cfg(target_os = "linux")]
         socket2::SockRef::from(&self.socket)
@@ -72,11 +65,8 @@ impl Socket {
             .ok();
     }
 
-    pub(super) fn address(&self) -> io::Result<SocketAddrV4> {
-        match self.socket.local_addr()? {
-            SocketAddr::V4(address) => Ok(address),
-            SocketAddr::V6(_) => Err(io::ErrorKind::AddrNotAvailable.into()),
-        }
+    pub(super) fn address(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
     }
 
     /// How many bytes fit into the receive buffer, with what the system stores beside each datagram.
@@ -84,9 +74,8 @@ impl Socket {
         socket2::SockRef::from(&self.socket).recv_buffer_size()
     }
 
-    /// Replaces the datagrams in `buffers` by the next ones. Returns whether the socket is known to be
-    /// empty now. Fails with [`WouldBlock`](io::ErrorKind::WouldBlock) if there is no datagram.
-    pub(super) fn receive(&self, buffers: &mut Buffers) -> io::Result<bool> {
+    /// See [`Receiver::receive`].
+    pub(super) fn receive(&self, buffers: &mut Buffers) -> io::Result<()> {
         self.receiver.receive(&self.socket, buffers)
     }
 
@@ -121,45 +110,36 @@ impl Socket {
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
     use super::*;
 
-    /// Sends and receives three datagrams. One is empty, and one has the greatest possible length.
-    macro_rules! receives_everything {
-        ($name:ident, $way:ident) => {
-            #[test]
-            fn $name() {
-                let socket = Socket::bind(Ipv4Addr::UNSPECIFIED, 0).unwrap();
-                let port = socket.address().unwrap().port();
-                let sender = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-                for datagram in [&b"imq"[..], b"", &[b'a'; 65_507]] {
-                    sender.send_to(datagram, ("127.0.0.7", port)).unwrap();
-                }
-                let receiver = $way::Receiver::new(&socket.socket).unwrap();
-                let mut buffers = $way::Buffers::new();
-                let mut lengths = Vec::new();
-                while lengths.len() < 3 {
-                    receiver.receive(&socket.socket, &mut buffers).unwrap();
-                    lengths.extend(buffers.datagrams().map(|(arrival, bytes)| {
-                        assert_eq!(arrival.source, sender.local_addr().unwrap());
-                        assert_eq!(arrival.destination, Some([127, 0, 0, 7].into()));
-                        assert!(arrival.interface.is_some());
-                        bytes.len()
-                    }));
-                }
-                assert_eq!(lengths, [3, 0, 65_507]);
-            }
-        };
+    #[test]
+    fn receives_empty_datagrams_and_the_longest_ones() {
+        let socket = Socket::bind(Ipv4Addr::UNSPECIFIED.into(), 0).unwrap();
+        let port = socket.address().unwrap().port();
+        let sender = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        for datagram in [&b"imq"[..], b"", &[b'a'; 65_507]] {
+            sender.send_to(datagram, ("127.0.0.7", port)).unwrap();
+        }
+        let mut buffers = Buffers::new();
+        let mut lengths = Vec::new();
+        while lengths.len() < 3 {
+            socket.receive(&mut buffers).unwrap();
+            lengths.extend(buffers.datagrams().map(|(arrival, bytes)| {
+                assert_eq!(arrival.source, sender.local_addr().unwrap());
+                assert_eq!(arrival.destination, Some([127, 0, 0, 7].into()));
+                assert!(arrival.interface.is_some());
+                bytes.len()
+            }));
+        }
+        assert_eq!(lengths, [3, 0, 65_507]);
     }
-
-    receives_everything!(receives_everything, receive);
-
-    #[cfg(target_os = "linux")]
-    receives_everything!(receives_everything_as_elsewhere, receive_portable);
 
     #[test]
     #[cfg(target_os = "linux")]
     fn counts_what_the_kernel_dropped() {
-        let mut socket = Socket::bind(Ipv4Addr::UNSPECIFIED, 0).unwrap();
+        let mut socket = Socket::bind(Ipv4Addr::UNSPECIFIED.into(), 0).unwrap();
         assert_eq!(socket.drops(), 0);
 
         let port = socket.address().unwrap().port();

@@ -1,6 +1,6 @@
 //! The state that a port's task publishes to a listener.
 
-use std::net::{SocketAddr, SocketAddrV4};
+use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use imqueue_udp_core::{Changes, FleetCounters};
@@ -44,7 +44,7 @@ pub(super) struct Pending {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct PortStatus {
-    pub(super) address: Option<SocketAddrV4>,
+    pub(super) address: Option<SocketAddr>,
     pub(super) stats: ListenerStats,
 }
 

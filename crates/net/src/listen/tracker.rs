@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use imqueue_udp_core::{
     AuthError, Datagram, DatagramKind, Event, Fleet, IgnoreReason, KeyId, Keys, Outcome,
-    Signatures, Throttle,
+    Signatures, Throttle, join_host_port,
 };
 
 use crate::clock::unix_millis;
@@ -331,7 +331,7 @@ fn name(datagram: &Received<'_>) -> String {
     match Datagram::parse(datagram.bytes) {
         Ok(Datagram {
             name, host, port, ..
-        }) => format!("{host}:{port} ({name}), sent by {sender}"),
+        }) => format!("{} ({name}), sent by {sender}", join_host_port(&host, port)),
         Err(error) => error.to_string(),
     }
 }

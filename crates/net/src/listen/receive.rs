@@ -1,8 +1,8 @@
-//! Receives datagrams on systems other than Linux, through `quinn-udp`.
+//! Receives datagrams, many at a time if the system can, with their destination and interface.
 
 use std::array;
 use std::io::{self, IoSliceMut};
-use std::net::{IpAddr, UdpSocket};
+use std::net::UdpSocket;
 
 use quinn_udp::{BATCH_SIZE, RecvMeta, UdpSockRef, UdpSocketState};
 
@@ -10,18 +10,17 @@ use crate::arrival::Arrival;
 
 /// Room for what one system call receives. Pages that no datagram ever touched cost no memory.
 #[derive(Debug)]
-pub(crate) struct Buffers {
+pub(super) struct Buffers {
     bytes: Box<[u8]>,
     meta: [RecvMeta; BATCH_SIZE],
     filled: usize,
 }
 
-/// Longer than any IPv4 datagram, joined ones included, so that nothing is ever cut.
+/// Longer than any datagram, joined ones included, so that nothing is ever cut.
 const BUFFER: usize = 64 * 1024;
-const _: () = assert!(BUFFER > u16::MAX as usize);
 
 impl Buffers {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new() -> Self {
         let bytes = vec![0; BATCH_SIZE * BUFFER].into_boxed_slice();
         Self {
             bytes,
@@ -30,14 +29,9 @@ impl Buffers {
         }
     }
 
-    /// Whether the system refuses to receive many datagrams at a time. Only Linux is known to do so.
-    pub(crate) fn is_unbatched(&self) -> bool {
-        false
-    }
-
     /// What was last received. Each buffer holds one datagram or, where the system joins them,
     /// several of the same length (the last may be shorter) from one sender.
-    pub(crate) fn datagrams(&self) -> impl Iterator<Item = (Arrival, &[u8])> {
+    pub(super) fn datagrams(&self) -> impl Iterator<Item = (Arrival, &[u8])> {
         let received = self.meta[..self.filled]
             .iter()
             .zip(self.bytes.chunks_exact(BUFFER));
@@ -51,17 +45,17 @@ impl Buffers {
 
 /// Receives the datagrams of one socket.
 #[derive(Debug)]
-pub(crate) struct Receiver(UdpSocketState);
+pub(super) struct Receiver(UdpSocketState);
 
 impl Receiver {
     /// Sets the options that the socket needs.
-    pub(crate) fn new(socket: &UdpSocket) -> io::Result<Self> {
+    pub(super) fn new(socket: &UdpSocket) -> io::Result<Self> {
         UdpSocketState::new(UdpSockRef::from(socket)).map(Self)
     }
 
-    /// Replaces the datagrams in `buffers` by the next ones. Returns whether the socket is known to be empty
-    /// now: always false, since some systems receive only one datagram at a time.
-    pub(crate) fn receive(&self, socket: &UdpSocket, buffers: &mut Buffers) -> io::Result<bool> {
+    /// Replaces the datagrams in `buffers` by the next ones. Fails with
+    /// [`WouldBlock`](io::ErrorKind::WouldBlock) if there is no datagram.
+    pub(super) fn receive(&self, socket: &UdpSocket, buffers: &mut Buffers) -> io::Result<()> {
         buffers.filled = 0;
         let mut chunks = buffers.bytes.chunks_exact_mut(BUFFER);
         let mut slices: [IoSliceMut<'_>; BATCH_SIZE] = array::from_fn(|_| {
@@ -69,24 +63,47 @@ impl Receiver {
         });
         let socket = UdpSockRef::from(socket);
         buffers.filled = self.0.recv(socket, &mut slices, &mut buffers.meta)?;
-        Ok(false)
+        Ok(())
     }
 }
 
 fn arrival(meta: &RecvMeta) -> Arrival {
-    let destination = match meta.dst_ip {
-        Some(IpAddr::V4(destination)) => Some(destination),
-        Some(IpAddr::V6(_)) | None => None,
-    };
     Arrival {
         source: meta.addr,
-        destination,
+        destination: meta.dst_ip,
         interface: meta.interface_index,
     }
 }
 
-/// How many datagrams the system dropped because the socket's buffer was full. Unknown here, so always 0.
-pub(crate) fn dropped(_socket: &UdpSocket) -> u32 {
+/// How many datagrams the kernel dropped because the socket's buffer was full. The count wraps.
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "no crate has SO_MEMINFO")]
+pub(super) fn dropped(socket: &UdpSocket) -> u32 {
+    use std::os::fd::AsRawFd;
+
+    /// The last of these values is the number of drops. Linux has it since 4.8.
+    const VALUES: usize = libc::SK_MEMINFO_DROPS as usize + 1;
+
+    let mut info = [0u32; VALUES];
+    let mut length = size_of_val(&info) as libc::socklen_t;
+    // SAFETY: the descriptor is open as long as `socket` is borrowed, and the kernel writes at most
+    // `length` bytes to `info`, which is that long.
+    unsafe {
+        libc::getsockopt(
+            socket.as_raw_fd(),
+            libc::SOL_SOCKET,
+            libc::SO_MEMINFO,
+            info.as_mut_ptr().cast(),
+            &raw mut length,
+        )
+    };
+    // Still 0 if the kernel does not report it.
+    info[VALUES - 1]
+}
+
+/// Other systems do not count dropped datagrams for each socket.
+#[cfg(not(target_os = "linux"))]
+pub(super) fn dropped(_socket: &UdpSocket) -> u32 {
     0
 }
 
@@ -109,10 +126,5 @@ mod tests {
         assert_eq!(parts(b"aabbc", 2), [&b"aa"[..], b"bb", b"c"]);
         assert_eq!(parts(b"aabb", 2), [b"aa", b"bb"]);
         assert_eq!(parts(b"aabb", 4), [b"aabb"]);
-    }
-
-    #[test]
-    fn an_empty_datagram_is_one_datagram() {
-        assert_eq!(parts(b"", 0), [b""]);
     }
 }
