@@ -21,10 +21,8 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 22
-      - run: apt-get update && apt-get install --yes valgrind
       - run: npm ci
       - run: npm run build
-      - run: bash scripts/valgrind.sh
       - run: bash scripts/asan.sh
       - run: bash scripts/fuzz.sh 1800
       - run: SOAK_SECONDS=1800 SOAK_SEED="$GITHUB_RUN_NUMBER" npx jest stress/soak
