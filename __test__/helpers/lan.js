@@ -115,11 +115,6 @@ class Lan {
         ip('-n', this.#host(number), 'link', 'set', `eth${network}`, state);
     }
 
-    /** The routes of a host, as `ip route` prints them. */
-    routes(number) {
-        return ip('-n', this.#host(number), 'route');
-    }
-
     /** The start of a command line that runs a command on a host. */
     within(number) {
         return ['ip', 'netns', 'exec', this.#host(number)];

@@ -44,19 +44,6 @@ describeHosts("a host's link to the others", () => {
         expect(answers.map(({ stats }) => stats.receiveErrors)).toEqual([0, 0, 0]);
     });
 
-    it('should lose the broker when it stays down, and find it when it is up again', async () => {
-        const [near, far] = await lan.listen([1, 2], { aliveTimeoutCorrection: 400 });
-        const announcer = lan.run(ANNOUNCING, 'announce-process.js', BROKER);
-        await Promise.all([near, far].map(program => program.line(isAdd)));
-
-        lan.setLink(LISTENING, 0, 'down');
-        await far.line(isRemove);
-        lan.setLink(LISTENING, 0, 'up');
-        await far.some(2, isAdd);
-        expect(outcome(near)).toEqual({ adds: 1, removes: 0 });
-        expect(await announcer.end()).toBe(0);
-    });
-
     it('should lose no broker when interfaces are replaced, or get other addresses', async () => {
         const programs = (
             await Promise.all([

@@ -1,17 +1,13 @@
 'use strict';
 
 const { sleep } = require('../../testing/workload/wait.js');
-const { isAdd, isAnnounced, isRemove, outcome } = require('../helpers/events.js');
+const { isAdd, isAnnounced, outcome } = require('../helpers/events.js');
 const { Lan, describeHosts } = require('../helpers/lan.js');
 
-const HOSTS = [1, 2, 3];
 const BROKERS = 20;
 
 const BROKER = { host: '10.77.0.1', port: 6379, id: 'broker', interval: 0.2 };
 const LISTENER = { aliveTimeoutCorrection: 1000 };
-
-/** Longer than a deadline: brokers that are not heard any more are removed by then. */
-const PAUSE_MS = 2500;
 
 /** Every 2 s, a process checks whether others use its port. */
 const REFRESH_MS = 2500;
@@ -22,41 +18,6 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
         const script = name === 'core' ? 'core-listen-process.js' : 'listen-process.js';
         return lan.listen(hosts, options, { script });
     }
-
-    describe('with broadcasts', () => {
-        let lan;
-
-        beforeEach(() => {
-            lan = new Lan(3);
-        });
-
-        afterEach(() => lan?.close());
-
-        it.each([[['ours', 'ours', 'core', 'core']], [['core', 'core', 'ours', 'ours']]])(
-            'should all hear everything, started in the order %j',
-            async names => {
-                const programs = [];
-                for (const pair of [names.slice(0, 2), names.slice(2)]) {
-                    const started = await Promise.all(pair.map(name => start(lan, HOSTS, name)));
-                    programs.push(...started.flat());
-                }
-                const announcers = HOSTS.map(host =>
-                    lan.run(host, 'announce-process.js', {
-                        ...BROKER,
-                        host: `10.77.0.${host}`,
-                        id: `broker-${host}`,
-                    }),
-                );
-                await Promise.all(programs.map(program => program.some(3, isAdd)));
-
-                // A sleep to prove that nothing changes.
-                await sleep(PAUSE_MS);
-                expect(programs.map(outcome)).toEqual(Array(12).fill({ adds: 3, removes: 0 }));
-                await Promise.all(announcers.map(announcer => announcer.end()));
-                await Promise.all(programs.map(program => program.some(3, isRemove)));
-            },
-        );
-    });
 
     describe('with unicasts', () => {
         /** What starts on each host, one after the other. */

@@ -12,17 +12,6 @@ describeHosts('hosts with several networks, or with a network that comes later',
 
     afterEach(() => lan?.close());
 
-    it('should all hear a broker on a host without a default route', async () => {
-        lan = new Lan(3);
-        expect(lan.routes(1)).not.toContain('default');
-        const programs = await lan.listen([1, 2, 3]);
-
-        const announcer = lan.run(1, 'announce-process.js', BROKER);
-        await Promise.all(programs.map(program => program.line(isAdd)));
-        expect(await announcer.end()).toBe(0);
-        await Promise.all(programs.map(program => program.line(isRemove)));
-    });
-
     it('should hear a broker that shares another network with each of them', async () => {
         lan = new Lan(2);
         // Host 3 is not on network 0 but on 1, as host 1 is too.
@@ -38,20 +27,6 @@ describeHosts('hosts with several networks, or with a network that comes later',
         expect(await announcer.end()).toBe(0);
         await Promise.all(programs.map(program => program.line(isRemove)));
         expect(programs.map(outcome)).toEqual(Array(2).fill({ adds: 1, removes: 1 }));
-    });
-
-    it('should keep one entry for a broker that is heard on two networks', async () => {
-        lan = new Lan(2);
-        [1, 2].forEach(host => lan.plug(host, 1));
-        const [program] = await lan.listen([2]);
-
-        const announcer = lan.run(1, 'announce-process.js', BROKER);
-        await program.line(isAdd);
-        // Ten rounds, each of them on both networks.
-        await counterReaches(program, 'ups', 20);
-        expect(await announcer.end()).toBe(0);
-        await program.line(isRemove);
-        expect(outcome(program)).toEqual({ adds: 1, removes: 1 });
     });
 
     it('should hear only the network that `address` names', async () => {

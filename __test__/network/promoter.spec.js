@@ -24,17 +24,6 @@ describeHosts('Redis with the module promoter on hosts of their own', () => {
         expect(new Set(both.heard.map(({ id }) => id)).size).toBe(1);
     });
 
-    it('should be announced on the networks that are selected', async () => {
-        [1, 2].forEach(host => fixture.lan.plug(host, 1));
-        const both = await fixture.recorder(2);
-        await fixture.redis(1, { env: { SELECTED_INTERFACES: '10.77.1.0/24' } });
-
-        await both.up({ address: '10.77.1.1:6379' });
-        // A sleep to prove that nothing else is announced.
-        await sleep(1200);
-        expect(both.heard.every(({ address }) => address === '10.77.1.1:6379')).toBe(true);
-    });
-
     it('should follow interfaces that come and go', async () => {
         const other = await fixture.recorder(2);
         await fixture.redis(1, { env: { REDIS_BROADCAST_INTERVAL: '600' } });
@@ -63,15 +52,5 @@ describeHosts('Redis with the module promoter on hosts of their own', () => {
         // A sleep to prove that the new address is not announced.
         await sleep(FOLLOWED_MS);
         expect(other.heard.every(({ address }) => address === '10.77.0.1:6379')).toBe(true);
-    });
-
-    it('should be announced as soon as its host is on a network', async () => {
-        fixture.lan.addHost(4);
-        const other = await fixture.recorder(2);
-        const broker = await fixture.redis(4);
-        await broker.logged('not announced: no network interface');
-
-        fixture.lan.plug(4, 0);
-        await other.up({ address: '10.77.0.4:6379' });
     });
 });

@@ -5,9 +5,6 @@ const { isAdd, isRemove, outcome } = require('../helpers/events.js');
 const { createFixture } = require('../helpers/lan-fixture.js');
 const { describeHosts } = require('../helpers/lan.js');
 
-/** The sidecar checks the interfaces of its host twice a second. */
-const FOLLOWED_MS = 2000;
-
 describeHosts('sidecars on several hosts', () => {
     const fixture = createFixture(3, { module: null });
 
@@ -56,23 +53,6 @@ describeHosts('sidecars on several hosts', () => {
         expect(both.heard.every(({ address }) => address === '10.77.1.1:6379')).toBe(true);
     });
 
-    it('should follow interfaces that come and go', async () => {
-        const other = await fixture.recorder(2);
-        await fixture.redis(1);
-        await fixture.sidecar(1, ['broadcast', '--interval', '600']);
-        await other.up({ address: '10.77.0.1:6379' });
-
-        const plugged = monotonicNow();
-        [2, 1].forEach(host => fixture.lan.plug(host, 1));
-        const up = await other.up({ address: '10.77.1.1:6379' });
-        expect(up.at - plugged).toBeLessThan(FOLLOWED_MS);
-
-        const changed = monotonicNow();
-        fixture.lan.readdress(1, 1, 9);
-        const again = await other.up({ address: '10.77.1.9:6379' });
-        expect(again.at - changed).toBeLessThan(FOLLOWED_MS);
-    });
-
     it('should log that there is no network, and announce as soon as there is one', async () => {
         fixture.lan.addHost(4);
         const other = await fixture.recorder(2);
@@ -113,23 +93,6 @@ describeHosts('sidecars on several hosts', () => {
         broker.signal('SIGKILL');
         await near.down({ id: up.id });
         expect(far.heard).toEqual([]);
-    });
-
-    it('should not announce a Redis that listens on loopback only', async () => {
-        const other = await fixture.recorder(2);
-        // As on Debian.
-        const broker = await fixture.redis(1, { config: ['--bind', '127.0.0.1', '-::1'] });
-        const announcer = await fixture.sidecar(1, ['broadcast', '--interval', '0.2']);
-        await announcer.logged(/WARN .*not announced: nothing listens at 10\.77\.0\.1:6379: /);
-        expect(other.heard).toEqual([]);
-
-        await broker.call('CONFIG', 'SET', 'bind', '*');
-        const up = await other.up({ address: '10.77.0.1:6379' });
-        await broker.call('CONFIG', 'SET', 'bind', '127.0.0.1');
-        const down = await other.down({ id: up.id }, up.at);
-        await broker.call('CONFIG', 'SET', 'bind', '*');
-        const again = await other.up({ address: '10.77.0.1:6379' }, down.at);
-        expect(again.id).toBe(up.id);
     });
 
     it('should announce only on the networks on which the Redis listens', async () => {

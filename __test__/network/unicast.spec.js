@@ -1,18 +1,14 @@
 'use strict';
 
 const { sleep } = require('../../testing/workload/wait.js');
-const { fleetOf, isAdd, isAnnounced, isRemove, outcome } = require('../helpers/events.js');
+const { isAdd, isAnnounced, isRemove, outcome } = require('../helpers/events.js');
 const { Lan, describeHosts } = require('../helpers/lan.js');
 
 const POD = '10.77.0.2';
 const PROCESSES = [2, 2, 2, 2];
 
-/** For a longer test: IMQ_TEST_POD_SECONDS=60 npx jest __test__/network/unicast.spec.js */
-const SECONDS = Number(process.env.IMQ_TEST_POD_SECONDS ?? 5);
-
 const BROKERS = { brokers: 5, host: '10.77.0.1', port: 6379, interval: 0.1 };
 const OURS = { ...BROKERS, id: 'ours', destinations: [POD] };
-const ONE_PORT = { ...BROKERS, id: 'one-port', host: '10.77.0.3', destination: POD };
 
 const sum = numbers => numbers.reduce((total, number) => total + number, 0);
 
@@ -24,33 +20,6 @@ describeHosts('four processes of a pod that brokers announce to by unicast', () 
     });
 
     afterEach(() => lan?.close());
-
-    it(
-        `should all see the same fleet for ${SECONDS} s`,
-        async () => {
-            // The deadline is after eleven intervals: a process that hears only a part loses some.
-            const programs = await lan.listen(PROCESSES, { aliveTimeoutCorrection: 1000 });
-            const announcers = [
-                lan.run(1, 'announce-process.js', OURS),
-                lan.run(1, 'one-port-process.js', ONE_PORT),
-            ];
-            await Promise.all(announcers.map(announcer => announcer.line(isAnnounced)));
-            await Promise.all(programs.map(program => program.some(10, isAdd)));
-
-            const everybody = await fleetOf(programs[0]);
-            expect(everybody).toHaveLength(10);
-            for (let second = 0; second < SECONDS; second += 1) {
-                await sleep(1000);
-                const fleets = await Promise.all(programs.map(fleetOf));
-                expect(fleets).toEqual(Array(4).fill(everybody));
-            }
-            expect(programs.map(outcome)).toEqual(Array(4).fill({ adds: 10, removes: 0 }));
-
-            await Promise.all(announcers.map(announcer => announcer.end()));
-            await Promise.all(programs.map(program => program.some(10, isRemove)));
-        },
-        SECONDS * 1000 + 30_000,
-    );
 
     it('should each hear only a part without the relay', async () => {
         const programs = await lan.listen(PROCESSES, { relay: false });

@@ -1,8 +1,8 @@
 'use strict';
 
-const { Program } = require('../../helpers/program.js');
-const { isAnnounced } = require('../../helpers/events.js');
-const { LOOPBACK_BROADCAST, LOOPBACK_GROUP, Receiver, freePort } = require('../../helpers/udp.js');
+const { Program } = require('../helpers/program.js');
+const { isAnnounced } = require('../helpers/events.js');
+const { LOOPBACK_BROADCAST, LOOPBACK_GROUP, Receiver, freePort } = require('../helpers/udp.js');
 
 /**
  * Runs a test that starts listeners and announcers in other processes. They use a free port of the
