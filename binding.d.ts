@@ -11,10 +11,10 @@ export declare const __napiBindingTarget: 'native' | 'wasm32-wasi' | 'wasm32-was
 
 /** Announces one address from its constructor until `stop`. */
 export declare class Announcer {
-  /** Announces at once and then every `interval` ms. */
-  constructor(environment: Environment, host: string, port: number, name: string, id: string, interval: number, transport: string | undefined | null, destinations: Array<string>, keyFile?: string | undefined | null)
-  /** Passes each notice since the last drain to the callback. */
-  drain(onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void): void
+  /** Announces at once, and then in each interval. */
+  constructor(environment: Environment, options: AnnouncerOptions)
+  /** Passes each notice since the last call to the callback. */
+  takeEvents(onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void): void
   /** Stops announcing, and sends `down`. The notice `stopped` follows. */
   stop(): void
   /** Ends the announcer. Without a `stop` before, no `down` is sent. */
@@ -45,17 +45,14 @@ export declare class Environment {
 
 /** Listens to the fleet from its constructor until `close`. */
 export declare class Listener {
+  /** Starts to listen. */
+  constructor(environment: Environment, options: ListenerOptions)
   /**
-   * Starts to listen. If `correction` (in ms) is null, brokers never time out. `lib/` has checked
-   * the arguments.
-   */
-  constructor(environment: Environment, port: number, address: string, relay: boolean, passive: boolean, correction: number | undefined | null, maxServers: number, names: Array<string>, keyFile: string | undefined | null, signatures: string)
-  /**
-   * Passes the notices and at most `limit` changes since the last drain to the callbacks. Returns
+   * Passes the notices and at most `limit` changes since the last call to the callbacks. Returns
    * whether there may be more changes. If a callback throws, the remaining changes stay for the
-   * next drain.
+   * next call.
    */
-  drain(limit: number, onChange: (kind: 'add' | 'remove' | 'update', id: string, name: string, host: string, port: number, timeout: number, transport: string | null, detail: string | null) => void, onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void): boolean
+  takeEvents(limit: number, onChange: (kind: 'add' | 'remove' | 'update', id: string, name: string, host: string, port: number, timeout: number, transport: string | null, detail: string | null) => void, onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void): boolean
   /** Calls `each` with every server that JavaScript knows. */
   servers(each: (id: string, name: string, host: string, port: number, transport: string | null, lastHeard: number, source: string) => void): void
   /** How long ago a server announced itself, in ms. Null if JavaScript does not know the server. */
@@ -66,7 +63,7 @@ export declare class Listener {
   rejectedFrom(): string | null
   /** The address that the socket is bound to. Null while the port is not bound. */
   address(): string | null
-  /** Stops listening. Changes that were not drained are lost. */
+  /** Stops listening. Changes that were not taken are lost. */
   close(): void
 }
 
@@ -118,8 +115,50 @@ export declare class Transport {
   close(): void
 }
 
+/** The settings of an [`Announcer`]. `lib/options.js` has checked them, and `index.d.ts` explains them. */
+export interface AnnouncerOptions {
+  /** The host of the Redis. */
+  host: string
+  /** The port of the Redis. */
+  port: number
+  /** The name of the fleet. */
+  name: string
+  /** The id of the broker. */
+  id: string
+  /** The time between two heartbeats, in seconds. */
+  interval: number
+  /** `plain` or `tls`. */
+  transport?: string
+  /** Where the heartbeats go: `host` or `host:port`. */
+  destinations: Array<string>
+  /** The path of the keys. */
+  keyFile?: string
+}
+
 /** The text inside a zstd frame. */
 export declare function decompressZstd(frame: Uint8Array): string
+
+/** The settings of a [`Listener`]. `lib/options.js` has checked them, and `index.d.ts` explains them. */
+export interface ListenerOptions {
+  /** The UDP port. */
+  port: number
+  /** The broadcast address of the network to listen to. */
+  address: string
+  /** Whether to copy unicasts to the other processes of this host. */
+  relay: boolean
+  /** Whether to leave unicasts to the other processes of this host. */
+  passive: boolean
+  /** How late a heartbeat may be, in ms. With null, brokers never time out. */
+  correction: number | null
+  /** How many brokers the fleet can have. */
+  maxServers: number
+  /** The names of the fleets to accept. An empty list accepts all. */
+  names: Array<string>
+  /** The path of the keys. */
+  keyFile: string | null
+  /** `off`, `warn` or `require`. */
+  signatures: string
+}
 
 /** How a queue is read. Times are in ms. */
 export interface ReadOptions {

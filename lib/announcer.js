@@ -98,7 +98,7 @@ class Announcer {
 
     /** One call fetches all events, so there are never more. */
     fetchEvents() {
-        this.#native?.drain((level, code, message) => {
+        this.#native?.takeEvents((level, code, message) => {
             this.#logger.write(level, code, message);
             if (code === 'stopped') {
                 this.#close();
@@ -113,22 +113,11 @@ class Announcer {
     }
 
     #launch() {
-        const { host, port, name, id, interval, transport, destinations, keyFile } = this.#settings;
+        const options = { ...this.#settings, destinations: [...this.#settings.destinations] };
 
         this.#native = this.#bridge.add(
             this,
-            (binding, native) =>
-                new binding.Announcer(
-                    native,
-                    host,
-                    port,
-                    name,
-                    id,
-                    interval * 1000,
-                    transport,
-                    [...destinations],
-                    keyFile,
-                ),
+            (binding, native) => new binding.Announcer(native, options),
         );
         this.#started = deferred();
         this.#starting = true;

@@ -2,7 +2,7 @@
 'use strict';
 
 const { BrokerList } = require('./broker-list.js');
-const { Subscription } = require('./native/subscription.js');
+const { HeartbeatListener } = require('./native/heartbeat-listener.js');
 
 /** @import { Server } from './server.js' */
 
@@ -25,7 +25,7 @@ class Discovery {
     #changes = { added: 0, removed: 0 };
     /** @type {BrokerList | undefined} */
     #list;
-    /** @type {Subscription | undefined} */
+    /** @type {HeartbeatListener | undefined} */
     heartbeats;
     isOpen = true;
 
@@ -33,12 +33,12 @@ class Discovery {
      * @param {import('./native/bridge.js').NativeBridge} bridge
      * @param {ReturnType<typeof import('./options.js').readManagerOptions>['settings']} settings
      * @param {import('./logger.js').ThrottledLogger} logger
-     * @param {Omit<ConstructorParameters<typeof Subscription>[2], 'log'>} sink
+     * @param {Omit<ConstructorParameters<typeof HeartbeatListener>[2], 'log'>} sink
      * @throws {Error} if the addon cannot be loaded, or cannot listen
      */
     constructor(bridge, settings, logger, sink) {
         if (settings.listens) {
-            this.heartbeats = new Subscription(bridge, settings, {
+            this.heartbeats = new HeartbeatListener(bridge, settings, {
                 ...sink,
                 // A listed broker needs no heartbeats. But it can still say that it leaves.
                 left: (endpoint, reason) =>

@@ -226,7 +226,7 @@ function readAnnouncerOptions(given) {
     const { options, warnings } = readOptions(given ?? {}, defaults, ANNOUNCER_CHECKS, required);
     const { logger, ...settings } = options;
 
-    return { logger, settings: { transport: null, ...settings }, warnings };
+    return { logger, settings, warnings };
 }
 
 /**

@@ -17,16 +17,7 @@ const ARTIFACTS = {
     unicaster: { package: 'imqueue-unicaster', made: 'libunicaster.so', name: 'unicaster.so' },
 };
 
-/** Arguments for cargo to test these packages. With the same profile, nothing is compiled twice. */
-const TEST_OPTIONS = [
-    ...['--locked', '--profile', 'broker', '--workspace'],
-    ...['imqueue-udp-cluster', 'imqueue-udp-core', 'imqueue-udp-net'].flatMap(name => [
-        '--exclude',
-        name,
-    ]),
-];
-
-module.exports = { ARTIFACTS, TEST_OPTIONS };
+module.exports = { ARTIFACTS };
 
 if (require.main === module) {
     main(process.argv.slice(2));

@@ -1,10 +1,5 @@
 //! An announcer, as JavaScript sees it.
 
-#![expect(
-    clippy::too_many_arguments,
-    reason = "primitives are what crosses the boundary best"
-)]
-
 use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,6 +12,28 @@ use napi_derive::napi;
 
 use crate::environment::{Environment, Owned};
 use crate::error::{failed, invalid};
+
+/// The settings of an [`Announcer`]. `lib/options.js` has checked them, and `index.d.ts` explains them.
+#[napi(object, object_to_js = false)]
+#[derive(Debug)]
+pub struct AnnouncerOptions {
+    /// The host of the Redis.
+    pub host: String,
+    /// The port of the Redis.
+    pub port: u16,
+    /// The name of the fleet.
+    pub name: String,
+    /// The id of the broker.
+    pub id: String,
+    /// The time between two heartbeats, in seconds.
+    pub interval: f64,
+    /// `plain` or `tls`.
+    pub transport: Option<String>,
+    /// Where the heartbeats go: `host` or `host:port`.
+    pub destinations: Vec<String>,
+    /// The path of the keys.
+    pub key_file: Option<String>,
+}
 
 /// Announces one address from its constructor until `stop`.
 #[napi]
@@ -32,24 +49,22 @@ impl fmt::Debug for Announcer {
 
 #[napi]
 impl Announcer {
-    /// Announces at once and then every `interval` ms.
+    /// Announces at once, and then in each interval.
     #[napi(constructor, catch_unwind)]
-    pub fn new(
-        environment: &Environment,
-        host: String,
-        port: u16,
-        name: String,
-        id: String,
-        interval: f64,
-        transport: Option<String>,
-        destinations: Vec<String>,
-        key_file: Option<String>,
-    ) -> Result<Self> {
-        let interval = Duration::from_secs_f64(interval / 1000.0);
-        let transport = transport.as_deref().and_then(Transport::parse);
+    pub fn new(environment: &Environment, options: AnnouncerOptions) -> Result<Self> {
+        let AnnouncerOptions {
+            name,
+            id,
+            host,
+            port,
+            ..
+        } = options;
+        let interval = Duration::from_secs_f64(options.interval);
+        let transport = options.transport.as_deref().and_then(Transport::parse);
         let announcement =
             Announcement::new(&name, &id, &host, port, interval, transport).map_err(invalid)?;
-        let destinations = destinations
+        let destinations = options
+            .destinations
             .iter()
             .map(|destination| destination.parse())
             .collect::<std::result::Result<_, _>>()
@@ -58,7 +73,7 @@ impl Announcer {
             announcement,
             destinations,
             interface: None,
-            key_file: key_file.map(Into::into),
+            key_file: options.key_file.map(Into::into),
         };
         let native = net::Announcer::start(options, environment.waker()).map_err(failed)?;
         Ok(Self {
@@ -66,12 +81,15 @@ impl Announcer {
         })
     }
 
-    /// Passes each notice since the last drain to the callback.
+    /// Passes each notice since the last call to the callback.
     #[napi(
         catch_unwind,
         ts_args_type = "onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void"
     )]
-    pub fn drain(&self, on_notice: Function<'_, FnArgs<(&str, &str, &str)>, ()>) -> Result<()> {
+    pub fn take_events(
+        &self,
+        on_notice: Function<'_, FnArgs<(&str, &str, &str)>, ()>,
+    ) -> Result<()> {
         for notice in self.native.with(net::Announcer::take).unwrap_or_default() {
             let message = notice.to_string();
             let (level, code) = (notice.level().as_str(), notice.code().as_str());

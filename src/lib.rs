@@ -2,7 +2,7 @@
 //!
 //! JavaScript makes one [`Environment`] for each loaded copy of `lib/`, and gives it
 //! to every [`Listener`], [`Announcer`] and [`Transport`]. When one of them has news, its thread calls the
-//! environment's wake function. JavaScript then calls `drain` on all of them.
+//! environment's wake function. JavaScript then calls `takeEvents` on all of them.
 //!
 //! JavaScript creates the objects that users see: that is faster, and
 //! they belong to the right realm.

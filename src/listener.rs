@@ -1,14 +1,8 @@
-//! A subscription to the fleet, as JavaScript sees it.
-
-#![expect(
-    clippy::too_many_arguments,
-    reason = "primitives are what crosses the boundary best"
-)]
+//! A listener, as JavaScript sees it.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::net::Ipv4Addr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -53,6 +47,30 @@ type ServerArgs<'a> = (
 /// The servers that JavaScript knows, by host and port.
 type KnownServers = BTreeMap<(Arc<str>, u16), Arc<Server>>;
 
+/// The settings of a [`Listener`]. `lib/options.js` has checked them, and `index.d.ts` explains them.
+#[napi(object, object_to_js = false, use_nullable = true)]
+#[derive(Debug)]
+pub struct ListenerOptions {
+    /// The UDP port.
+    pub port: u16,
+    /// The broadcast address of the network to listen to.
+    pub address: String,
+    /// Whether to copy unicasts to the other processes of this host.
+    pub relay: bool,
+    /// Whether to leave unicasts to the other processes of this host.
+    pub passive: bool,
+    /// How late a heartbeat may be, in ms. With null, brokers never time out.
+    pub correction: Option<f64>,
+    /// How many brokers the fleet can have.
+    pub max_servers: u32,
+    /// The names of the fleets to accept. An empty list accepts all.
+    pub names: Vec<String>,
+    /// The path of the keys.
+    pub key_file: Option<String>,
+    /// `off`, `warn` or `require`.
+    pub signatures: String,
+}
+
 /// Listens to the fleet from its constructor until `close`.
 #[napi]
 pub struct Listener {
@@ -69,32 +87,21 @@ impl fmt::Debug for Listener {
 
 #[napi]
 impl Listener {
-    /// Starts to listen. If `correction` (in ms) is null, brokers never time out. `lib/` has checked
-    /// the arguments.
+    /// Starts to listen.
     #[napi(constructor, catch_unwind)]
-    pub fn new(
-        environment: &Environment,
-        port: u16,
-        address: String,
-        relay: bool,
-        passive: bool,
-        correction: Option<f64>,
-        max_servers: u32,
-        names: Vec<String>,
-        key_file: Option<String>,
-        signatures: String,
-    ) -> Result<Self> {
+    pub fn new(environment: &Environment, options: ListenerOptions) -> Result<Self> {
+        let from_ms = |ms| Duration::from_secs_f64(ms / 1000.0);
         let options = net::ListenerOptions {
-            port,
-            address: address.parse::<Ipv4Addr>().map_err(invalid)?,
-            relay,
-            passive,
-            key_file: key_file.map(Into::into),
+            port: options.port,
+            address: options.address.parse().map_err(invalid)?,
+            relay: options.relay,
+            passive: options.passive,
+            key_file: options.key_file.map(Into::into),
             fleet: FleetConfig {
-                alive_check: correction.map(|ms| Duration::from_secs_f64(ms / 1000.0)),
-                max_servers: max_servers as usize,
-                names: names.into_iter().map(Into::into).collect(),
-                signatures: Signatures::parse(&signatures).unwrap_or_default(),
+                alive_check: options.correction.map(from_ms),
+                max_servers: options.max_servers as usize,
+                names: options.names.into_iter().map(Into::into).collect(),
+                signatures: Signatures::parse(&options.signatures).unwrap_or_default(),
             },
         };
         let native = net::Listener::start(options, environment.waker()).map_err(failed)?;
@@ -105,9 +112,9 @@ impl Listener {
         })
     }
 
-    /// Passes the notices and at most `limit` changes since the last drain to the callbacks. Returns
+    /// Passes the notices and at most `limit` changes since the last call to the callbacks. Returns
     /// whether there may be more changes. If a callback throws, the remaining changes stay for the
-    /// next drain.
+    /// next call.
     #[napi(
         catch_unwind,
         ts_args_type = "limit: number, \
@@ -115,14 +122,14 @@ impl Listener {
                 port: number, timeout: number, transport: string | null, detail: string | null) => void, \
             onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void"
     )]
-    pub fn drain(
+    pub fn take_events(
         &self,
         limit: u32,
         on_change: Function<'_, FnArgs<ChangeArgs<'_>>, ()>,
         on_notice: Function<'_, FnArgs<NoticeArgs<'_>>, ()>,
     ) -> Result<bool> {
         // If this is the rest of an older batch, newer changes do not wake JavaScript again. So ask for one
-        // more drain.
+        // more call.
         let rest_of_batch = !self.backlog.borrow().is_empty();
         if !rest_of_batch {
             let batch = self.native.with(net::Listener::take).unwrap_or_default();
@@ -211,7 +218,7 @@ impl Listener {
             .map(|address| address.ip().to_string())
     }
 
-    /// Stops listening. Changes that were not drained are lost.
+    /// Stops listening. Changes that were not taken are lost.
     #[napi(catch_unwind)]
     pub fn close(&self) {
         self.native.end();

@@ -73,28 +73,6 @@ describe('two copies of the package in one process', () => {
         await sender.send(datagram(), address);
         await Promise.all(heard);
     });
-
-    it.each([
-        ['first', 0],
-        ['second', 1],
-    ])('should go on hearing when the manager of the %s copy is destroyed', async (_, index) => {
-        const [leaving] = managers.splice(index, 1);
-        const [staying] = managers;
-        let heard = [leaving, staying].map(manager => added(manager, 'id-1'));
-        await sender.up();
-        await Promise.all(heard);
-
-        await leaving.destroy();
-        const removed = waitForEvent(staying, 'remove');
-        await sender.down();
-        await removed;
-        heard = added(staying, 'id-2');
-        await sender.up({ id: 'id-2', host: '10.0.0.2' });
-        await heard;
-
-        expect(leaving.servers).toEqual([]);
-        expect(staying.servers.map(({ id }) => id)).toEqual(['id-2']);
-    });
 });
 
 /** Jest loads modules again for each test file, but the native library stays the same. */

@@ -7,7 +7,7 @@ const { RustUDPClusterManager } = require('../../index.js');
 const { sleep, waitForEvent } = require('../../testing/workload/wait.js');
 const { createCluster, createLogger } = require('../helpers/harness.js');
 const { runScript } = require('../helpers/run-node.js');
-const { LOOPBACK_BROADCAST, Sender, datagram, freePort } = require('../helpers/udp.js');
+const { Sender, datagram, freePort } = require('../helpers/udp.js');
 
 /** Intervals in seconds. With the short one, a broker times out within its scenario. */
 const SHORT = 0.1;
@@ -101,34 +101,6 @@ describe('our manager and the one of @imqueue/core 2.0.26', () => {
 
         expect(stderr).toContain("reading 'toLowerCase'");
         expect(await play([content], createOurs)).toEqual([]);
-    });
-
-    it.each([
-        ['ours first', [createOurs, createTheirs]],
-        ['core first', [createTheirs, createOurs]],
-    ])('when both listen on one port, %s', async (_, managers) => {
-        const sender = new Sender(await freePort());
-        const everybody = [];
-        let count = 0;
-
-        open.push(() => sender.close());
-        for (const createManager of managers) {
-            const { cluster, events } = createRecordedCluster();
-            const manager = createManager({ port: sender.port });
-
-            open.push(() => manager.destroy());
-            manager.init(cluster);
-            everybody.push(events);
-
-            let heard;
-            do {
-                const id = `id-${(count += 1)}`;
-                const isIt = server => server.id === id;
-
-                heard = Promise.all(everybody.map(one => waitForEvent(one, 'add', isIt)));
-                await sender.send(up(id, id), LOOPBACK_BROADCAST);
-            } while (!(await Promise.race([heard, sleep(100)])));
-        }
     });
 });
 

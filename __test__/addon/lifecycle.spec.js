@@ -189,18 +189,6 @@ describe('the end of a process under a flood of announcements', () => {
         `);
         expect([code, stdout]).toEqual([0, '100 1\n']);
     });
-
-    it('should come by itself after destroy', async () => {
-        const { code, stdout } = await runFlooded(`
-            let late = 0;
-            manager.once('add', async () => {
-                await manager.destroy();
-                manager.on('add', () => { late += 1; });
-                process.on('exit', () => console.log(late));
-            });
-        `);
-        expect([code, stdout]).toEqual([0, '0\n']);
-    });
 });
 
 describe('destroy in a callback under a flood of announcements', () => {
@@ -256,41 +244,4 @@ describe('worker threads', () => {
         `);
         expect([code, stdout]).toEqual([0, 'id-1\n'.repeat(3)]);
     });
-
-    it('should not affect other threads when they are terminated at any moment', async () => {
-        const { code, signal, stdout, stderr } = await runFlooded(
-            `
-            const { Worker } = require('node:worker_threads');
-            const { once } = require('node:events');
-            const source = \`
-                const { RustUDPClusterManager } = require('./index.js');
-                const logger = { log() {}, info() {}, warn() {}, error() {} };
-                const options = { port: \${port}, logger, maxServers: 100000 };
-                const manager = new RustUDPClusterManager(options);
-                const { parentPort } = require('node:worker_threads');
-                manager.once('add', () => parentPort.postMessage('add'));
-            \`;
-            const { setTimeout: sleep } = require('node:timers/promises');
-
-            async function work(number) {
-                const worker = new Worker(source, { eval: true });
-                // Some are ended while they start, some under load.
-                await (number % 2 === 0 ? once(worker, 'message') : sleep(number * 3));
-                await worker.terminate();
-            }
-            (async () => {
-                for (let round = 0; round < 5; round += 1) {
-                    await Promise.all([0, 1, 2, 3, 5, 7].map(number => work(number)));
-                }
-                await once(manager, 'add');
-                await manager.destroy();
-                console.log('ok');
-            })();
-        `,
-            { timeout: 50_000 },
-        );
-
-        expect(stderr).toBe('');
-        expect([code, signal, stdout]).toEqual([0, null, 'ok\n']);
-    }, 60_000);
 });

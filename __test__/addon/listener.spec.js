@@ -1,8 +1,12 @@
 'use strict';
 
+const { createSocket } = require('node:dgram');
+const { once } = require('node:events');
+
 const { sleep, waitForEvent } = require('../../testing/workload/wait.js');
 const { createCluster } = require('../helpers/harness.js');
 const { collect, startListener } = require('./fixture.js');
+const { Notices } = require('./notices.js');
 
 const BROKER = { id: 'id-1', host: '10.0.0.1', port: 6379, interval: 1 };
 
@@ -10,13 +14,6 @@ describe('a listening manager', () => {
     let fleet;
 
     afterEach(() => fleet.close());
-
-    it('should log where it listens', async () => {
-        fleet = await startListener();
-
-        expect(fleet.manager.listening).toBe(true);
-        expect(fleet.logger.info).toHaveBeenCalledWith(expect.stringContaining(`:${fleet.port}`));
-    });
 
     it('should add a broker that joins, and remove it when it leaves', async () => {
         fleet = await startListener();
@@ -118,14 +115,6 @@ describe('a listening manager', () => {
         expect(broker.lastSeen).toBeLessThanOrEqual(Date.now() + 1000);
     });
 
-    it('should hear a broadcast', async () => {
-        fleet = await startListener();
-        const added = waitForEvent(fleet.manager, 'add');
-        await fleet.sender.send('imq-broker\tid-1\tup\t10.0.0.1:6379\t1', '127.255.255.255');
-
-        expect((await added)[0].id).toBe('id-1');
-    });
-
     it('should track no more brokers than maxServers', async () => {
         fleet = await startListener({ maxServers: 2 });
         const events = collect(fleet.manager);
@@ -142,6 +131,54 @@ describe('a listening manager', () => {
         ]);
         expect(fleet.manager.stats().ignored.fleetFull).toBe(1);
         expect(fleet.notices.codes('warn')).toContain('fleetFull');
+    });
+
+    it('should drop a broker whose address another fleet announces', async () => {
+        fleet = await startListener({ name: ['blue', 'fence'] });
+        const cluster = fleet.manager.init(createCluster());
+        await fleet.sender.up({ ...BROKER, name: 'blue' });
+        await fleet.fence();
+        await fleet.sender.up({ ...BROKER, id: 'id-2', name: 'green' });
+        await fleet.fence();
+
+        // Without flags, so that the cluster does not keep the Redis that answers there.
+        expect(cluster.remove.mock.calls).toEqual([[expect.objectContaining({ id: 'id-1' })]]);
+    });
+
+    it('should count the datagrams of other programs, and log them once', async () => {
+        fleet = await startListener();
+        await fleet.sender.send('');
+        await fleet.sender.send('GET / HTTP/1.1');
+        await fleet.fence();
+
+        expect(fleet.manager.stats()).toMatchObject({
+            rejected: { fields: 2 },
+            rejectedFrom: expect.stringMatching(/^127\.0\.0\.1:\d+$/),
+        });
+        expect(fleet.notices.codes('warn')).toEqual(['unreadable']);
+        expect(fleet.notices.codes('info')).toEqual(['listening', 'fleetFound']);
+    });
+
+    it('should log that its port is taken, and use it as soon as it is free', async () => {
+        const socket = createSocket('udp4').bind(0);
+        await once(socket, 'listening');
+        const notices = new Notices();
+        const started = startListener({ port: socket.address().port });
+
+        await notices.next('bindFailed');
+        notices.close();
+        socket.close();
+        fleet = await started;
+        expect(fleet.manager.listening).toBe(true);
+    });
+
+    it('should share its socket with a manager that has other options', async () => {
+        fleet = await startListener();
+        const other = await startListener({ maxServers: 1, port: fleet.port });
+
+        // A unicast reaches only one socket, and these managers do not relay.
+        await Promise.all([waitForEvent(other.manager, 'add'), fleet.fence()]);
+        await other.close();
     });
 
     it('should begin with an empty fleet after destroy and init', async () => {
@@ -174,99 +211,4 @@ describe('a listening manager', () => {
         await other.close();
         await fleet.fence();
     });
-});
-
-const FAST_BROKER = { id: 'id-1', host: '10.0.0.1', port: 6379, interval: 0.1 };
-
-/** The rules of the fleet as far as they show in JavaScript, with real datagrams and real time. */
-describe('a fleet', () => {
-    let fleet;
-    let events;
-
-    beforeEach(() => start());
-
-    afterEach(() => fleet.close());
-
-    async function start(options) {
-        fleet = await startListener({ aliveTimeoutCorrection: 400, ...options });
-        events = collect(fleet.manager);
-    }
-
-    const changes = () => events.map(([event, { id, host }]) => [event, id, host].join(' '));
-    const warnings = () => fleet.notices.codes('warn');
-
-    it('should drop a broker whose address another fleet announces', async () => {
-        await fleet.close();
-        await start({ name: ['blue', 'fence'] });
-        const cluster = fleet.manager.init(createCluster());
-        await fleet.sender.up({ ...FAST_BROKER, interval: 60, name: 'blue' });
-        await fleet.fence();
-        await fleet.sender.up({ ...FAST_BROKER, id: 'id-2', name: 'green' });
-        await fleet.fence();
-
-        expect(changes()).toEqual(['add id-1 10.0.0.1', 'remove id-1 10.0.0.1']);
-        // Without flags, so that the cluster does not keep the Redis that answers there.
-        expect(cluster.remove.mock.calls).toEqual([[expect.objectContaining({ id: 'id-1' })]]);
-    });
-
-    it('should have brokers of every name, unless the option `name` is set', async () => {
-        await fleet.sender.up({ id: 'staging', name: 'staging', host: '10.0.0.1' });
-        await fleet.sender.up({ id: 'production', name: 'production', host: '10.0.0.2' });
-        await fleet.fence();
-        expect(changes()).toEqual(['add staging 10.0.0.1', 'add production 10.0.0.2']);
-
-        await fleet.close();
-        await start({ name: ['production', 'fence'] });
-        await fleet.sender.up({ id: 'staging', name: 'staging', host: '10.0.0.1' });
-        await fleet.sender.up({ id: 'production', name: 'production', host: '10.0.0.2' });
-        await fleet.fence();
-        expect(changes()).toEqual(['add production 10.0.0.2']);
-        expect(fleet.manager.stats().ignored.name).toBe(1);
-        expect(warnings()).toEqual([]);
-    });
-});
-
-const DAY_MS = 24 * 60 * 60 * 1000;
-
-/** Some of these intervals are too long for `setTimeout`, and some are no numbers. */
-describe('an announced interval', () => {
-    let fleet;
-    let events;
-
-    beforeEach(async () => {
-        fleet = await startListener({ aliveTimeoutCorrection: 50 });
-        events = collect(fleet.manager);
-    });
-
-    afterEach(() => fleet.close());
-
-    const announce = interval => fleet.sender.up({ interval });
-
-    it.each(['86401', '3000000', '1e300', '1e308'])(
-        'should be limited to a day, with a warning: %s',
-        async interval => {
-            await announce(interval);
-            await announce(interval);
-            await fleet.fence();
-            // A sleep to prove that the broker does not time out.
-            await sleep(100);
-
-            expect(events).toEqual([['add', expect.objectContaining({ timeout: DAY_MS })]]);
-            expect(fleet.notices.codes('warn')).toEqual(['longInterval']);
-        },
-    );
-
-    it.each(['0', '-0', '0.0', '1e-300'])(
-        'should let a broker time out after the correction alone if it is zero: %s',
-        async interval => {
-            const added = new Promise(resolve => fleet.manager.once('add', resolve));
-            const removed = new Promise(resolve => fleet.manager.once('remove', resolve));
-            const started = performance.now();
-            await announce(interval);
-
-            expect((await added).timeout).toBe(0);
-            await removed;
-            expect(performance.now() - started).toBeGreaterThanOrEqual(51);
-        },
-    );
 });

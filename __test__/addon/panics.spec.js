@@ -11,29 +11,13 @@ describe('a panic of a native function', () => {
     it('should become an error of a constructor, and later calls should work', async () => {
         const wake = jest.fn();
         const environment = new binding.Environment(wake);
-        // The checks in lib/ would refuse all these values.
-        const listen = correction =>
-            new binding.Listener(
-                environment,
-                63_000,
-                '0.0.0.0',
-                false,
-                false,
-                correction,
-                1,
-                [],
-                null,
-                'off',
-            );
-        const announce = interval =>
-            new binding.Announcer(environment, '10.0.0.1', 6379, 'name', 'id', interval, null, [
-                '127.0.0.1:1',
-            ]);
-        expect(() => listen(-1)).toThrow('value is negative');
+        const options = { destinations: ['127.0.0.1:1'], host: 'a', id: 'a', name: 'a', port: 1 };
+        const announce = interval => new binding.Announcer(environment, { ...options, interval });
+        // The checks in lib/ would refuse this value.
         expect(() => announce(NaN)).toThrow(/either too big or NaN/);
 
         const woken = new Promise(resolve => wake.mockImplementation(resolve));
-        const announcer = announce(1000);
+        const announcer = announce(1);
         await woken;
         announcer.close();
         environment.close();

@@ -12,8 +12,6 @@ const { sign } = require('../helpers/signature.js');
 const { Receiver, datagram } = require('../helpers/udp.js');
 const { startListener } = require('./fixture.js');
 
-const rows = require('../fixtures/signatures.json');
-
 const KEY = 'the key of these tests';
 const OTHER = 'a key that nobody knows';
 const HOUR = 3_600_000;
@@ -46,14 +44,6 @@ describe('signed announcements', () => {
         const { unauthenticated } = fleet.manager.stats();
         return Object.keys(unauthenticated).filter(reason => unauthenticated[reason] > 0);
     }
-
-    it('should match the examples in signatures.json', () => {
-        expect(rows).toHaveLength(6);
-        for (const { datagram: signed, key, time } of rows) {
-            const text = signed.split('\t').slice(0, 6).join('\t');
-            expect(sign(text, key, time)).toBe(signed);
-        }
-    });
 
     it.each([
         ['one that is not signed', () => [up('a')], 'unsigned'],

@@ -43,20 +43,11 @@ function createFakeBinding() {
         #heard = new Map();
         #notices = [];
 
-        constructor(environment, ...settings) {
+        constructor(environment, options) {
             if (binding.startError) {
                 throw binding.startError;
             }
-            [
-                this.port,
-                this.host,
-                this.relay,
-                this.passive,
-                this.correction,
-                this.maxServers,
-                this.names,
-            ] = settings;
-            this.environment = environment;
+            Object.assign(this, { environment, options });
             binding.listeners.push(this);
         }
 
@@ -86,7 +77,7 @@ function createFakeBinding() {
             return this;
         }
 
-        drain(limit, onChange, onNotice) {
+        takeEvents(limit, onChange, onNotice) {
             this.#notices.splice(0).forEach(notice => onNotice(...notice));
             for (let left = limit; left > 0 && this.#changes.length > 0; left -= 1) {
                 const [kind, { id, name, host, port, timeout, transport }, detail] =
@@ -126,20 +117,11 @@ function createFakeBinding() {
         calls = [];
         #notices = [];
 
-        constructor(environment, ...settings) {
+        constructor(environment, options) {
             if (binding.startError) {
                 throw binding.startError;
             }
-            [
-                this.host,
-                this.port,
-                this.name,
-                this.id,
-                this.interval,
-                this.transport,
-                this.destinations,
-            ] = settings;
-            this.environment = environment;
+            Object.assign(this, { environment, options });
             binding.announcers.push(this);
         }
 
@@ -153,7 +135,7 @@ function createFakeBinding() {
             return this;
         }
 
-        drain(onNotice) {
+        takeEvents(onNotice) {
             this.#notices.splice(0).forEach(notice => onNotice(...notice));
         }
 

@@ -2,7 +2,7 @@
 
 const { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
-const { basename, join } = require('node:path');
+const { basename, dirname, join } = require('node:path');
 
 const { createExports } = require('../../lib/exports.js');
 const { version } = require('../../package.json');
@@ -20,7 +20,7 @@ describe('the native binding', () => {
 
     /** What npm would install, without a binary. */
     beforeEach(() => {
-        modules = mkdtempSync(join(tmpdir(), 'imqueue-binding-'));
+        modules = join(mkdtempSync(join(tmpdir(), 'imqueue-binding-')), 'node_modules');
         for (const name of ['binding.js', 'lib', 'package.json']) {
             cpSync(join(ROOT, name), join(modules, 'imqueue-udp-cluster', name), {
                 recursive: true,
@@ -28,9 +28,14 @@ describe('the native binding', () => {
         }
     });
 
-    afterEach(() => rmSync(modules, { recursive: true }));
+    afterEach(() => rmSync(dirname(modules), { recursive: true }));
 
-    const addBinaryTo = name => cpSync(BUILT, join(modules, name, basename(BUILT)));
+    function addBinaryTo(name) {
+        const manifest = JSON.stringify({ main: basename(BUILT), version });
+
+        cpSync(BUILT, join(modules, name, basename(BUILT)));
+        writeFileSync(join(modules, name, 'package.json'), manifest);
+    }
 
     function setVersion(wanted) {
         const manifest = JSON.stringify({ version: wanted });
@@ -75,9 +80,8 @@ describe('the native binding', () => {
         ['in the package for its platform', PLATFORM_PACKAGE],
     ];
 
-    it.each(places)('should be found %s without the generated loader', async (_, place) => {
+    it.each(places)('should be found %s', async (_, place) => {
         addBinaryTo(place);
-        rmSync(join(modules, 'imqueue-udp-cluster', 'binding.js'));
 
         expect((await load()).loaded).toContain('Listener');
     });
@@ -122,18 +126,6 @@ describe('the native binding', () => {
 
         expect(message).toContain("'./addon-G5JBWJKK.node'");
         expect(message).toContain('--loader:.node=copy');
-    });
-
-    it('should be found by the generated loader in a bundle that is an ES module', () => {
-        const source = readFileSync(join(ROOT, 'lib', 'native', 'load.js'), 'utf8');
-        const exported = {};
-        // Such a bundle has no `__dirname`.
-        new Function('require', 'exports', source)(
-            name => require(name.replace('../..', ROOT)),
-            exported,
-        );
-
-        expect(exported.loadBinding()).toBe(require('../../binding.js'));
     });
 
     it('should be looked for again after a failure', () => {

@@ -112,7 +112,7 @@ describe('Announcer', () => {
         stopped();
         await settle();
         expect(harness.binding.announcers).toHaveLength(2);
-        expect(harness.announcer.id).toBe('id-1');
+        expect(harness.announcer.options.id).toBe('id-1');
 
         announced();
         await restarted;

@@ -41,7 +41,7 @@ describe('environment', () => {
         expect(() => listener.wake()).not.toThrow();
     });
 
-    it('should drain every manager on a wake-up', async () => {
+    it('should fetch the events of every manager on a wake-up', async () => {
         const managers = [harness.createManager(), harness.createManager()];
         const clusters = managers.map(manager => manager.init(createCluster()));
         harness.binding.listeners.forEach(listener => listener.adds(aServer(1)));
@@ -52,12 +52,12 @@ describe('environment', () => {
         await Promise.all(managers.map(manager => manager.destroy()));
     });
 
-    it('should drain the others if one fails', async () => {
+    it('should fetch the events of the others if one fails', async () => {
         const managers = [harness.createManager(), harness.createManager()];
         const clusters = managers.map(manager => manager.init(createCluster()));
         const nextTick = jest.spyOn(process, 'nextTick').mockImplementation(() => {});
         const [failing, listener] = harness.binding.listeners;
-        jest.spyOn(failing, 'drain').mockImplementationOnce(() => {
+        jest.spyOn(failing, 'takeEvents').mockImplementationOnce(() => {
             throw new Error('on purpose');
         });
         listener.adds(aServer(1)).wake();

@@ -44,7 +44,7 @@ describe('clusterOptions', () => {
     ])('should also listen if DISABLE_CLUSTER_MANAGER is %j', (value, list) => {
         const options = clusterOptions({ DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'a:1' });
 
-        expect([listOf(options), harness.listener.port]).toEqual([list, 63000]);
+        expect([listOf(options), harness.listener.options.port]).toEqual([list, 63000]);
     });
 
     it.each(['please', 'ture', '2'])('should throw if DISABLE_CLUSTER_MANAGER is %j', value => {
@@ -68,7 +68,7 @@ describe('clusterOptions', () => {
             clusterManagers: [manager],
         } = clusterOptions({}, { port: 63001 });
 
-        expect(harness.listener.port).toBe(63001);
+        expect(harness.listener.options.port).toBe(63001);
         await manager.destroy();
     });
 

@@ -70,9 +70,9 @@ describe('options of RustUDPClusterManager', () => {
     it('should listen with the defaults of @imqueue/core', () => {
         harness.createManager();
 
-        expect(harness.listener).toMatchObject({
+        expect(harness.listener.options).toMatchObject({
             port: 63000,
-            host: '255.255.255.255',
+            address: '255.255.255.255',
             relay: true,
             correction: 5000,
             maxServers: 1024,
@@ -93,7 +93,11 @@ describe('options of RustUDPClusterManager', () => {
             relay: undefined,
         });
 
-        expect(harness.listener).toMatchObject({ port: 63000, correction: 5000, names: [] });
+        expect(harness.listener.options).toMatchObject({
+            port: 63000,
+            correction: 5000,
+            names: [],
+        });
     });
 
     it('should pass on what it is given', () => {
@@ -106,9 +110,9 @@ describe('options of RustUDPClusterManager', () => {
             relay: false,
         });
 
-        expect(harness.listener).toMatchObject({
+        expect(harness.listener.options).toMatchObject({
             port: 63001,
-            host: '10.0.1.255',
+            address: '10.0.1.255',
             relay: false,
             correction: 0,
             maxServers: 8,
@@ -118,12 +122,12 @@ describe('options of RustUDPClusterManager', () => {
 
     it('should take a single name', () => {
         harness.createManager({ name: 'imq-broker' });
-        expect(harness.listener.names).toEqual(['imq-broker']);
+        expect(harness.listener.options.names).toEqual(['imq-broker']);
     });
 
     it('should have no deadlines when the alive check is off', () => {
         harness.createManager({ useAliveCheck: false, aliveTimeoutCorrection: 10 });
-        expect(harness.listener.correction).toBeNull();
+        expect(harness.listener.options.correction).toBeNull();
     });
 
     it.each([
@@ -137,7 +141,7 @@ describe('options of RustUDPClusterManager', () => {
         [{ address: '10.0.1.255', limitedAddress: null }, '10.0.1.255'],
     ])('should read %j as %s', (options, address) => {
         harness.createManager(options);
-        expect(harness.listener.host).toBe(address);
+        expect(harness.listener.options.address).toBe(address);
     });
 
     it('should warn about an unknown option by name and go on', () => {
@@ -148,7 +152,7 @@ describe('options of RustUDPClusterManager', () => {
             expect.stringContaining('"ports" is ignored; did you mean "port"?'),
             expect.stringMatching(/"colour" is ignored$/),
         ]);
-        expect(harness.listener.port).toBe(63000);
+        expect(harness.listener.options.port).toBe(63000);
     });
 
     it('should read changed defaults, as the original does', () => {
@@ -160,7 +164,7 @@ describe('options of RustUDPClusterManager', () => {
         } finally {
             defaults.port = port;
         }
-        expect(harness.listener.port).toBe(63009);
+        expect(harness.listener.options.port).toBe(63009);
     });
 });
 
@@ -210,13 +214,12 @@ describe('options of Announcer', () => {
     it('should announce with the defaults of the broker module', async () => {
         harness.createAnnouncer().start();
 
-        expect(harness.announcer).toMatchObject({
+        expect(harness.announcer.options).toMatchObject({
             host: '10.0.0.1',
             port: 6379,
             name: 'imq-broker',
             id: expect.stringMatching(/^[0-9a-f-]{36}$/),
-            interval: 1000,
-            transport: null,
+            interval: 1,
             destinations: ['255.255.255.255:63000'],
         });
     });
@@ -233,10 +236,10 @@ describe('options of Announcer', () => {
             })
             .start();
 
-        expect(harness.announcer).toMatchObject({
+        expect(harness.announcer.options).toMatchObject({
             host: 'fd00::1',
             id: 'id-1',
-            interval: 500,
+            interval: 0.5,
             name: 'other',
             transport: 'tls',
             destinations: ['127.0.0.1', 'broker.local:63001', '[::1]:63001'],
@@ -300,7 +303,7 @@ describe('IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK', () => {
         harness.createManager();
 
         expect(harness.facade.DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS.useAliveCheck).toBe(true);
-        expect(harness.listener.correction).toBe(5000);
+        expect(harness.listener.options.correction).toBe(5000);
         expect(harness.logger.warn).not.toHaveBeenCalled();
     });
 
@@ -308,7 +311,7 @@ describe('IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK', () => {
         const harness = loadWith(value);
         harness.createManager();
 
-        expect(harness.listener.correction).toBeNull();
+        expect(harness.listener.options.correction).toBeNull();
         expect(harness.logger.warn).not.toHaveBeenCalled();
     });
 
@@ -317,7 +320,7 @@ describe('IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK', () => {
         harness.createManager();
         harness.createManager();
 
-        expect(harness.listener.correction).toBe(5000);
+        expect(harness.listener.options.correction).toBe(5000);
         expect(harness.logger.warn).toHaveBeenCalledTimes(1);
         expect(harness.logger.warn).toHaveBeenCalledWith(
             expect.stringContaining(`${NAME}="maybe"`),
@@ -328,6 +331,6 @@ describe('IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK', () => {
         const harness = loadWith('off');
         harness.createManager({ useAliveCheck: true, logger: createLogger() });
 
-        expect(harness.listener.correction).toBe(5000);
+        expect(harness.listener.options.correction).toBe(5000);
     });
 });

@@ -2,7 +2,6 @@
 'use strict';
 
 const { readFileSync } = require('node:fs');
-const { join } = require('node:path');
 const { inspect } = require('node:util');
 
 const { version } = require('../../package.json');
@@ -39,7 +38,7 @@ function checkVersion(/** @type {Binding} */ found) {
 /** @returns {Binding} */
 function findBinding() {
     try {
-        const found = loadFromUsualPlace() ?? loadFromAnywhere();
+        const found = requireBinding();
         // Bundlers may put the path of the binary in its place.
         if (typeof found !== 'object') {
             throw new TypeError(`this is no native binary: ${inspect(found)}`);
@@ -51,37 +50,13 @@ function findBinding() {
 }
 
 /**
- * Loads the binary from this package, where a build puts it, or from the package for this platform,
- * which npm installs beside this one. That saves the 3 ms that `binding.js` takes.
- */
-function loadFromUsualPlace() {
-    if (process.env.NAPI_RS_NATIVE_LIBRARY_PATH) {
-        return undefined;
-    }
-    const target = platform();
-    const file = `imqueue-udp-cluster.${target}.node`;
-
-    for (const directory of ['.', `../imqueue-udp-cluster-${target}`]) {
-        try {
-            /** @type {{ exports: any }} */
-            const module = { exports: {} };
-            process.dlopen(module, join(__dirname, '..', '..', directory, file));
-            return module.exports;
-        } catch {
-            // `binding.js` tries again, and says what is wrong.
-        }
-    }
-    return undefined;
-}
-
-/**
  * Leaves the search to `binding.js`, which the napi CLI generates and which bundlers understand.
  *
  * In an image without `ldd` it asks Node for a diagnostic report, to find out whether this is musl.
  * Node then looks up the name of every connected peer, which can block the process for minutes. So
  * we give it a report that says only this one thing.
  */
-function loadFromAnywhere() {
+function requireBinding() {
     const original = Object.getOwnPropertyDescriptor(process, 'report') ?? {};
 
     Object.defineProperty(process, 'report', {

@@ -1,11 +1,12 @@
 'use strict';
 
 const { execFileSync } = require('node:child_process');
-const { mkdtempSync, rmSync } = require('node:fs');
+const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { freeTcpPort } = require('../../../testing/ports.js');
+const { makeCertificates } = require('../../../testing/workload/kubernetes/certificates.js');
 const { monotonicNow, sleep, waitFor } = require('../../../testing/workload/wait.js');
 const { createFixture } = require('../fixture.js');
 const { describeModules } = require('../servers.js');
@@ -90,26 +91,10 @@ describeModules('a Redis with an unusual setup', () => {
 
         beforeEach(async () => {
             tlsPort = await freeTcpPort();
+            const { cert, key } = makeCertificates([]);
             files = ['key', 'crt'].map(name => join(directory, `redis.${name}`));
-            execFileSync(
-                'openssl',
-                [
-                    'req',
-                    '-x509',
-                    '-newkey',
-                    'ec',
-                    '-pkeyopt',
-                    'ec_paramgen_curve:prime256v1',
-                    '-nodes',
-                    '-subj',
-                    '/CN=redis',
-                    '-keyout',
-                    files[0],
-                    '-out',
-                    files[1],
-                ],
-                { stdio: 'ignore' },
-            );
+            writeFileSync(files[0], key);
+            writeFileSync(files[1], cert);
         });
 
         const tls = () => ({ address: `127.0.0.1:${tlsPort}`, transport: 'tls' });

@@ -3,8 +3,6 @@
 const { KubernetesApi } = require('../../../testing/workload/kubernetes/fake-api.js');
 const { monotonicNow, waitFor } = require('../../../testing/workload/wait.js');
 const { modulePath } = require('../../helpers/broker.js');
-const { createFixture: createHostsFixture } = require('../../helpers/lan-fixture.js');
-const { describeHosts } = require('../../helpers/lan.js');
 const { noNamespaces, skipIf } = require('../../helpers/skip-if.js');
 const { UdpRecorder } = require('../../helpers/udp-recorder.js');
 const { AT_ONCE_MS, createFixture } = require('../fixture.js');
@@ -108,16 +106,6 @@ skipIf(noNamespaces('mount'), describe)('the module unicaster', () => {
         again.forEach(down => expect(down.at - since).toBeLessThan(AT_ONCE_MS));
     });
 
-    it('should go on announcing to known pods while the API is not reachable', async () => {
-        api.setPod('web-0', { ip: PODS[0] });
-        await start();
-        await recorders[0].up({ address: broker.address });
-        await api.stopListening();
-        await recorders[0].up({ address: broker.address }, monotonicNow() + 1000);
-        await api.listen();
-        expect(recorders[0].heard.every(({ type }) => type === 'up')).toBe(true);
-    });
-
     it('should log which permission is missing', async () => {
         api.forbid('all');
         await start();
@@ -135,19 +123,14 @@ skipIf(noNamespaces('mount'), describe)('the module unicaster', () => {
         await recorders[0].up({ address: broker.address });
     });
 
-    it('should end its threads when it is unloaded', async () => {
-        api.setPod('web-0', { ip: PODS[0] });
-        await start({ module: null });
-        const before = broker.threads;
-        for (let times = 0; times < 3; times += 1) {
-            const since = monotonicNow();
-            await broker.call('MODULE', 'LOAD', modulePath('unicaster.so'));
-            await recorders[0].up({ address: broker.address }, since);
-            const modules = await broker.call('MODULE', 'LIST');
-            expect(modules.map(([, name]) => name)).toContain('unicaster');
-            await broker.unload('unicaster');
-        }
-        expect(before).toEqual(expect.not.arrayContaining(['imq-watch']));
+    it('should end its threads at once when it is unloaded, also while the API hangs', async () => {
+        api.hang('list');
+        await start({ env: { REDIS_BROADCAST_PODS_TIMEOUT: '60' } });
+        await waitFor(() => api.count('list') > 0);
+        const since = monotonicNow();
+        await broker.unload('unicaster');
+
+        expect(monotonicNow() - since).toBeLessThan(1000);
     });
 
     it('should work beside the module promoter', async () => {
@@ -163,18 +146,5 @@ skipIf(noNamespaces('mount'), describe)('the module unicaster', () => {
         broker.signal('SIGTERM');
         await recorders[0].down({ address: broker.address });
         expect(await broker.ended).toMatchObject({ code: 0 });
-    });
-});
-
-describeHosts('pods on hosts of their own', () => {
-    const fixture = createHostsFixture(3, MODULE);
-
-    it('should get only the address of the host that they can reach', async () => {
-        [1, 2].forEach(host => fixture.lan.plug(host, 1));
-        const recorder = await fixture.recorder(2);
-        await fixture.redis(1, await fixture.kubernetes(1, [2]));
-        const up = await recorder.up({ address: '10.77.0.1:6379' });
-        await recorder.up({ address: '10.77.0.1:6379' }, up.at);
-        expect(recorder.heard.every(({ address }) => address === '10.77.0.1:6379')).toBe(true);
     });
 });

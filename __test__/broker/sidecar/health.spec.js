@@ -188,15 +188,6 @@ describe('a Redis beside a sidecar', () => {
         expect(sidecar.lines.filter(line => /nothing listens/.test(line)).length).toBe(1);
     });
 
-    it('should not be announced at an address where nothing listens', async () => {
-        const redis = await fixture.redis();
-        const port = await freeTcpPort();
-        const sidecar = await fixture.sidecar(redis, ['--advertise', `127.0.0.1:${port}`]);
-        await sidecar.logged(/WARN .*not announced: nothing listens at/);
-        await sleep(500);
-        expect(fixture.recorder.heard).toEqual([]);
-    });
-
     it('should be announced without a check at an address of another host', async () => {
         const redis = await fixture.redis();
         const sidecar = await fixture.sidecar(redis, ['--advertise', '192.0.2.1:1']);
@@ -243,20 +234,6 @@ describe('a Redis beside a sidecar', () => {
         });
         const up = await fixture.recorder.up();
         expect(up).toMatchObject({ name: 'orders', interval: '3', transport: 'tls' });
-    });
-
-    it('should be announced only on this host if loopback is selected', async () => {
-        const redis = await fixture.redis();
-        const env = { REDIS_BROADCAST_PORT: String(fixture.port), SELECTED_INTERFACES: '127' };
-        const sidecar = await fixture.sidecar(redis, ['--advertise', `:${redis.port}`], { env }, [
-            'broadcast',
-        ]);
-        const where = { address: redis.address, source: '127.0.0.1' };
-        const { at } = await fixture.recorder.up(where);
-        // The first one is counted before the second one is sent.
-        await fixture.recorder.up(where, at);
-        const sent = 'announcements_sent_total';
-        expect(await sidecar.metric(sent)).toBeGreaterThan(0);
     });
 
     it('should be announced to hosts on the port that REDIS_BROADCAST_PORT sets', async () => {

@@ -4,7 +4,6 @@ const { join } = require('node:path');
 
 const { KubernetesApi } = require('../../../testing/workload/kubernetes/fake-api.js');
 const { monotonicNow, waitFor } = require('../../../testing/workload/wait.js');
-const { noNamespaces, skipIf } = require('../../helpers/skip-if.js');
 const { createFixture } = require('./fixture.js');
 
 describe('a sidecar in a Kubernetes cluster', () => {
@@ -47,15 +46,6 @@ describe('a sidecar in a Kubernetes cluster', () => {
 
         redis.signal('SIGKILL');
         await fixture.recorder.down({ id: up.id });
-    });
-
-    it('should announce to a new pod before the next heartbeat', async () => {
-        api.setPod('web-1', { ip: '127.0.0.2' });
-        await start(['--interval', '60']);
-        await fixture.recorder.up();
-        const added = monotonicNow();
-        api.setPod('web-2', { ip: '127.0.0.3' });
-        await fixture.recorder.up({}, added);
     });
 
     it('should be ready once the API has answered', async () => {
@@ -101,25 +91,65 @@ describe('a sidecar in a Kubernetes cluster', () => {
         await waitFor(async () => (await sidecar.get('/readyz')).status === 503);
     });
 
-    it('should name the permission that is missing', async () => {
-        api.forbid('all');
-        const { sidecar } = await start();
-        await sidecar.logged(/ERROR .*system:serviceaccount:prod:redis.*list.*pods.*prod/);
+    it.each([
+        ['is away', /cannot be reached: .*refused/i, () => api.stopListening(), () => api.listen()],
+        ['throttles', /answers 429: Too many requests/, () => api.throttle('all')],
+        ['forbids pods', /ERROR .*may not list pods in namespace prod/, () => api.forbid('all')],
+        ['sends a web page', /unexpected answer: /, () => api.sendWebPage('all')],
+        ['does not answer', /did not answer within 1s/, () => api.hang('all')],
+        [
+            'has a new token',
+            /ERROR .*not accept the token/,
+            () => api.rotateToken(),
+            () => api.writeToken(),
+        ],
+        [
+            'has a new certificate',
+            /cannot be reached: .*certificate/,
+            () => api.rotateAuthority(),
+            () => api.writeAuthority(),
+        ],
+    ])(
+        'should log that the API %s, and ask again',
+        async (_, line, begin, end = () => api.restore()) => {
+            api.setPod('web-1', { ip: '127.0.0.2' });
+            await begin();
+            const { sidecar } = await start(['--pods-timeout', '1']);
+            await sidecar.logged(line);
+
+            await end();
+            await fixture.recorder.up();
+        },
+    );
+
+    it('should continue a watch whose connection breaks, for the selected pods', async () => {
+        const setPod = (number, app) =>
+            api.setPod(`pod-${number}`, { ip: `127.0.0.${number}`, labels: { app } });
+        setPod(2, 'web');
+        setPod(3, 'other');
+        const { sidecar } = await start(['--selector', 'app=web']);
+        await waitFor(() => api.count('watch') === 1);
+        api.destroySockets();
+        setPod(4, 'other');
+        setPod(5, 'web');
+
+        await waitFor(async () => (await sidecar.metric('pods')) === 2);
+        expect(api.count('list')).toBe(1);
     });
 
-    // In a pod, the files of the service account have fixed paths.
-    skipIf(noNamespaces('mount'), it)('should find the API as every pod does', async () => {
+    it('should list the pods again and again if it may not watch them', async () => {
+        api.forbid('watch');
+        await start(['--pods-refresh', '1']);
+        await waitFor(() => api.count('watch') > 0);
+
         api.setPod('web-1', { ip: '127.0.0.2' });
-        const redis = await fixture.redis();
-        await fixture.sidecar(
-            redis,
-            [],
-            {
-                env: { ...api.env, REDIS_BROADCAST_PORT: String(fixture.port) },
-                within: api.inPod([]),
-            },
-            ['kubernetes'],
-        );
         await fixture.recorder.up();
+    });
+
+    it('should say what is missing outside of a pod', async () => {
+        const env = { KUBERNETES_SERVICE_HOST: '' };
+        const sidecar = await fixture.sidecar('127.0.0.1:1', [], { env }, ['kubernetes']);
+
+        await sidecar.logged(/ERROR the service account cannot be read: /);
     });
 });

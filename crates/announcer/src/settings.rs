@@ -233,7 +233,6 @@ fn pod_options(args: PodArgs) -> Result<PodsOptions, ConfigError> {
             ca_file: args.api_ca,
             token_file: args.api_token_file,
         }),
-        ..PodsOptions::default()
     };
     options
         .check()

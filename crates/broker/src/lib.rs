@@ -1,6 +1,6 @@
 //! Announces a Redis. The Redis modules and `imq-announcer` use this.
 //!
-//! - `broker.rs`: an announcer for each address of one Redis, and their common id;
+//! - `announcer.rs`: an announcer for each address of one Redis, and their common id;
 //! - `health.rs`: what is sent for a Redis in each state;
 //! - `drain.rs`: the keys of a drain, and the recovery of a killed one;
 //! - `address.rs`: which addresses of this host to announce, and whether a program listens there;
@@ -10,7 +10,7 @@
 #![forbid(unsafe_code)]
 
 mod address;
-mod broker;
+mod announcer;
 pub mod drain;
 mod health;
 mod selection;
@@ -19,6 +19,6 @@ pub mod settings;
 pub use address::{
     Address, AddressError, address_towards, broadcast_addresses, is_listened_on, source,
 };
-pub use broker::{Broker, LogLine, broker_id};
+pub use announcer::{LogLine, RedisAnnouncer, broker_id};
 pub use health::{HealthStatus, RESPONSE_TIMEOUT};
 pub use selection::{NoPattern, Pattern, Selection};

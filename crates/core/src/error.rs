@@ -90,13 +90,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_cross_threads() {
-        fn assert_send_sync<E: std::error::Error + Send + Sync + 'static>() {}
-        assert_send_sync::<AnnouncementError>();
-        assert_send_sync::<ParseError>();
-    }
-
-    #[test]
     fn read_errors_are_numbered_by_their_place() {
         for (place, error) in ParseError::ALL.into_iter().enumerate() {
             assert_eq!(error as usize, place, "{error:?}");

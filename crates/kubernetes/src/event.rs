@@ -28,17 +28,6 @@ pub struct PodsStatus {
     /// How long ago the API last confirmed the pods. While nothing changes, each new watch request confirms
     /// them. `None`: never.
     pub age: Option<Duration>,
-    /// How pods are followed now.
-    pub mode: Mode,
-}
-
-/// How pods are followed.
-#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub enum Mode {
-    /// Not now: the API has not answered yet, or fails.
-    Waiting,
-    /// The API reports each change at once.
-    Watching,
-    /// They are listed every [`PodsOptions::refresh`](crate::PodsOptions::refresh).
-    Polling,
+    /// Whether the API has answered, and does not fail now.
+    pub api_works: bool,
 }

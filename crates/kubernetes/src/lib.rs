@@ -52,7 +52,7 @@ mod store;
 mod watcher;
 
 pub use error::PodsError;
-pub use event::{Mode, PodsEvent, PodsStatus};
+pub use event::{PodsEvent, PodsStatus};
 pub use options::{ApiServer, PodsOptions, is_label};
 pub use pods::Pods;
 

@@ -23,9 +23,6 @@ pub struct PodsOptions {
     /// [`Changed`](crate::PodsEvent::Changed) reports that there is no address. Default: `None`, for ever. If
     /// the API fails for longer than this, services lose all brokers.
     pub max_age: Option<Duration>,
-    /// How long one watch request lasts, in whole seconds, at least one, and at most `max_age`. Default:
-    /// 30 s. A connection that hangs is noticed [`timeout`](Self::timeout) after that.
-    pub watch: Duration,
     /// The API. `None`: the one in the environment and the service account of this pod.
     pub server: Option<ApiServer>,
 }
@@ -38,7 +35,6 @@ impl Default for PodsOptions {
             refresh: Duration::from_secs(5),
             timeout: Duration::from_secs(5),
             max_age: None,
-            watch: Duration::from_secs(30),
             server: None,
         }
     }
@@ -76,10 +72,12 @@ impl PodsOptions {
         Ok(())
     }
 
-    /// How long one watch request lasts.
+    /// How long one watch request lasts. A connection that hangs is noticed `timeout` after that.
     pub(crate) fn watch_seconds(&self) -> u32 {
-        let watch = self.max_age.map_or(self.watch, |age| age.min(self.watch));
-        u32::try_from(watch.as_secs()).unwrap_or(u32::MAX).max(1)
+        const LONGEST: u64 = 30;
+
+        let max_age = self.max_age.map_or(LONGEST, |age| age.as_secs());
+        max_age.clamp(1, LONGEST) as u32
     }
 }
 
@@ -132,17 +130,16 @@ mod tests {
 
     #[test]
     fn a_watch_lasts_no_longer_than_max_age() {
-        let seconds = |watch, max_age: Option<u64>| {
+        let seconds = |max_age: Option<u64>| {
             let options = PodsOptions {
-                watch: Duration::from_millis(watch),
                 max_age: max_age.map(Duration::from_millis),
                 ..PodsOptions::default()
             };
             options.watch_seconds()
         };
-        assert_eq!(seconds(30_000, None), 30);
-        assert_eq!(seconds(30_000, Some(12_000)), 12);
-        assert_eq!(seconds(30_000, Some(60_000)), 30);
-        assert_eq!(seconds(300, Some(0)), 1);
+        assert_eq!(seconds(None), 30);
+        assert_eq!(seconds(Some(12_000)), 12);
+        assert_eq!(seconds(Some(60_000)), 30);
+        assert_eq!(seconds(Some(0)), 1);
     }
 }

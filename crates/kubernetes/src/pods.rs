@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::api::Api;
 use crate::backoff;
 use crate::error::PodsError;
-use crate::event::{Mode, PodsEvent, PodsStatus};
+use crate::event::{PodsEvent, PodsStatus};
 use crate::options::PodsOptions;
 use crate::state::{Snapshot, WatchState};
 use crate::watcher::Watcher;
@@ -40,11 +40,7 @@ impl Pods {
         on_event: impl Fn(PodsEvent) + Send + 'static,
     ) -> Result<Self, PodsError> {
         options.check()?;
-        let snapshot = Arc::new(Mutex::new(Snapshot {
-            pods: 0,
-            confirmed: None,
-            mode: Mode::Waiting,
-        }));
+        let snapshot = Arc::default();
         let state = WatchState::new(
             &options,
             backoff::jittered,
@@ -71,7 +67,7 @@ impl Pods {
         PodsStatus {
             pods: snapshot.pods,
             age: snapshot.confirmed.map(|at| at.elapsed()),
-            mode: snapshot.mode,
+            api_works: snapshot.api_works,
         }
     }
 }
@@ -153,16 +149,5 @@ mod tests {
         let report = events.recv_timeout(DEADLINE).unwrap();
         assert!(report.contains("starts again"), "{report}");
         assert!(report.contains("on purpose"), "{report}");
-    }
-
-    #[test]
-    fn nothing_is_known_before_the_first_answer() {
-        let pods = Pods::watch(options(), |_| ()).unwrap();
-        let nothing = PodsStatus {
-            pods: 0,
-            age: None,
-            mode: Mode::Waiting,
-        };
-        assert_eq!(pods.status(), nothing);
     }
 }

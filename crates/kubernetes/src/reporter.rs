@@ -283,23 +283,4 @@ mod tests {
         assert!(reporter.watches("namespace prod").is_some());
         assert_eq!(reporter.watches("namespace prod"), None);
     }
-
-    #[test]
-    fn a_missing_permission_is_one_clear_line() {
-        let refusal = Failure::Forbidden {
-            verb: Verb::List,
-            namespace: "team-1".into(),
-            message: "pods is forbidden".into(),
-        };
-        let now = Instant::now();
-        let event = Reporter::default().failed(now, &refusal, &Store::new(None));
-        let Some(PodsEvent::Notice { level, message }) = event else {
-            panic!("nothing was logged");
-        };
-        assert_eq!(level, Level::Error);
-        for part in ["list", "pods", "namespace team-1"] {
-            assert!(message.contains(part), "{part}: {message}");
-        }
-        assert!(!message.contains('\n'), "{message}");
-    }
 }

@@ -9,7 +9,7 @@ use imqueue_udp_net::Level;
 use tokio::time::{self, Instant};
 
 use crate::backoff::{Backoff, Policy};
-use crate::event::{Mode, PodsEvent};
+use crate::event::PodsEvent;
 use crate::failure::{Failure, excerpt};
 use crate::options::PodsOptions;
 use crate::pod::{Listing, WatchUpdate};
@@ -48,11 +48,11 @@ pub(crate) struct Position {
 }
 
 /// What other threads can read.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Snapshot {
     pub(crate) pods: usize,
     pub(crate) confirmed: Option<Instant>,
-    pub(crate) mode: Mode,
+    pub(crate) api_works: bool,
 }
 
 /// After a watch that ends sooner, there is a delay: a server may end each watch at once.
@@ -156,7 +156,7 @@ impl WatchState {
 
     /// A watch has begun.
     pub(crate) fn opened(&mut self) {
-        self.set_mode(Mode::Watching);
+        self.locked().api_works = true;
         self.refused_since = None;
         self.watch_backoff.reset();
         let line = self.reporter.watches(&self.scope);
@@ -216,7 +216,7 @@ impl WatchState {
             self.position = None;
         }
         self.store.api_failed();
-        self.set_mode(Mode::Waiting);
+        self.locked().api_works = false;
         let line = self.reporter.failed(Instant::now(), failure, &self.store);
         self.log(line);
         let delay = self.backoff.next_delay();
@@ -229,7 +229,7 @@ impl WatchState {
     pub(crate) async fn recover(&mut self, panic: &str) {
         self.position = None;
         self.store.repeat();
-        self.set_mode(Mode::Waiting);
+        self.locked().api_works = false;
         time::sleep(self.backoff.next_delay()).await;
         let panic = excerpt(panic, MAX_PANIC);
         let text =
@@ -240,7 +240,7 @@ impl WatchState {
     /// The pods were listed, and watching them is not allowed. Returns the delay before the next list.
     fn poll(&mut self) -> Duration {
         self.backoff.reset();
-        self.set_mode(Mode::Polling);
+        self.locked().api_works = true;
         let is_lasting = |since: Instant| since.elapsed() >= FORBIDDEN_GRACE_PERIOD;
         if let Some((_, refusal)) = &self.lists_only
             && self.refused_since.is_some_and(is_lasting)
@@ -273,11 +273,7 @@ impl WatchState {
 
     /// Whether the API reports changes now.
     fn api_works(&self) -> bool {
-        self.locked().mode != Mode::Waiting
-    }
-
-    fn set_mode(&self, mode: Mode) {
-        self.locked().mode = mode;
+        self.locked().api_works
     }
 
     fn publish(&self) {

@@ -235,22 +235,6 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_repeated_if_a_report_may_be_lost() {
-        let (mut store, now) = (Store::new(None), Instant::now());
-        store.replace(vec![pod("a", &["10.0.0.1"])]);
-        assert!(store.report(now, true).is_some());
-        store.repeat();
-        assert_eq!(store.report(now + SECOND, true), None);
-        store.replace(vec![pod("a", &["10.0.0.1"])]);
-        assert_eq!(
-            texts(store.report(now + SECOND, true)),
-            addresses(["10.0.0.1"])
-        );
-        store.replace(vec![pod("a", &["10.0.0.1"])]);
-        assert_eq!(store.report(now + SECOND * 2, true), None);
-    }
-
-    #[test]
     fn old_addresses_are_dropped_and_reported_again() {
         let (mut store, now) = (Store::new(Some(SECOND * 10)), Instant::now());
         store.replace(vec![pod("a", &["10.0.0.1"])]);

@@ -1,6 +1,8 @@
-//! The monotonic clock, and the wall clock.
+//! The monotonic clock, the wall clock, and the delays between retries.
 
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
+
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 
 /// Monotonic time of the runtime, which tests can control.
 pub(crate) fn now() -> Instant {
@@ -15,4 +17,10 @@ pub(crate) fn now() -> Instant {
 pub fn unix_millis() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     since.map_or(0, |since| since.as_millis() as u64)
+}
+
+/// Endless delays that double from `min` to `max`. Retries on this host need no jitter.
+pub(crate) fn backoff(min: Duration, max: Duration) -> ExponentialBackoff {
+    let delays = ExponentialBuilder::new().without_max_times();
+    delays.with_min_delay(min).with_max_delay(max).build()
 }

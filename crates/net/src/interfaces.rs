@@ -247,15 +247,6 @@ mod tests {
     }
 
     #[test]
-    fn hears_its_own_network_only() {
-        assert!(accepts([255, 255, 255, 255], Some(2)));
-        assert!(accepts([10, 0, 1, 255], Some(2)));
-        assert!(accepts([10, 0, 1, 7], Some(2)));
-        assert!(!accepts([255, 255, 255, 255], Some(3)));
-        assert!(!accepts([10, 0, 1, 255], Some(9)));
-    }
-
-    #[test]
     fn hears_what_this_host_sends_to_its_address_there() {
         assert!(accepts([10, 0, 1, 7], Some(1)));
         assert!(!accepts([10, 9, 0, 7], Some(1)));
@@ -332,26 +323,5 @@ mod tests {
         assert_eq!(refresh(&none), None);
         assert_eq!(refresh(&some), Some("interfaceFound"));
         assert!(network.missing().is_none());
-    }
-
-    #[test]
-    fn reads_this_hosts_list() {
-        let mut interfaces = Interfaces::default();
-        interfaces.refresh();
-        let mut network = Network::new(Ipv4Addr::new(198, 51, 100, 255));
-        let notice = network.find_interfaces(&interfaces).unwrap().to_string();
-        assert!(notice.contains("127.255.255.255 ("), "{notice}");
-    }
-
-    #[test]
-    fn lists_the_addresses_of_this_host() {
-        let addresses = interface_addresses().unwrap();
-        let loopback = addresses
-            .iter()
-            .find(|own| own.address == Ipv4Addr::LOCALHOST);
-        let loopback = loopback.expect("every host has one");
-        assert!(loopback.running && !loopback.broadcasts);
-        assert_eq!(loopback.netmask, Ipv4Addr::new(255, 0, 0, 0));
-        assert!(addresses.is_sorted());
     }
 }

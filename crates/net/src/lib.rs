@@ -44,7 +44,6 @@
 
 mod announce;
 mod arrival;
-mod backoff;
 mod clock;
 mod error;
 mod inbox;

@@ -16,7 +16,7 @@ use tokio::runtime::{self, Handle};
 use tokio::sync::mpsc;
 
 use crate::StartError;
-use crate::backoff::Backoff;
+use crate::clock::backoff;
 
 /// Work for the network thread.
 pub(crate) trait Task: Send + 'static {
@@ -123,8 +123,10 @@ impl Running {
 async fn run_until_done(task: &mut impl Task) {
     /// If a task has run for this long without a panic, the next delay is short again.
     const RESET_AFTER: Duration = Duration::from_secs(60);
+    const MIN_DELAY: Duration = Duration::from_millis(100);
+    const MAX_DELAY: Duration = Duration::from_secs(5);
 
-    let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+    let mut delays = backoff(MIN_DELAY, MAX_DELAY);
     loop {
         let started = Instant::now();
         let Err(panic) = catch(task.run()).await else {
@@ -132,10 +134,10 @@ async fn run_until_done(task: &mut impl Task) {
         };
         let now = Instant::now();
         if now - started > RESET_AFTER {
-            backoff.reset();
+            delays = backoff(MIN_DELAY, MAX_DELAY);
         }
         task.report_panic(now, &panic_text(&*panic).into());
-        tokio::time::sleep(backoff.next_delay()).await;
+        tokio::time::sleep(delays.next().unwrap_or(MAX_DELAY)).await;
     }
 }
 

@@ -21,16 +21,7 @@
 //! Each has an environment variable and an argument of `loadmodule`. The argument is the variable's name in
 //! lower case, with dashes, and without its prefix, such as `REDIS_BROADCAST_`: `interval`, `key-file`.
 //! Arguments win. If a value is invalid, Redis' log says so, and which default is used instead.
-//!
-//! | variable | default | |
-//! | --- | --- | --- |
-//! | `REDIS_BROADCAST_NAME` | `imq-broker` | what services look for |
-//! | `REDIS_BROADCAST_PORT` | 63000 | the UDP port that services listen on |
-//! | `REDIS_BROADCAST_INTERVAL` | 1 | seconds between announcements |
-//! | `IMQ_FLEET_KEY_FILE` | | the file with the keys that sign announcements; unset, they are not signed |
-//! | `REDIS_BROADCAST_TLS` | | which port is announced: the TLS port (`1`, `yes`, `true`, `on`), the plain one (`0`, `no`, `false`, `off`); unset, the plain one, or the TLS port where that is the only one |
-//! | `REDIS_BROADCAST_REPLICAS` | no | whether a replica announces itself |
-//! | `SELECTED_INTERFACES` | all but loopback | which addresses are announced: beginnings of addresses and networks such as `192.168.0.0/16`, with commas |
+//! `docs/settings.md` lists them.
 
 #![cfg(unix)]
 

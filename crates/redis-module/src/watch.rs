@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use imqueue_broker::{
-    Address, AddressError, Broker, HealthStatus, LogLine, RESPONSE_TIMEOUT, Selection,
+    Address, AddressError, HealthStatus, LogLine, RESPONSE_TIMEOUT, RedisAnnouncer, Selection,
     address_towards, broadcast_addresses, is_listened_on,
 };
 use imqueue_udp_core::Transport;
@@ -112,8 +112,8 @@ impl Watch {
         });
         let to_wake = Arc::clone(&shared);
         let waker = Arc::new(move || to_wake.wake());
-        let mut announcer = AnnouncerThread {
-            broker: Broker::new(
+        let mut thread = AnnouncerThread {
+            announcer: RedisAnnouncer::new(
                 settings.name.clone(),
                 settings.interval,
                 settings.key_file.clone(),
@@ -130,9 +130,9 @@ impl Watch {
         };
         if audience == Audience::Networks {
             let everybody = SocketAddr::from(([255; 4], settings.port));
-            announcer.broker.set_destinations(vec![everybody.into()]);
+            thread.announcer.set_destinations(vec![everybody.into()]);
         }
-        let thread = spawn_without_signals("imq-watch", move || announcer.run(wakeups))?;
+        let thread = spawn_without_signals("imq-watch", move || thread.run(wakeups))?;
         let signals = SIGNALS.iter().filter_map(|it| wake_on(*it, &shared).ok());
         Ok(Self {
             signals: signals.collect(),
@@ -211,7 +211,7 @@ fn wake_on(signal: i32, shared: &Arc<Shared>) -> io::Result<SigId> {
 }
 
 struct AnnouncerThread {
-    broker: Broker,
+    announcer: RedisAnnouncer,
     id: Uuid,
     audience: Audience,
     /// The UDP port of the services.
@@ -238,8 +238,8 @@ impl AnnouncerThread {
             }
         }
         let now = Instant::now();
-        self.broker.stop(Some(now + DOWN_BUDGET));
-        while !self.broker.is_gone() && now.elapsed() < SHUTDOWN_TIMEOUT {
+        self.announcer.stop(Some(now + DOWN_BUDGET));
+        while !self.announcer.is_gone() && now.elapsed() < SHUTDOWN_TIMEOUT {
             wait(&mut wakeups);
             self.report();
         }
@@ -252,21 +252,22 @@ impl AnnouncerThread {
         let mut mailbox = self.shared.mailbox();
         if let Some(hosts) = mailbox.hosts.take() {
             let to = |ip: &IpAddr| Destination::from(SocketAddr::new(*ip, self.port));
-            self.broker.set_destinations(hosts.iter().map(to).collect());
+            self.announcer
+                .set_destinations(hosts.iter().map(to).collect());
             self.hosts = hosts;
         }
         let state = current_state(&mailbox, now, self.signaled_at);
         drop(mailbox);
         let line = match state {
-            State::NotReady(status) => self.broker.withdraw(&status),
+            State::NotReady(status) => self.announcer.withdraw(&status),
             State::Serving(port, transport) => match self.addresses(port) {
-                Ok(addresses) => self.broker.announce(self.id, &addresses, transport),
+                Ok(addresses) => self.announcer.announce(self.id, &addresses, transport),
                 Err(error)
-                    if error.keeps_old_addresses() && !self.broker.addresses().is_empty() =>
+                    if error.keeps_old_addresses() && !self.announcer.addresses().is_empty() =>
                 {
                     self.last_line.clone()
                 }
-                Err(error) => self.broker.withdraw(&error.to_status("")),
+                Err(error) => self.announcer.withdraw(&error.to_status("")),
             },
         };
         if self.last_line != line {
@@ -316,7 +317,7 @@ impl AnnouncerThread {
 
     /// Writes what the announcers report to Redis' log.
     fn report(&mut self) {
-        let lines = self.broker.take_notices().into_iter();
+        let lines = self.announcer.take_notices().into_iter();
         let lines = lines.map(|notice| (notice.level(), notice.to_string()));
         self.shared.mailbox().lines.extend(lines);
     }

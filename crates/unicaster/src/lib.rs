@@ -3,15 +3,7 @@
 //!
 //! Before Redis stops, it sends `down` to all pods: three times, or less often if that takes over 50 ms.
 //!
-//! It has the settings of [`imqueue_redis_module`], and these:
-//!
-//! | variable | default | |
-//! | --- | --- | --- |
-//! | `DEPLOYMENT_ENV` | the pod's own | the namespace |
-//! | `IMQ_ANNOUNCER_SELECTOR` | all pods | a label selector |
-//! | `REDIS_BROADCAST_PODS_REFRESH` | 5 | seconds between lists of pods, where watching is not allowed |
-//! | `REDIS_BROADCAST_PODS_TIMEOUT` | 5 | seconds that a request may take |
-//! | `REDIS_BROADCAST_PODS_MAX_AGE` | 0 | if Kubernetes does not answer, the last list is dropped after these seconds; 0: never |
+//! `docs/settings.md` lists its settings.
 
 #![cfg(unix)]
 

@@ -1,101 +1,68 @@
 'use strict';
 
+const { randomUUID } = require('node:crypto');
 const { once } = require('node:events');
 const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { createServer } = require('node:https');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { monotonicNow } = require('../wait.js');
 const { makeCertificates } = require('./certificates.js');
-const { Expired, PodStore } = require('./pod-store.js');
-const { Watch } = require('./watch.js');
+const { PodStore, isSelected } = require('./pod-store.js');
 
 const FILES = '/run/secrets/kubernetes.io/serviceaccount';
 
+const ACCOUNT = 'system:serviceaccount:prod:redis';
 const PODS = /^\/api\/v1\/namespaces\/([^/]+)\/pods$/;
 
-const MALFORMED = {
-    empty: ['application/json', ''],
-    html: ['text/html', '<html><body>Please log in to the hotel network</body></html>\n'],
-    json: ['application/json', '{"kind": "PodList", "metadata": {\n'],
-    kind: [
-        'application/json',
-        '{"kind":"ServiceList","metadata":{"resourceVersion":"7"},"items":[]}\n',
-    ],
-};
-
-/**
- * A fake Kubernetes API server for pods. Tests can make it fail in all the ways in which a real one
- * fails. It listens on 127.0.0.1, and writes the files of a service account, as a pod has them.
- */
+/** A fake Kubernetes API server for pods, with the files of a service account. Tests can make it fail. */
 class KubernetesApi {
-    #account;
-    #addresses;
     #faults = { list: undefined, watch: undefined };
-    #namespace;
-    #port;
+    #host;
+    #port = 0;
     #server;
     #sockets = new Set();
-    #store;
+    #store = new PodStore();
     #token;
-    #tokens = 0;
-    #watches = new Set();
 
     /** A directory with `ca.crt`, `token` and `namespace`. */
     files = mkdtempSync(join(tmpdir(), 'imqueue-service-account-'));
 
-    /** All requests: `{ at, verb, query, code }`. `code` is undefined until the answer. */
+    /** Where the pods are, and the service account. */
+    namespace = 'prod';
+
+    /** The verbs of all requests. */
     requests = [];
 
-    /**
-     * @param {object} [options]
-     * @param {string} [options.namespace] - where the pods are, and the service account
-     * @param {string} [options.serviceAccount] - its name
-     * @param {string} [options.host] - the address to listen on
-     * @param {number} [options.port] - 0: any
-     * @returns {Promise<KubernetesApi>}
-     */
+    /** @param {{ host?: string }} [options] - the address to listen on */
     static async start(options) {
         const api = new KubernetesApi(options);
         await api.listen();
         return api;
     }
 
-    constructor({
-        namespace = 'prod',
-        serviceAccount = 'redis',
-        host = '127.0.0.1',
-        port = 0,
-    } = {}) {
-        this.#account = `system:serviceaccount:${namespace}:${serviceAccount}`;
-        this.#addresses = [host];
-        this.#namespace = namespace;
-        this.#port = port;
-        this.#store = new PodStore(namespace);
+    constructor({ host = '127.0.0.1' } = {}) {
+        this.#host = host;
         this.#server = createServer((request, response) => this.#answer(request, response));
         this.#server.on('connection', socket => {
             this.#sockets.add(socket);
             socket.once('close', () => this.#sockets.delete(socket));
         });
-        writeFileSync(join(this.files, 'namespace'), namespace);
+        writeFileSync(join(this.files, 'namespace'), this.namespace);
         this.rotateToken();
+        this.writeToken();
         this.rotateAuthority();
+        this.writeAuthority();
     }
 
     get url() {
-        return `https://${this.#addresses[0]}:${this.#port}`;
-    }
-
-    /** Where the pods are. */
-    get namespace() {
-        return this.#namespace;
+        return `https://${this.#host}:${this.#port}`;
     }
 
     /** The variables by which a pod finds the API. */
     get env() {
         return {
-            KUBERNETES_SERVICE_HOST: this.#addresses[0],
+            KUBERNETES_SERVICE_HOST: this.#host,
             KUBERNETES_SERVICE_PORT: String(this.#port),
         };
     }
@@ -122,12 +89,7 @@ class KubernetesApi {
 
     /** How often it was asked to `list` or to `watch`. */
     count(verb) {
-        return this.requests.filter(request => request.verb === verb).length;
-    }
-
-    /** How many watches are open. */
-    get watching() {
-        return this.#watches.size;
+        return this.requests.filter(one => one === verb).length;
     }
 
     /**
@@ -138,50 +100,35 @@ class KubernetesApi {
      * @param {number} error.code
      */
     fail(verb, { code }) {
-        this.#break(verb, Infinity, response => refuse(response, code, 'Unknown', 'on request'));
+        this.#break(verb, response => refuse(response, code, 'Unknown', 'on request'));
     }
 
     /** Answers that the service account has no permission. */
-    forbid(verb, times) {
-        const user = this.#account;
+    forbid(verb) {
         const denied = one =>
-            `pods is forbidden: User "${user}" cannot ${one} resource "pods"` +
-            ` in API group "" in the namespace "${this.#namespace}"`;
-        this.#break(verb, times, (response, one) => {
+            `pods is forbidden: User "${ACCOUNT}" cannot ${one} resource "pods"` +
+            ` in API group "" in the namespace "${this.namespace}"`;
+        this.#break(verb, (response, one) => {
             refuse(response, 403, 'Forbidden', denied(one));
         });
     }
 
     /** Answers 429, as the API server does when too many ask: without a JSON body. */
-    throttle(verb, retryAfter, times) {
-        this.#break(verb, times, response => {
-            response.writeHead(429, { 'Retry-After': retryAfter, 'Content-Type': 'text/plain' });
+    throttle(verb) {
+        this.#break(verb, response => {
+            response.writeHead(429, { 'Retry-After': 1, 'Content-Type': 'text/plain' });
             response.end('Too many requests, please try again later.\n');
         });
     }
 
-    /** Answers with a malformed body: `empty`, `html`, `json` that is incomplete, or another `kind`. */
-    sendMalformed(verb, what, times) {
-        const [type, body] = MALFORMED[what];
-        this.#break(verb, times, response => {
-            response.writeHead(200, { 'Content-Type': type });
-            response.end(body);
-        });
+    /** Answers as a proxy in front of the API may. */
+    sendWebPage(verb) {
+        this.#break(verb, response => response.end('<html>Please log in</html>\n'));
     }
 
     /** Takes requests, and does not answer. */
-    hang(verb, times) {
-        this.#break(verb, times, () => {});
-    }
-
-    /** Starts an answer, and closes the connection before its end. */
-    truncate(verb, times) {
-        this.#break(verb, times, response => {
-            response.writeHead(200, { 'Content-Type': 'application/json' });
-            response.write('{"kind":"PodList","apiVersion":"v1",', () => {
-                response.socket.destroy();
-            });
-        });
+    hang(verb) {
+        this.#break(verb, () => {});
     }
 
     /** Answers all requests again. */
@@ -189,39 +136,14 @@ class KubernetesApi {
         this.#faults = { list: undefined, watch: undefined };
     }
 
-    /** Forgets the history. With `expire`, open watches get an error for that, and end. */
-    compact({ expire = false } = {}) {
-        this.#store.compact();
-        if (expire) {
-            this.#watches.forEach(watch => watch.expire('too old resource version'));
-        }
-    }
-
-    /** Breaks the connections of open watches. */
+    /** Breaks all connections. */
     destroySockets() {
-        this.#watches.forEach(watch => watch.destroySocket());
+        this.#sockets.forEach(socket => socket.destroy());
     }
 
-    /** Sends a line to open watches that is no event. */
-    sendMalformedLine(text = '<html>') {
-        this.#watches.forEach(watch => watch.write(`${text}\n`));
-    }
-
-    /**
-     * Accepts only another token from now on.
-     *
-     * @param {object} [how]
-     * @param {boolean} [how.write] - whether to write it to `files`, as the kubelet does
-     */
-    rotateToken({ write = true } = {}) {
-        this.#tokens += 1;
-        const payload = { sub: this.#account, jti: this.#tokens };
-        this.#token = [{ alg: 'RS256' }, payload, 'signature']
-            .map(part => Buffer.from(JSON.stringify(part)).toString('base64url'))
-            .join('.');
-        if (write) {
-            this.writeToken();
-        }
+    /** Accepts only another token from now on. `writeToken` writes it to `files`, as the kubelet does. */
+    rotateToken() {
+        this.#token = randomUUID();
     }
 
     writeToken() {
@@ -229,14 +151,11 @@ class KubernetesApi {
     }
 
     /** Uses a new certificate of a new authority from now on. Closes all connections. */
-    rotateAuthority({ write = true } = {}) {
-        const { authority, key, cert } = makeCertificates(this.#addresses);
+    rotateAuthority() {
+        const { authority, key, cert } = makeCertificates([this.#host]);
         this.#server.setSecureContext({ key, cert });
         this.authority = authority;
-        if (write) {
-            this.writeAuthority();
-        }
-        this.#disconnect();
+        this.destroySockets();
     }
 
     writeAuthority() {
@@ -247,13 +166,13 @@ class KubernetesApi {
     async stopListening() {
         const closed = once(this.#server, 'close');
         this.#server.close();
-        this.#disconnect();
+        this.destroySockets();
         await closed;
     }
 
     /** Listens again, on the same port. */
     async listen() {
-        this.#server.listen(this.#port, this.#addresses[0]);
+        this.#server.listen(this.#port, this.#host);
         await once(this.#server, 'listening');
         this.#port = this.#server.address().port;
     }
@@ -265,33 +184,23 @@ class KubernetesApi {
         rmSync(this.files, { recursive: true });
     }
 
-    #disconnect() {
-        this.#sockets.forEach(socket => socket.destroy());
-    }
-
-    #break(verb, times = Infinity, answer) {
-        const verbs = verb === 'all' ? ['list', 'watch'] : [verb];
-        verbs.forEach(one => {
-            this.#faults[one] = { answer, left: times };
-        });
+    #break(verb, answer) {
+        for (const one of verb === 'all' ? ['list', 'watch'] : [verb]) {
+            this.#faults[one] = answer;
+        }
     }
 
     #answer(request, response) {
         const { pathname, searchParams } = new URL(request.url, 'https://localhost');
         const query = Object.fromEntries(searchParams);
         const verb = query.watch === undefined ? 'list' : 'watch';
-        const entry = { at: monotonicNow(), verb, query, code: undefined };
-        this.requests.push(entry);
-        response.once('finish', () => {
-            entry.code = response.statusCode;
-        });
+        this.requests.push(verb);
 
         const fault = this.#faults[verb];
         if (request.headers.authorization !== `Bearer ${this.#token}`) {
             refuse(response, 401, 'Unauthorized', 'Unauthorized');
-        } else if (fault && fault.left > 0) {
-            fault.left -= 1;
-            fault.answer(response, verb);
+        } else if (fault) {
+            fault(response, verb);
         } else if (PODS.test(pathname)) {
             this.#serve(verb, query, PODS.exec(pathname)[1], response);
         } else {
@@ -300,34 +209,32 @@ class KubernetesApi {
     }
 
     #serve(verb, query, namespace, response) {
-        const store = namespace === this.#namespace ? this.#store : new PodStore(namespace);
-        try {
-            if (verb === 'watch') {
-                this.#watch(store, query, response);
-            } else {
-                list(store, query, response);
-            }
-        } catch (error) {
-            const expired = error instanceof Expired;
-            const [code, reason] = expired ? [410, 'Expired'] : [400, 'BadRequest'];
-            refuse(response, code, reason, error.message);
-        }
-    }
+        const store = namespace === this.namespace ? this.#store : new PodStore();
 
-    #watch(store, query, response) {
-        const watch = new Watch(store, query, response);
-        this.#watches.add(watch);
-        response.once('close', () => this.#watches.delete(watch));
+        response.writeHead(200, { 'Content-Type': 'application/json' });
+        if (verb === 'watch') {
+            watch(store, query, response);
+        } else {
+            response.end(JSON.stringify(store.list(query)));
+        }
     }
 }
 
-function list(store, { limit, ...query }, response) {
-    if (query.continue && query.resourceVersion) {
-        throw new Error('specifying resource version is not allowed when using continue');
-    }
-    const page = store.list({ ...query, limit: limit && Number(limit) });
-    response.writeHead(200, { 'Content-Type': 'application/json' });
-    response.end(JSON.stringify(page));
+/** Sends the changes after the version of the query, until its timeout. */
+function watch(store, query, response) {
+    const send = event =>
+        isSelected(query, event.object) &&
+        !response.writableEnded &&
+        response.write(`${JSON.stringify(event)}\n`);
+    const timer = setTimeout(() => response.end(), query.timeoutSeconds * 1000);
+
+    response.flushHeaders();
+    store.since(query.resourceVersion).forEach(send);
+    store.on('change', send);
+    response.once('close', () => {
+        clearTimeout(timer);
+        store.off('change', send);
+    });
 }
 
 function refuse(response, code, reason, message) {

@@ -9,6 +9,7 @@
 //! A batch is deleted here only after its target has confirmed it. So a failure can duplicate one batch,
 //! but loses nothing.
 
+mod error;
 mod keys;
 mod list;
 mod peers;
@@ -25,15 +26,14 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use imqueue_redis::{ConnectionInfo, with_timeout};
-use imqueue_udp_net::StartError;
 use indicatif::HumanBytes;
-use thiserror::Error;
 use tokio::time::{sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
 
+use self::error::DrainError;
 pub(crate) use self::list::ListEntry;
 pub(crate) use self::peers::Discovery;
-use self::peers::Peers;
+use self::peers::{Peers, WriteOutcome};
 use self::plan::{Fill, Key, Move, Origin, Plan, QUIET_PERIOD, Reclaim};
 use self::source::{Phase, RESPONSE_TIMEOUT, Source, SourceError};
 use self::target::CHECK_TIMEOUT;
@@ -71,28 +71,6 @@ pub(crate) struct DrainOptions {
     pub(crate) dry_run: bool,
     /// Redis stops whatever happens.
     pub(crate) stopping: bool,
-}
-
-#[derive(Debug, Error)]
-enum DrainError {
-    #[error(transparent)]
-    Source(#[from] SourceError),
-    #[error("cannot listen for heartbeats: {0}")]
-    Listen(#[from] StartError),
-    #[error("there is no other broker that takes messages{0}")]
-    NoTarget(String),
-    #[error("the other brokers have no room: {} are needed, and {} are free", HumanBytes(*.needed), HumanBytes(*.free))]
-    NoRoom { needed: u64, free: u64 },
-    #[error(
-        "all queues were moved, but it has other lists or sorted sets. If they are queues, set --prefix"
-    )]
-    Foreign,
-    #[error("a target refuses the key {0:?}, and no other one can take it")]
-    KeyRefused(String),
-    #[error("--timeout is over, and {0}")]
-    Timeout(&'static str),
-    #[error("a signal stopped the drain")]
-    Interrupted,
 }
 
 type Result<T> = std::result::Result<T, DrainError>;
@@ -207,7 +185,7 @@ impl Drain {
         })
     }
 
-    /// Repeats the next step until the drain is done, or has an error that will not pass.
+    /// Repeats the next step until the drain is done, or has a permanent error.
     async fn execute(&mut self) -> Result<()> {
         let mut progress_at = Instant::now();
         let mut logged = HashSet::new();
@@ -233,7 +211,9 @@ impl Drain {
                 _ if self.is_interrupted.get() => return Err(DrainError::Interrupted),
                 Ok(false) if self.must_stop() => return Err(self.timeout_error()),
                 Ok(false) => {}
-                Err(error) if self.must_stop() || !self.may_pass(&error, progress_at.elapsed()) => {
+                Err(error)
+                    if self.must_stop() || !self.should_retry(&error, progress_at.elapsed()) =>
+                {
                     return Err(error);
                 }
                 Err(error) => {
@@ -250,7 +230,8 @@ impl Drain {
         }
     }
 
-    fn may_pass(&self, error: &DrainError, lasted: Duration) -> bool {
+    /// Whether an error that has lasted so long can still go away.
+    fn should_retry(&self, error: &DrainError, lasted: Duration) -> bool {
         let has_begun = self.leaving_since.is_some();
         match error {
             DrainError::Source(error) => has_begun || error.is_transient(),
@@ -418,17 +399,19 @@ impl Drain {
             } else {
                 self.peers.batch_limits(fill)
             };
-            let (has_arrived, next) = tokio::join!(
+            let (outcome, next) = tokio::join!(
                 self.peers.write(destination, &batch, fill),
                 self.source.read(key, batch.len(), limits),
             );
-            match has_arrived {
-                Some(true) => {}
-                Some(false) => break,
-                None if self.peers.refuses(destination) => {
+            match outcome {
+                WriteOutcome::Written => {}
+                WriteOutcome::Retry => break,
+                WriteOutcome::NoRoom if self.peers.refuses(destination) => {
                     return Err(DrainError::KeyRefused(destination.to_owned()));
                 }
-                None => return Err(self.no_room(batch.cost() * batch.total / batch.len())),
+                WriteOutcome::NoRoom => {
+                    return Err(self.no_room(batch.cost() * batch.total / batch.len()));
+                }
             }
             PROGRESS.inc(batch.len());
             self.source.delete(key, &batch).await?;

@@ -30,6 +30,16 @@ pub(crate) enum Discovery {
     Heartbeats(ListenerOptions),
 }
 
+/// What became of a batch.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum WriteOutcome {
+    Written,
+    /// The chosen broker did not take it. Another one may.
+    Retry,
+    /// No broker can take it.
+    NoRoom,
+}
+
 pub(super) struct Peer {
     pub(super) info: ConnectionInfo,
     pub(super) moved: u64,
@@ -272,14 +282,16 @@ impl Peers {
         join_all(self.all.iter_mut().map(check)).await;
     }
 
-    /// Tries to write a batch to the best broker. Returns whether it has arrived; `None` if none has room.
-    pub(super) async fn write(&mut self, key: &str, batch: &Batch, fill: Fill) -> Option<bool> {
+    /// Tries to write a batch to the best broker.
+    pub(super) async fn write(&mut self, key: &str, batch: &Batch, fill: Fill) -> WriteOutcome {
         let willing = self
             .capacities()
             .filter(|(index, _)| !self.all[*index].refused_keys.contains(key));
-        let (index, _) = choose(willing, batch.cost(), fill)?;
+        let Some((index, _)) = choose(willing, batch.cost(), fill) else {
+            return WriteOutcome::NoRoom;
+        };
         let peer = &mut self.all[index];
-        let target = peer.target.as_mut()?;
+        let target = peer.target.as_mut().expect("only targets have a capacity");
         let result = match target.check().await {
             Ok(()) if target.capacity.fits(batch.cost(), fill) => target
                 .write(key, batch)
@@ -287,18 +299,19 @@ impl Peers {
                 .inspect_err(|_| peer.failures += 1),
             checked => checked.map(|()| false),
         };
-        let has_arrived = result.unwrap_or_else(|error| {
-            match error {
-                TargetError::Client(error) if error.is("WRONGTYPE") || error.is("NOPERM") => {
-                    log::warn_once(&format!("{} refuses {key}: {error}", peer.info.addr));
-                    peer.refused_keys.insert(key.to_owned());
-                }
-                error => peer.fail(error),
+        match result {
+            Ok(true) => {
+                peer.moved += batch.len();
+                return WriteOutcome::Written;
             }
-            false
-        });
-        peer.moved += if has_arrived { batch.len() } else { 0 };
-        Some(has_arrived)
+            Ok(false) => {}
+            Err(TargetError::Client(error)) if error.is("WRONGTYPE") || error.is("NOPERM") => {
+                log::warn_once(&format!("{} refuses {key}: {error}", peer.info.addr));
+                peer.refused_keys.insert(key.to_owned());
+            }
+            Err(error) => peer.fail(error),
+        }
+        WriteOutcome::Retry
     }
 }
 

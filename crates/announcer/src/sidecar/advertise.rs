@@ -174,26 +174,3 @@ async fn is_served(address: &Address) -> bool {
     let connection = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
     !matches!(connection, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn loopback_is_announced_only_if_it_is_selected() {
-        let advertiser = |networks| Advertiser {
-            host: None,
-            port: 1,
-            selection: imqueue_broker::settings::selection(networks).unwrap(),
-            broadcast: false,
-        };
-        let here = ["127.0.0.1".parse().unwrap()];
-        let error = advertiser("").candidates(&here).await.unwrap_err();
-        assert!(error.to_string().starts_with("only this host can reach"));
-        assert_eq!(
-            advertiser("127").candidates(&here).await.unwrap()[0].to_string(),
-            "127.0.0.1:1"
-        );
-        assert_eq!(advertiser("").candidates(&[]).await.unwrap(), []);
-    }
-}

@@ -1,5 +1,5 @@
 //! The sidecar. `probe.rs` checks Redis, `advertise.rs` finds the addresses to announce, and
-//! [`Broker`] sends the heartbeats. This file connects them.
+//! [`RedisAnnouncer`] sends the heartbeats. This file connects them.
 
 mod advertise;
 mod http;
@@ -12,8 +12,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use imqueue_broker::{Broker, HealthStatus};
-use imqueue_kubernetes::{Mode, Pods, PodsEvent, PodsOptions};
+use imqueue_broker::{HealthStatus, RedisAnnouncer};
+use imqueue_kubernetes::{Pods, PodsEvent, PodsOptions};
 use imqueue_redis::ConnectionInfo;
 use imqueue_udp_core::Transport;
 use imqueue_udp_net::{Destination, Level};
@@ -100,19 +100,19 @@ pub(crate) async fn run(options: SidecarOptions, mut signals: Signals) -> Result
     let notices = Arc::new(Notify::new());
     let notifier = Arc::clone(&notices);
     let waker = Arc::new(move || notifier.notify_one());
-    let mut broker = Broker::new(
+    let mut announcer = RedisAnnouncer::new(
         options.name.clone(),
         options.interval,
         options.key_file.clone(),
         waker,
     );
-    broker.set_destinations(services.borrow().clone());
+    announcer.set_destinations(services.borrow().clone());
 
     info!("Redis at {}: health checks started", options.redis.addr);
     let changes = Changes::new(Instant::now());
     let mut sidecar = Sidecar {
         options,
-        broker,
+        announcer,
         health,
         desired,
         services,
@@ -124,7 +124,7 @@ pub(crate) async fn run(options: SidecarOptions, mut signals: Signals) -> Result
             changed = sidecar.desired.changed() => if changed.is_err() { return },
             _ = &mut probe => return,
             Ok(()) = sidecar.services.changed() => {
-                sidecar.broker.set_destinations(sidecar.services.borrow().clone());
+                sidecar.announcer.set_destinations(sidecar.services.borrow().clone());
             }
             Some(request) = requests.recv() => drop(request.send(sidecar.snapshot())),
             () = notices.notified() => {}
@@ -163,7 +163,7 @@ fn watch_services(
 
 struct Sidecar {
     options: SidecarOptions,
-    broker: Broker,
+    announcer: RedisAnnouncer,
     health: watch::Receiver<ProbeResult>,
     desired: watch::Receiver<DesiredState>,
     services: watch::Receiver<Vec<Destination>>,
@@ -176,9 +176,10 @@ impl Sidecar {
     fn reconcile(&mut self) {
         let line = match &*self.desired.borrow() {
             DesiredState::Up(id, addresses) => {
-                self.broker.announce(*id, addresses, self.options.transport)
+                self.announcer
+                    .announce(*id, addresses, self.options.transport)
             }
-            DesiredState::Withdrawn(status) => self.broker.withdraw(status),
+            DesiredState::Withdrawn(status) => self.announcer.withdraw(status),
         };
         if let Some((level, text)) = line {
             self.changes.add(level, text);
@@ -189,7 +190,7 @@ impl Sidecar {
                 &format!("Redis at {}: {text}", self.options.redis.addr),
             );
         }
-        for notice in self.broker.take_notices() {
+        for notice in self.announcer.take_notices() {
             match notice.level() {
                 Level::Info => log::write(Level::Info, &notice.to_string()),
                 level => log::throttled(level, notice.code().as_str(), &notice.to_string()),
@@ -204,10 +205,10 @@ impl Sidecar {
             (_, Some(pods)) if pods.age.is_none() => {
                 Some("the Kubernetes API has not answered yet".to_owned())
             }
-            (_, Some(pods)) if pods.pods == 0 && pods.mode == Mode::Waiting => {
+            (_, Some(pods)) if pods.pods == 0 && !pods.api_works => {
                 Some("the Kubernetes API does not answer, and no pod is known".to_owned())
             }
-            _ => self.broker.not_ready_reason(),
+            _ => self.announcer.not_ready_reason(),
         };
         Snapshot {
             command: match self.options.audience {
@@ -217,11 +218,11 @@ impl Sidecar {
             },
             redis: self.health.borrow().0.code(),
             announced: match not_ready_reason {
-                None => self.broker.addresses(),
+                None => self.announcer.addresses(),
                 Some(_) => Vec::new(),
             },
             not_ready_reason,
-            stats: self.broker.stats(),
+            stats: self.announcer.stats(),
             pods,
         }
     }

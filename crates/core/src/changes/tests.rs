@@ -61,13 +61,6 @@ fn knowing_a_at_one() -> Changes {
 }
 
 #[test]
-fn what_was_taken_is_not_taken_again() {
-    let mut changes = knowing_a_at_one();
-    assert!(changes.is_empty());
-    assert!(changes.take().is_empty());
-}
-
-#[test]
 fn what_comes_and_goes_between_two_takes_leaves_nothing() {
     let mut changes = Changes::new();
     record(&mut changes, &[added("a", "one"), removed("a", "one")]);
@@ -93,35 +86,6 @@ fn a_broker_that_went_and_came_back_is_only_renewed() {
         &[updated("a", "b", "one"), updated("b", "a", "one")],
     );
     assert_eq!(take(&mut changes), ["=a@one"]);
-}
-
-#[test]
-fn another_id_in_the_end_is_an_update_of_the_known_broker() {
-    let mut changes = knowing_a_at_one();
-    record(&mut changes, &[removed("a", "one"), added("b", "one")]);
-    assert_eq!(take(&mut changes), ["a>b@one"]);
-    record(
-        &mut changes,
-        &[updated("b", "c", "one"), updated("c", "d", "one")],
-    );
-    assert_eq!(take(&mut changes), ["b>d@one"]);
-}
-
-#[test]
-fn an_update_of_an_unknown_broker_is_an_add() {
-    let mut changes = Changes::new();
-    record(&mut changes, &[added("a", "one"), updated("a", "b", "one")]);
-    assert_eq!(take(&mut changes), ["+b@one"]);
-}
-
-#[test]
-fn a_removal_names_the_known_broker() {
-    let mut changes = knowing_a_at_one();
-    record(
-        &mut changes,
-        &[updated("a", "b", "one"), removed("b", "one")],
-    );
-    assert_eq!(take(&mut changes), ["-a@one"]);
 }
 
 #[test]

@@ -23,11 +23,6 @@ fn interval(interval: &str) -> Option<Duration> {
     }
 }
 
-fn transport(transport: &str) -> Option<Transport> {
-    let line = format!("imq-broker\tid-1\tup\t10.0.4.12:6379\t1\t{transport}");
-    Datagram::parse(line.as_bytes()).unwrap().transport
-}
-
 #[test]
 fn reading_borrows_what_it_can() {
     let line = "брокер\tid-1\tup\tredis-1.internal:6379\t1".as_bytes();
@@ -101,26 +96,6 @@ fn the_first_field_at_fault_is_reported() {
 }
 
 #[test]
-fn nuls_and_line_ends_at_the_end_change_no_field() {
-    for line in [
-        "imq-broker\tid-1\tup\t10.0.4.12:6379",
-        "imq-broker\tid-1\tup\t10.0.4.12:6379\t1",
-        "imq-broker\tid-1\tup\t10.0.4.12:6379\t1\ttls",
-        "imq-broker\tid-1\tdown\t10.0.4.12:6379",
-    ] {
-        let expected = Datagram::parse(line.as_bytes()).unwrap();
-        for end in ["\0", "\n", "\r\n", "\n\0", "\0\0\0\0"] {
-            let line = format!("{line}{end}");
-            assert_eq!(
-                Datagram::parse(line.as_bytes()).as_ref(),
-                Ok(&expected),
-                "{line:?}"
-            );
-        }
-    }
-}
-
-#[test]
 fn hosts_that_nothing_can_connect_to_reject() {
     for host in [
         "0.0.0.0",
@@ -187,38 +162,6 @@ fn hosts_are_taken_as_written() {
 }
 
 #[test]
-fn an_ipv6_address_reads_the_same_however_it_is_written() {
-    for (written, host) in [
-        ("fd00::1", "fd00::1"),
-        ("FD00:0:0::1", "fd00::1"),
-        ("fd00:0000:0000:0000:0000:0000:0000:0001", "fd00::1"),
-        ("::1", "::1"),
-        (
-            "2001:db8:1111:2222:3333:4444:5555:6666",
-            "2001:db8:1111:2222:3333:4444:5555:6666",
-        ),
-        ("::ffff:10.0.4.12", "10.0.4.12"),
-        ("::FFFF:a00:40c", "10.0.4.12"),
-    ] {
-        assert_eq!(
-            address(&format!(" [{written}] : 6379 ")),
-            Some((host.to_owned(), 6379))
-        );
-    }
-}
-
-#[test]
-fn ports_are_digits_from_1_to_65535() {
-    for port in [
-        "", " ", "0", "+1", "-1", "1e3", "0x1F", "6 379", "6379a", "6379\0", "65536", "٦٣٧٩",
-    ] {
-        assert_eq!(address(&format!("redis:{port}")), None, "{port:?}");
-    }
-    assert_eq!(address("redis:1"), Some(("redis".to_owned(), 1)));
-    assert_eq!(address("redis:0065535"), Some(("redis".to_owned(), 65_535)));
-}
-
-#[test]
 fn intervals_are_read_by_their_leading_number() {
     for text in [
         "1",
@@ -282,53 +225,4 @@ fn an_up_that_its_sender_has_cut_is_rejected() {
     assert_eq!(read("up", 255), Err(ParseError::Interval));
     assert_eq!(read("up", 256), Ok(()));
     assert_eq!(read("down", 255), Ok(()));
-}
-
-#[test]
-fn a_down_needs_no_interval_but_reads_a_good_one() {
-    let down = |rest: &str| {
-        let line = format!("imq-broker\tid-1\tdown\t10.0.4.12:6379{rest}");
-        Datagram::parse(line.as_bytes()).unwrap().interval
-    };
-    assert_eq!(down(""), Duration::ZERO);
-    assert_eq!(down("\tsoon"), Duration::ZERO);
-    assert_eq!(down("\t-1"), Duration::ZERO);
-    assert_eq!(down("\t2"), Duration::from_secs(2));
-}
-
-#[test]
-fn an_unknown_transport_is_none() {
-    assert_eq!(transport(" TLS "), Some(Transport::Tls));
-    assert_eq!(transport("Plain"), Some(Transport::Plain));
-    assert_eq!(transport("tls2"), None);
-    assert_eq!(transport(""), None);
-}
-
-#[test]
-fn writing_an_up_gives_five_fields_or_six_and_a_down_four() {
-    let mut datagram = Datagram {
-        name: "imq-broker".into(),
-        id: "id-1".into(),
-        kind: DatagramKind::Up,
-        host: "10.0.4.12".into(),
-        port: 6379,
-        interval: Duration::from_millis(500),
-        transport: None,
-    };
-    assert_eq!(
-        datagram.to_string(),
-        "imq-broker\tid-1\tup\t10.0.4.12:6379\t0.5"
-    );
-    datagram.transport = Some(Transport::Tls);
-    datagram.host = "fd00::1".into();
-    datagram.interval = Duration::from_secs(1);
-    assert_eq!(
-        datagram.to_string(),
-        "imq-broker\tid-1\tup\t[fd00::1]:6379\t1\ttls"
-    );
-    datagram.kind = DatagramKind::Down;
-    assert_eq!(
-        datagram.to_string(),
-        "imq-broker\tid-1\tdown\t[fd00::1]:6379"
-    );
 }

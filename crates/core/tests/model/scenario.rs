@@ -117,12 +117,12 @@ impl Up {
 
 struct Model {
     config: FleetConfig,
-    brokers: Vec<Broker>,
+    brokers: Vec<Entry>,
     /// Which broker sent `down`, where and when.
     left: Vec<(usize, usize, Instant)>,
 }
 
-struct Broker {
+struct Entry {
     id: usize,
     address: usize,
     interval: Duration,
@@ -198,7 +198,7 @@ impl Model {
                 _ => return ignored(IgnoreReason::FleetFull),
             }
         }
-        self.brokers.push(Broker {
+        self.brokers.push(Entry {
             id: up.id,
             address: up.address,
             interval,
@@ -210,7 +210,7 @@ impl Model {
     }
 
     fn remove_overdue(&mut self, as_of: Instant, events: &mut Vec<String>) {
-        let is_overdue = |it: &Broker| it.deadline.is_some_and(|at| at <= as_of);
+        let is_overdue = |it: &Entry| it.deadline.is_some_and(|at| at <= as_of);
         while let Some(at) = self.brokers.iter().position(is_overdue) {
             self.remove(at, RemovalReason::Lapsed, events);
         }
@@ -224,7 +224,7 @@ impl Model {
     }
 
     fn remove(&mut self, at: usize, reason: RemovalReason, events: &mut Vec<String>) {
-        let Broker { id, address, .. } = self.brokers.remove(at);
+        let Entry { id, address, .. } = self.brokers.remove(at);
         events.push(format!("-{id}@{} {}", address + 1, reason.as_str()));
     }
 }

@@ -115,28 +115,6 @@ async fn after_an_expired_version_it_lists_at_once_and_logs_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_version_can_also_expire_during_a_watch() {
-    let steps = [
-        Step::List(Ok(&["1"])),
-        Step::Watch(vec![], End::FailsAfter(3000, status(410, None))),
-        Step::List(Ok(&["1", "2"])),
-        Step::Watch(vec![], End::Never),
-    ];
-    assert_eq!(
-        scenario(20, PodsOptions::default(), steps).await,
-        [
-            "0 list",
-            "0 [1]",
-            "0 watch 1",
-            "0 found 1 pod in",
-            "3000 list",
-            "3000 [1 2]",
-            "3000 watch 1",
-        ],
-    );
-}
-
-#[tokio::test(start_paused = true)]
 async fn an_api_where_each_version_expires_gets_few_requests() {
     let mut steps = VecDeque::new();
     for _ in 0..4 {

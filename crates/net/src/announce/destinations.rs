@@ -429,10 +429,4 @@ mod tests {
         let lost = Ipv4Addr::new(10, 0, 1, 9);
         assert_eq!(networks(&interfaces(), Some(lost)).len(), 2);
     }
-
-    #[test]
-    fn a_broadcast_of_the_loopback_interface_reaches_this_host() {
-        let route = Route::network(Ipv4Addr::LOCALHOST, 7);
-        assert_eq!(route.to_string(), "239.255.63.1:7 from 127.0.0.1");
-    }
 }

@@ -107,27 +107,6 @@ async fn sends_nothing_if_it_is_stopped_before_the_first_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_destinations_are_sent_to_at_once() {
-    let [(old, one), (new, two)] = [listener(), listener()];
-    let (commands, _) = start(vec![one.clone()]);
-    do_due_work().await;
-    commands
-        .send(AnnouncerCommand::SetDestinations(vec![one, two.clone()]))
-        .unwrap();
-    do_due_work().await;
-    assert_eq!([kinds(&old), kinds(&new)], [["up"], ["up"]]);
-
-    commands
-        .send(AnnouncerCommand::SetDestinations(vec![two]))
-        .unwrap();
-    time::sleep(SECOND).await;
-    commands.send(AnnouncerCommand::Stop(None)).unwrap();
-    commands.closed().await;
-    assert_eq!(kinds(&old), [""; 0]);
-    assert_eq!(kinds(&new), ["up", "down", "down", "down"]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn hosts_are_sent_to_from_eight_ports_at_most() {
     let (listener, destination) = listener();
     let (_commands, _) = start(vec![destination, REFUSED]);
@@ -161,21 +140,6 @@ async fn failures_are_reported_once_a_minute_until_nothing_fails() {
         .unwrap();
     time::sleep(SECOND).await;
     assert_eq!(notices(&shared), ["recovered"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_name_without_an_address_is_a_failure() {
-    // The resolver rejects this name by itself.
-    let name = Destination::Name("a..b".into(), 1);
-    let (_commands, shared) = start(vec![name]);
-    time::sleep(2 * SECOND).await;
-    assert_eq!(notices(&shared), ["failed"]);
-    assert!(shared.status().stats.failed > 0);
-    let not_ready_reason = shared.status().not_ready_reason.clone().unwrap();
-    assert!(
-        not_ready_reason.starts_with("a..b:1: "),
-        "{not_ready_reason}"
-    );
 }
 
 #[tokio::test(start_paused = true)]

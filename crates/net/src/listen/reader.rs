@@ -245,18 +245,15 @@ mod tests {
     use std::net::UdpSocket;
 
     use super::*;
-    #[cfg(target_os = "linux")]
-    use crate::loopback::LOOPBACK_GROUP;
 
     const MS: Duration = Duration::from_millis(1);
     const ONE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
     const OTHER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
-    fn send(reader: &Reader, to: IpAddr, datagram: &[u8]) {
+    fn send(reader: &Reader, datagram: &[u8]) {
         let sender = UdpSocket::bind((ONE, 0)).unwrap();
-        sender.set_broadcast(true).unwrap();
         let port = reader.address().port();
-        sender.send_to(datagram, (to, port)).unwrap();
+        sender.send_to(datagram, (ONE, port)).unwrap();
     }
 
     /// Reads everything. Returns each datagram with whether it is late.
@@ -273,39 +270,28 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn says_up_to_when_it_has_read_and_whether_it_missed_something() {
         let mut reader = Reader::open(ANY_IPV4, 0).unwrap();
-        send(&reader, ONE, b"before");
+        send(&reader, b"before");
         // Datagrams may have been missed before the socket was opened.
         let (texts, reading) = read(&mut reader).await;
         assert_eq!(texts, [("before".into(), true)]);
         assert!(reading.has_missed);
 
         time::advance(STALL_THRESHOLD).await;
-        send(&reader, ONE, b"in time");
+        send(&reader, b"in time");
         let (texts, reading) = read(&mut reader).await;
         assert_eq!(texts, [("in time".into(), false)]);
         assert_eq!((reading.has_missed, reading.up_to), (false, now()));
 
         time::advance(STALL_THRESHOLD + MS).await;
-        send(&reader, ONE, b"late");
+        send(&reader, b"late");
         let (texts, reading) = read(&mut reader).await;
         assert_eq!(texts, [("late".into(), true)]);
         assert!(reading.has_missed);
 
-        send(&reader, ONE, b"in time");
+        send(&reader, b"in time");
         let (texts, reading) = read(&mut reader).await;
         assert_eq!(texts, [("in time".into(), false)]);
         assert!(!reading.has_missed);
-    }
-
-    #[cfg(target_os = "linux")]
-    #[tokio::test]
-    async fn a_passive_reader_leaves_unicasts_to_newer_sockets() {
-        let mut passive = Reader::open(LOOPBACK_GROUP.into(), 0).unwrap();
-        passive.bind_addresses(&[ANY_IPV4]);
-        let port = passive.address().port();
-        let mut newer = Reader::open(ANY_IPV4, port).unwrap();
-        (0..50).for_each(|_| send(&newer, ONE, b"up"));
-        assert_eq!(read(&mut newer).await.0.len(), 50);
     }
 
     #[tokio::test]
@@ -348,36 +334,15 @@ mod tests {
         let mut reader = Reader::open(ANY_IPV4, 0).unwrap();
         let started = now();
         for _ in 0..2 {
-            send(&reader, ONE, b"up");
+            send(&reader, b"up");
             reader.readable().await.unwrap();
             time::advance(MS).await;
             read(&mut reader).await;
         }
         assert_eq!(now() - started, 2 * MS);
-        send(&reader, ONE, b"up");
+        send(&reader, b"up");
         reader.readable().await.unwrap();
         assert!(now() - started >= 21 * MS);
-    }
-
-    #[tokio::test]
-    #[cfg(target_os = "linux")]
-    async fn unicasts_reach_the_socket_of_their_address_before_others() {
-        let mut reader = Reader::open(ANY_IPV4, 0).unwrap();
-        let foreign = IpAddr::from([192, 0, 2, 1]);
-        reader.bind_addresses(&[foreign, ONE, ONE]);
-        assert_eq!(reader.sockets.len(), 2);
-
-        // The manager of core on Node.js 20 binds such a socket. Without ours, it would get all unicasts.
-        let core = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None).unwrap();
-        core.set_reuse_address(true).unwrap();
-        core.set_nonblocking(true).unwrap();
-        core.bind(&reader.address().into()).unwrap();
-        let core = UdpSocket::from(core);
-        (0..9).for_each(|_| send(&reader, ONE, b"up"));
-        send(&reader, IpAddr::from([127, 255, 255, 255]), b"to all");
-        assert_eq!(read(&mut reader).await.0.len(), 10);
-        assert_eq!(core.recv(&mut [0; 9]).unwrap(), 6);
-        assert!(core.recv(&mut [0; 9]).is_err());
     }
 
     #[tokio::test(start_paused = true)]

@@ -6,9 +6,8 @@ use std::sync::{Arc, Mutex};
 
 use super::*;
 use crate::backoff;
-use crate::event::{Mode, PodsEvent};
+use crate::event::PodsEvent;
 use crate::pod::Pod;
-use crate::state::Snapshot;
 
 /// The answer to one request.
 pub(super) enum Step {
@@ -167,12 +166,7 @@ pub(super) fn watcher(
             events.note(&start.join(" "));
         }
     };
-    let snapshot = Arc::new(Mutex::new(Snapshot {
-        pods: 0,
-        confirmed: None,
-        mode: Mode::Waiting,
-    }));
-    let state = WatchState::new(options, backoff::exact, Box::new(on_event), snapshot);
+    let state = WatchState::new(options, backoff::exact, Box::new(on_event), Arc::default());
     let steps = steps.into();
     let script = Script {
         steps,

@@ -5,7 +5,7 @@ const { AsyncResource } = require('node:async_hooks');
 
 const { Server } = require('../server.js');
 
-/** @typedef {Parameters<import('../../binding.js').Listener['drain']>} DrainArguments */
+/** @typedef {Parameters<import('../../binding.js').Listener['takeEvents']>} EventHandlers */
 
 /** After this number of changes, the event loop runs other code. */
 const MAX_CHANGES = 256;
@@ -15,7 +15,7 @@ const MAX_CHANGES = 256;
  *
  * After `close`, no callback runs.
  */
-class Subscription {
+class HeartbeatListener {
     #bridge;
     /** @type {import('../../binding.js').Listener} */
     #native;
@@ -46,27 +46,12 @@ class Subscription {
      * @throws {Error} when the native listener cannot be started
      */
     constructor(bridge, settings, sink) {
-        const { port, address, relay, passive, correction, maxServers, names } = settings;
-        const { keyFile, signatures } = settings;
-
         this.#bridge = bridge;
         this.#settings = settings;
         this.#sink = sink;
         this.#native = bridge.add(
             this,
-            (binding, native) =>
-                new binding.Listener(
-                    native,
-                    port,
-                    address,
-                    relay,
-                    passive,
-                    correction,
-                    maxServers,
-                    names,
-                    keyFile,
-                    signatures,
-                ),
+            (binding, native) => new binding.Listener(native, settings),
         );
     }
 
@@ -117,7 +102,7 @@ class Subscription {
         return (
             this.#open &&
             this.#context.runInAsyncScope(() => {
-                const more = this.#native.drain(MAX_CHANGES, this.#onChange, this.#onNotice);
+                const more = this.#native.takeEvents(MAX_CHANGES, this.#onChange, this.#onNotice);
                 // Wait for the last change: it may be older than the removal of the key.
                 if (!more && this.#isKeyRemoved) {
                     this.#isKeyRemoved = false;
@@ -130,7 +115,7 @@ class Subscription {
         );
     }
 
-    /** @type {DrainArguments[1]} */
+    /** @type {EventHandlers[1]} */
     #onChange = (kind, id, name, host, port, timeout, transport, detail) => {
         if (!this.#open) {
             return;
@@ -164,7 +149,7 @@ class Subscription {
         }
     };
 
-    /** @type {DrainArguments[2]} */
+    /** @type {EventHandlers[2]} */
     #onNotice = (level, code, message) => {
         if (!this.#open) {
             return;
@@ -186,7 +171,7 @@ class Subscription {
         }
     }
 
-    /** A cluster's callback may have closed this subscription meanwhile. */
+    /** A cluster's callback may have closed this listener meanwhile. */
     #notify(/** @type {string} */ event, /** @type {unknown[]} */ ...args) {
         if (this.#open) {
             this.#sink.notify(event, ...args);
@@ -194,4 +179,4 @@ class Subscription {
     }
 }
 
-exports.Subscription = Subscription;
+exports.HeartbeatListener = HeartbeatListener;

@@ -37,7 +37,7 @@ pub fn broker_id(run_id: Option<&str>, previous: Uuid) -> Uuid {
 const IGNORED: Duration = TOMBSTONE_TTL.saturating_add(Duration::from_millis(500));
 
 /// Announces one Redis, with an announcer for each of its addresses. Dropping it sends no `down`.
-pub struct Broker {
+pub struct RedisAnnouncer {
     name: String,
     interval: Duration,
     key_file: Option<PathBuf>,
@@ -54,7 +54,7 @@ pub struct Broker {
     waker: Waker,
 }
 
-impl Broker {
+impl RedisAnnouncer {
     /// A Redis that is not announced yet. `waker` is called when there are [notices](Self::take_notices).
     pub fn new(name: String, interval: Duration, key_file: Option<PathBuf>, waker: Waker) -> Self {
         Self {
@@ -231,9 +231,9 @@ fn take_notices(announcer: &Announcer, notices: &mut Vec<Notice>) -> bool {
     has_stopped
 }
 
-impl fmt::Debug for Broker {
+impl fmt::Debug for RedisAnnouncer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Broker")
+        f.debug_struct("RedisAnnouncer")
             .field("id", &self.id)
             .field("announcers", &self.announcers)
             .finish_non_exhaustive()
@@ -243,15 +243,13 @@ impl fmt::Debug for Broker {
 #[cfg(test)]
 mod tests {
     use std::net::{Ipv4Addr, UdpSocket};
-    use std::sync::mpsc;
 
     use super::*;
 
-    /// A broker that announces itself once a minute, and a service that receives the announcements.
+    /// A Redis that is announced once a minute, and a service that receives the announcements.
     struct Fixture {
-        broker: Broker,
+        announcer: RedisAnnouncer,
         service: UdpSocket,
-        news: mpsc::Receiver<()>,
     }
 
     impl Fixture {
@@ -259,17 +257,11 @@ mod tests {
             let service = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
             let timeout = Some(Duration::from_secs(20));
             service.set_read_timeout(timeout).unwrap();
-            let (notify, news) = mpsc::channel();
-            let waker = Arc::new(move || {
-                notify.send(()).ok();
-            });
-            let mut broker = Broker::new("imq".to_owned(), Duration::from_secs(60), None, waker);
-            broker.set_destinations(vec![service.local_addr().unwrap().into()]);
-            Self {
-                broker,
-                service,
-                news,
-            }
+            let waker = Arc::new(|| ());
+            let mut announcer =
+                RedisAnnouncer::new("imq".to_owned(), Duration::from_secs(60), None, waker);
+            announcer.set_destinations(vec![service.local_addr().unwrap().into()]);
+            Self { announcer, service }
         }
 
         fn announce(&mut self, ports: &[u16]) -> bool {
@@ -279,20 +271,18 @@ mod tests {
                 interface: None,
             };
             let addresses: Vec<_> = ports.iter().map(address).collect();
-            self.broker
+            self.announcer
                 .announce(Uuid::max(), &addresses, Transport::Plain);
-            self.broker.addresses().len() == ports.len()
+            self.announcer.addresses().len() == ports.len()
         }
 
-        /// The types and addresses of the next announcements.
-        fn receive<const COUNT: usize>(&self) -> [String; COUNT] {
-            [(); COUNT].map(|()| {
-                let mut bytes = [0; 256];
-                let length = self.service.recv(&mut bytes).unwrap();
-                let text = String::from_utf8_lossy(&bytes[..length]).into_owned();
-                let fields: Vec<_> = text.split('\t').collect();
-                format!("{} {}", fields[2], fields[3])
-            })
+        /// The type and the address of the next announcement.
+        fn receive(&self) -> String {
+            let mut bytes = [0; 256];
+            let length = self.service.recv(&mut bytes).unwrap();
+            let text = String::from_utf8_lossy(&bytes[..length]);
+            let fields: Vec<_> = text.split('\t').collect();
+            format!("{} {}", fields[2], fields[3])
         }
     }
 
@@ -311,7 +301,7 @@ mod tests {
         fixture.announce(&[1, 2]);
         fixture.announce(&[1]);
         assert!(!fixture.announce(&[1, 2]));
-        assert_eq!(fixture.broker.addresses(), ["h:1"]);
+        assert_eq!(fixture.announcer.addresses(), ["h:1"]);
 
         std::thread::sleep(IGNORED);
         assert!(fixture.announce(&[1, 2]));
@@ -327,29 +317,11 @@ mod tests {
             HealthStatus::Unreachable(String::new()),
         ] {
             fixture.announce(&[1]);
-            assert_eq!(fixture.receive(), ["up h:1"]);
-            fixture.broker.withdraw(&status);
-            assert!(fixture.broker.addresses().is_empty());
+            assert_eq!(fixture.receive(), "up h:1");
+            fixture.announcer.withdraw(&status);
+            assert!(fixture.announcer.addresses().is_empty());
         }
-        fixture.broker.withdraw(&HealthStatus::Leaving);
-        assert_eq!(fixture.receive(), ["down h:1"]);
-    }
-
-    #[test]
-    fn is_gone_once_every_down_is_sent() {
-        let mut fixture = Fixture::new();
-        fixture.announce(&[1, 2]);
-        fixture.receive::<2>();
-        fixture.broker.stop(None);
-        while !fixture.broker.is_gone() {
-            fixture.news.recv().unwrap();
-            assert!(fixture.broker.take_notices().is_empty());
-        }
-        let received: [String; 6] = fixture.receive();
-        assert!(
-            received.iter().all(|it| it.starts_with("down")),
-            "{received:?}"
-        );
-        assert_eq!(fixture.broker.stats().sent, 8);
+        fixture.announcer.withdraw(&HealthStatus::Leaving);
+        assert_eq!(fixture.receive(), "down h:1");
     }
 }

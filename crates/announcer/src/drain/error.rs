@@ -1,0 +1,29 @@
+//! Why a drain fails.
+
+use imqueue_udp_net::StartError;
+use indicatif::HumanBytes;
+use thiserror::Error;
+
+use super::source::SourceError;
+
+#[derive(Debug, Error)]
+pub(super) enum DrainError {
+    #[error(transparent)]
+    Source(#[from] SourceError),
+    #[error("cannot listen for heartbeats: {0}")]
+    Listen(#[from] StartError),
+    #[error("there is no other broker that takes messages{0}")]
+    NoTarget(String),
+    #[error("the other brokers have no room: {} are needed, and {} are free", HumanBytes(*.needed), HumanBytes(*.free))]
+    NoRoom { needed: u64, free: u64 },
+    #[error(
+        "all queues were moved, but it has other lists or sorted sets. If they are queues, set --prefix"
+    )]
+    Foreign,
+    #[error("a target refuses the key {0:?}, and no other one can take it")]
+    KeyRefused(String),
+    #[error("--timeout is over, and {0}")]
+    Timeout(&'static str),
+    #[error("a signal stopped the drain")]
+    Interrupted,
+}
