@@ -37,6 +37,7 @@ module.exports = {
         project('monitoring', withRedis),
         project('stress', withRedis),
         project('deploy', withRedis),
+        project('docker'),
         project('kubernetes'),
     ],
     // Specs wait for events, not for time, but some start processes and servers.

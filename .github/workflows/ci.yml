@@ -59,6 +59,28 @@ jobs:
           KUBE_CONTEXT: kind-test
           IMAGE_REGISTRY: test
 
+  docker:
+    name: Compose ${{ matrix.compose }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        compose: [v2.40.1, v5.5.1]
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - name: Install Compose
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          gh release download ${{ matrix.compose }} --repo docker/compose --pattern docker-compose-linux-x86_64
+          install -D docker-compose-linux-x86_64 ~/.docker/cli-plugins/docker-compose
+      - run: npm ci
+      - run: npm run test:docker
+
   linux:
     name: ${{ matrix.os }}, Node ${{ matrix.node }}
     runs-on: ${{ matrix.os }}

@@ -1,6 +1,6 @@
 # All images, built in the root of a checkout. The targets are announcer, cli, redis and example:
 #
-#     docker build -f deploy/docker/Dockerfile --target announcer -t imqueue/imq-announcer:0.1.0 .
+#     docker build -f deploy/docker/Dockerfile --target announcer -t imq-announcer:0.1.0 .
 #
 # All stages use Debian 12, so they have the same glibc.
 
@@ -20,10 +20,15 @@ COPY --from=build /build/target/broker/libunicaster.so /usr/local/lib/unicaster.
 USER 65534:65534
 ENTRYPOINT ["imq-announcer"]
 
-# A broker for a Docker network: Redis with the broadcast module and `drain`.
+# A broker for a Docker network: Redis with the broadcast module. It is drained when it stops.
 FROM redis:7.4.12-bookworm AS redis
 COPY --from=build /build/target/broker/imq-announcer /usr/local/bin/
 COPY --from=build /build/target/broker/libpromoter.so /usr/local/lib/promoter.so
+COPY deploy/docker/drain-on-stop.sh /usr/local/bin/
+# The user redis. Compose 2.40.1 fails on a name.
+USER 999:999
+ENTRYPOINT ["drain-on-stop.sh"]
+CMD ["redis-server", "--appendonly", "yes", "--loadmodule", "/usr/local/lib/promoter.so"]
 
 # `doctor` and the dashboard.
 FROM node:22.20.0-bookworm-slim AS cli

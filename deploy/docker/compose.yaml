@@ -1,4 +1,4 @@
-# A signed fleet, its dashboard, and the service and client of examples/. It needs Compose 2.30 or newer.
+# A signed fleet, its dashboard, and the service and client of examples/.
 # docs/deployment.md has the commands.
 name: imqueue
 
@@ -24,17 +24,15 @@ services:
       IMQ_ANNOUNCER_PASSWORD: ${REDIS_PASSWORD}
     command: >-
       redis-server --requirepass "${REDIS_PASSWORD}" --maxmemory 640mb --maxmemory-policy noeviction
-      --save "" --notify-keyspace-events Ex --tcp-keepalive 15 --loadmodule /usr/local/lib/promoter.so
-    user: redis
-    pre_stop:
-      # The output goes to the log of the container. A hook that fails would abort `compose down`.
-      - command: [sh, -c, "imq-announcer drain --stopping >/proc/1/fd/1 2>&1 || true"]
+      --appendonly yes --save "" --notify-keyspace-events Ex --tcp-keepalive 15 --loadmodule /usr/local/lib/promoter.so
+    # The image drains the broker on SIGTERM.
+    stop_grace_period: 75s
 
   dashboard:
     <<: *member
     build: {<<: *build, target: cli}
     command: [serve, "--http=0.0.0.0:8080"]
-    ports: ["127.0.0.1:8080:8080"]
+    ports: ["127.0.0.1:${DASHBOARD_PORT:-8080}:8080"]
 
   service:
     <<: *member
