@@ -15,6 +15,12 @@ updates:
     groups:
       cargo: { update-types: [minor, patch] }
 
+  - package-ecosystem: docker
+    directory: /deploy/docker
+    schedule: { interval: monthly }
+    groups:
+      images: { update-types: [minor, patch] }
+
   - package-ecosystem: github-actions
     directory: /
     schedule: { interval: monthly }

@@ -2,59 +2,107 @@
 
 // Publishes one npm package for each platform, and then the main package, which depends on them:
 //
+//     node scripts/publish-npm.js --check                      # only tests the access to npm
 //     node scripts/publish-npm.js FOLDER_WITH_THE_NODE_FILES
 //
-// It skips what is already published, so it can run again. It does not change the checkout.
+// CONTRIBUTING.md explains the variables NPM_SCOPE and NPM_TOKEN. REPOSITORY_URL is the address of the
+// repository. The script skips what is already published, so it can run again. It does not change the checkout.
 
-const { execFileSync, spawnSync } = require('node:child_process');
+const assert = require('node:assert/strict');
+const { execFileSync } = require('node:child_process');
 const fs = require('node:fs');
 const { tmpdir } = require('node:os');
-const { join, resolve } = require('node:path');
+const { join } = require('node:path');
 
 const manifest = require('../package.json');
 
+const { NPM_SCOPE: scope, NPM_TOKEN: token, REPOSITORY_URL: url } = process.env;
+const { version } = manifest;
 const root = join(__dirname, '..');
-const binaries = resolve(process.argv[2]);
+
+/** Windows comes first: npm often refuses its name as spam, unless it has a scope. */
+const PLATFORMS = fs.readdirSync(join(root, 'npm')).sort().reverse();
+
+const plainName = platform => `${manifest.name}-${platform}`;
+const publicName = platform => (scope ? `${scope}/${plainName(platform)}` : plainName(platform));
+
+assert.ok(url, 'REPOSITORY_URL is not set');
+assert.match(scope || '@none', /^@[\w.-]+$/, `NPM_SCOPE must be like @owner, got "${scope}"`);
+
 const staging = fs.mkdtempSync(join(tmpdir(), 'imqueue-publish-'));
 
 try {
     // Stage all first: with a binary missing, nothing is published.
-    const platforms = fs.readdirSync(join(root, 'npm')).map(stagePlatform);
-    [...platforms, stageMain(platforms)].forEach(publish);
+    const isCheck = process.argv[2] === '--check';
+    const packages = isCheck ? [] : [...PLATFORMS.map(stagePlatform), stageMain()];
+
+    checkAccess([...PLATFORMS.map(publicName), manifest.name]);
+    packages.forEach(publish);
 } finally {
     fs.rmSync(staging, { force: true, recursive: true });
+}
+
+/** With a token, each name must be free or ours. Without one, each package must exist. */
+function checkAccess(names) {
+    const user = token && run('npm', 'whoami');
+
+    for (const name of names) {
+        const published = view(name);
+
+        assert.ok(user || published, `set NPM_TOKEN: trusted publishing cannot create ${name}`);
+        // Not each registry names the owners. npm prints one as `name <email>`.
+        if (user && published?.maintainers) {
+            const owners = published.maintainers.map(owner => owner.name ?? owner.split(' ')[0]);
+            assert.ok(owners.includes(user), `${name} belongs to ${owners}, not to ${user}`);
+        }
+    }
 }
 
 function stagePlatform(platform) {
     const directory = join(staging, platform);
 
     fs.cpSync(join(root, 'npm', platform), directory, { recursive: true });
-    const { main, name, version } = require(join(directory, 'package.json'));
-    fs.copyFileSync(join(binaries, main), join(directory, main));
+    const own = require(join(directory, 'package.json'));
+    fs.copyFileSync(join(process.argv[2], own.main), join(directory, own.main));
     fs.copyFileSync(join(root, 'LICENSE'), join(directory, 'LICENSE'));
-    return { directory, name, version };
+    return writeManifest(directory, { ...own, name: publicName(platform) });
 }
 
-function stageMain(platforms) {
-    const directory = join(staging, 'package');
-    const optionalDependencies = Object.fromEntries(platforms.map(it => [it.name, it.version]));
-    const tarball = run('npm', 'pack', '--silent', '--ignore-scripts', root);
+function stageMain() {
+    // By an alias, a package with a scope is installed under the name that the loader looks for.
+    const dependencies = PLATFORMS.map(platform => [
+        plainName(platform),
+        scope ? `npm:${publicName(platform)}@${version}` : version,
+    ]);
 
-    run('tar', '--exclude=*.node', '-xzf', tarball);
+    run(
+        'tar',
+        '--exclude=*.node',
+        '-xzf',
+        run('npm', 'pack', '--silent', '--ignore-scripts', root),
+    );
+    return writeManifest(join(staging, 'package'), {
+        ...manifest,
+        optionalDependencies: Object.fromEntries(dependencies),
+    });
+}
+
+/** npm needs the repository for provenance, and `doctor` links to the homepage. */
+function writeManifest(directory, fields) {
+    const links = { homepage: url, repository: { type: 'git', url: `git+${url}.git` } };
+
     fs.writeFileSync(
         join(directory, 'package.json'),
-        JSON.stringify({ ...manifest, optionalDependencies }, null, 2),
+        JSON.stringify({ ...fields, ...links }, null, 2),
     );
-    return { directory, name: manifest.name, version: manifest.version };
+    return { directory, name: fields.name };
 }
 
-function publish({ directory, name, version }) {
+function publish({ directory, name }) {
     const spec = `${name}@${version}`;
     const tag = version.includes('-') ? 'next' : 'latest';
-    // If the registry fails here, `npm publish` reports it.
-    const { stdout } = spawnSync('npm', ['view', spec, 'version'], { encoding: 'utf8' });
 
-    if (stdout.trim() === version) {
+    if (view(spec)?.version === version) {
         console.log(`skipped ${spec}`);
     } else {
         run('npm', 'publish', directory, '--ignore-scripts', '--access', 'public', '--tag', tag);
@@ -62,6 +110,19 @@ function publish({ directory, name, version }) {
     }
 }
 
+/** The manifest of a published package, or `undefined` if there is no such package or version. */
+function view(spec) {
+    try {
+        // A package without the tag `latest` gives no output.
+        return JSON.parse(run('npm', 'view', '--json', spec) || '{}');
+    } catch (error) {
+        if (!error.stdout?.includes('E404')) {
+            throw error;
+        }
+        return undefined;
+    }
+}
+
 function run(command, ...args) {
-    return execFileSync(command, args, { cwd: staging, encoding: 'utf8' }).trim();
+    return execFileSync(command, args, { cwd: staging, encoding: 'utf8', stdio: 'pipe' }).trim();
 }

@@ -1,5 +1,6 @@
 # Publishes the version of a tag. CONTRIBUTING.md has the steps and the settings.
-# Nothing is published before the tests have passed. Each job can run again.
+# Nothing is published before all is tested and built. Then npm comes first, since it may refuse a name.
+# Each job can run again.
 name: Release
 
 on:
@@ -13,17 +14,32 @@ concurrency: release-${{ github.ref }}
 
 env:
   CARGO_TERM_COLOR: always
+  NPM_SCOPE: ${{ vars.NPM_SCOPE }}
   REGISTRY: ${{ vars.REGISTRY }}
+  REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
   TAG: ${{ github.ref_name }}
 
 jobs:
   check:
-    name: Tag, version and settings
+    name: Tag, version and access
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v5
-      - run: node scripts/check-release.js "$TAG" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
-      - run: echo "${REGISTRY:?set this variable of the repository to HOST/OWNER}"
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - run: node scripts/check-release.js "$TAG"
+      - name: Check the access to npm
+        env:
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+        run: |
+          registry=$(npm config get registry)
+          npm config set "${registry#https:}:_authToken=$NPM_TOKEN"
+          node scripts/publish-npm.js --check
+      - name: Check the access to the registry of the images
+        env:
+          LOGIN: ${{ secrets.REGISTRY_USER }}
+          PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
+        run: |
+          echo "${REGISTRY:?set this variable of the repository to HOST/OWNER}"
+          docker login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
 
   tests:
     needs: check
@@ -45,13 +61,13 @@ jobs:
           - { target: aarch64-apple-darwin, os: macos-15 }
           - { target: x86_64-pc-windows-msvc, os: windows-2025 }
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
           node-version: 22
       - run: npm ci
       - run: node scripts/build-release.js addon ${{ matrix.target }}
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
         with:
           name: bindings-${{ matrix.target }}
           path: '*.node'
@@ -71,12 +87,12 @@ jobs:
     env:
       TARGET: ${{ matrix.arch }}-unknown-linux-${{ matrix.libc }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - run: node scripts/build-release.js broker "$TARGET"
       - run: mkdir assets && tar -czf "assets/imqueue-broker-$TARGET.tar.gz" -C dist .
       - if: matrix.libc == 'gnu'
         run: cargo install --locked cargo-deb && npm run build:deb && mv dist/*.deb assets/
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
         with:
           name: assets-${{ env.TARGET }}
           path: assets
@@ -84,50 +100,43 @@ jobs:
           overwrite: true
 
   images:
-    name: Images and Helm chart
-    needs: [tests, addon, broker]
-    runs-on: ubuntu-24.04
-    # The arm64 images compile under emulation.
-    timeout-minutes: 240
+    name: Images for ${{ matrix.arch }}
+    needs: check
+    runs-on: ${{ matrix.arch == 'arm64' && 'ubuntu-24.04-arm' || 'ubuntu-24.04' }}
+    timeout-minutes: 45
+    strategy:
+      matrix:
+        arch: [amd64, arm64]
+    env:
+      ARCH: ${{ matrix.arch }}
     steps:
-      - uses: actions/checkout@v5
-      - uses: docker/setup-qemu-action@v3
-      - uses: docker/setup-buildx-action@v3
-      - uses: azure/setup-helm@v4
-      - name: Log in
-        env:
-          LOGIN: ${{ secrets.REGISTRY_USER }}
-          PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
-        run: |
-          docker login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
-          helm registry login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
-      - name: Push the images
-        run: |
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - run: |
           for image in imq-announcer imqueue-cli imqueue-redis; do
-            docker buildx build --file deploy/docker/Dockerfile --target "${image#*-}" \
-              --platform linux/amd64,linux/arm64 --tag "$REGISTRY/$image:${TAG#v}" --push .
+            docker build --file deploy/docker/Dockerfile --target "${image#*-}" --tag "$REGISTRY/$image:${TAG#v}-$ARCH" .
+            docker save --output "$image-$ARCH.tar" "$REGISTRY/$image:${TAG#v}-$ARCH"
           done
-      - name: Push the chart
-        run: |
-          sed -i "s|^  registry: .*|  registry: $REGISTRY|" deploy/helm/imqueue-fleet/values.yaml
-          helm package deploy/helm/imqueue-fleet --version "${TAG#v}" --app-version "${TAG#v}"
-          helm push "imqueue-fleet-${TAG#v}.tgz" "oci://$REGISTRY"
+      - uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
+        with:
+          name: images-${{ matrix.arch }}
+          path: '*.tar'
+          if-no-files-found: error
+          overwrite: true
 
-  # After the images, because npm never lets a version be replaced.
   npm:
-    needs: images
+    needs: [tests, addon, broker, images]
     runs-on: ubuntu-24.04
     permissions:
       contents: read
       # For provenance and trusted publishing.
       id-token: write
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
           node-version: 24
           package-manager-cache: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with:
           pattern: bindings-*
           path: artifacts
@@ -142,9 +151,42 @@ jobs:
           npm config set "${registry#https:}:_authToken=$NPM_TOKEN"
           node scripts/publish-npm.js artifacts
 
+  registry:
+    name: Images and Helm chart
+    needs: npm
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
+        with:
+          pattern: images-*
+          merge-multiple: true
+      - name: Log in
+        env:
+          LOGIN: ${{ secrets.REGISTRY_USER }}
+          PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
+        run: |
+          docker login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
+          helm registry login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
+      - name: Push the images
+        run: |
+          for image in imq-announcer imqueue-cli imqueue-redis; do
+            name=$REGISTRY/$image:${TAG#v}
+            for arch in amd64 arm64; do
+              docker load --input "$image-$arch.tar"
+              docker push "$name-$arch"
+            done
+            docker buildx imagetools create --tag "$name" "$name-amd64" "$name-arm64"
+          done
+      - name: Push the chart
+        run: |
+          sed -i "s|^  registry: .*|  registry: $REGISTRY|" deploy/helm/imqueue-fleet/values.yaml
+          helm package deploy/helm/imqueue-fleet --version "${TAG#v}" --app-version "${TAG#v}"
+          helm push "imqueue-fleet-${TAG#v}.tgz" "oci://$REGISTRY"
+
   github:
     name: Archives and Debian packages
-    needs: npm
+    needs: registry
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -153,7 +195,7 @@ jobs:
       GH_TOKEN: ${{ github.token }}
       PRERELEASE: ${{ contains(github.ref_name, '-') }}
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with:
           pattern: assets-*
           merge-multiple: true

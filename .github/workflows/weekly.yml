@@ -17,8 +17,8 @@ jobs:
       image: rust:1.95.0-bookworm
       options: --privileged
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
           node-version: 22
       - run: apt-get update && apt-get install --yes valgrind
@@ -40,8 +40,8 @@ jobs:
       image: rust:1.95.0-bookworm
       options: --privileged
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
           node-version: 22
       - run: apt-get update && apt-get install --yes iproute2 nftables

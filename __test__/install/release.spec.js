@@ -5,12 +5,13 @@
 const { copyFileSync, existsSync, readdirSync } = require('node:fs');
 const { join } = require('node:path');
 
-const { homepage, name, version } = require('../../package.json');
+const { name, version } = require('../../package.json');
 const { freeTcpPort } = require('../../testing/ports.js');
 const { ServerProcess } = require('../../testing/server-process.js');
 const { Project, ROOT } = require('./project.js');
 
 const PLATFORMS = readdirSync(join(ROOT, 'npm'));
+const REPOSITORY_URL = 'https://example.com/owner/repository';
 
 jest.setTimeout(300_000);
 
@@ -18,6 +19,7 @@ describe('a release', () => {
     let publisher, user, verdaccio;
 
     const script = (file, ...args) => publisher.run('node', join(ROOT, 'scripts', file), ...args);
+    const check = () => script('publish-npm.js', '--check');
     const publish = async () => (await script('publish-npm.js', '.')).match(/^\w+/gm);
 
     beforeAll(() => {
@@ -33,9 +35,13 @@ describe('a release', () => {
     async function startRegistry() {
         const listen = `127.0.0.1:${await freeTcpPort()}`;
         const config = {
+            auth: { htpasswd: { file: 'htpasswd' } },
             listen,
             packages: {
-                [`${name}*`]: { access: '$all', publish: '$all', unpublish: '$all' },
+                // As npm often does.
+                [`${name}-win32-*`]: { access: '$all', publish: 'nobody' },
+                [`${name}*`]: { access: '$all', publish: 'owner', unpublish: 'owner' },
+                '@{owner,stranger}/*': { access: '$all', publish: 'owner' },
                 '**': { access: '$all', proxy: 'upstream' },
             },
             storage: 'storage',
@@ -48,27 +54,54 @@ describe('a release', () => {
         await verdaccio.waitForLog(listen, 60_000);
 
         // Replaces the settings of the developer, so that no real token is in reach.
-        publisher.write('npmrc', `//${listen}/:_authToken=anonymous\n`);
+        publisher.write('npmrc', `//${listen}/:_authToken=\${NPM_TOKEN}\n`);
         for (const { env } of [publisher, user]) {
             env.npm_config_cache = join(publisher.directory, 'cache');
             env.npm_config_prefer_offline = 'false';
             env.npm_config_registry = `http://${listen}/`;
             env.npm_config_userconfig = join(publisher.directory, 'npmrc');
+            env.NPM_TOKEN = '';
         }
     }
 
-    it('should need a tag and a repository that match package.json', async () => {
-        const check = (...args) => script('check-release.js', ...args);
+    /** Makes a new user of the registry the publisher. */
+    async function logIn(account) {
+        const url = `${publisher.env.npm_config_registry}-/user/org.couchdb.user:${account}`;
+        const response = await fetch(url, {
+            body: JSON.stringify({ name: account, password: 'password' }),
+            headers: { 'content-type': 'application/json' },
+            method: 'PUT',
+        });
 
-        await check(`v${version}`, homepage);
-        await expect(check('v0.0.0', homepage)).rejects.toThrow('the tag is v0.0.0');
-        await expect(check(`v${version}`, `${homepage}-fork`)).rejects.toThrow('npm pkg set');
+        publisher.env.NPM_TOKEN = (await response.json()).token;
+    }
+
+    it('should need a tag that matches package.json', async () => {
+        await script('check-release.js', `v${version}`);
+        await expect(script('check-release.js', 'v0.0.0')).rejects.toThrow('the tag is v0.0.0');
     });
 
     it('should resume after a failure, and give a user a working service', async () => {
         await user.run('npm', 'pkg', 'set', 'overrides.@imqueue/core=2.0.26');
         await user.run('npm', 'install', '@imqueue/rpc@1.17.0');
         await startRegistry();
+
+        Object.assign(publisher.env, { NPM_SCOPE: '', REPOSITORY_URL });
+        await expect(check()).rejects.toThrow('set NPM_TOKEN');
+        publisher.env.NPM_TOKEN = 'expired';
+        await expect(check()).rejects.toThrow('npm whoami');
+        await logIn('owner');
+
+        const taken = {
+            name: `@stranger/${name}-win32-x64-msvc`,
+            maintainers: [{ name: 'stranger' }],
+            version,
+        };
+        publisher.write('package.json', JSON.stringify({ ...taken, files: [] }));
+        await publisher.run('npm', 'publish');
+        publisher.env.NPM_SCOPE = '@stranger';
+        await expect(check()).rejects.toThrow('belongs to stranger, not to owner');
+        publisher.env.NPM_SCOPE = '';
 
         const binaries = PLATFORMS.map(platform => `${name}.${platform}.node`);
         const built = binaries.filter(binary => existsSync(join(ROOT, binary)));
@@ -77,6 +110,10 @@ describe('a release', () => {
 
         // If npm installs one of these, the service fails.
         binaries.filter(it => !built.includes(it)).forEach(it => publisher.write(it, 'foreign'));
+        await expect(publish()).rejects.toThrow(/403.*win32/);
+        await expect(user.run('npm', 'view', `${name}-darwin-arm64`)).rejects.toThrow('E404');
+
+        publisher.env.NPM_SCOPE = '@owner';
         expect(await publish()).toEqual([...PLATFORMS.map(() => 'published'), 'published']);
 
         // As if the first run had failed at the last package.
@@ -85,7 +122,8 @@ describe('a release', () => {
 
         await user.run('npm', 'install', name);
         expect(await user.callService('node')).toBe('42');
-        expect(await user.run('npx', '--offline', name, '--help')).toMatch(/^Usage: /);
+        expect(await user.run('npx', '--no', name, 'doctor', '--help')).toContain('--expect');
+        expect(await user.run('npm', 'view', name, 'homepage')).toBe(REPOSITORY_URL);
 
         const esm = `
             import { RustUDPClusterManager } from '${name}';

@@ -1,9 +1,10 @@
 // @ts-check
 'use strict';
 
+/** Only a release has a homepage. @type {{ name: string, homepage?: string }} */
 const { homepage } = require('../../../package.json');
 
-const DOCS = `${homepage}/blob/main/docs`;
+const DOCS = homepage ? `${homepage}/blob/main/docs` : 'docs';
 
 /**
  * What to do about a problem.
@@ -14,7 +15,7 @@ const DOCS = `${homepage}/blob/main/docs`;
 function advise(code, { listens, port }) {
     const isPod = Boolean(process.env.KUBERNETES_SERVICE_HOST);
     const cli = (/** @type {string} */ line) =>
-        `"npx imqueue-udp-cluster ${line}${port === 63_000 ? '' : ` --port ${port}`}"`;
+        `"npx --no imqueue-udp-cluster ${line}${port === 63_000 ? '' : ` --port ${port}`}"`;
     const set = (/** @type {string} */ setting) =>
         `Set "${setting}" in ${isPod ? "the Redis configuration of the brokers' pods" : 'redis.conf'}`;
     const firewall = isPod ? 'a NetworkPolicy' : 'a firewall';
@@ -80,7 +81,7 @@ function advise(code, { listens, port }) {
         tlsMissing: 'Set IMQ_REDIS_TLS=1 here, and the option "tls" in your services',
         tlsNeedless: 'Set IMQ_REDIS_TLS=0 here, and remove the option "tls" from your services',
         tooFewBrokers: listens
-            ? `Test a missing one by "npx imqueue-udp-cluster doctor HOST:PORT --port ${port}". ${log}`
+            ? `Test a missing one by "npx --no imqueue-udp-cluster doctor HOST:PORT --port ${port}". ${log}`
             : 'Check the list and DNS. Two addresses of one Redis count once',
         unknownHost: 'Use its IP address',
         unknownKey: keys,

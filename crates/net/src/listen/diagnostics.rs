@@ -196,7 +196,7 @@ fn nothing_heard(port: u16, stats: &ListenerStats, fleet: &FleetCounters) -> Not
     };
     let text = format!(
         "no broker found on UDP port {port} within {DISCOVERY_TIMEOUT:?}. {cause} To find out more, run: npx \
-         imqueue-udp-cluster doctor"
+         --no imqueue-udp-cluster doctor"
     );
     Notice::new(Level::Warn, NoticeCode::NothingHeard, text)
 }
