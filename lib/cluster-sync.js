@@ -3,7 +3,7 @@
 
 const { errorText } = require('./logger.js');
 const { endpointOf } = require('./server.js');
-const { isPromise, sleep, withTimeout } = require('./time.js');
+const { isPromise } = require('./time.js');
 
 /** @typedef {import('./server.js').Server} Server */
 /** @typedef {import('../index.js').RemovalReason} RemovalReason */
@@ -19,11 +19,8 @@ const { isPromise, sleep, withTimeout } = require('./time.js');
 
 /**
  * @typedef {object} Member - one broker, as one cluster has it
- * @property {string} endpoint
- * @property {number} steps - how many steps are running
- * @property {ServerRecord} [record] - what the cluster got, while it has the broker
- * @property {RemovalReason} [leftBecause] - why it left the fleet, until it is back
- * @property {RemovalReason} [removedBecause] - the last such reason that we have acted on
+ * @property {ServerRecord} record - what the cluster got
+ * @property {boolean} hasLeft - it left the fleet, but the cluster may keep it while it answers
  */
 
 /**
@@ -38,16 +35,10 @@ const REMOVALS = {
     unlisted: { lapsed: false, leaving: true },
 };
 
-/** The retry delay after a call of a cluster has failed. */
-const RETRY_MS = 3000;
-const CALL_TIMEOUT_MS = 10_000;
-
 /**
  * Keeps the brokers of one cluster in step with the fleet, by its `add`, `remove` and `find`. This is
- * only for `discoveryOnly`, and for clusters that are not core's.
- *
- * `#sync` compares what the fleet says about a broker with what the cluster has, and does the next
- * step. A step that takes time calls `#sync` again when it ends.
+ * only for `discoveryOnly`, and for clusters that are not core's. As core's manager does, it calls them
+ * in order, and waits for none.
  */
 class ClusterSync {
     #attached = true;
@@ -71,43 +62,64 @@ class ClusterSync {
         this.#onQueue = onQueue;
     }
 
-    /** A broker announces itself, for the first time or again. */
+    /** Gives the cluster a broker of the fleet, unless it has that broker already. */
     joined(/** @type {string} */ endpoint) {
-        const member = this.#members.get(endpoint) ?? { endpoint, steps: 0 };
+        const server = this.#fleet.get(endpoint);
+        const known = this.#memberAt(endpoint);
 
-        this.#members.set(endpoint, member);
-        this.#sync(member);
+        if (!this.#attached || !server || (known && !known.hasLeft)) {
+            return;
+        }
+        const { found, record } = this.#lookUp(server);
+
+        this.#members.set(endpoint, { hasLeft: false, record: known?.record ?? record });
+        // For a broker that is back, `add` cancels the removal.
+        if (!found || known) {
+            this.#add(endpoint, record);
+        }
     }
 
     /**
-     * A broker left the fleet.
+     * A broker left the fleet. If it may still run, a core that can do so keeps it while it is healthy.
      *
      * @param {string} endpoint
      * @param {RemovalReason} reason
      */
     left(endpoint, reason) {
-        const member = this.#members.get(endpoint);
+        const member = this.#memberAt(endpoint);
 
-        if (member) {
-            member.leftBecause = reason;
-            this.#sync(member);
+        // A list may still name it.
+        if (!member || this.#fleet.get(endpoint)) {
+            return;
         }
+        const removal = REMOVALS[reason];
+        // A `down` has no interval.
+        const down = removal?.leaving ? /** @type {const} */ ({ type: 'down', timeout: 0 }) : {};
+
+        member.hasLeft = true;
+        if (!removal || !this.#cluster.find) {
+            this.#members.delete(endpoint);
+        }
+        this.#call(
+            () => this.#cluster.remove({ ...member.record, ...down }, removal),
+            error => this.#failed('remove', endpoint, error),
+        );
     }
 
     /** Removes the brokers that are kept without heartbeats. */
     dropSilent() {
-        for (const { endpoint, leftBecause } of this.#members.values()) {
-            if (leftBecause) {
+        for (const [endpoint, { hasLeft }] of this.#members) {
+            if (hasLeft) {
                 this.left(endpoint, 'unauthenticated');
             }
         }
     }
 
-    /** Repairs what changes without an event, such as a broker that the cluster has dropped. */
+    /** Repairs what changes without an event: a broker that the cluster has dropped, or a failed `add`. */
     reconcile() {
-        for (const member of this.#members.values()) {
-            this.#sync(member);
-        }
+        const announced = this.#fleet.all().map(({ endpoint }) => endpoint);
+
+        new Set([...announced, ...this.#members.keys()]).forEach(endpoint => this.joined(endpoint));
     }
 
     /** Stops updating the cluster, which keeps its brokers. */
@@ -116,93 +128,29 @@ class ClusterSync {
         this.#members.clear();
     }
 
-    #sync(/** @type {Member} */ member) {
-        if (!this.#attached || member.steps > 0) {
-            return;
-        }
-        const server = this.#fleet.get(member.endpoint);
-
-        if (!this.#isInCluster(member)) {
-            member.record = undefined;
-        }
-        if (server) {
-            if (!member.record || member.leftBecause) {
-                this.#add(member, server);
-            }
-        } else if (!member.record) {
-            this.#members.delete(member.endpoint);
-        } else if (member.removedBecause !== member.leftBecause) {
-            this.#remove(member, member.record);
-        }
-    }
-
-    /**
-     * Until this step has ended, no other one starts for this broker.
-     *
-     * @param {Member} member
-     * @param {Promise<unknown>} step
-     */
-    async #runStep(member, step) {
-        member.steps += 1;
-        await step;
-        member.steps -= 1;
-        this.#sync(member);
-    }
-
-    /**
-     * For a broker that is back, this calls `add` even if the cluster has it. That cancels a removal.
-     *
-     * @param {Member} member
-     * @param {Server} server
-     */
-    #add(member, server) {
-        const { found, record } = this.#lookUp(server);
-        const add = () => (found && !member.leftBecause ? found : this.#cluster.add(record));
-
-        this.#call('add', member, add, result => {
-            const queue = Object.values(result ?? {}).find(one => typeof one?.send === 'function');
-
-            if (queue) {
-                this.#onQueue(String(queue.name));
-            }
-            member.record ??= record;
-            member.removedBecause = undefined;
-            // It may have left again while it was added.
-            if (this.#fleet.get(member.endpoint)) {
-                member.leftBecause = undefined;
-            }
-        });
-    }
-
-    /**
-     * A broker that may still run is kept while it is healthy, by a core that can do that.
-     *
-     * @param {Member} member
-     * @param {ServerRecord} record
-     */
-    #remove(member, record) {
-        const { leftBecause } = member;
-        const removal = leftBecause && REMOVALS[leftBecause];
-
-        // A `down` has no interval.
-        const down = removal?.leaving ? /** @type {const} */ ({ type: 'down', timeout: 0 }) : {};
-        const remove = () => this.#cluster.remove({ ...record, ...down }, removal);
-
-        this.#call('remove', member, remove, () => {
-            member.removedBecause = leftBecause;
-            if (!removal || !this.#cluster.find) {
-                member.record = undefined;
-            }
-            this.#sync(member);
-        });
-    }
-
-    #isInCluster(/** @type {Member} */ { record }) {
-        // Some clusters cannot find a record without an id.
-        return (
-            record !== undefined &&
-            (record.id === undefined || isAt(this.#find(record, record), record))
+    #add(/** @type {string} */ endpoint, /** @type {ServerRecord} */ record) {
+        const result = this.#call(
+            () => this.#cluster.add(record),
+            error => {
+                this.#members.delete(endpoint);
+                this.#failed('add', endpoint, error);
+            },
         );
+        const queue = Object.values(result ?? {}).find(one => typeof one?.send === 'function');
+
+        if (queue) {
+            this.#onQueue(String(queue.name));
+        }
+    }
+
+    /** Forgets a member that the cluster has dropped. Some clusters cannot find a record without an id. */
+    #memberAt(/** @type {string} */ endpoint) {
+        const record = this.#members.get(endpoint)?.record;
+
+        if (record?.id !== undefined && !isAt(this.#find(record, record), record)) {
+            this.#members.delete(endpoint);
+        }
+        return this.#members.get(endpoint);
     }
 
     /**
@@ -229,47 +177,33 @@ class ClusterSync {
      * @returns {Partial<ServerRecord> | undefined}
      */
     #find(record, otherwise) {
-        try {
-            const found = this.#cluster.find ? this.#cluster.find(record) : otherwise;
-
-            if (!isPromise(found)) {
-                return found ?? undefined;
-            }
-            Promise.resolve(found).catch(error => this.#failed('find', endpointOf(record), error));
-        } catch (error) {
-            this.#failed('find', endpointOf(record), error);
-        }
-        return otherwise;
+        const found = this.#call(
+            () => (this.#cluster.find ? this.#cluster.find(record) : otherwise),
+            error => this.#failed('find', endpointOf(record), error),
+            otherwise,
+        );
+        return found ?? undefined;
     }
 
     /**
-     * Calls the cluster. Logs an error, and does not throw it.
+     * Calls the cluster, and never throws.
      *
-     * @param {'add' | 'remove'} method
-     * @param {Member} member
      * @param {() => unknown} call
-     * @param {(result: unknown) => void} done
+     * @param {(error: unknown) => void} onError
+     * @param {unknown} [otherwise] - the result if the call throws, or returns a promise
      */
-    #call(method, member, call, done) {
-        const failed = (/** @type {unknown} */ error) => {
-            this.#failed(method, member.endpoint, error);
-            return sleep(RETRY_MS);
-        };
-
+    #call(call, onError, otherwise) {
         try {
             const result = call();
 
-            if (isPromise(result)) {
-                this.#runStep(
-                    member,
-                    withTimeout(CALL_TIMEOUT_MS, result.then(done)).catch(failed),
-                );
-            } else {
-                done(result);
+            if (!isPromise(result)) {
+                return result;
             }
+            result.then(undefined, onError);
         } catch (error) {
-            this.#runStep(member, failed(error));
+            onError(error);
         }
+        return otherwise;
     }
 
     /**

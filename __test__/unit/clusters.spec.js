@@ -153,6 +153,21 @@ describe('a cluster', () => {
         expect(cluster.servers).toEqual([]);
     });
 
+    it('should be told when a broker that it has kept is back, or has lost its key', () => {
+        cluster.remove.mockImplementation(() => {});
+        manager.init(cluster);
+        harness.listener.adds(aServer(1)).hears('remove', aServer(1), 'lapsed').adds(aServer(1));
+        harness.listener.hears('remove', aServer(1), 'lapsed').wake();
+        harness.listener.notices('info', 'keyRemoved', 'a key was removed').wake();
+
+        expect(cluster.add).toHaveBeenCalledTimes(2);
+        expect(cluster.remove.mock.calls.map(([, how]) => how)).toEqual([
+            LAPSED,
+            LAPSED,
+            undefined,
+        ]);
+    });
+
     it('should get a broker again within 5 s if it has lost it', async () => {
         manager.init(cluster);
         harness.listener.adds(aServer(1)).wake();
@@ -180,36 +195,6 @@ describe('a cluster', () => {
         expect(cluster.servers).toEqual([aRecord(1)]);
     });
 
-    it('should get a broker again after a while if add never ends', async () => {
-        cluster.add.mockImplementationOnce(() => new Promise(() => {}));
-        manager.init(cluster);
-        harness.listener.adds(aServer(1)).wake();
-        await passes(5000);
-        expect(cluster.add).toHaveBeenCalledTimes(1);
-
-        await passes(10_000);
-        expect(cluster.servers).toEqual([aRecord(1)]);
-    });
-
-    it('should lose a broker that left while `add` was running, but only after `add`', async () => {
-        const calls = [];
-        manager.init({
-            add: async ({ id }) => {
-                await new Promise(resolve => setTimeout(resolve, 1000));
-                calls.push(`added ${id}`);
-            },
-            remove: ({ id }) => calls.push(`removed ${id}`),
-        });
-        const next = aServer(2, { host: '10.0.0.1' });
-        harness.listener.adds(aServer(1)).wake();
-        harness.listener.hears('remove', aServer(1), 'leaving').wake();
-        await passes(1000);
-        harness.listener.adds(next).wake();
-        await passes(1000);
-
-        expect(calls).toEqual(['added id-1', 'removed id-1', 'added id-2']);
-    });
-
     it.each([
         ['throws', throwing(new Error('stuck'))],
         ['rejects', () => Promise.reject(new Error('stuck'))],
@@ -224,43 +209,18 @@ describe('a cluster', () => {
         expect(logged()).toMatch(/remove\(\) of a cluster failed for 10\.0\.0\.1:6379: .*stuck/);
     });
 
-    it.each(['lapsed', 'leaving'])(
-        'should cause only a line in the log if remove rejects for a %s broker',
-        async reason => {
-            cluster.add.mockImplementation(server => {
-                cluster.servers.push({ ...server, imq: {} });
-                return cluster.servers.at(-1);
-            });
-            cluster.remove.mockRejectedValue(new Error('stuck'));
-            manager.init(cluster);
-            harness.listener.adds(aServer(1)).hears('remove', aServer(1), reason).wake();
-            await passes(0);
-
-            expect(logged()).toMatch(
-                /remove\(\) of a cluster failed for 10\.0\.0\.1:6379: .*stuck/,
-            );
-        },
-    );
-
-    it('should end with the announced brokers, after any changes and however slow it is', async () => {
+    it('should end with the announced brokers, after any changes', async () => {
         const change = fc.record({
             number: fc.integer({ min: 1, max: 3 }),
             reason: fc.constantFrom('lapsed', 'leaving', 'replaced'),
-            thenMs: fc.constantFrom(0, 5, 1500),
+            thenMs: fc.constantFrom(0, 5000),
         });
 
         await fc.assert(
-            fc.asyncProperty(fc.array(change), fc.nat(2000), async (changes, callMs) => {
-                const { add, find, remove, servers } = createCluster();
-                const slow = call => server =>
-                    new Promise(resolve => setTimeout(() => resolve(call(server)), callMs));
+            fc.asyncProperty(fc.array(change), async changes => {
+                const { servers } = manager.init(createCluster());
                 const announced = new Set();
 
-                manager.init({
-                    add: slow(one => find(one) ?? add(one)),
-                    find,
-                    remove: slow(remove),
-                });
                 for (const { number, reason, thenMs } of changes) {
                     const server = aServer(number);
 
@@ -272,7 +232,6 @@ describe('a cluster', () => {
                     }
                     await passes(thenMs);
                 }
-                await passes(10_000);
                 await manager.destroy();
 
                 expect(servers.map(({ host }) => host).sort()).toEqual([...announced].sort());
