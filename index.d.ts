@@ -471,45 +471,12 @@ export interface RustUDPClusterManagerEvents {
     close: [];
 }
 
-/**
- * The messages on `diagnostics_channel`, by the names of the channels. Use them to follow all managers of a
- * process.
- *
- * @example
- * ```ts
- * import { subscribe } from 'node:diagnostics_channel';
- *
- * subscribe('imqueue-udp-cluster:remove', message => {
- *     const { server, reason } = message as DiagnosticsMessages['imqueue-udp-cluster:remove'];
- *     console.log(`${server.host}:${server.port} left: ${reason}`);
- * });
- * ```
- */
-export interface DiagnosticsMessages {
-    'imqueue-udp-cluster:add': { manager: RustUDPClusterManager; server: ClusterServer };
-    'imqueue-udp-cluster:remove': {
-        manager: RustUDPClusterManager;
-        server: ClusterServer;
-        reason: RemovalReason;
-    };
-    'imqueue-udp-cluster:update': {
-        manager: RustUDPClusterManager;
-        server: ClusterServer;
-        previousId: string;
-    };
-    'imqueue-udp-cluster:circuitOpen': {
-        manager: RustUDPClusterManager;
-        server: BrokerAddress;
-        cause: CircuitCause;
-    };
-    'imqueue-udp-cluster:circuitClose': DiagnosticsMessages['imqueue-udp-cluster:circuitOpen'];
-
-    /** A line of the log. The `code` stays the same when the text changes. */
-    'imqueue-udp-cluster:notice': {
-        level: 'info' | 'warn' | 'error';
-        code: string;
-        message: string;
-    };
+/** A line of the log, as the channel `imqueue-udp-cluster:notice` of `diagnostics_channel` publishes it. */
+export interface Notice {
+    level: 'info' | 'warn' | 'error';
+    /** It stays the same when the text changes. */
+    code: string;
+    message: string;
 }
 
 /**

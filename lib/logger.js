@@ -1,14 +1,16 @@
 // @ts-check
 'use strict';
 
+const { channel } = require('node:diagnostics_channel');
 // Not the global ones: fake timers in tests would stop them, and in jsdom they return numbers.
 const { clearTimeout, setTimeout } = require('node:timers');
-
-const { publish } = require('./diagnostics.js');
 
 /** @typedef {'info' | 'warn' | 'error'} Level */
 /** @typedef {import('../index.js').Logger} Logger */
 /** @typedef {(level: Level, code: string, message: string) => void} Report - writes to the log */
+
+/** Gets each line with its code. Documented in index.d.ts. */
+const notices = channel('imqueue-udp-cluster:notice');
 
 /** How long further lines with the same code are held back. */
 const THROTTLE_MS = 60_000;
@@ -66,7 +68,7 @@ class ThrottledLogger {
         if (this.#isEcho(line)) {
             return;
         }
-        publish('notice', () => ({ level, code, message: line }));
+        notices.publish({ level, code, message: line });
         try {
             this.#logger[level](line);
         } catch {

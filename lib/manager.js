@@ -8,7 +8,6 @@ const { clearInterval, setInterval } = require('node:timers');
 
 const validate = require('./validate.js');
 const { ClusterSync } = require('./cluster-sync.js');
-const { publishEvent } = require('./diagnostics.js');
 const { Discovery } = require('./discovery.js');
 const { Failures } = require('./failures.js');
 const { ThrottledLogger, callUser, errorText } = require('./logger.js');
@@ -346,7 +345,6 @@ class ClusterManager extends EventEmitter {
      * @param {unknown[]} args
      */
     #notify(event, ...args) {
-        publishEvent(this, event, args);
         callUser(() => this.emit(event, ...args));
     }
 }

@@ -2,8 +2,6 @@
 
 // A broker is announced and connected, but bad.
 
-const { subscribe } = require('node:diagnostics_channel');
-
 const statsOf = (world, { address }) => world.manager.stats?.().brokers[address] ?? {};
 const fill = broker => broker.call('CONFIG', 'SET', 'maxmemory', 1);
 
@@ -33,7 +31,7 @@ for (const [fault, [begin, end, cause]] of Object.entries(REFUSALS)) {
                 'circuitOpen',
                 (server, { message }) => cause.test(message) && opened.push(server.port),
             );
-            subscribe('imqueue-udp-cluster:circuitClose', ({ server }) => closed.push(server.port));
+            world.manager.on?.('circuitClose', server => closed.push(server.port));
             await run(begin);
             world.traffic(() => world.call(client, world.sent % 2));
             await world.flow(100);
