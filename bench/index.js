@@ -12,8 +12,6 @@ const BENCHMARKS = {
     throughput: 'messages a second by the number of brokers',
     drain: 'how long a drain takes for a million messages',
     discovery: 'startup time, and the CPU cost of heartbeats',
-    scale: 'what one broker and one service cost in a large fleet',
-    serve: 'what monitoring costs a broker with a million keys',
 };
 
 const [name, ...args] = process.argv.slice(2);
