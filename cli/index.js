@@ -56,6 +56,7 @@ redisCommand(
 ).addOption(http('127.0.0.1:8080'));
 command('dev', 'run a fleet and its dashboard on this machine; keys break its brokers')
     .option('--brokers <count>', 'how many Redis servers to start', integer(1, 100), 3)
+    .option('--download', 'if Redis is not installed, download one without asking')
     .addOption(prefix)
     // Not 8080: the service under development may need it.
     .addOption(http('127.0.0.1:63080'));

@@ -38,7 +38,7 @@ function findServer(server) {
     }
     const problem = server
         ? `Cannot run "${server}" (option "server").`
-        : 'There is no redis-server or valkey-server on the PATH. Without root, `npx --no imqueue-udp-cluster dev` can download one.';
+        : 'There is no redis-server or valkey-server on the PATH. Without root, `npx --no imqueue-udp-cluster dev --download` downloads one.';
     const [, install = 'conda install -c conda-forge redis-server'] =
         Object.entries(INSTALL_COMMANDS).find(([file]) => existsSync(file)) ?? [];
 

@@ -98,7 +98,9 @@ describe('startFleet', () => {
             env: { HOME: '/no/such/folder', PATH: '/no/such/folder' },
         });
 
-        expect(stderr).toMatch(/PATH\..* dev`.* To install Redis:\s+\w+ .*(redis|valkey)/);
+        expect(stderr).toMatch(
+            /PATH\..* dev --download`.* To install Redis:\s+\w+ .*(redis|valkey)/,
+        );
         expect(stderr).toContain("code: 'ERR_NO_REDIS_SERVER'");
     });
 

@@ -1,8 +1,11 @@
 // @ts-check
 'use strict';
 
+const { once } = require('node:events');
+const { createInterface } = require('node:readline/promises');
+
 const ensureRedis = require('../../testing/ensure-redis.js');
-const { USER_CACHE } = require('../../testing/find-server.js');
+const { USER_CACHE, findServer } = require('../../testing/find-server.js');
 const { startFleet } = require('../../testing/index.js');
 const { interrupted } = require('../interrupted.js');
 const { startAnnouncer } = require('./announce.js');
@@ -92,7 +95,7 @@ class DevBroker {
 
 /** Runs brokers on 127.0.0.1 and the dashboard, until it is interrupted. */
 exports.run = async (/** @type {Settings} */ settings) => {
-    ensureRedis({ cacheRoot: USER_CACHE });
+    await provideRedis(settings);
     const fleet = await startFleet({ args: ARGS, brokers: 0 });
 
     try {
@@ -117,6 +120,39 @@ exports.run = async (/** @type {Settings} */ settings) => {
         await fleet.stop();
     }
 };
+
+/** If no Redis is installed, it downloads one, but only if the user agrees. */
+async function provideRedis(/** @type {Settings} */ { download }) {
+    try {
+        findServer();
+    } catch (error) {
+        const question = `Redis is not installed. Download one from apt or conda-forge into ${USER_CACHE}?`;
+
+        if (!download && !(await confirm(question))) {
+            throw error;
+        }
+        ensureRedis({ cacheRoot: USER_CACHE });
+    }
+}
+
+/** Without a terminal, the answer is no. */
+async function confirm(/** @type {string} */ question) {
+    if (!process.stdin.isTTY || !process.stdout.isTTY) {
+        return false;
+    }
+    const reader = createInterface({
+        input: process.stdin,
+        output: process.stdout,
+        terminal: false,
+    });
+    const answer = await Promise.race([
+        reader.question(`${question} [y/N] `),
+        once(reader, 'close'),
+    ]);
+
+    reader.close();
+    return /^y(es)?$/i.test(String(answer).trim());
+}
 
 /** Resolves at q. Without a keyboard, it never does. */
 function obeyKeys(/** @type {DevBroker[]} */ brokers) {
@@ -143,6 +179,7 @@ function obeyKeys(/** @type {DevBroker[]} */ brokers) {
         // In raw mode, Ctrl+C is a key too.
         process.stdin.setRawMode?.(true);
         process.stdin
+            .resume()
             .on('error', () => {})
             .on('data', keys => {
                 for (const key of String(keys)) {

@@ -17,6 +17,9 @@ const { Program } = require('../../helpers/program.js');
 const { onLinux } = require('../../helpers/skip-if.js');
 const { Sender, freePort } = require('../../helpers/udp.js');
 
+const SHELL_COMMAND = `"${COMMAND.join('" "')}"`;
+
+const inTerminal = line => spawn('script', ['--quiet', '--return', '--command', line, '/dev/null']);
 const scenario = (title, brokers, test) =>
     it.concurrent(`${title}`, () => withFleet({ brokers }, test));
 
@@ -118,6 +121,34 @@ scenario('dev should break and repair a broker by keys', 0, async ({ fleet, keep
     expect(await once(dev, 'exit')).toEqual([0, null]);
 });
 
+describe('dev without a Redis', () => {
+    const env = { HOME: '/dev/null', PATH: '/no/such/folder' };
+
+    it.each([
+        [[], /^error: There is no redis-server/],
+        [['--download'], /^Redis is not installed. Unpacking/],
+    ])('should try a download in a script only with the option: %j', async (args, message) => {
+        expect(await runCli(['dev', ...args], { env })).toMatchObject({
+            code: 1,
+            stderr: expect.stringMatching(message),
+        });
+    });
+
+    onLinux('it needs script(1)', it).each([
+        ['y', true],
+        ['', false],
+    ])('should ask in a terminal, and obey the answer %j', async (answer, downloads) => {
+        const terminal = inTerminal(`env HOME=${env.HOME} PATH=${env.PATH} ${SHELL_COMMAND} dev`);
+        let output = '';
+
+        terminal.stdout.on('data', text => (output += text));
+        await waitFor(() => output.includes('[y/N]'), 20_000);
+        terminal.stdin.write(`${answer}\n`);
+        expect(await once(terminal, 'close')).toEqual([1, null]);
+        expect(output.includes('Unpacking')).toBe(downloads);
+    });
+});
+
 it('should close the connection to a dead broker only once', () =>
     withFleet({ brokers: 1 }, async ({ brokers: [broker] }) => {
         const poller = new BrokerPoller(broker, { access: {}, prefix: 'imq' });
@@ -152,8 +183,7 @@ scenario(
 
 onLinux('it needs script(1)', it)('watch should draw a table until q is pressed', () =>
     withFleet({ brokers: 1 }, async ({ fleet, keep }) => {
-        const line = `"${COMMAND.join('" "')}" watch --port ${fleet.port}`;
-        const terminal = spawn('script', ['--quiet', '--return', '--command', line, '/dev/null']);
+        const terminal = inTerminal(`${SHELL_COMMAND} watch --port ${fleet.port}`);
 
         keep({ close: () => terminal.kill() });
         terminal.stdout.on('data', text => / up +\d+ MB/.test(text) && terminal.stdin.write('q'));
