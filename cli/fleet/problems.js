@@ -21,8 +21,8 @@ const MIN_FREE_CONNECTIONS = 10;
 const LONG_BACKLOG = 100;
 const DROP_SHOWN_MS = 60_000;
 
-/** Routing avoids a broker from here on. */
-const SLOW_MS = 300;
+/** A healthy Redis answers PING far sooner. This limit is independent of the timings of routing. */
+const SLOW_PING_MS = 250;
 
 /** @type {(code: string, message: string, subject?: string) => Problem} */
 const error = (code, message, subject) => ({ level: 'error', code, subject, message });
@@ -76,7 +76,7 @@ function* brokerSymptoms(/** @type {Broker} */ broker, /** @type {number} */ now
             address,
         );
     }
-    if (pingMs && pingMs > SLOW_MS) {
+    if (pingMs && pingMs > SLOW_PING_MS) {
         yield {
             ...warning('slow', `answers in ${Math.round(pingMs)} ms`, address),
             forMs: CONFIRM_MS,
