@@ -21,7 +21,7 @@ const { version } = manifest;
 const root = join(__dirname, '..');
 
 /** Windows comes first: npm often refuses its name as spam, unless it has a scope. */
-const PLATFORMS = fs.readdirSync(join(root, 'npm')).sort().reverse();
+const PLATFORMS = fs.readdirSync(join(root, 'npm')).sort().toReversed();
 
 const plainName = platform => `${manifest.name}-${platform}`;
 const publicName = platform => (scope ? `${scope}/${plainName(platform)}` : plainName(platform));

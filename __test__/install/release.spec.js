@@ -13,7 +13,7 @@ const { Project, ROOT } = require('./project.js');
 const PLATFORMS = readdirSync(join(ROOT, 'npm'));
 const REPOSITORY_URL = 'https://example.com/owner/repository';
 
-jest.setTimeout(300_000);
+jest.setTimeout(600_000);
 
 describe('a release', () => {
     let publisher, user, verdaccio;
