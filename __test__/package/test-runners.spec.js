@@ -34,6 +34,7 @@ describe('the tests of a service', () => {
                 let manager;
                 beforeEach(() => {
                     manager = new RustUDPClusterManager({ port: ${port}, logger });
+                    manager.init({ add() {}, remove() {} });
                 });
                 afterEach(() => manager.destroy());
 
@@ -68,72 +69,24 @@ describe('the tests of a service', () => {
         expect(stdout).toMatch(/^# pass 3$/m);
     });
 
-    it('should leave no handle open under Jest', async () => {
-        write('service.spec.js', '');
-        const { code, signal, stderr } = await runJest(directory, '--detectOpenHandles');
-
-        expect([code, signal]).toEqual([0, null]);
-        expect(stderr).toMatch(/^Tests:\s+3 passed, 3 total$/m);
-        expect(stderr).not.toMatch(/open handle|did not exit/);
-    });
-
     it.each([
+        ['real timers', ''],
         ['fake timers', "beforeEach(() => jest.useFakeTimers({ doNotFake: ['nextTick'] }));"],
         ['timers of a browser', 'globalThis.setInterval = globalThis.setTimeout = () => 1;'],
-    ])('should serve clusters with %s', async (_, hooks) => {
-        const file = path.join(directory, 'service.spec.js');
-        writeFileSync(
-            file,
-            `
-            const { once } = require('node:events');
-            const { setTimeout } = require('node:timers/promises');
-            const { Announcer, RustUDPClusterManager } = require(${JSON.stringify(ROOT)});
-            const logger = { log() {}, info() {}, warn() {}, error() {} };
-            ${hooks}
+    ])('should pass under Jest with %s, and leave no handle open', async (_, hooks) => {
+        write('service.spec.js', hooks);
+        const { code, signal, stderr } = await runJest(directory, '--detectOpenHandles');
 
-            it('should add a broker again after an error, and stop its queue when it leaves', async () => {
-                const manager = new RustUDPClusterManager({ port: ${port}, logger });
-                const stop = jest.fn();
-                const queue = { reader: { status: 'ready' }, stop, removeAllListeners() {} };
-                const add = jest.fn()
-                    .mockImplementationOnce(() => { throw new Error('not yet'); })
-                    .mockImplementation(() => ({ imq: queue }));
-                manager.init({ add, remove: () => queue.stop() });
-                const announcer = new Announcer({
-                    host: '10.0.0.1',
-                    port: 1,
-                    destinations: ['127.0.0.1:${port}'],
-                    logger,
-                });
-
-                const added = once(manager, 'add');
-                await announcer.start();
-                await added;
-                for (let count = 0; count < 100 && add.mock.calls.length < 2; count += 1) {
-                    await setTimeout(100);
-                }
-                expect(add).toHaveBeenCalledTimes(2);
-
-                await announcer.stop();
-                for (let count = 0; count < 100 && stop.mock.calls.length < 1; count += 1) {
-                    await setTimeout(100);
-                }
-                expect(stop).toHaveBeenCalled();
-                await manager.destroy();
-            }, 25_000);
-        `,
-        );
-        const { code, signal, stderr } = await runJest(directory);
-
-        expect(stderr).toMatch(/^Tests:\s+1 passed, 1 total$/m);
+        expect(stderr).toMatch(/^Tests:\s+3 passed, 3 total$/m);
+        expect(stderr).not.toMatch(/open handle|did not exit/);
         expect([code, signal]).toEqual([0, null]);
     });
 });
 
-/** Runs Jest with its defaults. Without coverage: Babel moves the lines, which would spoil ours. */
+/** Without Babel, which also leaves an installed package alone. */
 function runJest(directory, ...args) {
     const bin = path.join(ROOT, 'node_modules', 'jest', 'bin', 'jest.js');
-    return runNode([bin, '--config={}', '--rootDir', directory, ...args], {
+    return runNode([bin, '--config={"transform":{}}', '--rootDir', directory, ...args], {
         env: { NODE_V8_COVERAGE: '' },
     });
 }

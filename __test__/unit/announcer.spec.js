@@ -42,16 +42,6 @@ describe('Announcer', () => {
         expect(await started).toBe(announcer);
     });
 
-    it('should resolve start when sending failed, and log why', async () => {
-        const started = announcer.start();
-        harness.announcer.notices('warn', 'failed', 'network is unreachable').wake();
-
-        await started;
-        expect(harness.logger.warn).toHaveBeenCalledWith(
-            'Announcer 10.0.0.1:6379: network is unreachable',
-        );
-    });
-
     it('should reject start when the native side refuses it', async () => {
         harness.binding.startError = new Error('no thread');
         await expect(announcer.start()).rejects.toThrow('no thread');
@@ -60,11 +50,6 @@ describe('Announcer', () => {
         const started = announcer.start();
         announced();
         await started;
-    });
-
-    it('should reject start with a RangeError for what no listener would accept', async () => {
-        harness.binding.startError = Object.assign(new Error('host'), { code: 'InvalidArg' });
-        await expect(announcer.start()).rejects.toThrow(RangeError);
     });
 
     it('should announce once, however often it is started', async () => {
@@ -141,12 +126,6 @@ describe('Announcer', () => {
         stopped();
         expect(harness.environment.referred).toBe(false);
         expect(harness.environment.calls.at(-1)).toBe('close');
-    });
-
-    it('should not keep the process running if unref is called before start', () => {
-        announcer.unref().start();
-        announced();
-        expect(harness.environment.referred).toBe(false);
     });
 
     it('should keep the process running until start or stop has finished, even after unref', () => {

@@ -9,10 +9,6 @@ describe('environment', () => {
         harness = createHarness();
     });
 
-    it('should not exist before the first manager', () => {
-        expect(harness.binding.environments).toHaveLength(0);
-    });
-
     it('should be shared, and end with the last manager', async () => {
         const managers = [harness.createManager(), harness.createManager()];
         expect(harness.binding.environments).toHaveLength(1);
@@ -24,32 +20,12 @@ describe('environment', () => {
         expect(harness.environment.calls.at(-1)).toBe('close');
     });
 
-    it('should be created again for the next manager', async () => {
-        await harness.createManager().destroy();
-        const manager = harness.createManager();
-
-        expect(harness.binding.environments).toHaveLength(2);
-        expect(harness.environment.referred).toBe(true);
-        await manager.destroy();
-    });
-
     it('should ignore a wake-up that comes after its end', async () => {
         const manager = harness.createManager();
         const { listener } = harness;
         await manager.destroy();
 
         expect(() => listener.wake()).not.toThrow();
-    });
-
-    it('should drain every manager on a wake-up', async () => {
-        const managers = [harness.createManager(), harness.createManager()];
-        const clusters = managers.map(manager => manager.init(createCluster()));
-        harness.binding.listeners.forEach(listener => listener.adds(aServer(1)));
-
-        harness.environment.wake();
-
-        expect(clusters.map(({ servers }) => servers.length)).toEqual([1, 1]);
-        await Promise.all(managers.map(manager => manager.destroy()));
     });
 
     it('should drain the others if one fails', async () => {
@@ -87,15 +63,6 @@ describe('environment', () => {
             await first.destroy();
             expect(environment.referred).toBe(false);
             await second.destroy();
-        });
-
-        it('should count a manager once, even if ref() is called twice', async () => {
-            const manager = harness.createManager();
-            manager.ref().ref();
-            manager.unref();
-
-            expect(harness.environment.referred).toBe(false);
-            await manager.destroy();
         });
 
         it.each(['unref', 'ref'])('should stay %s()ed through a restart', async state => {

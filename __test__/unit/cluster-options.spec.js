@@ -15,7 +15,7 @@ describe('clusterOptions', () => {
         const listed = manager.servers.filter(({ source }) => source === 'list');
 
         manager.destroy();
-        return listed.map(({ host, port }) => [host, port]);
+        return listed.map(({ host, port }) => `${host} ${port}`);
     }
     const fixed = REDIS_CLUSTER =>
         listOf(clusterOptions({ DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER }, { port: 63001 }));
@@ -34,12 +34,12 @@ describe('clusterOptions', () => {
     it.each(['1', 'true', 'YES', 'on'])('should not listen when disabled by %j', value => {
         const env = { DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'redis:6380' };
 
-        expect(listOf(clusterOptions(env, { port: 63001 }))).toEqual([['redis', 6380]]);
+        expect(listOf(clusterOptions(env, { port: 63001 }))).toEqual(['redis 6380']);
         expect(harness.binding.listeners).toHaveLength(0);
     });
 
     it.each([
-        [undefined, [['a', 1]]],
+        [undefined, ['a 1']],
         ['off', []],
     ])('should also listen if DISABLE_CLUSTER_MANAGER is %j', (value, list) => {
         const options = clusterOptions({ DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'a:1' });
@@ -76,7 +76,7 @@ describe('clusterOptions', () => {
         process.env.DISABLE_CLUSTER_MANAGER = '1';
         process.env.REDIS_CLUSTER = 'a:1';
         try {
-            expect(listOf(clusterOptions())).toEqual([['a', 1]]);
+            expect(listOf(clusterOptions())).toEqual(['a 1']);
         } finally {
             delete process.env.DISABLE_CLUSTER_MANAGER;
             delete process.env.REDIS_CLUSTER;
@@ -84,38 +84,14 @@ describe('clusterOptions', () => {
     });
 
     it.each([
-        ['redis:6380', [['redis', 6380]]],
-        [
-            'a:1,b:2',
-            [
-                ['a', 1],
-                ['b', 2],
-            ],
-        ],
-        [
-            ' a:1 ,\n b:2 ',
-            [
-                ['a', 1],
-                ['b', 2],
-            ],
-        ],
-        ['a:1,', [['a', 1]]],
-        [
-            'a:1,b:2, ,',
-            [
-                ['a', 1],
-                ['b', 2],
-            ],
-        ],
-        ['a:1,a:1', [['a', 1]]],
-        ['10.0.0.1:65535', [['10.0.0.1', 65535]]],
-        [
-            '[fd00::1]:6379,[::1]:1',
-            [
-                ['fd00::1', 6379],
-                ['::1', 1],
-            ],
-        ],
+        ['redis:6380', ['redis 6380']],
+        ['a:1,b:2', ['a 1', 'b 2']],
+        [' a:1 ,\n b:2 ', ['a 1', 'b 2']],
+        ['a:1,', ['a 1']],
+        ['a:1,b:2, ,', ['a 1', 'b 2']],
+        ['a:1,a:1', ['a 1']],
+        ['10.0.0.1:65535', ['10.0.0.1 65535']],
+        ['[fd00::1]:6379,[::1]:1', ['fd00::1 6379', '::1 1']],
     ])('should read %j', (text, expected) => {
         expect(fixed(text)).toEqual(expected);
     });

@@ -1,7 +1,6 @@
 'use strict';
 
 jest.mock('node:timers', () => require('./global-timers.js'));
-jest.mock('node:perf_hooks', () => require('./global-clock.js'));
 
 const { AsyncLocalStorage } = require('node:async_hooks');
 const fc = require('fast-check');

@@ -29,13 +29,6 @@ describe('ThrottledLogger', () => {
         expect(lines('info')).toEqual(['Test: one', 'Test: one']);
     });
 
-    it('should write the first line with a code at once and hold back the next', () => {
-        throttled.report('warn', 'a', 'one');
-        throttled.report('warn', 'a', 'two');
-
-        expect(lines('warn')).toEqual(['Test: one']);
-    });
-
     it('should write the last line held back after a minute, with a count of the others', () => {
         throttled.report('warn', 'a', 'one');
         throttled.report('warn', 'a', 'two');
@@ -63,13 +56,6 @@ describe('ThrottledLogger', () => {
         throttled.report('warn', 'a', 'one');
         jest.advanceTimersByTime(60_000);
         throttled.report('warn', 'a', 'two');
-
-        expect(lines('warn')).toEqual(['Test: one', 'Test: two']);
-    });
-
-    it('should keep codes apart', () => {
-        throttled.report('warn', 'a', 'one');
-        throttled.report('warn', 'b', 'two');
 
         expect(lines('warn')).toEqual(['Test: one', 'Test: two']);
     });

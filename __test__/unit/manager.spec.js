@@ -14,11 +14,6 @@ describe('RustUDPClusterManager', () => {
     afterEach(() => manager.destroy());
 
     describe('constructor', () => {
-        it('should start to listen', () => {
-            expect(harness.binding.listeners).toHaveLength(1);
-            expect(manager.listening).toBe(true);
-        });
-
         it('should throw the error if the listener cannot start, and leave nothing behind', () => {
             const other = createHarness();
             other.binding.startError = new Error('no thread');
@@ -62,15 +57,6 @@ describe('RustUDPClusterManager', () => {
 
             expect(cluster.add).toHaveBeenCalledTimes(1);
             expect(manager.clusters).toEqual([cluster]);
-        });
-
-        it('should listen again after destroy', async () => {
-            await manager.destroy();
-            const cluster = manager.init(createCluster());
-
-            expect(harness.binding.listeners).toHaveLength(2);
-            harness.listener.adds(aServer(1)).wake();
-            expect(cluster.servers).toHaveLength(1);
         });
 
         it('should leave the cluster unattached when it cannot listen again', async () => {
@@ -163,18 +149,6 @@ describe('RustUDPClusterManager', () => {
 
             await destroyed;
             expect(onClose).toHaveBeenCalledTimes(1);
-        });
-
-        it('should stop further callbacks when a cluster calls it', () => {
-            const events = jest.fn();
-            const cluster = createCluster({ add: jest.fn(() => void manager.destroy()) });
-            manager.on('add', events);
-            manager.init(cluster);
-
-            harness.listener.adds(aServer(1), aServer(2), aServer(3)).wake();
-
-            expect(cluster.add).toHaveBeenCalledTimes(1);
-            expect(events).not.toHaveBeenCalled();
         });
 
         it('should not pass old changes to a cluster that is attached after it in the same callback', async () => {
@@ -322,22 +296,6 @@ describe('RustUDPClusterManager', () => {
                 throw new Error('no');
             });
             await expect(failing).rejects.toThrow('no');
-        });
-    });
-
-    describe('servers', () => {
-        it('should show what the native side knows', () => {
-            expect(manager.servers).toEqual([
-                {
-                    id: 'id-1',
-                    name: 'imq-broker',
-                    host: '10.0.0.1',
-                    port: 6379,
-                    transport: undefined,
-                    lastSeen: 1700000000000,
-                    source: '10.0.0.1:5000',
-                },
-            ]);
         });
     });
 

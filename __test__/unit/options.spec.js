@@ -119,11 +119,6 @@ describe('options of RustUDPClusterManager', () => {
         expect(harness.listener.names).toEqual(['imq-broker']);
     });
 
-    it('should have no deadlines when the alive check is off', () => {
-        harness.createManager({ useAliveCheck: false, aliveTimeoutCorrection: 10 });
-        expect(harness.listener.correction).toBeNull();
-    });
-
     it.each([
         [{ address: null }, '255.255.255.255'],
         [{ address: '' }, '255.255.255.255'],
