@@ -134,6 +134,8 @@ describe('compose.yaml', () => {
         process.stdout.write(`${name}: ${kept} of ${sent.length} kept, in ${seconds} s\n`);
         expect(kept).toBe(before * MESSAGES_PER_BROKER);
         expect(received.length).toBe(kept);
+        // No broker waits for the timeout of its drain.
+        expect(seconds).toBeLessThan(60);
         expect(await runningBrokers()).toHaveLength(after);
         await clientIsAnswered();
     });

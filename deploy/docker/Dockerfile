@@ -17,7 +17,7 @@ FROM debian:12.9-slim AS announcer
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /build/target/broker/imq-announcer /usr/local/bin/
 COPY --from=build /build/target/broker/libunicaster.so /usr/local/lib/unicaster.so
-USER 65534:65534
+USER 65534
 ENTRYPOINT ["imq-announcer"]
 
 # A broker for a Docker network: Redis with the broadcast module. It is drained when it stops.
@@ -25,8 +25,8 @@ FROM redis:7.4.12-bookworm AS redis
 COPY --from=build /build/target/broker/imq-announcer /usr/local/bin/
 COPY --from=build /build/target/broker/libpromoter.so /usr/local/lib/promoter.so
 COPY deploy/docker/drain-on-stop.sh /usr/local/bin/
-# The user redis. Compose 2.40.1 fails on a name.
-USER 999:999
+# The user redis. To copy a secret, Compose 2.40.1 needs a number without a group, in each image.
+USER 999
 ENTRYPOINT ["drain-on-stop.sh"]
 CMD ["redis-server", "--appendonly", "yes", "--loadmodule", "/usr/local/lib/promoter.so"]
 
@@ -41,7 +41,7 @@ COPY cli cli
 COPY testing testing
 COPY --from=build /build/target/release/libimqueue_udp_cluster.so addon.node
 ENV NAPI_RS_NATIVE_LIBRARY_PATH=/app/addon.node
-USER 65534:65534
+USER 65534
 ENTRYPOINT ["node", "cli/index.js"]
 
 # The service and the client of examples/. @imqueue/rpc is a development dependency, and needs a compiler.
@@ -51,5 +51,5 @@ COPY --from=cli /app ./
 RUN npm ci
 COPY examples examples
 ENV NAPI_RS_NATIVE_LIBRARY_PATH=/app/addon.node
-USER 65534:65534
+USER 65534
 CMD ["node", "examples/service.js"]
