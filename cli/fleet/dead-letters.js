@@ -109,7 +109,7 @@ async function visitDeadLetters(settings, visit) {
     const { fleet } = observer;
 
     await observer.discover(settings);
-    const unknown = new Set((await observer.settle()).unknown);
+    const unknown = new Set((await observer.count()).unknown);
     const keys = queue === undefined ? fleet.queues : observer.keysOf(queue);
     let [asked, total] = [0, 0];
 

@@ -95,12 +95,18 @@ class Observer extends EventEmitter {
         }
     }
 
-    /** Returns a fresh snapshot, after what looks wrong has passed or is confirmed. */
-    async settle() {
+    /** Returns a fresh snapshot. Its problems may not be confirmed yet. */
+    async count() {
         // The first poll finds the queues, and the second counts them.
         await this.#refresh();
         await this.#refresh();
         this.snapshot = this.fleet.update(now());
+        return this.snapshot;
+    }
+
+    /** Returns a fresh snapshot, after what looks wrong has passed or is confirmed. */
+    async settle() {
+        await this.count();
         for (
             const end = now() + OVERDUE_MS + 2 * POLL_MS;
             this.snapshot.hasPending && now() < end;

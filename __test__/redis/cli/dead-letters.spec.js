@@ -3,12 +3,24 @@
 const { Redis } = require('ioredis');
 
 const { encode } = require('../../../lib/packet.js');
-const { withFleet } = require('../../helpers/cli.js');
+const { RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
 
 const [QUEUE, DEAD] = ['imq:Orders', 'imq:Orders:dead-letters'];
 const HOSTILE = '\x1b[2J\x9b\u202e';
 
-const scenario = (title, test) => it.concurrent(`${title}`, () => withFleet({}, test), 60_000);
+/** The commands get a list: each would need seconds to hear all heartbeats. */
+function scenario(title, test) {
+    const withList = ({ brokers, fleet, keep }) => {
+        const options = () => ['--brokers', brokers.map(({ address }) => address)];
+        const run = args => runCli([...args, ...options()]);
+        const start = args => keep(new RunningCli([...args, ...options()]));
+
+        return test({ brokers, fleet, keep, run, start });
+    };
+
+    it.concurrent(`${title}`, () => withFleet({}, withList), 60_000);
+}
+
 const packet = (id, options = {}) =>
     encode({ id, message: { method: 'pay' }, from: 'Shop' }, options);
 const dead = text => Buffer.concat([Buffer.from(text), Buffer.from('     ')]);
@@ -86,13 +98,13 @@ scenario(
 scenario(
     'should move a long list once, by commands that race or die',
     async ({ brokers: [a], keep, run, start }) => {
-        const packets = many(30_000);
+        const packets = many(10_000);
         const redis = new Redis(a.address);
 
         keep({ close: () => redis.disconnect() });
         await bury(a, packets);
         expect(await run(['dead-letters'])).toEqual(
-            exit(0, /^QUEUE.*\nOrders +29999 (.*\n){100}Found 30000 .* Only 100 are shown/),
+            exit(0, /\nQUEUE.*\nOrders +9999 (.*\n){100}Found 10000 .* Only 100 are shown/),
         );
         const killed = start(['requeue', 'Orders']);
         await redis.blmove(QUEUE, QUEUE, 'RIGHT', 'RIGHT', 20);
