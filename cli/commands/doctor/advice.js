@@ -2,9 +2,9 @@
 'use strict';
 
 /** Only a release has a homepage. @type {{ name: string, homepage?: string }} */
-const { homepage } = require('../../../package.json');
+const manifest = require('../../../package.json');
 
-const DOCS = homepage ? `${homepage}/blob/main/docs` : 'docs';
+const DOCS = manifest.homepage ? `${manifest.homepage}/blob/main/docs` : 'docs';
 
 /**
  * What to do about a problem.
