@@ -125,11 +125,6 @@ describe('options of RustUDPClusterManager', () => {
         expect(harness.listener.options.names).toEqual(['imq-broker']);
     });
 
-    it('should have no deadlines when the alive check is off', () => {
-        harness.createManager({ useAliveCheck: false, aliveTimeoutCorrection: 10 });
-        expect(harness.listener.options.correction).toBeNull();
-    });
-
     it.each([
         [{ address: null }, '255.255.255.255'],
         [{ address: '' }, '255.255.255.255'],

@@ -1,6 +1,6 @@
 # All images, built in the root of a checkout. The targets are announcer, cli, redis and example:
 #
-#     docker build -f deploy/docker/Dockerfile --target announcer -t imqueue/imq-announcer:0.1.0 .
+#     docker build -f deploy/docker/Dockerfile --target announcer -t imq-announcer:0.1.0 .
 #
 # All stages use Debian 12, so they have the same glibc.
 
@@ -17,13 +17,18 @@ FROM debian:12.9-slim AS announcer
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /build/target/broker/imq-announcer /usr/local/bin/
 COPY --from=build /build/target/broker/libunicaster.so /usr/local/lib/unicaster.so
-USER 65534:65534
+USER 65534
 ENTRYPOINT ["imq-announcer"]
 
-# A broker for a Docker network: Redis with the broadcast module and `drain`.
+# A broker for a Docker network: Redis with the broadcast module. It is drained when it stops.
 FROM redis:7.4.12-bookworm AS redis
 COPY --from=build /build/target/broker/imq-announcer /usr/local/bin/
 COPY --from=build /build/target/broker/libpromoter.so /usr/local/lib/promoter.so
+COPY deploy/docker/drain-on-stop.sh /usr/local/bin/
+# The user redis. To copy a secret, Compose 2.40.1 needs a number without a group, in each image.
+USER 999
+ENTRYPOINT ["drain-on-stop.sh"]
+CMD ["redis-server", "--appendonly", "yes", "--loadmodule", "/usr/local/lib/promoter.so"]
 
 # `doctor` and the dashboard.
 FROM node:22.20.0-bookworm-slim AS cli
@@ -36,7 +41,7 @@ COPY cli cli
 COPY testing testing
 COPY --from=build /build/target/release/libimqueue_udp_cluster.so addon.node
 ENV NAPI_RS_NATIVE_LIBRARY_PATH=/app/addon.node
-USER 65534:65534
+USER 65534
 ENTRYPOINT ["node", "cli/index.js"]
 
 # The service and the client of examples/. @imqueue/rpc is a development dependency, and needs a compiler.
@@ -46,5 +51,5 @@ COPY --from=cli /app ./
 RUN npm ci
 COPY examples examples
 ENV NAPI_RS_NATIVE_LIBRARY_PATH=/app/addon.node
-USER 65534:65534
+USER 65534
 CMD ["node", "examples/service.js"]
