@@ -80,12 +80,16 @@ skipIf(noNamespaces('mount'), describe)('the module unicaster', () => {
         expect(recorders[1].heard.map(({ type }) => type)).toEqual(['up']);
     });
 
-    it('should not log "announced at" before there is a pod', async () => {
+    it('should not say that it announces before there is a pod', async () => {
+        const info = () => broker.call('INFO', 'unicaster');
+
         await start();
         await waitFor(() => api.count('watch') > 0);
         expect(broker.log).not.toMatch(/announced at/);
+        expect(await info()).toContain('unicaster_announcing:0');
         api.setPod('web-0', { ip: PODS[0] });
         await broker.logged('announced at');
+        await waitFor(async () => (await info()).includes('unicaster_announcing:1'));
     });
 
     it('should announce `down` to the last of ten thousand pods before Redis ends', async () => {

@@ -5,9 +5,9 @@ use std::panic::{self, AssertUnwindSafe};
 
 use imqueue_udp_net::{Level, panic_text};
 
-use crate::ffi::{Arguments, Context, OK, RawEvent, Server};
+use crate::ffi::{Arguments, Context, InfoReply, OK, RawEvent, Server, add_info};
 use crate::module::{self, ModuleKind};
-use crate::watch::StopReason;
+use crate::watch::{StopReason, is_announcing};
 
 const ERROR: c_int = 1;
 
@@ -48,6 +48,7 @@ pub unsafe fn load<K: ModuleKind>(
         for event in [LOADING, SHUTDOWN, CRON] {
             server.subscribe(event, on_event);
         }
+        server.register_info(on_info);
         OK
     })
 }
@@ -79,6 +80,11 @@ unsafe extern "C" fn on_event(
             _ => module::tick(&server),
         });
     }
+}
+
+unsafe extern "C" fn on_info(reply: *mut InfoReply, _for_crash_report: c_int) {
+    // SAFETY: Redis has just called with this reply.
+    unsafe { add_info(reply, c"announcing", is_announcing().into()) }
 }
 
 /// Calls `act`, and logs a panic. Otherwise the panic would end Redis.

@@ -10,8 +10,8 @@ use std::{ptr, slice};
 
 use imqueue_udp_net::Level;
 
-use self::functions::{EventFn, Functions, RedisString, Reply};
-pub(crate) use self::functions::{OK, RawEvent};
+use self::functions::{EventFn, Functions, InfoFn, RedisString, Reply};
+pub(crate) use self::functions::{InfoReply, OK, RawEvent};
 
 pub use self::functions::{Arguments, Context};
 
@@ -231,6 +231,12 @@ impl Server<'_> {
         unsafe { (self.functions.subscribe)(self.context, event, on_event) == OK }
     }
 
+    /// Lets the module add to `INFO`.
+    pub(crate) fn register_info(&self, on_info: InfoFn) {
+        // SAFETY: the context is that of a module that is being loaded.
+        unsafe { (self.functions.register_info)(self.context, on_info) };
+    }
+
     /// # Safety
     ///
     /// `arguments` are `count` strings of Redis.
@@ -250,6 +256,22 @@ impl Server<'_> {
             }
         };
         arguments.iter().map(text).collect()
+    }
+}
+
+/// Adds a section with one field to `INFO`. Redis names both after the module.
+///
+/// # Safety
+///
+/// Redis has passed `reply` to the current call.
+pub(crate) unsafe fn add_info(reply: *mut InfoReply, field: &CStr, value: i64) {
+    if let Some(functions) = FUNCTIONS.get() {
+        // SAFETY: promised by the caller. Redis refuses a section that was not asked for.
+        unsafe {
+            if (functions.add_section)(reply, c"".as_ptr()) == OK {
+                (functions.add_field)(reply, field.as_ptr(), value);
+            }
+        }
     }
 }
 

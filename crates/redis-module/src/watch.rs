@@ -63,6 +63,14 @@ const DOWN_BUDGET: Duration = Duration::from_millis(50);
 /// How long Redis waits for the last `down`, in case the network thread does not run.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Not behind a lock: Redis also asks for `INFO` while the module runs, and when it crashes.
+static IS_ANNOUNCING: AtomicBool = AtomicBool::new(false);
+
+/// Whether heartbeats go out, to at least one host or network.
+pub(crate) fn is_announcing() -> bool {
+    IS_ANNOUNCING.load(Ordering::Relaxed)
+}
+
 /// With this, the main thread controls the announcing thread.
 #[derive(Debug)]
 pub(crate) struct Watch {
@@ -273,6 +281,8 @@ impl AnnouncerThread {
             self.shared.mailbox().lines.extend(line.clone());
             self.last_line = line;
         }
+        let works = !self.broker.addresses().is_empty() && self.broker.not_ready_reason().is_none();
+        IS_ANNOUNCING.store(works, Ordering::Relaxed);
         self.report();
     }
 

@@ -27,6 +27,10 @@ pub(super) struct Reply([u8; 0]);
 #[repr(C)]
 pub(super) struct Info([u8; 0]);
 
+/// The reply to `INFO`, while Redis writes it.
+#[repr(C)]
+pub(crate) struct InfoReply([u8; 0]);
+
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub(crate) struct RawEvent {
@@ -36,6 +40,7 @@ pub(crate) struct RawEvent {
 
 type FindFn = unsafe extern "C" fn(*const c_char, *mut *mut c_void) -> c_int;
 pub(crate) type EventFn = unsafe extern "C" fn(*mut Context, RawEvent, u64, *mut c_void);
+pub(crate) type InfoFn = unsafe extern "C" fn(*mut InfoReply, c_int);
 
 /// Declares the functions that are used, and how to find them all.
 macro_rules! functions {
@@ -72,6 +77,8 @@ macro_rules! functions {
 }
 
 functions! {
+    add_field: c"RedisModule_InfoAddFieldLongLong" = fn(*mut InfoReply, *const c_char, i64;) -> c_int,
+    add_section: c"RedisModule_InfoAddSection" = fn(*mut InfoReply, *const c_char;) -> c_int,
     call: c"RedisModule_Call" = fn(*mut Context, *const c_char, *const c_char; ...) -> *mut Reply,
     flags: c"RedisModule_GetContextFlags" = fn(*mut Context;) -> c_int,
     free_info: c"RedisModule_FreeServerInfo" = fn(*mut Context, *mut Info;),
@@ -83,6 +90,7 @@ functions! {
     is_name_busy: c"RedisModule_IsModuleNameBusy" = fn(*const c_char;) -> c_int,
     is_paused: c"RedisModule_AvoidReplicaTraffic" = fn(;) -> c_int,
     log: c"RedisModule_Log" = fn(*mut Context, *const c_char, *const c_char; ...),
+    register_info: c"RedisModule_RegisterInfoFunc" = fn(*mut Context, InfoFn;) -> c_int,
     reply_element: c"RedisModule_CallReplyArrayElement" = fn(*mut Reply, usize;) -> *mut Reply,
     reply_string: c"RedisModule_CallReplyStringPtr" = fn(*mut Reply, *mut usize;) -> *const c_char,
     reply_type: c"RedisModule_CallReplyType" = fn(*mut Reply;) -> c_int,
