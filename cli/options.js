@@ -18,7 +18,7 @@ const { readEndpoint, readFlag } = require('../lib/validate.js');
  *     access: import('./fleet/connection.js').Access, endpoints: Endpoint[], http: Endpoint,
  *     port: number, prefix: string, name?: string, keyFile?: string, queue?: string, id?: string,
  *     brokers: number, limit: number, expect?: number, wait?: number, events?: boolean, json?: boolean,
- *     list?: { entries: string[], origin: string }, listens: boolean,
+ *     list?: { entries: string[], origin: string }, listens: boolean, queues?: boolean,
  * }} Settings
  */
 

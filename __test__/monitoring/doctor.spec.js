@@ -3,7 +3,7 @@
 // Makes each fault beside a real rpc service and client. network/doctor.spec.js has the faults that
 // need several hosts.
 
-const { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
+const { mkdirSync, mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { connect } = require('node:net');
 const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
@@ -19,9 +19,7 @@ const { startFakeTcpServer } = require('../helpers/fake-tcp-server.js');
 jest.setTimeout(90_000);
 
 const FLEET = { brokers: 3, args: ['--notify-keyspace-events', 'Ex', '--tcp-keepalive', '15'] };
-const ACL = `--${readFileSync(join(__dirname, '../../deploy/users.acl'), 'utf8')}`
-    .trim()
-    .split(' ');
+const ACL = ['--aclfile', join(__dirname, '../../deploy/users.acl')];
 const directory = mkdtempSync(join(tmpdir(), 'imqueue-doctor-'));
 
 const onOne =
@@ -270,6 +268,15 @@ it.concurrent('should send no message to a broker that drains', () =>
     withFleet({ brokers: 1 }, async world => {
         await onOne('SET imqueue-broker:drain x')(world);
         expect((await doctor(world, [])).skipped[0].reason).toMatch(/is leaving/);
+    }));
+
+it.concurrent('should pass with --no-queues although a queue has no consumer', () =>
+    withFleet({ ...FLEET, brokers: 1 }, async world => {
+        await onOne('LPUSH imq:Idle x')(world);
+        const [all, brokers] = [await doctor(world, []), await doctor(world, ['--no-queues'])];
+
+        expect(all).toMatchObject({ exit: 1, first: { code: 'noConsumer' } });
+        expect(brokers).toMatchObject({ exit: 0, skipped: [{ check: 'queues' }] });
     }));
 
 it.concurrent('should only warn about the defaults of Redis, and change none', () =>

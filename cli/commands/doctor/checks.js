@@ -67,7 +67,7 @@ function checks(facts) {
             'as recommended',
             onEachBroker(facts, it => checkSettings(it, facts), 'reads'),
         ],
-        ['queues', read, checkQueues(facts)],
+        ['queues', read, facts.settings.queues ? checkQueues(facts) : ['--no-queues is set']],
     ];
 }
 

@@ -41,7 +41,9 @@ async function run(/** @type {Settings} */ settings) {
 async function startDashboard(/** @type {Settings} */ settings) {
     const address = endpointOf(settings.http);
     const routes = createRoutes(new Observer(settings).on('notice', console.error));
-    const server = createServer().listen(settings.http);
+    // Without a host, Node.js listens on `::`, or on 0.0.0.0 if the system has no IPv6.
+    const bind = settings.http.host === '::' ? { port: settings.http.port } : settings.http;
+    const server = createServer().listen(bind);
 
     await once(server, 'listening').catch(({ code }) => {
         throw new UsageError(`Cannot serve at ${address} (${code}). Choose another --http`);
