@@ -3,6 +3,7 @@
 // The chart without a cluster. The project `kubernetes` runs it, and tests its upgrades.
 
 const { execFileSync } = require('node:child_process');
+const { readFileSync } = require('node:fs');
 const { join } = require('node:path');
 const { parseAllDocuments } = require('yaml');
 
@@ -14,11 +15,11 @@ const CHART = join(ROOT, 'deploy/helm/imqueue-fleet');
 
 const SWITCHES = [
     'alerts.enabled=true',
-    'announcer=module',
+    'announcer.mode=module',
+    'autoscaling.enabled=false',
     'dashboard.enabled=true',
-    'networkPolicy.enabled=true',
+    'networkPolicy.enabled=true,networkPolicy.monitoringFrom[0].ipBlock.cidr=10.0.0.0/8',
     'persistence.enabled=true',
-    'persistence.migrate=true',
     'podMonitor.enabled=true',
     'redis.image=valkey/valkey:9.1',
     'serviceNamespaces={apps,no,brokers}',
@@ -31,10 +32,9 @@ const PAIRS = SWITCHES.flatMap((one, index) =>
 
 function helm(values, ...command) {
     const args = [...command, CHART, '--kube-version=1.30.0', '--namespace=brokers'];
-    return execFileSync('helm', [...args, `--set=auth.existingSecret=auth,${values}`], {
-        encoding: 'utf8',
-        stdio: 'pipe',
-    });
+    const set = `--set=image.registry=team,auth.existingSecret=auth,${values}`;
+
+    return execFileSync('helm', [...args, set], { encoding: 'utf8', stdio: 'pipe' });
 }
 
 /** Reads YAML 1.1, as Kubernetes does: there, `no` without quotes is a boolean. */
@@ -80,23 +80,27 @@ it.each(['', ...SWITCHES, ...PAIRS, ALL])(
 
         expect(countSelected(objects, pods)).not.toContain(0);
         for (const pod of pods) {
-            expect(pod.metadata.labels['imqueue-fleet']).toBe('fleet');
             expect(pod.spec.securityContext.runAsNonRoot).toBe(true);
-            for (const { env, securityContext, volumeMounts } of containersOf(pod)) {
-                expect(names(env)).toContain('IMQ_FLEET_KEY_FILE');
-                expect(names(env).some(name => name.endsWith('_TLS'))).toBe(values.includes('tls'));
-                expect(names(volumeMounts)).toContain('imqueue');
+            for (const { resources, securityContext } of containersOf(pod)) {
+                const amounts = { cpu: expect.anything(), memory: expect.anything() };
+
+                expect(resources).toEqual({ limits: amounts, requests: amounts });
                 expect(securityContext.allowPrivilegeEscalation).toBe(false);
+            }
+            // The init container only copies files, and has no variables.
+            for (const { env, name } of containersOf(pod).filter(it => it.name !== 'prepare')) {
+                expect(names(env).includes('IMQ_FLEET_KEY_FILE')).toBe(name !== 'dashboard');
+                expect(names(env).some(it => it.endsWith('_TLS'))).toBe(values.includes('tls'));
             }
         }
         for (const { spec } of objects.filter(object => object.spec?.template)) {
             const claims = spec.volumeClaimTemplates?.map(({ metadata }) => metadata) ?? [];
-            const mounts = containersOf(spec.template).flatMap(({ volumeMounts }) => volumeMounts);
+            const mounts = containersOf(spec.template).flatMap(it => it.volumeMounts ?? []);
 
             expect(new Set(names(mounts))).toEqual(
-                new Set(names([...spec.template.spec.volumes, ...claims])),
+                new Set(names([...(spec.template.spec.volumes ?? []), ...claims])),
             );
-            // Each sync of Argo CD would undo what the autoscaler did.
+            // A rollback, and each sync of Argo CD, would undo what the autoscaler did.
             expect(spec.replicas).toBeUndefined();
         }
     },
@@ -104,11 +108,42 @@ it.each(['', ...SWITCHES, ...PAIRS, ALL])(
 
 it.each([
     'enabled=true',
-    'alerts.enabled=true,alerts.labels=null,podMonitor.labels=null,podAnnotations=null',
+    'alerts.enabled=true,alerts.labels=null,podMonitor.labels=null,podAnnotations=null,podLabels=null,commonLabels=null',
     'podAnnotations.kubectl\\.kubernetes\\.io/default-container=announcer',
     'redis.image=alpine-team/redis:7',
 ])('accepts %s', values => {
     render(values);
+});
+
+it('gives all pods the usual values', () => {
+    const objects = render(
+        `${ALL},commonLabels.team=a,podLabels.tier=b,priorityClassName=high,image.digests.imqueue-cli=sha256:1`,
+    );
+    const images = podsOf(objects)
+        .flatMap(containersOf)
+        .map(({ image }) => image);
+
+    objects.forEach(({ metadata }) => expect(metadata.labels.team).toBe('a'));
+    for (const pod of podsOf(objects)) {
+        expect(pod).toMatchObject({
+            metadata: { labels: { team: 'a', tier: 'b' } },
+            spec: { priorityClassName: 'high' },
+        });
+    }
+    expect(images).toContain(`team/imqueue-cli:${version}@sha256:1`);
+});
+
+it('gives the dashboard only the user of users.acl', () => {
+    const objects = render('dashboard.enabled=true');
+    const [, rules] = /DASHBOARD_PASSWORD (.*)/.exec(
+        readFileSync(join(ROOT, 'deploy/users.acl'), 'utf8'),
+    );
+    const [redis, dashboard] = ofKind(objects, 'Deployment').map(({ spec }) => spec.template.spec);
+
+    expect(redis.containers[0].command[2].replaceAll("'", '')).toContain(`${rules} --`);
+    expect(JSON.stringify(dashboard).match(/"key":"[^"]*"/g)).toEqual([
+        '"key":"dashboard-password"',
+    ]);
 });
 
 it('keeps two releases apart', () => {
@@ -132,7 +167,7 @@ it('lets brokers only list and watch pods, in the namespaces of services', () =>
 });
 
 it('runs the sidecar of this version, with arguments that it knows', () => {
-    const sidecar = podsOf(render('image.registry=team'))
+    const sidecar = podsOf(render(''))
         .flatMap(containersOf)
         .find(({ name }) => name === 'announcer');
 
@@ -141,21 +176,22 @@ it('runs the sidecar of this version, with arguments that it knows', () => {
 });
 
 it.each([
-    ['announcer=promoter', 'announcer'],
+    ['announcer.mode=promoter', 'mode'],
     ['auth.existingSecret=', 'Set auth.existingSecret'],
-    ['auth.rotation=add', 'auth.rotation'],
     ['autoscaling.minReplicas=1', 'minReplicas'],
     ['autoscaling.minReplicas=11', 'maxReplicas (10)'],
+    ['autoscaling.minReplicas=2', 'at most 44'],
+    ['autoscaling.targetMillicores=1000', 'targetMillicores'],
     ['drainTimeout=5', 'drainTimeout'],
+    ['image.registry=', 'Set image.registry'],
+    ['networkPolicy.enabled=true,alerts.enabled=true', 'monitoringFrom'],
     ['persistance.enabled=true', 'persistance'],
     ['persistence.enabled=true,redis.maxmemory=2gb', 'persistence.size'],
-    ['redis.cpu=fast', 'cpu'],
-    ['redis.cpu=0.0', 'cpu'],
-    ['redis.image=redis:5', '6.2'],
+    ['redis.image=redis:6.2', 'Redis 7'],
     ['redis.maxmemory=64gb', 'drainTimeout'],
     ['redis.image=redis:8-alpine', 'glibc'],
     ['redis.maxmemory=1Gi', 'maxmemory'],
-    ['redis.maxmemory=1mb', 'at least 32mb'],
+    ['redis.maxmemory=1mb', 'at least 64mb'],
     ['serviceNamespaces={Apps}', 'serviceNamespaces'],
     ['tls.enabled=true', 'tls.existingSecret'],
 ])('refuses %s', (values, named) => {

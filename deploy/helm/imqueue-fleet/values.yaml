@@ -1,43 +1,70 @@
+# The images imq-announcer and imqueue-cli.
 image:
-  # Registry and owner of the images imq-announcer and imqueue-cli.
-  registry: imqueue
+  # Required: their registry and owner, such as registry.example.com/team.
+  registry: ""
   # Default: the appVersion of the chart.
   tag: ""
+  # By the name of the image, such as {imq-announcer: "sha256:..."}.
+  digests: {}
+
+# Brokers announce themselves to the pods with the label imqueue-fleet=NAME. Default: the name of the release.
+# Two releases with the same name and Secret are one fleet.
+fleetName: ""
 
 redis:
-  # Redis 6.2 or newer, or Valkey: valkey/valkey:9.1. `drain` runs in it and needs glibc, so not Alpine.
+  # Redis 7 or newer, or Valkey: valkey/valkey:9.1. `drain` runs in it and needs glibc, so not Alpine.
   image: redis:7.4.12-bookworm
-  # In mb or gb. The container gets 1.5 times as much memory (twice with persistence), and 64 MiB for `drain`.
-  maxmemory: 640mb
-  # The CPU request. Redis uses one core at most.
-  cpu: 1
+  # In mb or gb.
+  maxmemory: 256mb
+  # More settings, such as [--maxclients, "40000"].
+  extraArgs: []
+  # The default memory is 1.5 times maxmemory (twice with persistence), plus 64 MiB for `drain`.
+  resources:
+    requests: {cpu: 200m}
+    limits: {cpu: 1}
 
-# For a fixed size, set both to the same number. Otherwise you need the Metrics Server.
+announcer:
+  # `sidecar`, or `module` for unicaster.so inside Redis.
+  mode: sidecar
+  # For each sidecar, and for the init container.
+  resources:
+    requests: {cpu: 10m, memory: 16Mi}
+    limits: {cpu: 200m, memory: 64Mi}
+
+# For the dashboard and the hooks.
+cli:
+  resources:
+    requests: {cpu: 20m, memory: 96Mi}
+    limits: {cpu: 500m, memory: 256Mi}
+
+# The chart never sets `replicas`. For a fixed size, set minReplicas and maxReplicas to the same number.
 autoscaling:
-  minReplicas: 2
+  # Without the autoscaler, the fleet keeps its size until you or KEDA change it. A new fleet has one broker.
+  enabled: true
+  minReplicas: 3
   maxReplicas: 10
-
-# `sidecar`, or `module` for unicaster.so inside Redis.
-announcer: sidecar
+  # The average of the brokers. Keep it below their CPU limit.
+  targetMillicores: 200
+  # Of maxmemory. The other brokers must have room for the messages of one.
+  targetMemoryPercent: 50
+  # How long the load must be low before a broker leaves.
+  scaleDownSeconds: 300
 
 # Seconds that a stopping broker has to move its messages.
 drainTimeout: 75
 
 auth:
-  # A Secret with `password` and `keys`. Default: the chart generates one, and keeps it after an uninstall.
+  # A Secret with `password`, `keys` and, for the dashboard, `dashboard-password`.
+  # Default: the chart generates RELEASE-auth once, and never changes or deletes it.
   existingSecret: ""
-  # Rotates the generated password and key, in three upgrades: add, switch, done.
-  rotation: done
 
-# AOF on a volume for each broker. Size and class cannot be changed by an upgrade.
+# AOF on a volume for each broker. An upgrade cannot change these values.
 persistence:
   enabled: false
-  # Runs brokers with and without persistence, while you switch it on or off.
-  migrate: false
   size: 4Gi
   storageClass: ""
 
-# Services need @imqueue/core 3.5 or newer. A running fleet cannot switch TLS, or change its CA or serverName.
+# An upgrade cannot change these values, or the CA.
 tls:
   enabled: false
   # A Secret with tls.crt, tls.key and ca.crt. After a renewal by the same CA, run `kubectl rollout restart`
@@ -49,9 +76,11 @@ tls:
 # Other namespaces with services. Each adds a sidecar to the brokers, and gets a copy of the generated Secret.
 serviceNamespaces: []
 
-# Lets only pods of this fleet connect to Redis. Metrics and dashboard stay open.
+# Lets only the pods of this fleet connect to Redis.
 networkPolicy:
   enabled: false
+  # Who may read the dashboard and the metrics, such as Prometheus and KEDA. A list as in `ingress.from`.
+  monitoringFrom: []
 
 # The web page, /metrics for Prometheus and /queues.json for KEDA.
 dashboard:
@@ -65,13 +94,24 @@ alerts:
   enabled: false
   labels: {}
 
-# Skips the upgrade checks for this one revision. A refused upgrade names the number.
-forceRevision: 0
+# For the brokers. The default affinity prefers a node without a broker.
+affinity: {}
+# The chart adds the labelSelector.
+topologySpreadConstraints:
+  - topologyKey: topology.kubernetes.io/zone
+    maxSkew: 1
+    whenUnsatisfiable: ScheduleAnyway
+    matchLabelKeys: [pod-template-hash]
 
-# For all pods.
+# For all objects and pods.
+commonLabels: {}
+
+# For all pods. With a high priority, a new broker need not wait for a new node.
+priorityClassName: ""
 imagePullSecrets: []
 nodeSelector: {}
 tolerations: []
+podLabels: {}
 podAnnotations: {}
 podSecurityContext:
   runAsNonRoot: true

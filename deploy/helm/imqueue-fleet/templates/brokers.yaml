@@ -1,66 +1,174 @@
-{{- $workloads := include "fleet.workloads" . | fromJsonArray }}
-{{- range slice $workloads 0 (ternary 2 1 .Values.persistence.migrate) }}
-{{- $persistent := eq .kind "StatefulSet" }}
-{{- $labels := print (include "fleet.labels" $) "\napp.kubernetes.io/component: " .component }}
-{{- $metadata := dict "name" .name "namespace" $.Release.Namespace "labels" (fromYaml $labels) | toYaml | nindent 2 }}
----
+{{- $persistent := .Values.persistence.enabled }}
+{{- $module := eq .Values.announcer.mode "module" }}
+{{- $server := ternary "valkey" "redis" (contains "valkey" .Values.redis.image) }}
+{{- $cli := print $server "-cli" (ternary " --tls --insecure" "" .Values.tls.enabled) }}
+{{- $maxmemory := include "fleet.mebibytes" .Values.redis.maxmemory }}
+{{- $memory := dict "memory" (printf "%dMi" (add 64 $maxmemory (div $maxmemory (ternary 1 2 $persistent)))) }}
+{{- $selector := dict "matchLabels" (include "fleet.brokerSelector" . | fromYaml) -}}
 apiVersion: apps/v1
-kind: {{ .kind }}
-metadata: {{- $metadata }}
+kind: {{ include "fleet.workloadKind" . }}
+metadata: {{- include "fleet.metadata" (list . "broker") | nindent 2 }}
 spec:
-  {{- /* An upgrade must not undo what the autoscaler did. */}}
-  {{- if include "fleet.online" $ }}
-  replicas: {{ .replicas | default (max $.Values.autoscaling.minReplicas (last $workloads).replicas) }}
-  {{- end }}
+  # No `replicas`: a rollback would restore an old size, and stop many brokers at once.
+  selector: {{ toJson $selector }}
   # Services find a new broker before an old one leaves.
   minReadySeconds: 5
-  selector:
-    matchLabels: {{- $labels | nindent 6 }}
   {{- if $persistent }}
-  serviceName: {{ .name }}
+  serviceName: {{ .Release.Name }}-broker
   podManagementPolicy: Parallel
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
-        resources: {requests: {storage: {{ $.Values.persistence.size }}}}
-        {{- with $.Values.persistence.storageClass }}
+        resources: {requests: {storage: {{ .Values.persistence.size }}}}
+        {{- with .Values.persistence.storageClass }}
         storageClassName: {{ quote . }}
         {{- end }}
   {{- else }}
   strategy:
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   {{- end }}
-  template: {{- include "fleet.brokerPod" (list $ $labels $persistent) | nindent 4 }}
----
-apiVersion: autoscaling/v2
-kind: HorizontalPodAutoscaler
-metadata: {{- $metadata }}
-spec:
-  scaleTargetRef: {apiVersion: apps/v1, kind: {{ .kind }}, name: {{ .name }}}
-  {{- toYaml $.Values.autoscaling | nindent 2 }}
-  metrics:
-    - type: ContainerResource
-      containerResource:
-        container: redis
-        name: cpu
-        target: {type: Utilization, averageUtilization: 65}
-    # Two thirds of maxmemory. So a broker leaves only if the others have room for its messages.
-    - type: ContainerResource
-      containerResource:
-        container: redis
-        name: memory
-        target: {type: AverageValue, averageValue: {{ div (include "fleet.mebibytes" $.Values.redis.maxmemory | mul 2) 3 }}Mi}
-  behavior:
-    scaleDown:
-      # One drain at a time.
-      policies: [{type: Pods, value: 1, periodSeconds: {{ add $.Values.drainTimeout 45 }}}]
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata: {{- $metadata }}
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {{- $labels | nindent 6 }}
-{{- end }}
+  template:
+    metadata:
+      labels:
+        {{- include "fleet.podLabels" . | nindent 8 }}
+        app.kubernetes.io/component: broker
+        {{ include "fleet.memberLabel" . }}
+      annotations:
+        {{- dict "kubectl.kubernetes.io/default-container" "redis"
+                 "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "programs"
+            | merge dict (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
+    spec:
+      {{- include "fleet.podSettings" . | nindent 6 }}
+      serviceAccountName: {{ .Release.Name }}-broker
+      terminationGracePeriodSeconds: {{ add .Values.drainTimeout 15 }}
+      affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {{ toJson $selector }}}
+        {{- end }}
+      topologySpreadConstraints:
+        {{- range .Values.topologySpreadConstraints }}
+        - {{ merge dict . (dict "labelSelector" $selector) | toJson }}
+        {{- end }}
+      initContainers:
+        # Copies `drain` and the module for the stock image of Redis.
+        - name: prepare
+          {{- include "fleet.announcer" . | nindent 10 }}
+          command: [cp, -f, /usr/local/bin/imq-announcer, /usr/local/lib/unicaster.so, /imqueue/]
+          volumeMounts: [{name: programs, mountPath: /imqueue}]
+        {{- /* An announcer watches one namespace. The module takes that of the release. */}}
+        {{- range $index, $namespace := include "fleet.namespaces" . | fromJsonArray }}
+        {{- if or $index (not $module) }}
+        {{- $port := add 63001 $index }}
+        - name: announcer{{ with $index }}-{{ . }}{{ end }}
+          {{- include "fleet.announcer" $ | nindent 10 }}
+          # A native sidecar stops after Redis, so it announces `down` during the drain.
+          restartPolicy: Always
+          args: [kubernetes, --health-port={{ $port }}{{ if $index }}, --namespace={{ $namespace }}{{ end }}]
+          env: {{- include "fleet.announcerEnv" $ | nindent 12 }}
+          ports: [{name: http{{ with $index }}-{{ . }}{{ end }}, containerPort: {{ $port }}}]
+          readinessProbe: {httpGet: {path: /readyz, port: {{ $port }}}, initialDelaySeconds: 3, periodSeconds: 3, timeoutSeconds: 3}
+          livenessProbe: {httpGet: {path: /healthz, port: {{ $port }}}, initialDelaySeconds: 5, timeoutSeconds: 5}
+          volumeMounts:
+            - {name: imqueue, mountPath: /etc/imqueue, readOnly: true}
+            - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+        {{- end }}
+        {{- end }}
+      containers:
+        - name: redis
+          image: {{ quote .Values.redis.image }}
+          resources: {{ merge (deepCopy .Values.redis.resources) (dict "requests" $memory "limits" $memory) | toJson }}
+          {{- include "fleet.restricted" . | nindent 10 }}
+          # Redis does not start in an image that cannot run `drain`.
+          # Without an RDB preamble, each version of Redis and Valkey can read the AOF.
+          command:
+            - sh
+            - -c
+            - >-
+              /imqueue/imq-announcer --version && exec {{ $server }}-server
+              --user default on ">${REDISCLI_AUTH:?}" ">${SECOND_PASSWORD:-$REDISCLI_AUTH}" '~*' '&*' +@all
+              {{- if include "fleet.hasDashboard" . }}
+              --user dashboard on ">${DASHBOARD_PASSWORD:?}" '~*' +ping +info '+client|list' +scan +exists +smembers
+              +llen +lindex +zcard +zcount +zrange '(~imq:doctor:* +lpushx)'
+              {{- end }}
+              --maxmemory {{ .Values.redis.maxmemory }} --maxmemory-policy noeviction
+              --save '' --notify-keyspace-events Ex --tcp-keepalive 15
+              {{- if $persistent }}
+              --dir /data --appendonly yes --aof-use-rdb-preamble no
+              {{- end }}
+              {{- if .Values.tls.enabled }}
+              --port 0 --tls-port 6379 --tls-cert-file /etc/tls/tls.crt --tls-key-file /etc/tls/tls.key --tls-auth-clients no
+              {{- end }}
+              {{- if $module }}
+              --loadmodule /imqueue/unicaster.so
+              {{- end }}
+              "$@"
+            - sh
+          args: {{ toStrings .Values.redis.extraArgs | toJson }}
+          env:
+            {{- include "fleet.announcerEnv" . | nindent 12 }}
+            - name: REDISCLI_AUTH
+              {{ include "fleet.password" . }}
+            - name: SECOND_PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ include "fleet.secretName" . | quote }}, key: second-password, optional: true}}
+            {{- if include "fleet.hasDashboard" . }}
+            - name: DASHBOARD_PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ include "fleet.secretName" . | quote }}, key: dashboard-password}}
+            {{- end }}
+          ports: [{name: redis, containerPort: 6379}]
+          {{- if $module }}
+          readinessProbe:
+            exec: {command: [sh, -c, "{{ $cli }} info unicaster | grep announcing:1"]}
+            periodSeconds: 3
+            timeoutSeconds: 3
+          {{- end }}
+          # Without -e, the reply LOADING counts as alive.
+          livenessProbe:
+            exec: {command: [sh, -c, "{{ $cli }} ping"]}
+            initialDelaySeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 6
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - sh
+                  - -ec
+                  - |
+                    exec >/proc/1/fd/1 2>&1 # the log of the container
+                    {{- if $persistent }}
+                    # It does not wait for room: the AOF keeps the rest. The second run stops the senders.
+                    /imqueue/imq-announcer drain --timeout {{ .Values.drainTimeout }} || /imqueue/imq-announcer drain --stopping --timeout 5
+                    {{- else }}
+                    /imqueue/imq-announcer drain --stopping --timeout {{ .Values.drainTimeout }}
+                    {{- end }}
+          volumeMounts:
+            - {name: imqueue, mountPath: /etc/imqueue, readOnly: true}
+            - {name: programs, mountPath: /imqueue, readOnly: true}
+            {{- if $persistent }}
+            - {name: data, mountPath: /data}
+            {{- end }}
+            {{- if .Values.tls.enabled }}
+            - {name: tls, mountPath: /etc/tls, readOnly: true}
+            {{- end }}
+            {{- if $module }}
+            - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+            {{- end }}
+      volumes:
+        {{- include "fleet.volume" . | nindent 8 }}
+        - {name: programs, emptyDir: {}}
+        {{- if .Values.tls.enabled }}
+        - {name: tls, secret: {secretName: {{ quote .Values.tls.existingSecret }}}}
+        {{- end }}
+        # The token, only for the containers that announce.
+        - name: api-access
+          projected:
+            sources:
+              - serviceAccountToken: {path: token}
+              - configMap: {name: kube-root-ca.crt}
+              - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}

@@ -1,39 +1,43 @@
 {{- if include "fleet.hasDashboard" . }}
-{{- $labels := print (include "fleet.labels" .) "\napp.kubernetes.io/component: dashboard" -}}
+{{- $selector := print (include "fleet.selector" .) "\napp.kubernetes.io/component: dashboard" -}}
 apiVersion: apps/v1
 kind: Deployment
-metadata:
-  name: {{ .Release.Name }}-dashboard
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{- $labels | nindent 4 }}
+metadata: {{- include "fleet.metadata" (list . "dashboard") | nindent 2 }}
 spec:
   selector:
-    matchLabels: {{- $labels | nindent 6 }}
+    matchLabels: {{- $selector | nindent 6 }}
   template:
     metadata:
       labels:
-        {{- $labels | nindent 8 }}
-        {{ include "fleet.memberLabel" . }}
-      annotations: {{- include "fleet.podAnnotations" . | nindent 8 }}
+        {{- include "fleet.podLabels" . | nindent 8 }}
+        app.kubernetes.io/component: dashboard
+      annotations: {{ .Values.podAnnotations | default dict | toJson }}
     spec:
       {{- include "fleet.podSettings" . | nindent 6 }}
       containers:
         - name: dashboard
           {{- include "fleet.cli" . | nindent 10 }}
-          args: [serve, "--http=0.0.0.0:8080"]
+          # It takes the brokers from the DNS. With the signing key, it could get the password of the services.
+          args: [serve, "--http=[::]:8080", "--brokers=dns+{{ .Release.Name }}-broker:6379", --username=dashboard]
+          env:
+            - name: REDIS_PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ include "fleet.secretName" . | quote }}, key: dashboard-password}}
+            {{- if .Values.tls.enabled }}
+            {{- include "fleet.tlsEnv" . | nindent 12 }}
+            {{- end }}
           ports: [{name: http, containerPort: 8080}]
-          readinessProbe:
-            httpGet: {path: /, port: http}
-            initialDelaySeconds: 3
-      volumes: {{- include "fleet.volume" . | nindent 8 }}
+          readinessProbe: {httpGet: {path: /, port: http}, initialDelaySeconds: 3}
+      {{- if .Values.tls.enabled }}
+          volumeMounts: [{name: ca, mountPath: /etc/imqueue, readOnly: true}]
+      volumes:
+        - name: ca
+          secret: {secretName: {{ quote .Values.tls.existingSecret }}, items: [{key: ca.crt, path: ca.crt}]}
+      {{- end }}
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ .Release.Name }}-dashboard
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{- $labels | nindent 4 }}
+metadata: {{- include "fleet.metadata" (list . "dashboard") | nindent 2 }}
 spec:
-  selector: {{- $labels | nindent 4 }}
+  selector: {{- $selector | nindent 4 }}
   ports: [{name: http, port: 8080}]
 {{- end }}

@@ -2,22 +2,23 @@
 # It selects no service: that would close the other ports of the service.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata:
-  name: {{ .Release.Name }}-broker
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{- include "fleet.labels" . | nindent 4 }}
+metadata: {{- include "fleet.metadata" (list . "broker") | nindent 2 }}
 spec:
   podSelector:
-    matchLabels: {{- include "fleet.labels" . | nindent 6 }}
+    matchLabels: {{- include "fleet.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
     - ports: [{port: 6379, protocol: TCP}, {port: 63000, protocol: UDP}]
       from:
         - podSelector:
+            matchLabels: {{- include "fleet.selector" . | nindent 14 }}
+        - podSelector:
             matchLabels: {{- include "fleet.memberLabel" . | nindent 14 }}
           namespaceSelector:
             matchExpressions:
               - {key: kubernetes.io/metadata.name, operator: In, values: {{ include "fleet.namespaces" . }}}
-    # The metrics of the sidecar, and the dashboard.
+    {{- with .Values.networkPolicy.monitoringFrom }}
     - ports: [{port: 63001, protocol: TCP}, {port: 8080, protocol: TCP}]
+      from: {{ toJson . }}
+    {{- end }}
 {{- end }}

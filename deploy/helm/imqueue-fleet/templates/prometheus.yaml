@@ -9,7 +9,7 @@ metadata:
   labels: {{- merge dict $labels (.Values.podMonitor.labels | default dict) | toYaml | nindent 4 }}
 spec:
   selector:
-    matchLabels: {{- toYaml $labels | nindent 6 }}
+    matchLabels: {{- include "fleet.selector" . | nindent 6 }}
   podMetricsEndpoints: [{port: http}]
 {{- end }}
 {{- if .Values.alerts.enabled }}

@@ -1,26 +1,25 @@
 {{- if not .Values.auth.existingSecret }}
-{{- $credentials := include "fleet.credentials" . | fromJson }}
-{{- $live := lookup "v1" "Secret" .Release.Namespace (include "fleet.secretName" .) | dig "metadata" "annotations" dict }}
-{{- $since := dateInZone "2006-01-02T15:04:05Z" now "UTC" }}
-{{- if eq (get $live "imqueue-fleet/rotation") .Values.auth.rotation }}
-  {{- $since = get $live "imqueue-fleet/since" }}
+{{- $name := include "fleet.secretName" . }}
+{{- if not (lookup "v1" "Secret" .Release.Namespace "") }}
+  {{- fail "Set auth.existingSecret, or use --dry-run=server. Helm cannot read the cluster here, so each run would generate a new password." }}
 {{- end }}
+{{- $generated := dict }}
+{{- range list "password" "keys" "dashboard-password" }}
+  {{- $_ := randAlphaNum 48 | b64enc | set $generated . }}
+{{- end }}
+{{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data | default $generated }}
 {{- range include "fleet.namespaces" . | fromJsonArray }}
+{{- if not (deepEqual $data (lookup "v1" "Secret" . $name).data) }}
 ---
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ include "fleet.secretName" $ }}
-  namespace: {{ quote . }}
-  labels: {{- include "fleet.labels" $ | nindent 4 }}
+  {{- include "fleet.metadata" (list $ "auth" .) | nindent 2 }}
   annotations:
-    # Services mount it, and it may become the `existingSecret`.
-    helm.sh/resource-policy: keep
-    imqueue-fleet/rotation: {{ $.Values.auth.rotation }}
-    imqueue-fleet/since: {{ quote $since }}
-data:
-  password: {{ first $credentials.passwords | b64enc }}
-  second-password: {{ last $credentials.passwords | b64enc }}
-  keys: {{ print (join "\n" $credentials.keys) "\n" | b64enc }}
+    # A hook belongs to no revision. So no rollback restores an old password, and no uninstall deletes it.
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-1"
+data: {{ toJson $data }}
+{{- end }}
 {{- end }}
 {{- end }}
