@@ -53,6 +53,17 @@ jobs:
             docker build -f deploy/docker/Dockerfile --target "${name#*-}" -t "$image" .
             kind load docker-image --name test "$image"
           done
+      - name: Install Helm 3 beside Helm 4
+        run: |
+          curl -fsSL https://get.helm.sh/helm-v3.19.0-linux-amd64.tar.gz | tar -xz -C "$RUNNER_TEMP"
+          sudo install "$RUNNER_TEMP/linux-amd64/helm" /usr/local/bin/helm3
+      - name: Install the Metrics Server
+        # The kubelet of kind signs its own certificate.
+        run: |
+          kubectl apply -f https://github.com/kubernetes-sigs/metrics-server/releases/download/v0.8.0/components.yaml
+          kubectl -n kube-system patch deployment metrics-server --type=json \
+            -p '[{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": "--kubelet-insecure-tls"}]'
+          kubectl wait apiservice v1beta1.metrics.k8s.io --for=condition=Available --timeout=3m
       - run: npm ci
       - run: npm run test:kubernetes
         env:

@@ -16,9 +16,12 @@ if (!CONTEXT) {
     throw new Error('Set KUBE_CONTEXT to the kubectl context of a cluster for tests.');
 }
 
+// With WebSockets, `kubectl exec` breaks when a busy machine sends one ping a second late.
+const ENV = { ...process.env, KUBECTL_REMOTE_COMMAND_WEBSOCKETS: 'false' };
+
 /** Starts a program. The promise has its `child`, and rejects with all of its output. */
 function run(program, args) {
-    const running = promisify(execFile)(program, args, { maxBuffer: 1e8 });
+    const running = promisify(execFile)(program, args, { env: ENV, maxBuffer: 1e8 });
     const result = running.then(
         ({ stdout }) => stdout,
         error => Promise.reject(new Error(`${error.message}${error.stdout}`)),
@@ -39,15 +42,15 @@ async function eventually(assert, timeout = TIMEOUT_MS) {
     }
 }
 
-/** A namespace with Pod Security `restricted`, for the tests of one file. */
-function useNamespace() {
+/** A namespace with Pod Security `restricted`, for the tests of one block. `helm` names the program. */
+function useNamespace({ helm = 'helm' } = {}) {
     const name = `imqueue-test-${randomUUID().slice(0, 8)}`;
     const flags = [`--context=${CONTEXT}`, `--namespace=${name}`];
     const kubectl = (...args) => run('kubectl', [...flags, ...args]);
     const followers = [];
 
-    function create(manifest) {
-        const creating = kubectl('create', '--filename=-');
+    function create(manifest, ...args) {
+        const creating = kubectl('create', '--filename=-', ...args);
         creating.child.stdin.end(JSON.stringify(manifest));
         return creating;
     }
@@ -67,7 +70,7 @@ function useNamespace() {
         kubectl,
         name,
         get: async (...args) => JSON.parse(await kubectl('get', '--output=json', ...args)),
-        helm: (...args) => run('helm', [`--kube-context=${CONTEXT}`, '-n', name, ...args]),
+        helm: (...args) => run(helm, [`--kube-context=${CONTEXT}`, '-n', name, ...args]),
 
         /** Collects the log of a pod from its start, and keeps it when the pod is gone. */
         async follow(pod) {

@@ -5,12 +5,12 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { ROOT } = require('../helpers/run-node.js');
-const { run } = require('./cluster.js');
+const { eventually, run } = require('./cluster.js');
 
 const CHART = join(ROOT, 'deploy/helm/imqueue-fleet');
 const REGISTRY = process.env.IMAGE_REGISTRY ?? 'imqueue';
 const MAXMEMORY_MB = 64;
-const SMALL = `image.registry=${REGISTRY},redis.cpu=100m,redis.maxmemory=${MAXMEMORY_MB}mb,persistence.size=1Gi`;
+const SMALL = `redis.resources.requests.cpu=20m,redis.maxmemory=${MAXMEMORY_MB}mb,autoscaling.maxReplicas=3,drainTimeout=40`;
 
 /** Adds messages of 4 KiB that nobody reads, a tenth of them delayed. */
 const FILL = `
@@ -26,7 +26,7 @@ const LIST_IDS = `
         for start = 0, math.huge, 100 do
             local packets = redis.call(command, key, start, start + 99)
             if #packets == 0 then break end
-            for _, packet in ipairs(packets) do table.insert(ids, key .. cjson.decode(packet).id) end
+            for _, packet in ipairs(packets) do table.insert(ids, key .. packet:match('"id":"(.-)"')) end
             collectgarbage()
         end
     end
@@ -39,16 +39,17 @@ class Fleet {
     constructor(namespace, name) {
         this.namespace = namespace;
         this.name = name;
-        this.selector = `app.kubernetes.io/instance=${name},app.kubernetes.io/component in (broker,broker-aof)`;
     }
 
-    async install(values, { tls } = {}) {
-        const all = [SMALL, values, tls && (await this.#prepareTls())].filter(Boolean).join();
-        const notes = await this.namespace.helm('install', this.name, CHART, '--set', all);
+    /** Installs three brokers: small ones that do not scale, unless `defaults` is set. */
+    async install(values, { defaults, tls } = {}) {
+        const all = [!defaults && SMALL, values, tls && (await this.#prepareTls())].filter(Boolean);
+        const set = `--set=image.registry=${REGISTRY},${all}`;
+        const notes = await this.namespace.helm('install', this.name, CHART, set);
 
         /** What the notes say to add to a service. */
         this.patch = /--patch '([^']+)'/.exec(notes)[1];
-        return this.brokers();
+        await this.reaches(3);
     }
 
     async #prepareTls() {
@@ -67,41 +68,36 @@ class Fleet {
         return 'tls.enabled=true,tls.existingSecret=tls,tls.serverName=brokers';
     }
 
-    startUpgrade(values, ...flags) {
-        return this.namespace.helm(
-            'upgrade',
-            this.name,
-            CHART,
-            '--reuse-values',
-            '--set',
-            values,
-            ...flags,
-        );
-    }
-
     async upgrade(values) {
-        await this.startUpgrade(values);
+        await this.namespace.helm('upgrade', this.name, CHART, '--reuse-values', '--set', values);
         return this.brokers();
     }
 
-    /** Runs kubectl on the brokers' resources. */
+    async rollback(revision) {
+        await this.namespace.helm('rollback', this.name, revision);
+        return this.brokers();
+    }
+
+    /** Runs kubectl, and waits for the rollout that it causes. */
     async kubectl(...args) {
-        await this.namespace.kubectl(...args, '--selector', this.selector);
+        await this.namespace.kubectl(...args);
         return this.brokers();
     }
 
     /** The names of the pods, once no rollout and no drain is under way. */
     brokers() {
-        return this.namespace.settled(this.selector);
+        return this.namespace.settled(
+            `app.kubernetes.io/instance=${this.name},app.kubernetes.io/component=broker`,
+        );
     }
 
-    doctor() {
-        return this.namespace.helm('test', this.name, '--logs');
+    reaches(size) {
+        return eventually(async () => expect(await this.brokers()).toHaveLength(size));
     }
 
     async secret() {
         const { data } = await this.namespace.get('secret', `${this.name}-auth`);
-        return { keys: atob(data.keys), password: atob(data.password) };
+        return Object.fromEntries(Object.entries(data).map(([key, value]) => [key, atob(value)]));
     }
 
     /** Runs a command on each broker. Returns the lines of all replies. */
@@ -123,13 +119,12 @@ class Fleet {
             await operation();
             const after = await list();
             const kept = new Set(after);
+            const duplicated = after.length - kept.size;
+            const lost = before.filter(id => !kept.has(id)).length;
 
-            expect(before.length).toBeGreaterThanOrEqual(2 * count);
-            expect({
-                duplicated: after.length - kept.size,
-                lost: before.filter(id => !kept.has(id)).length,
-            }).toEqual({ duplicated: 0, lost: 0 });
-            return before.length;
+            expect(before.length).toBeGreaterThanOrEqual(3 * count);
+            expect({ duplicated, lost }).toEqual({ duplicated: 0, lost: 0 });
+            return { backlog: before.length, lost };
         } finally {
             await this.redis(() => ['DEL', 'imq:Backlog', 'imq:Backlog:delayed']);
         }

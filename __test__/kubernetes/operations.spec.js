@@ -1,96 +1,82 @@
 'use strict';
 
-// What operators do to a running fleet. The tests of a fleet build on each other.
+// What operators do to a running fleet, with the recipes of the docs. The tests build on each other.
 
 const { useNamespace } = require('./cluster.js');
 const { Fleet } = require('./fleet.js');
-const { Workload, report } = require('./workload.js');
+const { Workload } = require('./workload.js');
 
 jest.setTimeout(900_000);
 
-describe.each([
-    ['with the defaults', { tls: false }],
-    ['with TLS', { tls: true }],
-])('a fleet %s', (_, options) => {
-    const namespace = useNamespace();
-    const fleet = new Fleet(namespace, 'fleet');
-    const workload = new Workload(fleet);
+const namespace = useNamespace();
+const fleet = new Fleet(namespace, 'fleet');
+const workload = new Workload(fleet);
 
-    beforeAll(async () => {
-        await fleet.install('', options);
-        await workload.deploy();
-    });
-
-    it('passes helm test', () => fleet.doctor());
-
-    it('scales from 2 to 4 to 2', () =>
-        workload.expectNoLoss(async () => {
-            expect(await fleet.kubectl('scale', 'deployment', '--replicas=4')).toHaveLength(4);
-            expect(await fleet.kubectl('scale', 'deployment', '--replicas=2')).toHaveLength(2);
-        }));
-
-    it('rolls brokers that are 60 % full', () =>
-        workload.expectNoLoss(() => fleet.kubectl('rollout', 'restart', 'deployment'), 0.6));
-
-    it('rolls the service', () => workload.expectNoLoss(() => workload.restart('service')));
-
-    it('drains, and logs it, when all broker pods are deleted', async () => {
-        const follower = await namespace.follow((await fleet.brokers())[0]);
-
-        await workload.expectNoLoss(() => fleet.kubectl('delete', 'pods'));
-        await follower.logged(/moved/i);
-    });
-
-    it('rotates password and key', async () => {
-        const old = await fleet.secret();
-
-        for (const step of ['add', 'switch']) {
-            await workload.expectNoLoss(async () => {
-                await fleet.upgrade(`auth.rotation=${step}`);
-                await workload.restart('service');
-            });
-            await expect(fleet.upgrade('auth.rotation=done')).rejects.toThrow(
-                /client-\S+ is older/,
-            );
-            await workload.restart('client');
-        }
-        await workload.expectNoLoss(() => fleet.upgrade('auth.rotation=done'));
-        await expect(fleet.redis(() => ['AUTH', old.password])).rejects.toThrow('WRONGPASS');
-        expect((await fleet.secret()).keys).not.toContain(old.keys);
-    });
-
-    it('answers each call with redeliver, when a broker pod is force-deleted', async () => {
-        const setEnv = text => workload.kubectl('set', 'env', 'deployment', '-l', 'app', text);
-        const [pod] = await fleet.brokers();
-
-        await setEnv('REDELIVER=true');
-        const counts = await workload.expectCallsAnswered(async () => {
-            // The kubelet may still run the preStop hook. This keeps `drain` from saving anything.
-            await namespace.kubectl(
-                'exec',
-                pod,
-                '--',
-                ...fleet.redisCli,
-                'ACL',
-                'SETUSER',
-                'default',
-                'off',
-            );
-            await namespace.kubectl('delete', 'pod', pod, '--force', '--grace-period=0');
-            await fleet.brokers();
-        });
-        report(counts);
-        await setEnv('REDELIVER=false');
-    });
-
-    it('switches persistence on', async () => {
-        await workload.expectNoLoss(async () => {
-            await fleet.upgrade('persistence.enabled=true,persistence.migrate=true');
-            await fleet.upgrade('persistence.migrate=false');
-        }, 0.6);
-        expect(await fleet.brokers()).toEqual(['fleet-broker-aof-0', 'fleet-broker-aof-1']);
-    });
-
-    it('rolls persistent brokers that are 60 % full', () =>
-        workload.expectNoLoss(() => fleet.kubectl('rollout', 'restart', 'statefulset'), 0.6));
+beforeAll(async () => {
+    await fleet.install();
+    await workload.deploy();
 });
+
+it.each([
+    'auth.existingSecret=other',
+    'persistence.enabled=true',
+    'tls.enabled=true,tls.existingSecret=tls,tls.serverName=brokers',
+])('refuses an upgrade with %s', values =>
+    expect(fleet.upgrade(values)).rejects.toThrow('second release'),
+);
+
+it('drains, and logs it, when all broker pods are deleted', async () => {
+    const pods = await fleet.brokers();
+    const follower = await namespace.follow(pods[0]);
+
+    await workload.expectNoLoss(() => fleet.kubectl('delete', 'pods', ...pods));
+    await follower.logged(/moved/i);
+});
+
+it('rotates password and key, and a rollback keeps the new ones', async () => {
+    const old = await fleet.secret();
+    const fresh = { keys: 'another-key-of-the-fleet', password: `an"other'$password` };
+
+    for (const [first, second] of [
+        [old, fresh],
+        [fresh, old],
+        [fresh, fresh],
+    ]) {
+        const stringData = {
+            keys: `${first.keys}\n${second.keys}`,
+            password: first.password,
+            'second-password': second.password,
+        };
+        const patch = JSON.stringify({ stringData });
+
+        await workload.expectNoLoss(async () => {
+            await namespace.kubectl('patch', 'secret/fleet-auth', '-p', patch);
+            await fleet.kubectl('rollout', 'restart', 'deployment/fleet-broker');
+            await workload.restart('service');
+        });
+        await workload.restart('client');
+    }
+    await expect(fleet.redis(() => ['AUTH', old.password])).rejects.toThrow('WRONGPASS');
+    await fleet.upgrade('networkPolicy.enabled=true');
+    await fleet.rollback(1);
+    expect(await fleet.secret()).toMatchObject({ password: fresh.password });
+});
+
+it('moves to a second release with persistence', () =>
+    workload.expectNoLoss(async () => {
+        const old = await fleet.brokers();
+
+        fleet.name = 'durable';
+        await fleet.install(
+            'fleetName=fleet,auth.existingSecret=fleet-auth,persistence.enabled=true',
+        );
+        await namespace.kubectl('scale', 'deployment/fleet-broker', '--replicas=0');
+        await namespace.kubectl('wait', 'pods', ...old, '--for=delete', '--timeout=2m');
+        await namespace.helm('uninstall', 'fleet');
+    }, 0.55));
+
+it('changes from Redis to Valkey, with persistence', () =>
+    workload.expectNoLoss(async () => {
+        await fleet.redis(() => ['BGREWRITEAOF']);
+        await fleet.upgrade('redis.image=valkey/valkey:9.1');
+    }, 0.5));

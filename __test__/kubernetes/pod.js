@@ -1,18 +1,17 @@
 'use strict';
 
 // Runs in the image `example`: the service, or a client that calls it until its input ends.
+// Each line of that input sets the calls a second.
 
-const { once } = require('node:events');
 const { readFileSync } = require('node:fs');
+const { createInterface } = require('node:readline');
 
 const { IMQDelay } = require('@imqueue/rpc');
 const { UDPClusterManager } = require('imqueue-udp-cluster');
-const Redis = require('ioredis');
 
 const { Calculator, CalculatorClient } = require('../../testing/workload/calculator.js');
 const { waitFor } = require('../../testing/workload/wait.js');
 
-const CALLS_PER_SECOND = 50;
 const DELAY_MS = 8000;
 
 const { env } = process;
@@ -21,25 +20,20 @@ const logger = new console.Console(process.stderr);
 const manager = new UDPClusterManager({ logger, redeliver: env.REDELIVER === 'true' });
 const options = { clusterManagers: [manager], logger, password: env.REDIS_PASSWORD };
 
-// Only core 3.5 and newer reads these variables. For older ones, give them to ioredis directly.
+// Only core 3.5 and newer reads these variables itself.
 if (env.IMQ_REDIS_TLS) {
-    const { parseOptions } = Redis.prototype;
     const ca = readFileSync(env.IMQ_REDIS_TLS_CA_FILE);
-
-    Redis.prototype.parseOptions = function (...args) {
-        parseOptions.call(this, ...args, { tls: { ca, servername: env.IMQ_REDIS_TLS_SERVERNAME } });
-    };
+    options.tls = { ca, servername: env.IMQ_REDIS_TLS_SERVERNAME };
 }
 
 async function runClient() {
     const client = new CalculatorClient(options);
-    const result = { answered: 0, delayed: 0, errors: [], sent: 0 };
+    const result = { answered: 0, errors: [], sent: 0 };
 
     async function call() {
         const number = Number(first) + result.sent++;
         const delay = number % 5 === 0 ? [new IMQDelay(DELAY_MS)] : [];
 
-        result.delayed += delay.length;
         try {
             const answer = await client.double(number, ...delay);
             result.answered += Number(answer === 2 * number);
@@ -49,8 +43,11 @@ async function runClient() {
     }
 
     await client.start();
-    const timer = setInterval(call, 1000 / CALLS_PER_SECOND);
-    await once(process.stdin.resume(), 'end');
+    let timer;
+    for await (const rate of createInterface(process.stdin)) {
+        clearInterval(timer);
+        timer = setInterval(call, 1000 / Number(rate));
+    }
     clearInterval(timer);
     const settled = () => result.answered + result.errors.length === result.sent;
     await waitFor(settled, DELAY_MS + 30_000).catch(logger.error);

@@ -45,25 +45,34 @@ class Workload {
         return this.kubectl('rollout', 'restart', 'deployment', name);
     }
 
-    /** Makes calls before, during and after the operation, and expects an answer to each. */
+    /**
+     * Makes calls before, during and after the operation, and expects an answer to each.
+     * The operation gets a function that sets the calls a second.
+     */
     async expectCallsAnswered(operation) {
         this.#first += 1e6;
         const command = ['node', FILE, 'client', this.#first];
         const client = this.#namespace.kubectl('exec', '-i', 'deployment/client', '--', ...command);
+        const setRate = (rate = 50) => client.child.stdin.write(`${rate}\n`);
 
         try {
+            setRate();
             await Promise.race([client, this.#waitForCalls(100)]);
-            await operation();
+            await operation(setRate);
             await this.#waitForCalls(this.#handled().length + 50);
         } finally {
             client.child.stdin.end();
             await client;
         }
-        const { delayed, sent, ...outcome } = JSON.parse(await client);
+        const { sent, ...outcome } = JSON.parse(await client);
 
         expect(outcome).toEqual({ answered: sent, errors: [] });
         await this.#waitForCalls(sent);
-        return { calls: sent, delayed, handledTwice: this.#handled().length - sent };
+        return {
+            calls: sent,
+            unanswered: sent - outcome.answered,
+            handledTwice: this.#handled().length - sent,
+        };
     }
 
     /** The same with brokers that are filled to this share. No message may arrive twice. */
@@ -73,7 +82,7 @@ class Workload {
             counts = await this.expectCallsAnswered(operation);
         });
 
-        report({ ...counts, backlog });
+        report({ ...counts, ...backlog });
         expect(counts.handledTwice).toBe(0);
     }
 
@@ -99,7 +108,7 @@ function deployment(name, replicas, command) {
         name: 'my-service',
         image: `${REGISTRY}/imqueue-example:${version}`,
         command,
-        resources: { requests: { cpu: '50m' } },
+        resources: { requests: { cpu: '10m' } },
         securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } },
         volumeMounts: [{ name: 'program', mountPath: FILE, subPath: 'pod.js' }],
     };

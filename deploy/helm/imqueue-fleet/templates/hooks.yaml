@@ -15,5 +15,6 @@
             const used = Math.ceil(brokers.reduce((sum, broker) => sum + broker.usedBytes, 0) / 2 ** 20);
             if (used > room) {
               console.log(`The brokers hold ${used} MiB, but ${size} brokers of this revision take only ${room} MiB.`);
+              console.log("After a refused rollback, roll back to the revision that runs. Until then, Helm refuses upgrades.");
               process.exit(1);
             }'

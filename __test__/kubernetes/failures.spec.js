@@ -1,0 +1,124 @@
+'use strict';
+
+// A fleet with the module, TLS and services in another namespace, while something is broken.
+
+const { eventually, useNamespace } = require('./cluster.js');
+const { Fleet } = require('./fleet.js');
+const { Workload, report } = require('./workload.js');
+
+jest.setTimeout(900_000);
+
+const [namespace, apps] = [useNamespace(), useNamespace()];
+const { kubectl } = namespace;
+const fleet = new Fleet(namespace, 'fleet');
+const workload = new Workload(fleet, apps);
+
+/** Only this fleet needs the label. So its removal is a cordon that other tests do not notice. */
+const uncordon = () => kubectl('label', 'nodes', '--all', `${namespace.name}=open`);
+const cordon = () => kubectl('label', 'nodes', '--all', `${namespace.name}-`);
+
+beforeAll(async () => {
+    await uncordon();
+    await fleet.install(
+        `announcer.mode=module,dashboard.enabled=true,nodeSelector.${namespace.name}=open,serviceNamespaces={${apps.name}}`,
+        { tls: true },
+    );
+    const { data } = await namespace.get('secret', 'tls');
+    const authority = `--from-literal=ca.crt=${atob(data['ca.crt'])}`;
+    await apps.kubectl('create', 'secret', 'generic', 'tls', authority);
+    await workload.deploy();
+});
+
+afterAll(cordon);
+
+it('has a dashboard that counts messages, but cannot write them', async () => {
+    const url = `/api/v1/namespaces/${namespace.name}/services/fleet-dashboard:http/proxy`;
+    const login = ['--user', 'dashboard', '--pass', (await fleet.secret())['dashboard-password']];
+
+    await fleet.redis(() => ['LPUSH', 'imq:Idle', '{"id":"1","from":"test","message":1}']);
+    await eventually(async () => {
+        const metrics = await kubectl('get', '--raw', `${url}/metrics`);
+
+        expect(metrics).toContain('imqueue_fleet_waiting_messages{queue="Idle"} 3');
+        expect(metrics).toContain('imqueue_fleet_complete 1');
+        expect(metrics.match(/^imqueue_broker_writable.* 1$/gm)).toHaveLength(3);
+    });
+    await expect(fleet.redis(() => [...login, 'LPUSHX', 'imq:Idle', 'x'])).rejects.toThrow(
+        'NOPERM',
+    );
+});
+
+it('passes helm test, although a queue has no consumer', () =>
+    namespace.helm('test', 'fleet', '--logs'));
+
+it.each([
+    ['the module', namespace],
+    ['the sidecar of the other namespace', apps],
+])('halts a rollout if nobody hears %s', (_, deaf) =>
+    workload.expectNoLoss(async () => {
+        const old = await fleet.brokers();
+        const deadline = JSON.stringify({ spec: { progressDeadlineSeconds: 30 } });
+        const binding = await deaf.get('rolebinding', 'fleet-broker');
+
+        await deaf.kubectl('delete', 'rolebinding', 'fleet-broker');
+        await kubectl('patch', 'deployment/fleet-broker', '-p', deadline);
+        await kubectl('rollout', 'restart', 'deployment/fleet-broker');
+        await expect(kubectl('rollout', 'status', 'deployment/fleet-broker')).rejects.toThrow(
+            'deadline',
+        );
+        // The new Redis runs, but its pod is not ready.
+        await eventually(async () => {
+            const { items } = await namespace.get(
+                'pods',
+                '-l',
+                'app.kubernetes.io/component=broker',
+            );
+            const ready = items.filter(({ status }) =>
+                status.conditions.every(it => it.status === 'True'),
+            );
+
+            expect(items.filter(({ status }) => status.containerStatuses[0].started)).toHaveLength(
+                4,
+            );
+            expect(ready.map(({ metadata }) => metadata.name)).toEqual(old);
+        }, 60_000);
+        await deaf.create(binding);
+    }),
+);
+
+it('survives a node drain without room for a new broker, at the highest fill that does not scale', () =>
+    workload.expectNoLoss(async () => {
+        const [first, second] = await fleet.brokers();
+        const evict = name =>
+            namespace.create(
+                { apiVersion: 'policy/v1', kind: 'Eviction', metadata: { name } },
+                `--raw=/api/v1/namespaces/${namespace.name}/pods/${name}/eviction`,
+            );
+
+        await cordon();
+        await evict(first);
+        await kubectl('wait', 'pod', first, '--for=delete', '--timeout=2m');
+        await expect(evict(second)).rejects.toThrow('disruption budget');
+        expect(
+            (await namespace.get('pods', '--field-selector=status.phase=Pending')).items,
+        ).toHaveLength(1);
+        await uncordon();
+    }, 0.55));
+
+it('answers each call with redeliver, when a broker pod is force-deleted', async () => {
+    const [pod] = await fleet.brokers();
+
+    await workload.kubectl('set', 'env', 'deployment', '-l', 'app', 'REDELIVER=true');
+    const counts = await workload.expectCallsAnswered(async () => {
+        // The kubelet may still run the preStop hook. This keeps `drain` from saving anything.
+        await kubectl(
+            'exec',
+            pod,
+            '--',
+            ...fleet.redisCli,
+            ...'ACL SETUSER default off'.split(' '),
+        );
+        await fleet.kubectl('delete', 'pod', pod, '--force', '--grace-period=0');
+    });
+    report(counts);
+});

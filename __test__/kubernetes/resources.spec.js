@@ -1,0 +1,48 @@
+'use strict';
+
+const { useNamespace } = require('./cluster.js');
+const { Fleet } = require('./fleet.js');
+const { Workload } = require('./workload.js');
+
+jest.setTimeout(900_000);
+
+describe('the default values', () => {
+    const namespace = useNamespace();
+    const fleet = new Fleet(namespace, 'fleet');
+    const workload = new Workload(fleet);
+    const create = (kind, spec) =>
+        namespace.create({ apiVersion: 'v1', kind, metadata: { name: 'test' }, spec });
+
+    // On a laptop's cluster of 2 CPUs, Kubernetes itself requests nearly one.
+    it('install and roll under a LimitRange, and a ResourceQuota of one CPU', async () => {
+        const hard = { 'limits.cpu': 8, 'limits.memory': '4Gi', 'requests.cpu': 1 };
+        const limits = [{ type: 'Container', default: { cpu: '500m', memory: '200Mi' } }];
+
+        await create('ResourceQuota', { hard });
+        await fleet.install('', { defaults: true });
+        await namespace.helm('test', 'fleet', '--logs');
+        // Only now, since its defaults would hide a container without limits.
+        await create('LimitRange', { limits });
+        await workload.deploy();
+        await workload.expectNoLoss(() => fleet.upgrade('redis.extraArgs={--maxclients,4000}'));
+        expect(await fleet.redis(() => ['CONFIG', 'GET', 'maxclients'])).toContain('4000');
+    });
+});
+
+describe('the autoscaler', () => {
+    const namespace = useNamespace();
+    const fleet = new Fleet(namespace, 'fleet');
+    const workload = new Workload(fleet);
+
+    it('adds brokers while calls keep the CPU busy, and removes them afterwards', async () => {
+        await fleet.install('autoscaling.targetMillicores=15,autoscaling.scaleDownSeconds=15');
+        await workload.deploy();
+        await workload.expectNoLoss(async setRate => {
+            setRate(1000);
+            await fleet.upgrade('autoscaling.maxReplicas=4');
+            await fleet.reaches(4);
+            setRate(20);
+            await fleet.reaches(3);
+        }, 0.05);
+    });
+});
