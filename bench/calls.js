@@ -10,9 +10,9 @@ const { parseArgs } = require('node:util');
 
 const ensureRedis = require('../testing/ensure-redis.js');
 const { startFleet } = require('../testing/index.js');
-const { startEcho } = require('../testing/workload/echo.js');
-const { coreVersion } = require('../testing/workload/imqueue.js');
-const { median } = require('../testing/workload/median.js');
+const { startEcho } = require('../__test__/workload/echo.js');
+const { coreVersion } = require('../__test__/workload/imqueue.js');
+const { median } = require('../__test__/workload/median.js');
 const { judge, printHeader, printRow, updateChart } = require('./report.js');
 
 const SUBJECTS = { 'core alone': undefined, ours: {}, 'ours with redeliver': { redeliver: true } };

@@ -14,9 +14,9 @@ const { pathToFileURL } = require('node:url');
 const { parseArgs, promisify } = require('node:util');
 
 const { freeUdpPort } = require('../testing/ports.js');
-const { corePath } = require('../testing/workload/imqueue.js');
-const { median } = require('../testing/workload/median.js');
-const { sleep, waitFor } = require('../testing/workload/wait.js');
+const { corePath } = require('../__test__/workload/imqueue.js');
+const { median } = require('../__test__/workload/median.js');
+const { sleep, waitFor } = require('../__test__/workload/wait.js');
 const { printHeader, printRow } = require('./report.js');
 
 const ROOT = join(__dirname, '..');

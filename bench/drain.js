@@ -13,8 +13,8 @@ const { parseArgs, promisify } = require('node:util');
 
 const ensureRedis = require('../testing/ensure-redis.js');
 const { startFleet } = require('../testing/index.js');
-const { median } = require('../testing/workload/median.js');
-const { monotonicNow, sleep } = require('../testing/workload/wait.js');
+const { median } = require('../__test__/workload/median.js');
+const { monotonicNow, sleep } = require('../__test__/workload/wait.js');
 const { printHeader, printRow } = require('./report.js');
 
 const SIDECAR = join(__dirname, '..', 'dist', 'imq-announcer');

@@ -16,9 +16,9 @@ const { parseArgs } = require('node:util');
 
 const ensureRedis = require('../testing/ensure-redis.js');
 const { startFleet } = require('../testing/index.js');
-const { coreVersion } = require('../testing/workload/imqueue.js');
-const { countMessages, startWorkload, waitForReaders } = require('../testing/workload/index.js');
-const { monotonicNow, sleep, waitFor } = require('../testing/workload/wait.js');
+const { coreVersion } = require('../__test__/workload/imqueue.js');
+const { countMessages, startWorkload, waitForReaders } = require('../__test__/workload/index.js');
+const { monotonicNow, sleep, waitFor } = require('../__test__/workload/wait.js');
 const { printHeader, printRow, updateChart } = require('./report.js');
 
 const ROOT = join(__dirname, '..');

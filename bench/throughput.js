@@ -9,10 +9,10 @@ const { once } = require('node:events');
 
 const ensureRedis = require('../testing/ensure-redis.js');
 const { startFleet } = require('../testing/index.js');
-const { limitCpu } = require('../testing/workload/cpu-quota.js');
-const { coreVersion } = require('../testing/workload/imqueue.js');
-const { waitForReaders } = require('../testing/workload/index.js');
-const { median } = require('../testing/workload/median.js');
+const { limitCpu } = require('../__test__/workload/cpu-quota.js');
+const { coreVersion } = require('../__test__/workload/imqueue.js');
+const { waitForReaders } = require('../__test__/workload/index.js');
+const { median } = require('../__test__/workload/median.js');
 const { judge, printHeader, printRow } = require('./report.js');
 
 /** Of one CPU, for each broker. A fifth of it is the least that Linux allows. */

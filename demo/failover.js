@@ -2,8 +2,8 @@
 
 // Brokers join, leave, crash, restart, fill up and freeze. Only the crash may lose calls.
 
-const { waitForReaders, wasInFlight } = require('../testing/workload/index.js');
-const { monotonicNow, sleep } = require('../testing/workload/wait.js');
+const { waitForReaders, wasInFlight } = require('../__test__/workload/index.js');
+const { monotonicNow, sleep } = require('../__test__/workload/wait.js');
 
 const RATE = 500;
 const STEP_SECONDS = 2;

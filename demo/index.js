@@ -8,9 +8,9 @@ const { parseArgs } = require('node:util');
 
 const ensureRedis = require('../testing/ensure-redis.js');
 const { startFleet } = require('../testing/index.js');
-const { startEcho } = require('../testing/workload/echo.js');
-const { coreVersion } = require('../testing/workload/imqueue.js');
-const { startWorkload, waitForReaders } = require('../testing/workload/index.js');
+const { startEcho } = require('../__test__/workload/echo.js');
+const { coreVersion } = require('../__test__/workload/imqueue.js');
+const { startWorkload, waitForReaders } = require('../__test__/workload/index.js');
 const { Timeline } = require('./timeline.js');
 
 async function compareSpeed() {

@@ -1,7 +1,7 @@
 'use strict';
 
-const { countMessages } = require('../testing/workload/index.js');
-const { monotonicNow, sleep } = require('../testing/workload/wait.js');
+const { countMessages } = require('../__test__/workload/index.js');
+const { monotonicNow, sleep } = require('../__test__/workload/wait.js');
 
 /** Prints what happens, with the time of each line. */
 class Timeline {

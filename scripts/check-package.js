@@ -78,7 +78,6 @@ function tarballHasTheRightFiles() {
         'register',
         'testing',
     ]);
-    assert.ok(!fs.existsSync(join(directory, 'testing', 'workload')), 'the workload is packed');
     const tarball = pack(directory);
     run('npx', ['attw', '--no-definitely-typed', tarball]);
     assert.ok(fs.statSync(tarball).size < MAX_SIZE, `${tarball} is larger than ${MAX_SIZE} bytes`);

@@ -2,7 +2,7 @@
 
 // What must hold after the faults have healed.
 
-const { monotonicNow } = require('../../testing/workload/wait.js');
+const { monotonicNow } = require('../workload/wait.js');
 const { ALL, OUTAGES, TAKEOVER_MS, around, findExcuse } = require('./excuses.js');
 
 /** A process has a reader, a writer, and a connection for its leases. */

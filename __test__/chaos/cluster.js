@@ -9,7 +9,7 @@ const { createInterface } = require('node:readline');
 const { promisify } = require('node:util');
 
 const { withTimeout } = require('../../lib/time.js');
-const { monotonicNow } = require('../../testing/workload/wait.js');
+const { monotonicNow } = require('../workload/wait.js');
 const { Broker, modulePath } = require('../helpers/broker.js');
 const { Lan } = require('../helpers/lan.js');
 const { LoggedProcess } = require('../helpers/logged-process.js');

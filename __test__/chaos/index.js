@@ -8,7 +8,7 @@ const { once } = require('node:events');
 const { Option, program } = require('commander');
 
 const ensureRedis = require('../../testing/ensure-redis.js');
-const { coreVersion } = require('../../testing/workload/imqueue.js');
+const { coreVersion } = require('../workload/imqueue.js');
 const { noNamespaces } = require('../helpers/skip-if.js');
 
 const MODES = {

@@ -8,7 +8,7 @@ const { Redis } = require('ioredis');
 
 const { findServer } = require('../../testing/find-server.js');
 const { freeTcpPort } = require('../../testing/ports.js');
-const { monotonicNow, waitFor } = require('../../testing/workload/wait.js');
+const { monotonicNow, waitFor } = require('../workload/wait.js');
 const { LoggedProcess } = require('./logged-process.js');
 
 const DIST = join(__dirname, '..', '..', 'dist');

@@ -1,6 +1,6 @@
 'use strict';
 
-const { startWorkload } = require('../../testing/workload/index.js');
+const { startWorkload } = require('../workload/index.js');
 const { Broker } = require('./broker.js');
 const { Lan } = require('./lan.js');
 const { Sidecar } = require('./sidecar.js');

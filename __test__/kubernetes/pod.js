@@ -9,8 +9,8 @@ const { createInterface } = require('node:readline');
 const { IMQDelay } = require('@imqueue/rpc');
 const { UDPClusterManager } = require('imqueue-udp-cluster');
 
-const { Calculator, CalculatorClient } = require('../../testing/workload/calculator.js');
-const { waitFor } = require('../../testing/workload/wait.js');
+const { Calculator, CalculatorClient } = require('../workload/calculator.js');
+const { waitFor } = require('../workload/wait.js');
 
 const DELAY_MS = 8000;
 

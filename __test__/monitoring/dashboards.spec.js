@@ -8,8 +8,8 @@ const { chromium } = require('playwright-core');
 
 const grafana = require('../../deploy/grafana/fleet.json');
 const { freeTcpPort } = require('../../testing/ports.js');
-const { startWorkload } = require('../../testing/workload/index.js');
-const { waitFor } = require('../../testing/workload/wait.js');
+const { startWorkload } = require('../workload/index.js');
+const { waitFor } = require('../workload/wait.js');
 const { withFleet } = require('../helpers/cli.js');
 const { LoggedProcess } = require('../helpers/logged-process.js');
 const { skipIf } = require('../helpers/skip-if.js');

@@ -10,9 +10,9 @@ const { dirname, join } = require('node:path');
 const { Redis } = require('ioredis');
 
 const { freeTcpPort } = require('../../testing/ports.js');
-const { startWorkload, waitForReaders } = require('../../testing/workload/index.js');
-const { makeCertificates } = require('../../testing/workload/kubernetes/certificates.js');
-const { waitFor } = require('../../testing/workload/wait.js');
+const { startWorkload, waitForReaders } = require('../workload/index.js');
+const { makeCertificates } = require('../workload/kubernetes/certificates.js');
+const { waitFor } = require('../workload/wait.js');
 const { withFleet } = require('../helpers/cli.js');
 const { startFakeTcpServer } = require('../helpers/fake-tcp-server.js');
 

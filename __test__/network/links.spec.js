@@ -1,6 +1,6 @@
 'use strict';
 
-const { sleep } = require('../../testing/workload/wait.js');
+const { sleep } = require('../workload/wait.js');
 const { hearMore, isAdd, isRemove, outcome } = require('../helpers/events.js');
 const { Lan, describeHosts } = require('../helpers/lan.js');
 

@@ -4,7 +4,7 @@ const { existsSync } = require('node:fs');
 const { startFleet } = require('imqueue-udp-cluster/testing');
 
 const { withTimeout } = require('../../lib/time.js');
-const { waitFor, waitForEvent } = require('../../testing/workload/wait.js');
+const { waitFor, waitForEvent } = require('../workload/wait.js');
 const { runScript } = require('../helpers/run-node.js');
 
 describe('startFleet', () => {

@@ -73,8 +73,8 @@ describe('a thousand transports, one after the other', () => {
             const { readdirSync } = require('node:fs');
             const { RustUDPClusterManager } = require('./index.js');
             const { startFleet } = require('./testing/index.js');
-            const { core } = require('./testing/workload/imqueue.js');
-            const { sleep } = require('./testing/workload/wait.js');
+            const { core } = require('./__test__/workload/imqueue.js');
+            const { sleep } = require('./__test__/workload/wait.js');
             const logger = { log() {}, info() {}, warn() {}, error() {} };
             const text = 'x'.repeat(20_000);
 

@@ -7,9 +7,9 @@ const fc = require('fast-check');
 
 const { Announcer, RustUDPClusterManager } = require('../../index.js');
 const { startFleet } = require('../../testing/index.js');
-const { startWorkload, waitForReaders, wasInFlight } = require('../../testing/workload/index.js');
-const { median } = require('../../testing/workload/median.js');
-const { monotonicNow, sleep, waitFor } = require('../../testing/workload/wait.js');
+const { startWorkload, waitForReaders, wasInFlight } = require('../workload/index.js');
+const { median } = require('../workload/median.js');
+const { monotonicNow, sleep, waitFor } = require('../workload/wait.js');
 const { resourceUsage } = require('../helpers/resource-usage.js');
 const { onLinux } = require('../helpers/skip-if.js');
 const { LOOPBACK, LOOPBACK_BROADCAST } = require('../helpers/udp.js');

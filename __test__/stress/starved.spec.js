@@ -1,10 +1,10 @@
 'use strict';
 
-const { median } = require('../../testing/workload/median.js');
-const { sleep } = require('../../testing/workload/wait.js');
+const { median } = require('../workload/median.js');
+const { sleep } = require('../workload/wait.js');
 const { fleetOf, isAdd, isRemove, outcome } = require('../helpers/events.js');
 const { Sender } = require('../helpers/udp.js');
-const { limitCpu } = require('../../testing/workload/cpu-quota.js');
+const { limitCpu } = require('../workload/cpu-quota.js');
 const { withProcesses } = require('./processes.js');
 
 const BROKERS = 50;

@@ -50,6 +50,8 @@ WORKDIR /app
 COPY --from=cli /app ./
 RUN npm ci
 COPY examples examples
+# For the pods of `npm run test:kubernetes`.
+COPY __test__/workload __test__/workload
 ENV NAPI_RS_NATIVE_LIBRARY_PATH=/app/addon.node
 USER 65534
 CMD ["node", "examples/service.js"]

@@ -4,7 +4,7 @@ const { execFile } = require('node:child_process');
 const { promisify } = require('node:util');
 
 const { startFleet } = require('../../../testing/index.js');
-const { startWorkload, waitForReaders } = require('../../../testing/workload/index.js');
+const { startWorkload, waitForReaders } = require('../../workload/index.js');
 const { modulePath } = require('../../helpers/broker.js');
 const { runNode } = require('../../helpers/run-node.js');
 

@@ -6,8 +6,8 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { freeTcpPort } = require('../../../testing/ports.js');
-const { makeCertificates } = require('../../../testing/workload/kubernetes/certificates.js');
-const { monotonicNow, sleep, waitFor } = require('../../../testing/workload/wait.js');
+const { makeCertificates } = require('../../workload/kubernetes/certificates.js');
+const { monotonicNow, sleep, waitFor } = require('../../workload/wait.js');
 const { createFixture } = require('../fixture.js');
 const { describeModules } = require('../servers.js');
 

@@ -1,7 +1,7 @@
 'use strict';
 
-const { KubernetesApi } = require('../../../testing/workload/kubernetes/fake-api.js');
-const { monotonicNow, waitFor } = require('../../../testing/workload/wait.js');
+const { KubernetesApi } = require('../../workload/kubernetes/fake-api.js');
+const { monotonicNow, waitFor } = require('../../workload/wait.js');
 const { modulePath } = require('../../helpers/broker.js');
 const { noNamespaces, skipIf } = require('../../helpers/skip-if.js');
 const { UdpRecorder } = require('../../helpers/udp-recorder.js');

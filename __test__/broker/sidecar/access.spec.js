@@ -5,8 +5,8 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { freeTcpPort } = require('../../../testing/ports.js');
-const { makeCertificates } = require('../../../testing/workload/kubernetes/certificates.js');
-const { sleep } = require('../../../testing/workload/wait.js');
+const { makeCertificates } = require('../../workload/kubernetes/certificates.js');
+const { sleep } = require('../../workload/wait.js');
 const { createFixture } = require('./fixture.js');
 
 describe('a sidecar that has to log in', () => {

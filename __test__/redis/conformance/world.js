@@ -5,9 +5,9 @@ const { once } = require('node:events');
 const { readFileSync, readdirSync, readlinkSync } = require('node:fs');
 
 const { Announcer, RustUDPClusterManager } = require('../../../index.js');
-const imqueue = require('../../../testing/workload/imqueue.js');
-const { TcpProxy } = require('../../../testing/workload/tcp-proxy.js');
-const { sleep, waitFor } = require('../../../testing/workload/wait.js');
+const imqueue = require('../../workload/imqueue.js');
+const { TcpProxy } = require('../../workload/tcp-proxy.js');
+const { sleep, waitFor } = require('../../workload/wait.js');
 
 const SILENT = { log() {}, info() {}, warn() {}, error() {} };
 
@@ -126,7 +126,7 @@ class World {
     /** A program whose body has a `queue` with our manager, which is not started, and `messages`. */
     script(body, { messages = [], name = 'Sender', options }) {
         return `const { SILENT, createManager } = require(${JSON.stringify(__filename)});
-            const { core } = require(${JSON.stringify(require.resolve('../../../testing/workload/imqueue.js'))});
+            const { core } = require(${JSON.stringify(require.resolve('../../workload/imqueue.js'))});
             const manager = createManager('ours', { port: ${this.fleet.port} });
             const queue = new core.ClusteredRedisQueue('${name}', { ...${JSON.stringify(options)}, clusterManagers: [manager], logger: SILENT });
             const messages = ${JSON.stringify(messages)};
@@ -145,7 +145,7 @@ class World {
 
     /** An rpc service in this process. */
     async service(options) {
-        const { Calculator } = require('../../../testing/workload/calculator.js');
+        const { Calculator } = require('../../workload/calculator.js');
 
         await this.own(new Calculator({ ...this.options, ...options })).start();
         await this.connected(this.fleet.brokers, 'Calculator:reader');
@@ -164,7 +164,7 @@ class World {
 
     /** An rpc client that is not started. */
     createClient(options) {
-        const { CalculatorClient } = require('../../../testing/workload/calculator.js');
+        const { CalculatorClient } = require('../../workload/calculator.js');
 
         return this.own(new CalculatorClient({ ...this.options, ...options }));
     }

@@ -4,7 +4,7 @@
 
 const { connect } = require('node:net');
 
-const { sleep } = require('../../../../testing/workload/wait.js');
+const { sleep } = require('../../../workload/wait.js');
 
 /** Starts messages, delayed messages and events. Returns the queue. */
 async function startTraffic(world, broker, options) {

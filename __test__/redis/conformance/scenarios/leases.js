@@ -5,7 +5,7 @@
 const { randomUUID } = require('node:crypto');
 const { EventEmitter, once } = require('node:events');
 
-const { sleep } = require('../../../../testing/workload/wait.js');
+const { sleep } = require('../../../workload/wait.js');
 
 /** With this lifetime, which is the default of newer cores, no lease expires during a scenario. */
 const SAFE = { safeDelivery: true, safeDeliveryTtl: 300_000 };

@@ -4,8 +4,8 @@
 
 const { once } = require('node:events');
 
-const { TcpProxy } = require('../../../../testing/workload/tcp-proxy.js');
-const { sleep } = require('../../../../testing/workload/wait.js');
+const { TcpProxy } = require('../../../workload/tcp-proxy.js');
+const { sleep } = require('../../../workload/wait.js');
 
 const scenario = (run, more) => ({ control: false, run, ...more });
 

@@ -4,7 +4,7 @@
 
 const { once } = require('node:events');
 
-const { sleep } = require('../../../../testing/workload/wait.js');
+const { sleep } = require('../../../workload/wait.js');
 
 const scenario = (run, more) => ({
     control: false,

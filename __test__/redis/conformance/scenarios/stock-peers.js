@@ -2,7 +2,7 @@
 
 // A stock queue shares the brokers, as during each migration. It has a fixed list, and no manager.
 
-const { sleep } = require('../../../../testing/workload/wait.js');
+const { sleep } = require('../../../workload/wait.js');
 
 const LEASES = { safeDelivery: true, safeDeliveryTtl: 60_000 };
 const LOGIN = { password: 'secret', username: 'app' };

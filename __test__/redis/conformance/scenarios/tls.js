@@ -8,7 +8,7 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { freeTcpPort } = require('../../../../testing/ports.js');
-const { makeCertificates } = require('../../../../testing/workload/kubernetes/certificates.js');
+const { makeCertificates } = require('../../../workload/kubernetes/certificates.js');
 
 /** Announces a broker that wants a client certificate. Returns the options that work. */
 async function addTlsBroker(world) {

@@ -8,7 +8,7 @@ const { mkdtempSync, rmSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { reapOnExit } = require('../reaper.js');
+const { reapOnExit } = require('../../testing/reaper.js');
 const { waitFor } = require('./wait.js');
 
 /** A call is in flight at a crash if it was made within this time of it, on a busy machine. */
