@@ -282,7 +282,8 @@ impl AnnouncerThread {
             self.shared.mailbox().lines.extend(line.clone());
             self.last_line = line;
         }
-        let works = !self.broker.addresses().is_empty() && self.broker.not_ready_reason().is_none();
+        let works =
+            !self.announcer.addresses().is_empty() && self.announcer.not_ready_reason().is_none();
         IS_ANNOUNCING.store(works, Ordering::Relaxed);
         self.report();
     }
