@@ -39,6 +39,7 @@ const ROWS = [
     ['16 in flight', 'rate', 'calls a second'],
     ['1,000 a second', 'eventLoop', 'CPU on the event loop, µs', { max: 0.7 }],
     ['1,000 a second', 'node', 'CPU of all threads, µs'],
+    ['1,000 a second', 'redis', 'CPU of Redis, µs'],
     ['one at a time', 'latency', 'median latency, ms', { max: 1.3 }],
     ['100 kB, 16 in flight', 'rate', 'calls a second', { min: 1 }],
 ];

@@ -32,7 +32,7 @@ describe.each([
             await expect(fleet.rollback(1)).rejects.toThrow('check-capacity');
             expect(await fleet.rollback(2)).toEqual(pods);
             await expect(fleet.upgrade('autoscaling.maxReplicas=3')).rejects.toThrow(
-                'take only 163 MiB',
+                'room for 163 MiB',
             );
             expect(await fleet.brokers()).toEqual(pods);
         }, 0.55));

@@ -13,8 +13,8 @@
             const size = {{ ternary .Values.autoscaling.maxReplicas "brokers.length" .Values.autoscaling.enabled }};
             const room = Math.floor(0.85 * size * {{ include "fleet.mebibytes" .Values.redis.maxmemory }});
             const used = Math.ceil(brokers.reduce((sum, broker) => sum + broker.usedBytes, 0) / 2 ** 20);
+            console.log(`${brokers.length} brokers were found, and hold ${used} MiB. This revision has room for ${room} MiB.`);
             if (used > room) {
-              console.log(`The brokers hold ${used} MiB, but ${size} brokers of this revision take only ${room} MiB.`);
               console.log("After a refused rollback, roll back to the revision that runs. Until then, Helm refuses upgrades.");
               process.exit(1);
             }'
