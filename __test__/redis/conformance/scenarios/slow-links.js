@@ -31,6 +31,27 @@ async function overSlowLinks(world, rates) {
     };
 }
 
+exports['slow links: leases end although a round trip takes longer than pingTimeout'] = {
+    brokers: 0,
+    control: false,
+    manager: { routing: { pingTimeout: 100 } },
+    async run(world) {
+        const { broker, proxy } = await world.remoteBroker();
+
+        await world.queue({ brokers: [broker], safeDelivery: true });
+        proxy.latency = 300;
+        for (let round = 0; round < 3; round += 1) {
+            await world.push(broker, 2);
+            await world.expect('they are handled', () => world.lost === 0);
+        }
+        await world.expect(
+            'no lease stays',
+            async () => (await broker.call('KEYS', '*:worker:*')).length === 0,
+        );
+        proxy.latency = 0;
+    },
+};
+
 for (const redeliver of [false, true]) {
     const scenario = run => ({
         brokers: 0,

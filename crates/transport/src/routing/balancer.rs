@@ -124,6 +124,11 @@ impl Balancer {
         broker.silence(self.previous_tick, &self.config)
     }
 
+    /// Its silence, beyond the round trip that the fleet has now.
+    pub(super) fn overdue(&self, broker: &Broker) -> Duration {
+        self.silence(broker).saturating_sub(self.newest.1)
+    }
+
     fn next_healthy(&mut self, brokers: &[Broker], batch: &Batch, now: Time) -> Option<usize> {
         (0..brokers.len()).find_map(|_| {
             let index = self.take_turn(brokers);

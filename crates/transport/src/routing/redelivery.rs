@@ -178,7 +178,7 @@ impl Router {
 
     /// Copies slow each other down, so each one has more time than the last.
     fn give_up_if_silent(&mut self, index: usize, now: Time) {
-        let silence = self.balancer.silence(&self.brokers[index]);
+        let silence = self.balancer.overdue(&self.brokers[index]);
         if silence <= self.config.redeliver_after
             || !self
                 .balancer

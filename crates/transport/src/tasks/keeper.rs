@@ -48,6 +48,8 @@ struct Keeper {
     context: Rc<Context>,
     broker: Rc<Broker>,
     connection: Option<Connection>,
+    /// After this silence, the connection is replaced. It follows the round trip, as the timeout of TCP does.
+    patience: Duration,
     holders: Vec<Rc<Holder>>,
     /// The counter of each, and for how many of our heartbeats that has not changed.
     peers: HashMap<ConsumerName, (Reply, u32)>,
@@ -67,6 +69,7 @@ fn start(context: &Rc<Context>, broker: &Rc<Broker>) -> Jobs {
         context: Rc::clone(context),
         broker: Rc::clone(broker),
         connection: None,
+        patience: context.settings.routing.ping_timeout,
         holders: Vec::new(),
         peers: HashMap::new(),
     };
@@ -394,15 +397,19 @@ impl Keeper {
             }
         };
         commands.iter().for_each(|it| connection.send(it));
-        let mut replies = Vec::new();
+        let (mut replies, sent_at) = (Vec::new(), Instant::now());
         while replies.len() < commands.len() {
             let before = (connection.delivered(), connection.received);
-            match timeout(context.settings.routing.ping_timeout, connection.reply()).await {
+            match timeout(self.patience, connection.reply()).await {
                 Ok(reply) => replies.push(reply.ok()?),
-                Err(_) if (connection.delivered(), connection.received) == before => return None,
+                Err(_) if (connection.delivered(), connection.received) == before => {
+                    self.patience *= 2;
+                    return None;
+                }
                 Err(_) => {}
             }
         }
+        self.patience = (2 * sent_at.elapsed()).max(context.settings.routing.ping_timeout);
         self.connection = Some(connection);
         Some(replies)
     }

@@ -22,6 +22,24 @@ fn a_crash_under_a_shared_backlog_repeats_less_than_its_last_second() {
 }
 
 #[test]
+fn a_long_round_trip_to_all_brokers_is_no_hang() {
+    for latency in [1300, 4000] {
+        let mut world = world(2);
+        world.brokers.iter_mut().for_each(|it| it.latency = latency);
+        world.run(6000);
+        for _ in 0..20 {
+            world.send();
+            world.run(700);
+        }
+        world.run(30_000);
+        assert_eq!(
+            (world.consumed(1), world.router.outbox_stats().messages),
+            (20, 0)
+        );
+    }
+}
+
+#[test]
 fn a_crash_after_a_burst_repeats_less_than_its_last_second() {
     for (delay, others) in [(None, 7), (Some(100), 0)] {
         let mut world = world(1);
