@@ -92,6 +92,19 @@ describeHosts('hosts with IPv6', () => {
         expect([core, ...ours].map(outcome)).toEqual(Array(3).fill({ adds: 3, removes: 0 }));
     });
 
+    it('should say that another program holds the port for IPv6', async () => {
+        const program = `
+            const { RustUDPClusterManager } = require(${JSON.stringify(require.resolve('../../index.js'))});
+            const warn = line => (console.log(line), process.exit());
+            require('node:dgram').createSocket({ ipv6Only: true, type: 'udp6' }).bind(63000, () => {
+                new RustUDPClusterManager({ logger: { error: warn, info() {}, warn } });
+            });`;
+
+        expect((await run(1, process.execPath, '-e', program)).stdout).toMatch(
+            /port 63000 for IPv6.*Another program/,
+        );
+    });
+
     it('should work in a kernel without IPv6', async () => {
         const sandbox = join(tmpdir(), `imqueue-sandbox-${process.pid}`);
         const source = require.resolve('../fixtures/sandbox.c');

@@ -157,7 +157,7 @@ function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, mana
             yield error(code, text);
         }
     }
-    if (!manager.listening) {
+    if (!manager.listening || (heard === 0 && notices.has('bindFailed'))) {
         yield error('portHeld', `Another program holds UDP port ${port}, and does not share it`);
     } else if (heard === 0 && ignored.name > 0) {
         yield error('otherName', `Brokers were heard, but none is named "${name}"`);

@@ -136,10 +136,20 @@ impl Port {
             Err(error) => return self.close(error),
         };
         // Right after reading, since a socket that is closed loses the datagrams in it.
-        if let (Some(addresses), Some(reader)) = (addresses, &mut self.reader) {
-            reader.bind_addresses(&addresses);
-        }
         let now = now();
+        if let (Some(addresses), Some(reader)) = (addresses, &mut self.reader)
+            && let Err(error) = reader.bind_addresses(&addresses)
+        {
+            let port = address.port();
+            let text = format!(
+                "cannot listen on UDP port {port} for IPv6: {error}{}",
+                owner_hint(port, &error)
+            );
+            self.notify(
+                now,
+                Notice::throttled(Level::Warn, NoticeCode::BindFailed, text),
+            );
+        }
         if self.status.address.replace(address).is_none() {
             self.retry_delays = backoff(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
             let text = format!("listening on UDP {address}");

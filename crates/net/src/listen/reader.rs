@@ -98,21 +98,32 @@ impl Reader {
     /// prefers such a socket to one that hears everything, even if that one belongs to another process.
     ///
     /// Skips an address that cannot be bound, such as `::` on a host without IPv6.
-    pub(super) fn bind_addresses(&mut self, addresses: &[IpAddr]) {
-        let first = self.address.ip();
+    ///
+    /// # Errors
+    ///
+    /// Another program holds the port for IPv6. The other sockets work.
+    pub(super) fn bind_addresses(&mut self, addresses: &[IpAddr]) -> io::Result<()> {
+        let (first, mut result) = (self.address.ip(), Ok(()));
         self.sockets
             .retain(|(address, _)| *address == first || addresses.contains(address));
         for &address in addresses {
-            if self.sockets.len() <= MAX_ADDRESSES
-                && self.sockets.iter().all(|(other, _)| *other != address)
-                && let Ok(socket) = Socket::bind(address, self.address.port())
-            {
-                if address == ANY_IPV4 {
-                    socket.leave_unicasts_to_newer();
+            if self.sockets.len() > MAX_ADDRESSES || self.count(address) > 0 {
+                continue;
+            }
+            match Socket::bind(address, self.address.port()) {
+                Ok(socket) => {
+                    if address == ANY_IPV4 {
+                        socket.leave_unicasts_to_newer();
+                    }
+                    self.sockets.push((address, socket));
                 }
-                self.sockets.push((address, socket));
+                Err(error) if address == ANY_IPV6 && error.kind() == io::ErrorKind::AddrInUse => {
+                    result = Err(error)
+                }
+                Err(_) => {}
             }
         }
+        result
     }
 
     /// Waits until there is something to [`read`](Self::read).
