@@ -137,6 +137,9 @@ describe('compose.yaml', () => {
         // No broker waits for the timeout of its drain.
         expect(seconds).toBeLessThan(60);
         expect(await runningBrokers()).toHaveLength(after);
+        expect(new Set(await compose('ps', '--all', '--format={{.ExitCode}}', 'broker'))).toEqual(
+            new Set(['0']),
+        );
         await clientIsAnswered();
     });
 });
