@@ -18,6 +18,7 @@ const manifest = require('../package.json');
 
 const { NPM_SCOPE: scope, NPM_TOKEN: token, REPOSITORY_URL: url } = process.env;
 const { version } = manifest;
+const gitHead = process.env.GITHUB_SHA;
 const root = join(__dirname, '..');
 
 /** Windows comes first: npm often refuses its name as spam, unless it has a scope. */
@@ -37,6 +38,9 @@ try {
     const packages = isCheck ? [] : [...PLATFORMS.map(stagePlatform), stageMain()];
 
     checkAccess([...PLATFORMS.map(publicName), manifest.name]);
+    if (!isCheck && !view(manifest.name)) {
+        publish(stageReservation());
+    }
     packages.forEach(publish);
 } finally {
     fs.rmSync(staging, { force: true, recursive: true });
@@ -56,6 +60,14 @@ function checkAccess(names) {
             assert.ok(owners.includes(user), `${name} belongs to ${owners}, not to ${user}`);
         }
     }
+}
+
+/** npm may also refuse the main name. An empty version shows that first, and keeps others from taking the name. */
+function stageReservation() {
+    return writeManifest(fs.mkdtempSync(join(staging, 'empty-')), {
+        name: manifest.name,
+        version: '0.0.0',
+    });
 }
 
 function stagePlatform(platform) {
@@ -93,16 +105,21 @@ function writeManifest(directory, fields) {
 
     fs.writeFileSync(
         join(directory, 'package.json'),
-        JSON.stringify({ ...fields, ...links }, null, 2),
+        JSON.stringify({ ...fields, ...links, gitHead }, null, 2),
     );
-    return { directory, name: fields.name };
+    return { directory, ...fields };
 }
 
-function publish({ directory, name }) {
-    const spec = `${name}@${version}`;
-    const tag = version.includes('-') ? 'next' : 'latest';
+function publish({ directory, ...own }) {
+    const spec = `${own.name}@${own.version}`;
+    const published = view(spec);
+    const tag = own.version.includes('-') ? 'next' : 'latest';
 
-    if (view(spec)?.version === version) {
+    if (published?.version === own.version) {
+        assert.ok(
+            published.gitHead === gitHead,
+            `${spec} is from another commit: raise the version`,
+        );
         console.log(`skipped ${spec}`);
     } else {
         run('npm', 'publish', directory, '--ignore-scripts', '--access', 'public', '--tag', tag);

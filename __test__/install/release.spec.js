@@ -86,7 +86,7 @@ describe('a release', () => {
         await user.run('npm', 'install', '@imqueue/rpc@1.17.0');
         await startRegistry();
 
-        Object.assign(publisher.env, { NPM_SCOPE: '', REPOSITORY_URL });
+        Object.assign(publisher.env, { GITHUB_SHA: 'first', NPM_SCOPE: '', REPOSITORY_URL });
         await expect(check()).rejects.toThrow('set NPM_TOKEN');
         publisher.env.NPM_TOKEN = 'expired';
         await expect(check()).rejects.toThrow('npm whoami');
@@ -112,12 +112,16 @@ describe('a release', () => {
         binaries.filter(it => !built.includes(it)).forEach(it => publisher.write(it, 'foreign'));
         await expect(publish()).rejects.toThrow(/403.*win32/);
         await expect(user.run('npm', 'view', `${name}-darwin-arm64`)).rejects.toThrow('E404');
+        expect(await user.run('npm', 'view', name, 'version')).toBe('0.0.0');
 
         publisher.env.NPM_SCOPE = '@owner';
         expect(await publish()).toEqual([...PLATFORMS.map(() => 'published'), 'published']);
 
         // As if the first run had failed at the last package.
-        await publisher.run('npm', 'unpublish', '--force', name);
+        await publisher.run('npm', 'unpublish', '--force', `${name}@${version}`);
+        publisher.env.GITHUB_SHA = 'second';
+        await expect(publish()).rejects.toThrow('is from another commit');
+        publisher.env.GITHUB_SHA = 'first';
         expect(await publish()).toEqual([...PLATFORMS.map(() => 'skipped'), 'published']);
 
         await user.run('npm', 'install', name);
