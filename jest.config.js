@@ -1,12 +1,8 @@
 'use strict';
 
-const { mkdirSync } = require('node:fs');
-const { tmpdir } = require('node:os');
-const { join } = require('node:path');
+const { useOwnTmpdir } = require('./__test__/workload/own-tmpdir.js');
 
-// @imqueue/rpc writes to one folder in TMPDIR. After a run as root, no other user could.
-process.env.TMPDIR = join(tmpdir(), `imqueue-test-${process.getuid?.() ?? 'user'}`);
-mkdirSync(process.env.TMPDIR, { recursive: true });
+useOwnTmpdir();
 
 /** Each folder of `__test__` with specs is a project. CONTRIBUTING.md says what they need. */
 function project(name, options) {

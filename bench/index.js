@@ -6,6 +6,8 @@
 const { spawnSync } = require('node:child_process');
 const { join } = require('node:path');
 
+const { useOwnTmpdir } = require('../__test__/workload/own-tmpdir.js');
+
 const BENCHMARKS = {
     calls: 'calls a second, CPU time and latency, against core alone',
     failover: 'calls that are lost or late while a broker is bad',
@@ -16,6 +18,7 @@ const BENCHMARKS = {
 
 const [name, ...args] = process.argv.slice(2);
 
+useOwnTmpdir();
 if (Object.hasOwn(BENCHMARKS, name)) {
     process.exitCode =
         spawnSync(process.execPath, [join(__dirname, name), ...args], { stdio: 'inherit' })

@@ -6,6 +6,7 @@
 
 const { parseArgs } = require('node:util');
 
+const { useOwnTmpdir } = require('../__test__/workload/own-tmpdir.js');
 const ensureRedis = require('../testing/ensure-redis.js');
 const { startFleet } = require('../testing/index.js');
 const { startEcho } = require('../__test__/workload/echo.js');
@@ -62,6 +63,7 @@ async function main() {
     const { values } = parseArgs({ options: { scale: { type: 'boolean' } } });
     const scenario = values.scale ? require('./scale.js') : require('./failover.js');
 
+    useOwnTmpdir();
     ensureRedis();
     if (!values.scale) {
         await compareSpeed();

@@ -94,7 +94,7 @@ function objectOf(checks) {
     const names = Object.keys(checks);
 
     return (value, label) => {
-        if (typeof value !== 'object' || value === null || Array.isArray(value)) {
+        if (Object.prototype.toString.call(value) !== '[object Object]') {
             throw new TypeError(mismatch(label, 'an object', value));
         }
         for (const [name, item] of Object.entries(value)) {

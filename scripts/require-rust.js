@@ -9,7 +9,7 @@ const options = { stdio: 'ignore', shell: process.platform === 'win32' };
 if (spawnSync('cargo', ['--version'], options).status !== 0) {
     console.error(
         [
-            'imqueue-udp-cluster: building needs Rust, and there is no `cargo` on the PATH.',
+            'imqueue-udp-cluster: building needs Rust, and `cargo --version` has failed.',
             'Install Rust with rustup (https://rustup.rs), open a new shell, and try again;',
             'rustup then installs the version in rust-toolchain.toml.',
         ].join('\n'),

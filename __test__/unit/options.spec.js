@@ -23,7 +23,7 @@ describe('options of RustUDPClusterManager', () => {
             brokers: ['redis:6379', [6379], null],
             concurrency: ['10', null],
             maxOutboxBytes: ['64mb'],
-            routing: [300, null, [], { slowAfter: '1s' }],
+            routing: [300, null, [], new Map(), { slowAfter: '1s' }],
             maxServers: [null, '10'],
             name: [null, 7, {}, [7], [undefined], Array(1)],
             logger: [null, 'console', {}, { log() {}, info() {}, warn() {} }],
