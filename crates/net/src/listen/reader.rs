@@ -371,7 +371,7 @@ mod tests {
     fn has_a_socket_for_each_address() {
         let mut reader = Reader::open(ANY_IPV4, 0).unwrap();
         let mut bound = |addresses: &[IpAddr]| {
-            reader.bind_addresses(addresses);
+            reader.bind_addresses(addresses).unwrap();
             let own = reader.sockets.iter().skip(1);
             own.map(|(address, _)| *address).collect::<Vec<_>>()
         };
