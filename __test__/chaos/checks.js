@@ -153,7 +153,14 @@ function allowedDuplicates(history, call, { redeliver }) {
     const kinds = [...faults].map(({ kind }) => kind);
 
     if (redeliver) {
-        return kinds.filter(kind => kind !== 'fill' && kind !== 'drain').length;
+        // A drain counts only for a delayed message that falls due meanwhile.
+        const isDueInDrain =
+            delay > 0 &&
+            faultsOf(history, call, around(at + delay)).some(({ kind }) => kind === 'drain');
+
+        return (
+            kinds.filter(kind => kind !== 'fill' && kind !== 'drain').length + Number(isDueInDrain)
+        );
     }
     return Number(kinds.includes('drain') && kinds.some(kind => OUTAGES.includes(kind)));
 }

@@ -88,6 +88,12 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
             .some(fault =>
                 (isReplied ? call.reply : call.request).some(one => crashedAfter(fault, one)),
             );
+    /** On a slow link, a write is on its way until the link has healed. */
+    const onItsWay = (at, who) => {
+        const slow = ['broker', who].flatMap(one => hits(one, ['slow'], around(at)));
+
+        return { ...around(at), to: around(Math.max(at, ...slow.map(({ to }) => to))).to };
+    };
     const dueAt = call.sent[0].at + call.sent[0].delay;
     const stockRuns = call.finished.filter(({ who }) => who.startsWith('stock'));
 
@@ -98,7 +104,7 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
         'it was written during an outage': () =>
             !redeliver &&
             unconfirmed.some(({ at, who }) =>
-                ['broker', who].some(one => isHit(one, OUTAGES, around(at))),
+                ['broker', who].some(one => isHit(one, OUTAGES, onItsWay(at, who))),
             ),
 
         'its consumer died or lost its connection': () =>
