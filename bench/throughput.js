@@ -35,7 +35,7 @@ const SUBJECTS = {
 
 /** Starts throughput-process.js. */
 function startProcess(fleet, options) {
-    const child = fork(join(__dirname, 'throughput-process.js'), [
+    const child = fork(require.resolve('./throughput-process.js'), [
         JSON.stringify({ ...options, port: fleet.port }),
     ]);
     const exited = once(child, 'exit');
