@@ -55,8 +55,6 @@ export declare class Listener {
   takeEvents(limit: number, onChange: (kind: 'add' | 'remove' | 'update', id: string, name: string, host: string, port: number, timeout: number, transport: string | null, detail: string | null) => void, onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void): boolean
   /** Calls `each` with every server that JavaScript knows. */
   servers(each: (id: string, name: string, host: string, port: number, transport: string | null, lastHeard: number, source: string) => void): void
-  /** How long ago a server announced itself, in ms. Null if JavaScript does not know the server. */
-  silence(host: string, port: number): number | null
   /** Calls `each` with every counter. In a name with a dot, the first part is the group. */
   stats(each: (name: string, value: number) => void): void
   /** Who sent the last datagram that is not an announcement. */
@@ -71,8 +69,8 @@ export declare class Listener {
 export declare class Transport {
   /** Starts without any broker. */
   constructor(environment: Environment, options: TransportOptions)
-  /** Passes on what the source says about a broker. */
-  setBroker(host: string, port: number, serverName: string, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned'): void
+  /** Passes on what the source says about a broker. The listener is the one that hears it, unless it is listed. */
+  setBroker(host: string, port: number, serverName: string, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned', listener?: Listener): void
   /** Returns whether the sender should wait for `onAccepted` or `onFailed`. A delay (in ms) needs the id. */
   send(sender: number, ticket: number, isTracked: boolean, key: string, packet: string, delay: number, id?: string | undefined | null, answers?: number | undefined | null): boolean
   /** This turn of the event loop sends nothing more. */
@@ -81,10 +79,12 @@ export declare class Transport {
   isAvailable(): boolean
   /** Why it is not ready, if it is not. */
   obstacle(): string | null
-  /** Answers `onMessages`: the first `count` were handed to handlers. */
-  dispatched(batch: number, count: number, isFast: boolean): void
-  /** The handlers of a message have ended. Unless it is done, its lease stays in Redis. */
-  release(message: number, isDone: boolean): void
+  /** Claims the next message of a batch, and returns its id. Null if the rest of the batch has been requeued. */
+  startNext(batch: number): number | null
+  /** Answers `onMessages`: no more of this batch is started. */
+  dispatched(batch: number, isFast: boolean): void
+  /** The handlers of a message have ended. That is urgent if the message has a lease or a slot. */
+  handlerEnded(message: number, how: HandlerOutcome, isUrgent: boolean): void
   /** Waits for the writers of the known brokers. */
   connect(request: number): void
   /** Starts to read a queue. */
@@ -105,12 +105,12 @@ export declare class Transport {
   clear(request: number, queue: string): void
   /** Ends all consumers, and flushes for at most `limit` ms. */
   shutDown(request: number, limit: number): void
-  /** Like `shutDown`, but it blocks. */
-  shutDownNow(limit: number): void
+  /** Like `shutDown`, but it blocks. For a process that exits, with an error or without. */
+  shutDownNow(limit: number, isError: boolean): void
   /** Calls a method of the sink for each event since the last call. None of them may throw. */
   takeEvents(sink: import('./lib/native/types.js').TransportSink): void
-  /** Calls `each` with every counter. Those of the outbox have no endpoint. */
-  stats(each: (endpoint: string | null, name: string, value: number | string) => void): void
+  /** Calls `each` with every counter. The subject is the endpoint of a broker, or the name of a queue. */
+  stats(each: (group: 'brokers' | 'outbox' | 'queues', subject: string, name: string, value: number | string) => void): void
   /** Lets go of the transport. If it still runs, it shuts down in the background. */
   close(): void
 }
@@ -137,6 +137,16 @@ export interface AnnouncerOptions {
 
 /** The text inside a zstd frame. */
 export declare function decompressZstd(frame: Uint8Array): string
+
+/** How the handlers of a message have ended. */
+export declare const enum HandlerOutcome {
+  /** They have returned or thrown. */
+  Finished = 0,
+  /** They have ended after `destroy()`, without a reply. */
+  ReplyRefused = 1,
+  /** The packet cannot be decoded. */
+  Undecodable = 2,
+}
 
 /** The settings of a [`Listener`]. `lib/options.js` has checked them, and `index.d.ts` explains them. */
 export interface ListenerOptions {
@@ -168,6 +178,8 @@ export interface ReadOptions {
   leaseTtl?: number
   /** The most handlers that run at once. */
   concurrency?: number
+  /** After this time, a handler loses its slot and its lease. */
+  handlerTimeout: number
   /** Only with `cleanup`. */
   cleanupFilter?: string
   /** Between two searches for abandoned leases and keys. */

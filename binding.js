@@ -840,4 +840,5 @@ module.exports.Environment = nativeBinding.Environment
 module.exports.Listener = nativeBinding.Listener
 module.exports.Transport = nativeBinding.Transport
 module.exports.decompressZstd = nativeBinding.decompressZstd
+module.exports.HandlerOutcome = nativeBinding.HandlerOutcome
 module.exports.VERSION = nativeBinding.VERSION

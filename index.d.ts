@@ -216,12 +216,28 @@ export interface RustUDPClusterManagerOptions {
      * the promises of its listeners have settled. The rest waits in Redis, for other consumers.
      *
      * @remarks
-     * It does not apply to the replies to an rpc client. A handler that calls its own service needs a second slot.
+     * A handler that waits for a call to its own service keeps its slot meanwhile. A burst of such calls can use up all
+     * slots, and the service then stands still until {@link handlerTimeout}. Set no limit for such a service.
+     *
+     * The limit does not apply to the replies to an rpc client.
      * Together with {@link discoveryOnly}, it throws a `RangeError`.
      *
      * @defaultValue no limit
      */
     concurrency?: number;
+
+    /**
+     * The longest time that the handlers of one message may take: from 100 to 2^40 ms. After that, the log warns, and the
+     * message no longer counts towards {@link concurrency}. With `safeDelivery`, the message also counts one crash, and is
+     * retried. The fifth crash makes a dead letter.
+     *
+     * @remarks
+     * JavaScript cannot cancel a handler, so the handler goes on. If it replies later, that reply is still sent.
+     * Together with {@link discoveryOnly}, this option throws a `RangeError`.
+     *
+     * @defaultValue 30 minutes, or the `safeDeliveryTtl` of the queue if that is longer
+     */
+    handlerTimeout?: number;
 
     /** The timings of routing. A name that does not exist throws a `RangeError`, and so does {@link discoveryOnly}. */
     routing?: RoutingOptions;
@@ -413,6 +429,33 @@ export interface ClusterStats {
 
     /** With `redeliver`: what is kept now, and how many messages were ever forgotten (`maxOutboxBytes`) or redelivered. */
     outbox: { messages: number; bytes: number; forgotten: number; redelivered: number };
+
+    /**
+     * The queues that this manager reads, by name. The reply queues of rpc clients are left out. A queue that has ended stays
+     * here only if one of its counts is above 0.
+     */
+    queues: Record<string, QueueStats>;
+}
+
+/** What this process does with the messages of one queue. docs/guarantees.md explains leases and retries. */
+export interface QueueStats {
+    /** The messages whose handlers run now, without those that have exceeded `handlerTimeout`. */
+    running: number;
+
+    /** For how many ms the oldest of these handlers has run. 0 if none runs. */
+    oldestRunningMs: number;
+
+    /** The messages that this process has returned for a retry: after their handler timed out or their reply failed here, or after another consumer crashed. */
+    retries: number;
+
+    /** The handlers that have exceeded `handlerTimeout`. */
+    timeouts: number;
+
+    /** The leases that have vanished while this process needed them: with their broker, or because another consumer took this one for dead. */
+    lostLeases: number;
+
+    /** The messages that this process has moved to the dead letters. */
+    deadLetters: number;
 }
 
 /** What this manager has sent to one broker. The counters start at 0 again if no queue uses it for a while. */

@@ -4,11 +4,6 @@
 const { BrokerList } = require('./broker-list.js');
 const { HeartbeatListener } = require('./native/heartbeat-listener.js');
 
-/** @import { Server } from './server.js' */
-
-/** Without heartbeats, a lost broker is tried again after this time. */
-const RETRY_MS = 500;
-
 /** The counters of a manager that opens no UDP port. */
 const NO_DATAGRAMS = {
     ...zeros(
@@ -27,7 +22,6 @@ class Discovery {
     #list;
     /** @type {HeartbeatListener | undefined} */
     heartbeats;
-    isOpen = true;
 
     /**
      * @param {import('./native/bridge.js').NativeBridge} bridge
@@ -90,16 +84,9 @@ class Discovery {
         ];
     }
 
-    /** Whether to try a broker again that was lost so many ms ago. An open port alone could be another Redis. */
-    hasReturned(/** @type {Server} */ server, /** @type {number} */ lostFor) {
-        const isListed = this.#list?.known.has(server.endpoint);
-
-        return (
-            lostFor >
-            (this.heartbeats && this.isOpen && !isListed
-                ? this.heartbeats.silence(server)
-                : RETRY_MS)
-        );
+    /** The native listener that hears a broker. A listed broker does not depend on its heartbeats, and has none. */
+    listenerOf(/** @type {string} */ endpoint) {
+        return this.#list?.known.has(endpoint) ? undefined : this.heartbeats?.native;
     }
 
     servers() {
@@ -120,7 +107,6 @@ class Discovery {
     }
 
     close() {
-        this.isOpen = false;
         this.heartbeats?.close();
         this.#list?.close();
     }

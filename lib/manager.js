@@ -252,7 +252,7 @@ class ClusterManager extends EventEmitter {
     };
 
     #listen() {
-        const { concurrency, maxOutboxBytes, redeliver, routing } = this.#settings;
+        const { concurrency, handlerTimeout, maxOutboxBytes, redeliver, routing } = this.#settings;
         /** @param {(user: ClusterSync | TransportPool) => void} call */
         const tell = call => {
             call(pool);
@@ -269,6 +269,7 @@ class ClusterManager extends EventEmitter {
         const pool = new TransportPool(this.#discovery, {
             bridge: this.#bridge,
             concurrency,
+            handlerTimeout,
             logger: this.#logger,
             onCircuit: this.#onCircuit,
             onFailed: this.#failures.add,

@@ -81,6 +81,7 @@ const MANAGER_CHECKS = {
     aliveTimeoutCorrection: validate.number(0, 2 ** 31, 'milliseconds'),
     brokers: validate.arrayOf('an array of strings', checkEntry),
     concurrency: validate.integer(1, 1_000_000),
+    handlerTimeout: validate.number(100, 2 ** 40, 'milliseconds'),
     useAliveCheck: validate.boolean,
     handleSignals: validate.boolean,
     discoveryOnly: validate.boolean,
@@ -140,7 +141,12 @@ function readManagerOptions(given) {
     const { address, limitedAddress } = options;
     const isEveryInterface = !address || address === '0.0.0.0' || address === limitedAddress;
 
-    for (const name of /** @type {const} */ (['concurrency', 'redeliver', 'routing'])) {
+    for (const name of /** @type {const} */ ([
+        'concurrency',
+        'handlerTimeout',
+        'redeliver',
+        'routing',
+    ])) {
         if (options[name] && options.discoveryOnly) {
             throw new RangeError(
                 `option "${name}" needs the transport, which "discoveryOnly" switches off`,
@@ -162,6 +168,7 @@ function readManagerOptions(given) {
             listens: !options.brokers || given?.port !== undefined,
             concurrency: options.concurrency,
             discoveryOnly: options.discoveryOnly,
+            handlerTimeout: options.handlerTimeout,
             maxOutboxBytes: options.maxOutboxBytes,
             redeliver: options.redeliver,
             relay: options.relay,

@@ -14,7 +14,9 @@ const EXIT_TIMEOUT_MS = 1000;
 /** The same as in core. @type {NodeJS.Signals[]} */
 const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGABRT'];
 
-/** @type {Set<(limit: number) => void>} */
+/** Blocks for at most `limit` ms. `isError`: the exit code is not 0. @typedef {(limit: number, isError: boolean) => void} Flush */
+
+/** @type {Set<Flush>} */
 const flushes = new Set();
 /** Set when the process exits. @type {number | undefined} */
 let exitDeadline;
@@ -23,7 +25,7 @@ let isFlushing = false;
 /** @type {Set<() => Promise<unknown>>} */
 const destroys = new Set();
 
-/** @param {(limit: number) => void} flush - blocks for at most so many ms */
+/** @param {Flush} flush */
 function flushAtExit(flush) {
     if (flushes.add(flush).size === 1) {
         process.on('exit', onExit);
@@ -35,13 +37,15 @@ function flushAtExit(flush) {
     };
 }
 
-function onExit() {
+function onExit(code = process.exitCode) {
     const deadline = (exitDeadline ??= now() + EXIT_TIMEOUT_MS);
 
     // An error handler may send again.
     if (!isFlushing) {
         isFlushing = true;
-        [...flushes].forEach(flush => flush(Math.max(deadline - now(), 0)));
+        [...flushes].forEach(flush =>
+            flush(Math.max(deadline - now(), 0), Number(code ?? 0) !== 0),
+        );
         isFlushing = false;
     }
 }

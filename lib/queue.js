@@ -8,6 +8,7 @@ const { callUser } = require('./logger.js');
 const { encode } = require('./packet.js');
 const { destroyAtSignal } = require('./process-end.js');
 const { Reader } = require('./reader.js');
+const { RunningMessages } = require('./running-messages.js');
 const { isPromise, now, sleep } = require('./time.js');
 
 /** @import { Consumer, CoreQueue } from './native/types.js' */
@@ -19,6 +20,9 @@ const PUBLISH_SETTLE_MS = 7000;
 const SHUTDOWN_MS = 1000;
 const SWEEP_INTERVAL_MS = 5000;
 const MIN_SWEEP_INTERVAL_MS = 100;
+
+/** The default of the manager's option `handlerTimeout`, as in RabbitMQ. */
+const HANDLER_TIMEOUT_MS = 30 * 60_000;
 
 /** For so long, a new queue counts as available while it connects. */
 const CONNECT_MS = 2000;
@@ -36,14 +40,12 @@ class Queue {
     #id = ++lastId;
     #imq;
     #key;
-    /** @type {Map<unknown, import('./reader.js').Leased>} */
-    #leased = new Map();
     /** From the first start or subscription until `destroy()`. @type {{ at: number, close(): Promise<void>, transport: Transport } | undefined} */
     #open;
     #pool;
     /** @type {{ consumer: Reader, ready: Promise<unknown> } | undefined} */
     #reader;
-    #running = { count: 0 };
+    #running = new RunningMessages();
     /** @type {'new' | 'started' | 'stopped' | 'destroyed'} */
     #state = 'new';
     /** @type {{ channel: string, consumer: Consumer, handlers: Function[], ready: Promise<unknown> } | undefined} */
@@ -121,10 +123,9 @@ class Queue {
      */
     async send(to, message, delay, onError) {
         const id = randomUUID();
-        // A reply of rpc names its request.
-        const lease = this.#leased.get(message?.to);
+        const request = this.#running.requestOf(message);
         const outgoing = {
-            answers: lease?.id,
+            answers: request?.id,
             delay: readDelay(delay),
             id,
             key: this.#keyOf(to),
@@ -135,16 +136,15 @@ class Queue {
         if (this.#state === 'new') {
             this.#begin();
         }
-        if (lease) {
-            lease.isAnswered = true;
+        if (request) {
+            request.isAnswered = true;
         }
         const accepted = this.#use(transport =>
             transport.send(this.#id, outgoing, typeof onError === 'function' ? onError : undefined),
         );
 
         if (accepted) {
-            // A service of rpc 1.x would crash if the `send()` of its reply rejected. The log has the error.
-            await (outgoing.key.endsWith(':client') ? accepted.catch(() => {}) : accepted);
+            await accepted;
         }
         return id;
     }
@@ -280,7 +280,7 @@ class Queue {
         return this.#use(transport => transport.heldRequest(id => call(transport.native, id)));
     }
 
-    /** As core 2.x does, it gives running handlers some time. After `destroy()`, they would keep their leases. */
+    /** As core 2.x does, it gives running handlers some time. After `destroy()`, newer cores would refuse their replies. */
     async #endAtSignal() {
         const deadline = now() + toMs(process.env.IMQ_SHUTDOWN_TIMEOUT || undefined, SHUTDOWN_MS);
         const stopped = this.stop();
@@ -313,10 +313,12 @@ class Queue {
     #newReader(/** @type {Transport} */ transport) {
         const { cleanup, cleanupFilter, prefix, safeDelivery, safeDeliveryTtl, watcherCheckDelay } =
             this.#imq.options;
+        const leaseTtl = toMs(safeDeliveryTtl, LEASE_TTL_MS);
         const options = {
             cleanupFilter: cleanup ? String(cleanupFilter || '*') : undefined,
             concurrency: this.#pool.concurrency,
-            leaseTtl: safeDelivery ? toMs(safeDeliveryTtl, LEASE_TTL_MS) : undefined,
+            handlerTimeout: this.#pool.handlerTimeout ?? Math.max(HANDLER_TIMEOUT_MS, leaseTtl),
+            leaseTtl: safeDelivery ? leaseTtl : undefined,
             prefix: String(prefix),
             sweepInterval: Math.max(
                 toMs(watcherCheckDelay, 0) || SWEEP_INTERVAL_MS,
@@ -324,12 +326,9 @@ class Queue {
             ),
         };
         const consumer = new Reader(++lastId, transport, {
-            dropsDuplicates: this.#pool.redelivers,
             imq: this.#imq,
             isDestroyed: () => this.#state === 'destroyed',
             isLimited: options.concurrency !== undefined,
-            key: this.#key,
-            leased: this.#leased,
             running: this.#running,
             report: (error, step, problem) => this.#report(error, step, problem),
         });

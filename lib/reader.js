@@ -9,23 +9,11 @@ const { isPromise } = require('./time.js');
 /** With more running handlers, each read takes one message, as in core. */
 const MAX_RUNNING = 256;
 
-/** With `redeliver`, a process remembers at least so many messages, to drop their duplicates. */
-const RECENT_MESSAGES = 50_000;
-
-/** The broker that each message came from. When `recent` is full, it becomes `older`. @type {Map<string, string>} */
-let recent = new Map();
-let older = new Map();
-
-/** @typedef {{ id: number, isAnswered: boolean }} Leased - `id` is the transport's */
-
 /**
  * @typedef {object} Host - the queue of a reader
  * @property {CoreQueue} imq
- * @property {string} key
- * @property {boolean} dropsDuplicates
  * @property {boolean} isLimited - whether `concurrency` applies
- * @property {{ count: number }} running - the messages of the queue whose handlers have not ended
- * @property {Map<unknown, Leased>} leased - those that have a lease, by the id in the packet
+ * @property {import('./running-messages.js').RunningMessages} running
  * @property {() => boolean} isDestroyed
  * @property {(error: unknown, step: string, problem?: string) => void} report
  */
@@ -67,38 +55,28 @@ class Reader {
 
     /** @type {Consumer['receive']} */
     receive(packet, endpoint, id) {
-        const { isDestroyed, isLimited, leased, running } = this.#host;
+        const { isDestroyed, running } = this.#host;
         const envelope = this.#decode(packet, endpoint);
-        const release = (/** @type {boolean} */ isDone) =>
-            (this.hasLeases || isLimited) && this.#transport.release(id, isDone);
 
-        if (!envelope || this.#isDuplicate(envelope.id, packet, endpoint)) {
-            release(true);
+        if (!envelope) {
+            this.#reportEnd(id, 'undecodable');
             return;
         }
-        const lease = this.hasLeases && { id, isAnswered: false };
-        const name = envelope.id ?? id;
-        const letGo = lease && this.#transport.hold();
+        const letGo = this.hasLeases ? this.#transport.hold() : undefined;
+        const message = { id, isAnswered: false, isReleased: false, letGo, packetId: envelope.id };
 
-        if (lease) {
-            leased.set(name, lease);
-        }
+        running.add(message);
         const handled = this.#handle(envelope);
         const end = () => {
-            running.count -= 1;
-            // From 3.5.2, core refuses a reply after `destroy()`. Another process has to run that call again.
-            release(!handled || !lease || !isDestroyed() || lease.isAnswered);
-            if (letGo) {
-                letGo();
-            }
-            // A duplicate may have taken its place.
-            if (leased.get(name) === lease) {
-                leased.delete(name);
-            }
+            // From 3.5.2, core refuses a reply after `destroy()`, and does not tell us. So the call has to run again.
+            const isRefused = handled && isDestroyed() && !message.isAnswered;
+
+            this.#reportEnd(id, isRefused ? 'replyRefused' : 'finished');
+            running.end(message);
         };
 
-        running.count += 1;
         if (handled) {
+            this.#transport.onTimeout(id, () => running.timeOut(message));
             handled.then(end, error => {
                 this.#failed(error);
                 end();
@@ -108,14 +86,21 @@ class Reader {
         }
     }
 
+    /** @type {(id: number, outcome: import('./native/transport.js').HandlerOutcome) => void} */
+    #reportEnd(id, outcome) {
+        this.#transport.handlerEnded(id, outcome, this.hasLeases || this.#host.isLimited);
+    }
+
     #decode(/** @type {string} */ packet, /** @type {string} */ endpoint) {
         try {
             return decode(packet);
         } catch (error) {
+            const consequence = this.hasLeases ? '' : ', and is dropped';
+
             this.#host.report(
                 error,
                 'OnMessage',
-                `a packet from ${endpoint} cannot be decoded, and is dropped`,
+                `a packet from ${endpoint} cannot be decoded${consequence}`,
             );
             return undefined;
         }
@@ -150,30 +135,6 @@ class Reader {
     #failed(/** @type {unknown} */ error) {
         this.#host.report(error, 'OnMessage', 'a message handler has failed');
     }
-
-    /** @type {(id: unknown, packet: string, endpoint: string) => boolean} */
-    #isDuplicate(id, packet, endpoint) {
-        if (!this.#host.dropsDuplicates || typeof id !== 'string') {
-            return false;
-        }
-        const name = `${this.#host.key} ${id}`;
-        const source = recent.get(name) ?? older.get(name);
-
-        if (!source && recent.set(name, endpoint).size >= RECENT_MESSAGES) {
-            [older, recent] = [recent, new Map()];
-        }
-        // A message that is repeated on purpose ends with a space, unless a stock sweeper has returned it.
-        return (
-            source !== undefined &&
-            !packet.endsWith(' ') &&
-            !(source === endpoint && this.hasLeases)
-        );
-    }
 }
 
-/** After a reply has failed, its request may come again from any broker. That is no duplicate. */
-function forgetHandled() {
-    [older, recent] = [new Map(), new Map()];
-}
-
-module.exports = { Reader, forgetHandled };
+exports.Reader = Reader;

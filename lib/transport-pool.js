@@ -5,8 +5,6 @@ const { hostname } = require('node:os');
 
 const { oneLine } = require('./logger.js');
 const { Transport } = require('./native/transport.js');
-const { forgetHandled } = require('./reader.js');
-const { after, now } = require('./time.js');
 const tls = require('./tls.js');
 
 /** @import { QueueOptions } from './native/types.js' */
@@ -19,6 +17,7 @@ const tls = require('./tls.js');
  * @property {import('./native/transport.js').Owner['onCircuit']} onCircuit
  * @property {import('./native/transport.js').Owner['onFailed']} onFailed
  * @property {number} [concurrency]
+ * @property {number} [handlerTimeout] - in ms
  * @property {number} [outboxBytes] - with the option `redeliver`
  * @property {Record<string, number>} routing - the timings that are set
  */
@@ -32,13 +31,10 @@ const PRESENCES = {
     unlisted: 'unlisted',
 };
 
-/** How often to look for a new heartbeat of a lost broker. */
-const RETURN_POLL_MS = 25;
-
 /** The transports of a manager, one for each login. It is also their source: it tells them of brokers. */
 class TransportPool {
-    /** What the outboxes of closed transports have counted. */
-    #closed = { forgotten: 0, redelivered: 0 };
+    /** What the transports that are closed have counted. */
+    #closed = { outbox: { forgotten: 0, redelivered: 0 }, queues: {} };
     #options;
     #discovery;
     /** By login. @type {Map<string, Transport>} */
@@ -54,8 +50,8 @@ class TransportPool {
         this.#options = options;
         this.#discovery = discovery;
         this.concurrency = options.concurrency;
+        this.handlerTimeout = options.handlerTimeout;
         this.logger = options.logger;
-        this.redelivers = options.outboxBytes !== undefined;
     }
 
     get hasBrokers() {
@@ -128,9 +124,10 @@ class TransportPool {
         }
     }
 
-    /** The sums over all transports. @returns {Pick<ClusterStats, 'brokers' | 'outbox'>} */
+    /** The sums over all transports. @returns {Pick<ClusterStats, 'brokers' | 'outbox' | 'queues'>} */
     stats() {
-        const stats = { brokers: {}, outbox: { bytes: 0, messages: 0, ...this.#closed } };
+        const { outbox, queues } = structuredClone(this.#closed);
+        const stats = { brokers: {}, outbox: { bytes: 0, messages: 0, ...outbox }, queues };
 
         this.#transports.forEach(transport => addStats(transport, stats));
         return stats;
@@ -151,21 +148,12 @@ class TransportPool {
             username: username ? String(username) : undefined,
         };
         const transport = new Transport(bridge.fork(), options, {
-            hasList: this.#discovery.hasList,
+            discovery: this.#discovery,
             logger,
             onCircuit,
-            onFailed: (...failure) => {
-                forgetHandled();
-                onFailed(...failure);
-            },
-            onLost: endpoint => this.#awaitReturn(login, endpoint, now()),
+            onFailed,
             onUnused: () => {
-                const { forgotten, redelivered } = addStats(transport, {
-                    brokers: {},
-                    outbox: this.#closed,
-                }).outbox;
-
-                this.#closed = { forgotten, redelivered };
+                this.#keepCounts(transport);
                 this.#transports.delete(login);
             },
         });
@@ -175,23 +163,20 @@ class TransportPool {
         return transport;
     }
 
-    /**
-     * Waits until a lost broker is worth another try.
-     *
-     * @type {(login: string, endpoint: string, lostAt: number) => void}
-     */
-    #awaitReturn(login, endpoint, lostAt) {
-        const discovery = this.#discovery;
-        const [server, transport] = [discovery.get(endpoint), this.#transports.get(login)];
+    /** Keeps the counts of a transport that closes, without the values that describe the present. */
+    #keepCounts(/** @type {Transport} */ transport) {
+        const { outbox, queues } = addStats(transport, { brokers: {}, ...this.#closed });
+        const ended = Object.entries(queues).map(([name, counts]) => [
+            name,
+            { ...counts, oldestRunningMs: 0, running: 0 },
+        ]);
 
-        if (!server || !transport) {
-            return;
-        }
-        if (discovery.hasReturned(server, now() - lostAt)) {
-            transport.setBroker(server, 'up');
-        } else {
-            after(RETURN_POLL_MS, () => this.#awaitReturn(login, endpoint, lostAt));
-        }
+        this.#closed = {
+            outbox: { forgotten: outbox.forgotten, redelivered: outbox.redelivered },
+            queues: Object.fromEntries(
+                ended.filter(([, counts]) => Object.values(counts).some(Boolean)),
+            ),
+        };
     }
 }
 
@@ -199,19 +184,34 @@ class TransportPool {
  * A broker counts as ready, and its circuit as closed, only if that is so for each login.
  *
  * @param {Transport} transport
- * @param {{ brokers: Record<string, Record<string, any>>, outbox: Record<string, any> }} stats
+ * @param {Record<'brokers' | 'outbox' | 'queues', Record<string, any>>} stats
  */
 function addStats(transport, stats) {
-    transport.native.stats((endpoint, name, value) => {
-        const group = endpoint === null ? stats.outbox : (stats.brokers[endpoint] ??= {});
+    transport.native.stats((group, subject, name, value) => {
+        const values = group === 'outbox' ? stats.outbox : ownEntry(stats[group], subject);
 
-        if (typeof value === 'number') {
-            group[name] = (group[name] ?? 0) + value;
-        } else if (!['closed', 'ready'].includes(value) || !group[name]) {
-            group[name] = oneLine(value);
+        if (name === 'oldestRunningMs') {
+            values[name] = Math.max(values[name] ?? 0, Number(value));
+        } else if (typeof value === 'number') {
+            values[name] = (values[name] ?? 0) + value;
+        } else if (!['closed', 'ready'].includes(value) || !values[name]) {
+            values[name] = oneLine(value);
         }
     });
     return stats;
+}
+
+/** Adds the entry if it is missing. A queue may have a name that each object inherits, such as `constructor`. */
+function ownEntry(/** @type {Record<string, any>} */ object, /** @type {string} */ key) {
+    if (!Object.hasOwn(object, key)) {
+        Object.defineProperty(object, key, {
+            configurable: true,
+            enumerable: true,
+            value: {},
+            writable: true,
+        });
+    }
+    return object[key];
 }
 
 exports.TransportPool = TransportPool;

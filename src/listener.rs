@@ -4,9 +4,10 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use imqueue_transport::HeartbeatAge;
 use imqueue_udp_core::{Change, FleetConfig, Server, Signatures, Transport};
 use imqueue_udp_net as net;
 use napi::Result;
@@ -76,7 +77,7 @@ pub struct ListenerOptions {
 pub struct Listener {
     native: Rc<Owned<net::Listener>>,
     backlog: RefCell<VecDeque<Change>>,
-    known: RefCell<KnownServers>,
+    known: Arc<Mutex<KnownServers>>,
 }
 
 impl fmt::Debug for Listener {
@@ -108,7 +109,7 @@ impl Listener {
         Ok(Self {
             native: environment.own(native),
             backlog: RefCell::default(),
-            known: RefCell::default(),
+            known: Arc::default(),
         })
     }
 
@@ -160,7 +161,7 @@ impl Listener {
             transport: string | null, lastHeard: number, source: string) => void"
     )]
     pub fn servers(&self, each: Function<'_, FnArgs<ServerArgs<'_>>, ()>) -> Result<()> {
-        let known: Vec<_> = self.known.borrow().values().cloned().collect();
+        let known: Vec<_> = lock(&self.known).values().cloned().collect();
         for server in known {
             let source = if net::is_relayed(server.source()) {
                 "relay".to_owned()
@@ -181,14 +182,6 @@ impl Listener {
             )?;
         }
         Ok(())
-    }
-
-    /// How long ago a server announced itself, in ms. Null if JavaScript does not know the server.
-    #[napi(catch_unwind)]
-    pub fn silence(&self, host: String, port: u16) -> Option<f64> {
-        let known = self.known.borrow();
-        let server = known.get(&(host.into(), port))?;
-        Some(server.last_heard().elapsed().as_secs_f64() * 1000.0)
     }
 
     /// Calls `each` with every counter. In a name with a dot, the first part is the group.
@@ -223,13 +216,22 @@ impl Listener {
     pub fn close(&self) {
         self.native.end();
         self.backlog.borrow_mut().clear();
-        self.known.borrow_mut().clear();
+        lock(&self.known).clear();
     }
 }
 
 impl Listener {
+    /// Lets the thread of a transport see when a server last announced itself.
+    pub(crate) fn heartbeat_age(&self, host: &str, port: u16) -> HeartbeatAge {
+        let known = Arc::clone(&self.known);
+        let address = (Arc::from(host), port);
+        HeartbeatAge(Arc::new(move || {
+            Some(lock(&known).get(&address)?.last_heard().elapsed())
+        }))
+    }
+
     fn remember(&self, change: &Change) {
-        let mut known = self.known.borrow_mut();
+        let mut known = lock(&self.known);
         match change {
             Change::Added(server) | Change::Renewed(server) | Change::Updated { server, .. } => {
                 known.insert((Arc::clone(&server.host), server.port), Arc::clone(server));
@@ -239,6 +241,10 @@ impl Listener {
             }
         }
     }
+}
+
+fn lock(known: &Mutex<KnownServers>) -> MutexGuard<'_, KnownServers> {
+    known.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The arguments for `on_change`. `None` if JavaScript need not know the change.

@@ -13,7 +13,8 @@ use std::time::Duration;
 use imqueue_redis::{Password, TlsPem};
 use imqueue_transport::{
     self as transport, BrokerAddress, BrokerState, Cause, CircuitState, Command, Config,
-    ConsumerKind, Event, Failure, Outgoing, Presence, Publication, QueueOptions, Request, Settings,
+    ConsumerKind, Event, Failure, HandlerEnd, Outgoing, Presence, Publication, QueueOptions,
+    Request, Settings,
 };
 use napi::bindgen_prelude::{FnArgs, Function, JsObjectValue, JsValuesTupleIntoVec, Object};
 use napi::{Env, JsString, Result};
@@ -21,6 +22,7 @@ use napi_derive::napi;
 
 use crate::environment::{Environment, Owned};
 use crate::error::{failed, invalid};
+use crate::listener::Listener;
 
 /// What all queues of a transport share.
 #[napi(object, object_to_js = false)]
@@ -68,10 +70,24 @@ pub struct ReadOptions {
     pub lease_ttl: Option<f64>,
     /// The most handlers that run at once.
     pub concurrency: Option<u32>,
+    /// After this time, a handler loses its slot and its lease.
+    pub handler_timeout: f64,
     /// Only with `cleanup`.
     pub cleanup_filter: Option<String>,
     /// Between two searches for abandoned leases and keys.
     pub sweep_interval: f64,
+}
+
+/// How the handlers of a message have ended.
+#[napi]
+#[derive(Debug)]
+pub enum HandlerOutcome {
+    /// They have returned or thrown.
+    Finished,
+    /// They have ended after `destroy()`, without a reply.
+    ReplyRefused,
+    /// The packet cannot be decoded.
+    Undecodable,
 }
 
 /// Carries messages from its constructor until `close`. A method with a `request` id is answered by `onDone`.
@@ -120,10 +136,10 @@ impl Transport {
         })
     }
 
-    /// Passes on what the source says about a broker.
+    /// Passes on what the source says about a broker. The listener is the one that hears it, unless it is listed.
     #[napi(
         catch_unwind,
-        ts_args_type = "host: string, port: number, serverName: string, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned'"
+        ts_args_type = "host: string, port: number, serverName: string, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned', listener?: Listener"
     )]
     pub fn set_broker(
         &self,
@@ -131,6 +147,7 @@ impl Transport {
         port: u16,
         server_name: String,
         presence: String,
+        listener: Option<&Listener>,
     ) -> Result<()> {
         let presence = match &*presence {
             "up" => Presence::Up,
@@ -142,6 +159,7 @@ impl Transport {
         };
         self.command(Command::Source(
             BrokerAddress {
+                heartbeat_age: listener.map(|listener| listener.heartbeat_age(&host, port)),
                 host,
                 port,
                 server_name,
@@ -199,22 +217,35 @@ impl Transport {
             .unwrap_or_else(|| Some("it is closed".to_owned()))
     }
 
-    /// Answers `onMessages`: the first `count` were handed to handlers.
+    /// Claims the next message of a batch, and returns its id. Null if the rest of the batch has been requeued.
     #[napi(catch_unwind)]
-    pub fn dispatched(&self, batch: i64, count: u32, is_fast: bool) {
-        self.command(Command::Dispatched {
-            batch: batch as u64,
-            count: count as usize,
-            is_fast,
-        });
+    pub fn start_next(&self, batch: i64) -> Option<i64> {
+        let message = self
+            .native
+            .with(|transport| transport.start_next(batch as u64))??;
+        Some(message as i64)
     }
 
-    /// The handlers of a message have ended. Unless it is done, its lease stays in Redis.
+    /// Answers `onMessages`: no more of this batch is started.
     #[napi(catch_unwind)]
-    pub fn release(&self, message: i64, is_done: bool) {
-        self.command(Command::Release {
-            message: message as u64,
-            is_done,
+    pub fn dispatched(&self, batch: i64, is_fast: bool) {
+        let batch = batch as u64;
+        self.command(Command::Dispatched { batch, is_fast });
+    }
+
+    /// The handlers of a message have ended. That is urgent if the message has a lease or a slot.
+    #[napi(catch_unwind)]
+    pub fn handler_ended(&self, message: i64, how: HandlerOutcome, is_urgent: bool) {
+        let how = match how {
+            HandlerOutcome::Finished => HandlerEnd::Finished,
+            HandlerOutcome::ReplyRefused => HandlerEnd::ReplyRefused,
+            HandlerOutcome::Undecodable => HandlerEnd::Undecodable,
+        };
+        let message = message as u64;
+        self.command(Command::HandlerEnded {
+            message,
+            how,
+            is_urgent,
         });
     }
 
@@ -231,6 +262,7 @@ impl Transport {
             prefix: options.prefix,
             lease_ttl: options.lease_ttl.map(duration),
             concurrency: options.concurrency.map(|it| it as usize),
+            handler_timeout: duration(options.handler_timeout),
             cleanup_filter: options.cleanup_filter,
             sweep_interval: duration(options.sweep_interval),
         };
@@ -301,13 +333,21 @@ impl Transport {
     /// Ends all consumers, and flushes for at most `limit` ms.
     #[napi(catch_unwind)]
     pub fn shut_down(&self, request: i64, limit: f64) {
-        self.request(request, Request::Shutdown(duration(limit)));
+        let limit = duration(limit);
+        self.request(
+            request,
+            Request::Shutdown {
+                limit,
+                is_error: false,
+            },
+        );
     }
 
-    /// Like `shutDown`, but it blocks.
+    /// Like `shutDown`, but it blocks. For a process that exits, with an error or without.
     #[napi(catch_unwind)]
-    pub fn shut_down_now(&self, limit: f64) {
-        self.native.with(|it| it.shut_down_now(duration(limit)));
+    pub fn shut_down_now(&self, limit: f64, is_error: bool) {
+        self.native
+            .with(|it| it.shut_down_now(duration(limit), is_error));
     }
 
     /// Calls a method of the sink for each event since the last call. None of them may throw.
@@ -325,15 +365,19 @@ impl Transport {
             .try_for_each(|event| deliver(env, &sink, event))
     }
 
-    /// Calls `each` with every counter. Those of the outbox have no endpoint.
+    /// Calls `each` with every counter. The subject is the endpoint of a broker, or the name of a queue.
     #[napi(
         catch_unwind,
-        ts_args_type = "each: (endpoint: string | null, name: string, value: number | string) => void"
+        ts_args_type = "each: (group: 'brokers' | 'outbox' | 'queues', subject: string, name: string, value: number | string) => void"
     )]
     pub fn stats(&self, each: Function<'_, FnArgs<StatArgs<'_>>, ()>) -> Result<()> {
         use napi::Either::{A, B};
 
-        let transport::Stats { brokers, outbox } = self
+        let transport::Stats {
+            brokers,
+            outbox,
+            queues,
+        } = self
             .native
             .with(transport::Transport::stats)
             .unwrap_or_default();
@@ -343,10 +387,22 @@ impl Transport {
             ("messages", outbox.messages as u64),
             ("redelivered", outbox.redelivered),
         ] {
-            each.call((None, name, A(value as f64)).into())?;
+            each.call(("outbox", String::new(), name, A(value as f64)).into())?;
+        }
+        for (queue, stats) in queues {
+            for (name, value) in [
+                ("running", stats.running as u64),
+                ("oldestRunningMs", stats.oldest_running.as_millis() as u64),
+                ("retries", stats.retries),
+                ("timeouts", stats.timeouts),
+                ("lostLeases", stats.lost_leases),
+                ("deadLetters", stats.dead_letters),
+            ] {
+                each.call(("queues", queue.clone(), name, A(value as f64)).into())?;
+            }
         }
         for broker in brokers {
-            let (endpoint, counters) = (Some(broker.endpoint.to_string()), broker.counters);
+            let (endpoint, counters) = (broker.endpoint.to_string(), broker.counters);
             let circuit = match broker.circuit {
                 CircuitState::Closed => "closed",
                 CircuitState::Open => "open",
@@ -364,7 +420,7 @@ impl Transport {
                 ("state", Some(state.to_owned())),
                 ("lastError", broker.last_error),
             ] {
-                text.map(|text| each.call((endpoint.clone(), name, B(text)).into()))
+                text.map(|text| each.call(("brokers", endpoint.clone(), name, B(text)).into()))
                     .transpose()?;
             }
             for (name, value) in [
@@ -375,7 +431,7 @@ impl Transport {
                 ("unknown", counters.unknown),
                 ("written", counters.written),
             ] {
-                each.call((endpoint.clone(), name, A(value as f64)).into())?;
+                each.call(("brokers", endpoint.clone(), name, A(value as f64)).into())?;
             }
         }
         Ok(())
@@ -398,8 +454,8 @@ impl Transport {
     }
 }
 
-/// `(endpoint, name, value)`.
-type StatArgs<'a> = (Option<String>, &'a str, napi::Either<f64, String>);
+/// `(group, subject, name, value)`.
+type StatArgs<'a> = (&'a str, String, &'a str, napi::Either<f64, String>);
 
 /// The text inside a zstd frame.
 #[napi(catch_unwind)]
@@ -434,6 +490,7 @@ fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> {
                 (consumer, batch as i64, &*endpoint, packets),
             )
         }
+        Event::TimedOut(message) => call(sink, "onTimedOut", (message as i64,)),
         Event::Published(consumer, payload) => {
             call(sink, "onPublished", (consumer, text(&payload)?))
         }

@@ -27,6 +27,19 @@ jobs:
       - run: bash scripts/fuzz.sh 1800
       - run: SOAK_SECONDS=1800 SOAK_SEED="$GITHUB_RUN_NUMBER" npx jest stress/soak
 
+  simulation:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      image: rust:1.95.0-bookworm
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
+        with:
+          node-version: 22
+      # Each week has 50,000 new seeds.
+      - run: npm run test:simulation -- "$((50000 * GITHUB_RUN_NUMBER))-$((50000 * GITHUB_RUN_NUMBER + 49999))"
+
   chaos:
     runs-on: ubuntu-24.04
     timeout-minutes: 120

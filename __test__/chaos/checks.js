@@ -7,8 +7,12 @@ const { ALL, OUTAGES, TAKEOVER_MS, around, findExcuse } = require('./excuses.js'
 
 /** A process has a reader, a writer, and a connection for its leases. */
 const CONNECTIONS_PER_BROKER = 3;
-/** The index of leases, and the election of stock services. */
-const PERMANENT_KEY = /:consumers(:[^:]+)?$|:watch:lock$/;
+/** The bookkeeping of leases, the counts of crashes, and the election of stock services. */
+const PERMANENT_KEY = /:lease-heartbeats$|:(lease-index|crashes):[^:]+$|:watch:lock$/;
+/** A call that meets no fault starts within this time, whatever happens to other calls. */
+const START_WITHIN_MS = 2000;
+/** A pop that is pending when its service is hit can still take a message for this time. */
+const PENDING_POP_MS = 1500;
 /** A stall up to this time is no reason to copy a message that is not due. */
 const SHORT_STALL_MS = 2000;
 /** The places of a call are checked one after another, so no call must have moved for this time. */
@@ -44,11 +48,17 @@ async function checkLeftovers(cluster) {
     const problems = [];
 
     for (const { name, process: redis } of brokers) {
-        const indexes = await redis.call('KEYS', 'imq:Calculator:consumers:*');
+        const indexes = await redis.call('KEYS', 'imq:Calculator:lease-index:*');
 
         if (indexes.length > services.length) {
-            const leases = await redis.call('SUNION', ...indexes);
-            const heartbeats = await redis.call('HGETALL', 'imq:Calculator:consumers');
+            const leases = await redis.call('ZUNION', indexes.length, ...indexes);
+            const heartbeats = await redis.call(
+                'ZRANGE',
+                'imq:Calculator:lease-heartbeats',
+                0,
+                -1,
+                'WITHSCORES',
+            );
 
             problems.push(
                 `${name} still has the index of a dead consumer: ${JSON.stringify({ heartbeats, indexes, leases })}`,
@@ -91,7 +101,7 @@ async function checkLeftovers(cluster) {
 function checkCalls(cluster, settings) {
     const { history } = cluster;
     const living = cluster.living('client').map(({ name }) => name);
-    const totals = { calls: history.calls.size, lost: 0, 'ran twice': 0 };
+    const totals = { calls: history.calls.size, lost: 0, 'met no fault': 0, 'ran twice': 0 };
 
     for (const call of history.calls.values()) {
         const violate = text => history.violate(`${call.name} ${text}`, call);
@@ -119,11 +129,39 @@ function checkCalls(cluster, settings) {
         if (call.started.some(({ at }) => at < sentAt + delay - ROUNDING_MS)) {
             violate('ran before its delay had passed');
         }
+        if (meetsNoFault(history, call)) {
+            const wait = call.started[0].at - sentAt;
+
+            totals['met no fault'] += 1;
+            if (wait > START_WITHIN_MS) {
+                violate(`met no fault, but waited ${Math.round(wait)} ms for its handler`);
+            }
+        }
         if (settings.safeDelivery && isTakenOverLate(history, call)) {
             violate('was answered over 10 s after its service was killed');
         }
     }
+    if (totals['met no fault'] === 0) {
+        history.violate('each call has met a fault, so liveness was not checked');
+    }
     return totals;
+}
+
+/** Whether nothing but other calls can have delayed the start of this call. */
+function meetsNoFault(history, call) {
+    const [{ at, delay }] = call.sent;
+    const period = { from: at, to: at + START_WITHIN_MS };
+    const holders = [call.client, ...call.request.map(({ who }) => who), call.started[0]?.who];
+    // Any service may have popped the call, and may then have been unable to start it.
+    const mayHavePopped = ({ from, kind }) =>
+        ['cut', 'slow'].includes(kind) || from > at - PENDING_POP_MS;
+
+    return (
+        delay === 0 &&
+        call.started.length > 0 &&
+        holders.every(who => history.hits(who, ALL, period).length === 0) &&
+        !history.hits('service', ALL, { ...period, from: at - PENDING_POP_MS }).some(mayHavePopped)
+    );
 }
 
 /** The faults in a period that hit a member which is known to have had this call. */

@@ -15,13 +15,13 @@ const { Lan } = require('../helpers/lan.js');
 const { LoggedProcess } = require('../helpers/logged-process.js');
 
 const CLOCK_OFFSET = Date.now() - monotonicNow();
-const CONCURRENCY = 8;
+const CONCURRENCY = 20;
 const START_TIMEOUT_MS = 60_000;
 const EXIT_TIMEOUT_MS = 10_000;
 
-/** A line of MONITOR that changes a queue: its date, sender, command and queue. */
+/** A line of MONITOR that changes a queue, or moves a lease in a drain: its date, sender, command and queue. */
 const WRITE =
-    /^\+(\S+) \[0 ([^:\]]+)\S* "(lpush|rpush|zadd|del)" "imq:(Calculator|[^"]+:client)(?::delayed)?"/i;
+    /^\+(\S+) \[0 ([^:\]]+)\S* "(lpush|rpush|zadd|del)" "imq:(Calculator|[^"]+:client)(?::delayed|:worker:[^"]+)?"/i;
 
 /**
  * Brokers, services and clients, each on its own host. Such a member has a `name`, a `role`, a
@@ -120,7 +120,7 @@ class Cluster {
         };
 
         line.match(/client\d+#\d+/g)?.forEach(call => this.history.add(name, { ...write, call }));
-        if (write.command === 'del') {
+        if (write.command === 'del' && !line.includes(':worker:')) {
             this.history.add(name, { ...write, event: 'deleted' });
         }
     }

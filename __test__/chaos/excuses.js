@@ -9,6 +9,8 @@ const IN_FLIGHT_MS = 500;
 const REDELIVERY_MS = 3000;
 /** The calls of a killed service are answered within this time. */
 const TAKEOVER_MS = 10_000;
+/** The longest backoff after the first, second, third and fourth crash of a call. */
+const BACKOFFS_MS = [0, 5000, 20_000, 80_000];
 /** Core uses a broker until its heartbeats have lapsed, and needs time to find it again. */
 const STOCK_LAG_MS = 8000;
 /** A sender takes a delayed message for delivered if it leaves its broker so shortly before its time. */
@@ -80,7 +82,12 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
         const takeover = { from: fault.to, to: fault.to + TAKEOVER_MS };
         const ends = [who, 'service'].flatMap(one => hits(one, ALL, takeover)).map(({ to }) => to);
 
-        return isHit(who, ['kill'], { from: at, to: Math.max(fault.to, ...ends) + TAKEOVER_MS });
+        const backoff = BACKOFFS_MS[call.started.length - 1] ?? 0;
+
+        return isHit(who, ['kill'], {
+            from: at,
+            to: Math.max(fault.to, ...ends) + TAKEOVER_MS + backoff,
+        });
     };
     const isLeaseLost = kinds =>
         consumerFaults

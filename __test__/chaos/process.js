@@ -13,7 +13,9 @@ const { createRandom } = require('./random.js');
 const CALL_INTERVAL_MS = 20;
 const MAX_DELAY_MS = 8000;
 /** At SIGTERM, rpc leaves a handler one second. Only a lease saves a longer one. */
-const [SHORT_WORK_MS, LONG_WORK_MS] = [500, 4000];
+const SHORT_WORK_MS = 500;
+/** With leases, one call in 250 takes up to this time. So several are running at each fault. */
+const LONG_WORK_MS = 30_000;
 
 const { concurrency, name, redeliver, role, safeDelivery, seed } = JSON.parse(process.argv[2]);
 const log = (...parts) => print('log', { text: parts.join(' ').slice(0, 300) });
@@ -42,8 +44,11 @@ async function startClient(options) {
     timers.calls = setInterval(() => {
         const [call, number] = [`${name}#${++count}`, count];
         const delay = random.chance(0.1) ? random.between(1, MAX_DELAY_MS) : 0;
-        const maxWork = safeDelivery && random.chance(0.05) ? LONG_WORK_MS : SHORT_WORK_MS;
-        const work = random.chance(0.15) ? random.between(1, maxWork) : 0;
+        const isLong = safeDelivery && random.chance(0.004);
+        const work =
+            isLong || random.chance(0.15)
+                ? random.between(1, isLong ? LONG_WORK_MS : SHORT_WORK_MS)
+                : 0;
 
         print('sent', { call, delay, work });
         client.double({ call, number, work }, ...(delay ? [new rpc.IMQDelay(delay)] : [])).then(

@@ -13,7 +13,8 @@ const { injectFaults, planFaults } = require('./faults.js');
 const { History } = require('./history.js');
 
 const ROLES = ['broker', 'broker', 'broker', 'service', 'service', 'service', 'client', 'client'];
-const SETTLE_TIMEOUT_MS = 30_000;
+/** The longest backoff, and then the longest handler. */
+const SETTLE_TIMEOUT_MS = 120_000;
 const POLL_INTERVAL_MS = 500;
 const SHOWN_VIOLATIONS = 5;
 

@@ -40,7 +40,6 @@ function createFakeBinding() {
         closed = false;
         counters = { datagrams: 0 };
         #changes = [];
-        #heard = new Map();
         #notices = [];
 
         constructor(environment, options) {
@@ -53,12 +52,6 @@ function createFakeBinding() {
 
         hears(kind, server, detail) {
             this.#changes.push([kind, server, detail]);
-            return kind === 'remove' ? this : this.heartbeat(server);
-        }
-
-        /** A known broker announces itself. That does not wake JavaScript. */
-        heartbeat({ host, port }) {
-            this.#heard.set(`${host}:${port}`, performance.now());
             return this;
         }
 
@@ -89,10 +82,6 @@ function createFakeBinding() {
 
         servers(each) {
             each('id-1', 'imq-broker', '10.0.0.1', 6379, null, 1700000000000, '10.0.0.1:5000');
-        }
-
-        silence(host, port) {
-            return performance.now() - this.#heard.get(`${host}:${port}`);
         }
 
         stats(each) {

@@ -308,6 +308,7 @@ describe('RustUDPClusterManager', () => {
                 added: 0,
                 removed: 0,
                 brokers: {},
+                queues: {},
                 discoveryOnly: {},
                 outbox: { bytes: 0, forgotten: 0, messages: 0, redelivered: 0 },
                 ups: 2,

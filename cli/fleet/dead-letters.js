@@ -1,8 +1,7 @@
 // @ts-check
 'use strict';
 
-// Reads and moves dead letters. The newest is on the left of its list. Each is a packet, followed by
-// one space for each death of its consumer.
+// Reads and moves dead letters. Each is an unchanged packet, and the newest is on the left of its list.
 
 const { decode } = require('../../lib/packet.js');
 const { distinct } = require('./broker.js');
@@ -21,14 +20,10 @@ local letter = ARGV[1] or call('LINDEX', dead, -1)
 if not letter or not call('LPOS', dead, letter, 'RANK', -1) then
   return 0
 end
-local last = #letter
-while letter:sub(last, last) == ' ' do
-  last = last - 1
-end
 -- A full Redis refuses to add data, except in a script that has already run a write command.
 call('LREM', missing, 0, '')
 -- The push comes first: it may fail, and Redis undoes nothing.
-call('LPUSH', queue, letter:sub(1, last))
+call('LPUSH', queue, letter)
 return call('LREM', dead, -1, letter)`;
 
 /** The dead letters of one queue on one broker. Those that arrive after `length` was read are left alone. */
@@ -85,9 +80,7 @@ class DeadLetterList {
 }
 
 /** @returns {Omit<import('./types.js').DeadLetter, 'queue' | 'broker'>} */
-function describe(/** @type {Buffer} */ letter) {
-    const packet = letter.subarray(0, letter.findLastIndex(byte => byte !== 0x20) + 1);
-
+function describe(/** @type {Buffer} */ packet) {
     try {
         const { from, id, message } = decode(packet.toString());
         return { bytes: packet.length, id, from, message };

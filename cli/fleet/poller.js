@@ -17,7 +17,13 @@ const { Scanner } = require('./scanner.js');
 
 /** @typedef {import('./types.js').Counts} Counts */
 /** @typedef {Awaited<ReturnType<Scanner['advance']>>} Found */
-/** @typedef {{ owner: string, idle: number }} Consumer - `idle`: seconds in which it asked for no message */
+
+/**
+ * @typedef {object} Consumer
+ * @property {string} owner - its process
+ * @property {number} idle - seconds in which it has sent no command
+ * @property {boolean} [isAtLimit] - whether it waits for a free slot of its `concurrency`
+ */
 
 /**
  * The result of one poll. What is not known is missing.
@@ -191,16 +197,23 @@ async function readInfo(/** @type {Connection} */ { call }) {
 }
 
 async function listConsumers(/** @type {Connection} */ { call }) {
-    const clients = (await call('CLIENT LIST')).matchAll(/ name=(\S+) .*?idle=(\d+) flags=(\w+)/g);
+    const clients = (await call('CLIENT LIST')).matchAll(
+        / name=(\S+) .*?idle=(\d+) flags=(\w+)(?:.*? cmd=(\S+))?/g,
+    );
     /** @type {Map<string, Consumer[]>} */
     const consumers = new Map();
 
-    for (const [, name, idle, flags] of clients) {
+    for (const [, name, idle, flags, command] of clients) {
         const client = parseConnectionName(name);
         if (client?.channel === 'reader') {
             const list = consumers.get(client.queue) ?? [];
-            // The flag "b": it is blocked, and so waits for a message.
-            list.push({ owner: client.owner, idle: flags.includes('b') ? 0 : Number(idle) });
+            list.push({
+                // The flag "b": it is blocked, and so waits for a message.
+                idle: flags.includes('b') ? 0 : Number(idle),
+                // While our reader waits for a slot, it sends this command every second.
+                isAtLimit: command === 'llen',
+                owner: client.owner,
+            });
             consumers.set(client.queue, list);
         }
     }

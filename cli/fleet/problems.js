@@ -13,7 +13,7 @@ const { isReplyQueue } = require('./keys.js');
 /** Consumers need a moment to connect to a new broker. */
 const CONFIRM_MS = 3000;
 
-/** Core asks for the next message without waiting for the handler. So a pause is a hang. */
+/** A reader sends commands while handlers run, and also at its concurrency limit. So a pause is a hang. */
 const STALLED_SECONDS = 5;
 
 const NEARLY_FULL = 0.8;
@@ -141,6 +141,14 @@ function* queueSymptoms(key, name, brokers) {
     }
     if (sum('dead') > 0) {
         yield warning('deadLetters', `has ${plural(sum('dead'), 'dead letter')}`, name);
+    }
+    const atLimit = up
+        .flatMap(part => part.consumers ?? [])
+        .filter(({ idle, isAtLimit }) => isAtLimit && idle < STALLED_SECONDS);
+    if (atLimit.length > 0 && sum('waiting') > 0) {
+        const workers = list([...new Set(atLimit.map(({ owner }) => owner))]);
+        const message = `has a consumer at its concurrency limit: ${workers}`;
+        yield warning('concurrencyLimit', message, name);
     }
     // Redis itself tells how long these two have lasted. Until then, they stay pending.
     if (owners(up, 2).length > 0) {

@@ -1,6 +1,9 @@
 // @ts-check
 'use strict';
 
+// Not the global one: fake timers in a service's tests would stop it.
+const { setImmediate } = require('node:timers');
+
 const { now } = require('../time.js');
 
 /** @import { Consumer } from './types.js' */
@@ -9,77 +12,65 @@ const { now } = require('../time.js');
 const FAST_MS = 5;
 /** After this time, the rest of a batch goes back to Redis, where another process can take it. */
 const SLOW_MS = 50;
-const MAX_STEP_SIZE = 8;
 
 /**
- * Hands batches to their readers, a few messages in each turn of the event loop. Handlers often do their
- * work in microtasks, so their time is known only in the next turn.
+ * @typedef {object} Batch
+ * @property {number} id
+ * @property {string} endpoint - of the broker that it came from
+ * @property {string[]} packets - oldest first
+ * @property {Consumer | undefined} reader
+ * @property {number} startedCount
+ * @property {number} [startedAt]
+ */
+
+/**
+ * Hands batches to their readers, with one immediate for each message.
+ *
+ * Node.js runs all microtasks between two immediates, and rpc calls a method in a microtask. So if a method blocks
+ * the event loop, the messages behind it have not been started, and the transport can still requeue them.
  */
 class Dispatcher {
-    /** Oldest first. @type {{ count: number, endpoint: string, id: number, packets: string[], reader: Consumer | undefined }[]} */
-    #batches = [];
+    /** @type {Set<Batch>} */
+    #batches = new Set();
     #native;
-    /** When the oldest batch began, and its latest step. */
-    #startedAt = 0;
-    #steppedAt = 0;
-    #stepSize = 1;
 
     constructor(/** @type {import('../../binding.js').Transport} */ native) {
         this.#native = native;
     }
 
     get isIdle() {
-        return this.#batches.length === 0;
+        return this.#batches.size === 0;
     }
 
     /** @type {(reader: Consumer | undefined, id: number, endpoint: string, packets: string[]) => void} */
     add(reader, id, endpoint, packets) {
-        this.#batches.push({ count: 0, endpoint, id, packets, reader });
+        const batch = { endpoint, id, packets, reader, startedAt: undefined, startedCount: 0 };
+
+        this.#batches.add(batch);
+        // One more than there are messages: the last immediate ends the batch.
+        for (let step = 0; step <= packets.length; step += 1) {
+            setImmediate(this.#step, batch);
+        }
     }
 
-    /** Call it once in each turn, until it is idle. */
-    step() {
+    #step = (/** @type {Batch} */ batch) => {
+        if (!this.#batches.has(batch)) {
+            return;
+        }
+        const { endpoint, id, packets, reader } = batch;
         const time = now();
+        const elapsed = time - (batch.startedAt ??= time);
+        const isComplete = batch.startedCount === packets.length;
+        const mayStart = !isComplete && elapsed <= SLOW_MS && reader?.wantsMore?.();
+        const message = mayStart ? this.#native.startNext(id) : null;
 
-        if (this.#batches[0]?.count > 0) {
-            const [{ count, packets, reader }] = this.#batches;
-            const isFast = time - this.#steppedAt < FAST_MS;
-
-            this.#stepSize = isFast ? Math.min(2 * this.#stepSize, MAX_STEP_SIZE) : 1;
-            if (count === packets.length || time - this.#startedAt > SLOW_MS) {
-                this.#finish(time - this.#startedAt < FAST_MS && !reader?.isBusy?.());
-            }
+        if (message === null) {
+            this.#batches.delete(batch);
+            this.#native.dispatched(id, isComplete && elapsed < FAST_MS && !reader?.isBusy?.());
+        } else {
+            reader?.receive(packets[batch.startedCount++], endpoint, message);
         }
-        while (!this.isIdle && !this.#batches[0].reader?.wantsMore?.()) {
-            this.#finish(false);
-        }
-        const [batch] = this.#batches;
-
-        if (batch) {
-            const end = Math.min(batch.count + this.#stepSize, batch.packets.length);
-
-            this.#startedAt = batch.count === 0 ? time : this.#startedAt;
-            this.#steppedAt = time;
-            while (batch.count < end && batch.reader?.wantsMore?.()) {
-                const index = batch.count++;
-
-                batch.reader.receive(batch.packets[index], batch.endpoint, batch.id + index);
-            }
-        }
-    }
-
-    /** Gives back all that no handler has got. */
-    abort() {
-        while (!this.isIdle) {
-            this.#finish(false);
-        }
-    }
-
-    #finish(/** @type {boolean} */ isFast) {
-        const [{ count, id }] = this.#batches.splice(0, 1);
-
-        this.#native.dispatched(id, count, isFast);
-    }
+    };
 }
 
 exports.Dispatcher = Dispatcher;

@@ -60,9 +60,9 @@ class HeartbeatListener {
         return this.#known;
     }
 
-    /** How long ago a broker announced itself, in ms. */
-    silence(/** @type {Server} */ { host, port }) {
-        return this.#native.silence(host, port) ?? Infinity;
+    /** For a transport, which reads the times of heartbeats on its own thread. */
+    get native() {
+        return this.#native;
     }
 
     /** What the socket is bound to, or `undefined` while it is not. */

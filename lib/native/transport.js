@@ -13,15 +13,15 @@ const { Dispatcher } = require('./dispatcher.js');
 /** @import { Server } from '../server.js' */
 /** @import { SendError } from '../../index.js' */
 /** @typedef {import('../../binding.js').Transport} Native */
+/** @typedef {keyof typeof HANDLER_OUTCOMES} HandlerOutcome */
 /** @typedef {{ resolve(value: any): void, reject(error: Error): void }} Resolvers */
 
 /**
  * @typedef {object} Owner
- * @property {boolean} hasList - a list may have no broker yet, and its queues still keep the process running
+ * @property {import('../discovery.js').Discovery} discovery
  * @property {import('../logger.js').ThrottledLogger} logger
  * @property {(endpoint: string, isOpen: boolean, cause: import('../../index.js').CircuitCause) => void} onCircuit
  * @property {(error: SendError, count: number, firstTicket: number) => void} onFailed
- * @property {(endpoint: string) => void} onLost - the source has to say `up` again
  * @property {() => void} onUnused - it is about to close
  */
 
@@ -39,6 +39,9 @@ const PROBLEMS = {
     ERR_OUTCOME_UNKNOWN: 'a broker did not confirm',
 };
 
+/** The enum `HandlerOutcome` of the addon. A number crosses faster than a text. */
+const HANDLER_OUTCOMES = { finished: 0, replyRefused: 1, undecodable: 2 };
+
 let lastTicket = 0;
 
 /** Messages and requests are numbered in their order, over all transports. */
@@ -55,12 +58,13 @@ class Transport {
     /** By ticket. @type {Map<number, (error: SendError) => void>} */
     #errorHandlers = new Map();
     #exitHook;
-    #hasAccepted = false;
     #hasEvents = false;
     #holds = 0;
     #isScheduled = false;
     #openQueues = 0;
     #owner;
+    /** By the id of a message whose handler runs. @type {Map<number, () => void>} */
+    #timeoutHandlers = new Map();
     /** The requests and the sends that wait, by id. @type {Map<number, Resolvers>} */
     #waiting = new Map();
     /** What the source has said, by endpoint. @type {Map<string, { presence: string, server: Server }>} */
@@ -76,9 +80,8 @@ class Transport {
         this.#owner = owner;
         this.native = bridge.add(this, (binding, native) => new binding.Transport(native, options));
         this.#dispatcher = new Dispatcher(this.native);
-        this.#exitHook = flushAtExit(limit => {
-            this.#dispatcher.abort();
-            this.native.shutDownNow(limit);
+        this.#exitHook = flushAtExit((limit, isError) => {
+            this.native.shutDownNow(limit, isError);
             this.native.takeEvents(this.#sink);
         });
     }
@@ -113,7 +116,9 @@ class Transport {
     /** @type {(server: Server, presence: Parameters<Native['setBroker']>[3]) => void} */
     setBroker(server, presence) {
         this.brokers.set(server.endpoint, { presence, server });
-        this.native.setBroker(server.host, server.port, server.serverName, presence);
+        const listener = this.#owner.discovery.listenerOf(server.endpoint);
+
+        this.native.setBroker(server.host, server.port, server.serverName, presence, listener);
         this.#updateRef();
     }
 
@@ -147,10 +152,25 @@ class Transport {
         return accepted;
     }
 
-    /** @type {Native['release']} */
-    release(message, isDone) {
-        this.native.release(message, isDone);
-        this.#schedule();
+    /**
+     * @param {number} message - the id of a message whose handler runs
+     * @param {() => void} handler - is called if that handler exceeds `handlerTimeout`
+     */
+    onTimeout(message, handler) {
+        this.#timeoutHandlers.set(message, handler);
+    }
+
+    /**
+     * @param {number} message - its id
+     * @param {HandlerOutcome} outcome
+     * @param {boolean} isUrgent - whether the message has a lease or a slot
+     */
+    handlerEnded(message, outcome, isUrgent) {
+        this.#timeoutHandlers.delete(message);
+        this.native.handlerEnded(message, HANDLER_OUTCOMES[outcome], isUrgent);
+        if (isUrgent) {
+            this.#schedule();
+        }
     }
 
     /**
@@ -206,15 +226,9 @@ class Transport {
             this.#hasEvents = false;
             this.native.takeEvents(this.#sink);
         }
-        // rpc notes a call only after its `send()` has resolved. So the reply waits for the next turn.
-        if (!this.#hasAccepted) {
-            this.#dispatcher.step();
-        }
-        this.#hasAccepted = false;
+        // Otherwise the end of the batch ends the turn, and the replies to the batch are written together.
         if (this.#dispatcher.isIdle) {
             this.native.endTurn();
-        } else {
-            this.#schedule();
         }
     };
 
@@ -234,7 +248,9 @@ class Transport {
     }
 
     #updateRef() {
-        const hasWork = this.hasOpenQueues && (this.brokers.size > 0 || this.#owner.hasList);
+        // A list may have no broker yet, and its queues still keep the process running.
+        const hasWork =
+            this.hasOpenQueues && (this.brokers.size > 0 || this.#owner.discovery.hasList);
 
         if (this.#waiting.size > 0 || hasWork) {
             this.#bridge.ref(this);
@@ -248,10 +264,11 @@ class Transport {
         onMessages: (consumer, batch, endpoint, packets) =>
             this.#dispatcher.add(this.#consumers.get(consumer), batch, endpoint, packets),
         onPublished: (consumer, payload) => this.#consumers.get(consumer)?.receive(payload, '', 0),
-        onAccepted: ticket => {
-            this.#hasAccepted = true;
-            this.#endWait(ticket)?.resolve(undefined);
+        onTimedOut: message => {
+            this.#timeoutHandlers.get(message)?.();
+            this.#timeoutHandlers.delete(message);
         },
+        onAccepted: ticket => this.#endWait(ticket)?.resolve(undefined),
         onConfirmed: tickets => tickets.forEach(ticket => this.#errorHandlers.delete(ticket)),
         onFailed: (tickets, firstTicket, count, code, target, cause) => {
             const what = count > 1 ? `${count} messages` : 'a message';
@@ -268,11 +285,15 @@ class Transport {
         onRequestFailed: (request, code, cause) =>
             this.#endWait(request)?.reject(sendError(code, 'an event', cause)),
         onLost: endpoint => {
-            if (this.brokers.get(endpoint)?.presence !== 'up') {
+            const server = this.#owner.discovery.get(endpoint);
+
+            // The transport tries such a broker again by itself.
+            if (server) {
+                this.brokers.set(endpoint, { presence: 'up', server });
+            } else {
                 this.brokers.delete(endpoint);
                 this.#updateRef();
             }
-            this.#owner.onLost(endpoint);
         },
         onCircuit: (endpoint, isOpen, reason, message) =>
             this.#owner.onCircuit(endpoint, isOpen, { message: oneLine(message), reason }),

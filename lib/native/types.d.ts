@@ -3,6 +3,7 @@ import type { CircuitCause, SendError } from '../../index.js';
 /** Gets the events of a native transport. `crates/transport/src/api.rs` explains each of them. */
 export interface TransportSink {
     onMessages(consumer: number, batch: number, endpoint: string, packets: string[]): void;
+    onTimedOut(message: number): void;
     onPublished(consumer: number, payload: string): void;
     onAccepted(ticket: number): void;
     onConfirmed(tickets: number[]): void;

@@ -3,8 +3,12 @@
 const { execFile } = require('node:child_process');
 const { promisify } = require('node:util');
 
+const { ClusteredRedisQueue } = require('@imqueue/core');
+
+const { RustUDPClusterManager } = require('../../../index.js');
 const { startFleet } = require('../../../testing/index.js');
 const { startWorkload, waitForReaders } = require('../../workload/index.js');
+const { waitFor } = require('../../workload/wait.js');
 const { modulePath } = require('../../helpers/broker.js');
 const { runNode } = require('../../helpers/run-node.js');
 
@@ -37,6 +41,54 @@ describe('a fleet that grows to five brokers, and is drained to one', () => {
         expect({ code, errors: stderr && stdout + stderr }).toEqual({ code: 0, errors: '' });
         expect(stdout.match(/has stopped/g).length).toBeGreaterThanOrEqual(DRAINS);
         expect(stdout).toMatch(/^[1-9]\d* calls, [1-9]\d* of them delayed, 0 lost$/m);
+    });
+
+    it('should keep running messages under their leases, and repeat none', async () => {
+        fleet = await startFleet({
+            brokers: 3,
+            interval: 0.5,
+            sidecar: modulePath('imq-announcer'),
+        });
+        const logger = { error: jest.fn(), info() {}, log() {}, warn() {} };
+        const ends = [];
+        const workers = [1, 2].map(() => {
+            const manager = new RustUDPClusterManager({
+                logger,
+                port: fleet.port,
+                redeliver: true,
+            });
+            const queue = new ClusteredRedisQueue('Work', {
+                clusterManagers: [manager],
+                handleSignals: false,
+                logger,
+                safeDelivery: true,
+            });
+
+            return {
+                manager,
+                queue: queue.on('message', () => new Promise(end => ends.push(end))),
+            };
+        });
+        const last = fleet.brokers[2];
+        const leases = async () => (await last.call('KEYS', 'imq:Work:worker:*')).length;
+
+        workload = { close: () => Promise.all(workers.map(({ queue }) => queue.destroy())) };
+        await Promise.all(workers.map(({ queue }) => queue.start()));
+        await Promise.all(fleet.brokers.map(broker => waitForReaders(broker, 2)));
+        for (let count = 1; count <= 30; count += 1) {
+            await workers[0].queue.send('Work', {});
+            await waitFor(() => ends.length === count);
+        }
+        await drain(fleet.brokers[0]);
+        await drain(fleet.brokers[1]);
+        expect(await leases()).toBe(30);
+
+        ends.forEach(end => end());
+        await waitFor(async () => (await leases()) === 0);
+        expect(ends).toHaveLength(30);
+        expect(workers.map(({ manager }) => manager.stats().queues.Work.lostLeases)).toEqual([
+            0, 0,
+        ]);
     });
 
     it.each([

@@ -59,6 +59,36 @@ scenario(
     },
 );
 
+it.concurrent(
+    'doctor should tell a worker at its concurrency limit from a frozen one',
+    () =>
+        withFleet({ brokers: 1 }, async ({ brokers: [broker], keep, run }) => {
+            const source = `const { core } = require(${JSON.stringify(require.resolve('../../workload/imqueue.js'))});
+            const { RustUDPClusterManager } = require(${JSON.stringify(require.resolve('../../../index.js'))});
+            const clusterManagers = [new RustUDPClusterManager({ brokers: ['${broker.address}'], concurrency: 2 })];
+            new core.ClusteredRedisQueue('Work', { clusterManagers }).on('message', () => new Promise(() => {})).start();`;
+            const worker = spawn(process.execPath, ['--eval', source]);
+            const reader = pattern =>
+                waitFor(async () => pattern.test(await broker.call('CLIENT', 'LIST')), 20_000);
+
+            keep({ close: () => worker.kill('SIGKILL') });
+            await broker.call('LPUSH', 'imq:Work', ...Array(10).fill('{}'));
+            await reader(/:reader:.* age=([6-9]|\d\d) /);
+            const busy = await run(['doctor']);
+
+            expect(busy.stdout).toContain('[concurrencyLimit]');
+            expect(busy.stdout).not.toContain('[stalledConsumer]');
+
+            worker.kill('SIGSTOP');
+            await reader(/:reader:.* idle=5 /);
+            const frozen = await run(['doctor']);
+
+            expect(frozen.stdout).toContain('[stalledConsumer]');
+            expect(frozen.stdout).not.toContain('[concurrencyLimit]');
+        }),
+    60_000,
+);
+
 scenario(
     'dev should run a local fleet that all commands see from any folder',
     0,

@@ -23,8 +23,7 @@ function scenario(title, test) {
 
 const packet = (id, options = {}) =>
     encode({ id, message: { method: 'pay' }, from: 'Shop' }, options);
-const dead = text => Buffer.concat([Buffer.from(text), Buffer.from('     ')]);
-const bury = (broker, packets, key = DEAD) => broker.call('LPUSH', key, ...packets.map(dead));
+const bury = (broker, packets, key = DEAD) => broker.call('LPUSH', key, ...packets);
 const many = count => Array.from({ length: count }, (_, id) => packet(String(id)));
 const oldestFirst = async (broker, key) => (await broker.call('LRANGE', key, 0, -1)).toReversed();
 const exit = (code, pattern) => ({ code, stdout: expect.stringMatching(pattern), stderr: '' });

@@ -37,6 +37,7 @@ scenario(
         await waitFor(async () => !(await get('/queues.json')).error);
         expect(await get('/queues.json')).toEqual({
             'imq-job:Mail': 1,
+            'imq:mail:client': 1,
             'imq:mail:worker:eu:2': 1,
             'imq:mail:worker:high': 1,
             Orders: 4,

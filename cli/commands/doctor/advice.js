@@ -63,6 +63,8 @@ function advise(code, { listens, port }) {
             ? `Give this pod the label that the brokers select, and allow ${port}/udp in each NetworkPolicy: ${DOCS}/troubleshooting.md`
             : `For development, run ${cli('dev')} or ${cli('announce HOST:PORT')}. If brokers run, open ${port}/udp in the firewall: ${DOCS}/troubleshooting.md`,
         otherName: `Correct --name. ${cli('brokers')} shows the names`,
+        concurrencyLimit:
+            'It is busy, not frozen. If the backlog grows, add processes or raise "concurrency". stats().queues has the age of its oldest handler',
         overdue: 'No consumer moves them. Start one, or restart it and give it this manager',
         passwordMissing: 'Set REDIS_PASSWORD here, and the option "password" in your services',
         passwordWrong: 'Check REDIS_PASSWORD and REDIS_USERNAME. All brokers need the same',

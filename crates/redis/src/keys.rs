@@ -5,11 +5,16 @@
 
 use std::fmt;
 
+use redis::Cmd;
+
 /// Behind a queue, it names the sorted set of its delayed messages.
 pub const DELAYED_SUFFIX: &str = ":delayed";
 
 /// Behind a queue, it names the list of its dead letters.
 pub const DEAD_LETTER_SUFFIX: &str = ":dead-letters";
+
+const HEARTBEATS_SUFFIX: &str = ":lease-heartbeats";
+const INDEX_INFIX: &str = ":lease-index:";
 
 /// The sorted set of the delayed messages of a queue.
 pub fn delayed_key(queue: &str) -> String {
@@ -21,29 +26,69 @@ pub fn timer_key(queue: &str, id: impl fmt::Display) -> String {
     format!("{queue}:{id}:ttl")
 }
 
-/// The list of the messages of a queue whose consumer has died too often.
+/// The list of the messages of a queue that are no longer retried.
 pub fn dead_letter_key(queue: &str) -> String {
     format!("{queue}{DEAD_LETTER_SUFFIX}")
 }
 
-/// The hash with the heartbeats of the consumers of a queue that have `safeDelivery`.
-pub fn consumers_key(queue: &str) -> String {
-    format!("{queue}:consumers")
+/// The sorted set of our consumers that lease messages of a queue. Each score is a heartbeat.
+pub fn heartbeats_key(queue: &str) -> String {
+    format!("{queue}{HEARTBEATS_SUFFIX}")
 }
 
-/// The set with the keys of the leases of one such consumer.
+/// The sorted set with the keys of the leases that one of our consumers holds.
 pub fn index_key(queue: &str, consumer: &str) -> String {
-    format!("{queue}:consumers:{consumer}")
+    format!("{queue}{INDEX_INFIX}{consumer}")
 }
 
-/// How often the consumer of a packet has died. Each death adds a space, which all decoders ignore.
-pub fn deaths(packet: &[u8]) -> usize {
-    packet.iter().rev().take_while(|it| **it == b' ').count()
+/// The score of each member of an index.
+pub const INDEXED: u8 = 1;
+
+/// The commands that let other consumers find these leases, in case their consumer dies. They have to run before
+/// the keys get their messages.
+pub fn register_leases(queue: &str, consumer: &str, leases: &[&str]) -> Vec<Cmd> {
+    let mut list = redis::cmd("ZADD");
+    list.arg((heartbeats_key(queue), "NX", 1, consumer));
+    let mut index = redis::cmd("ZADD");
+    index.arg(index_key(queue, consumer));
+    for lease in leases {
+        index.arg((INDEXED, lease));
+    }
+    vec![list, index]
 }
 
-/// Whether an rpc client gets its replies from this queue.
+/// Whether a sorted set is a [`heartbeats_key`] or an [`index_key`]. Neither holds a message.
+pub fn is_lease_bookkeeping(key: &str) -> bool {
+    let index_of = key.rsplit_once(INDEX_INFIX);
+    key.ends_with(HEARTBEATS_SUFFIX) || index_of.is_some_and(|(_, id)| is_consumer_id(id))
+}
+
+/// Whether an rpc client gets its replies from this queue. rpc ends such a name with `-NUMBER:client`.
 pub fn is_reply_queue(queue: &str) -> bool {
-    queue.ends_with(":client")
+    let name_and_number = queue
+        .strip_suffix(":client")
+        .and_then(|rest| rest.rsplit_once('-'));
+    name_and_number.is_some_and(|(_, number)| {
+        !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())
+    })
+}
+
+/// Makes the id of one of our consumers: the first four groups of a UUID of version 8.
+///
+/// Core uses version 4. So the key of a lease shows whether a heartbeat stands behind the lease.
+pub fn consumer_id(random: u128) -> String {
+    let digits = format!("{random:032x}");
+    let [first, second, third, fourth] = [0..8, 8..12, 12..15, 15..18].map(|part| &digits[part]);
+    format!("{first}-{second}-8{third}-8{fourth}")
+}
+
+/// The [`Lease::id`] of one of our leases: a UUID whose last group is the number of the lease.
+pub fn lease_id(consumer: &str, number: u64) -> String {
+    format!("{consumer}-{number:012x}")
+}
+
+fn is_consumer_id(text: &str) -> bool {
+    text.split('-').map(str::len).eq([8, 4, 4, 4]) && text.as_bytes()[14] == b'8'
 }
 
 /// The key of a message that a consumer has taken with `safeDelivery`: `QUEUE:worker:ID:OWNER:EXPIRY`.
@@ -55,7 +100,7 @@ pub struct Lease<'a> {
     pub id: &'a str,
     /// Missing up to core 3.4.2.
     pub owner: Option<&'a str>,
-    /// After this date, anybody may put the message back.
+    /// After this date, a stock service may put the message back.
     pub expiry: u64,
 }
 
@@ -72,6 +117,15 @@ impl<'a> Lease<'a> {
             owner,
             expiry: expiry.parse().ok()?,
         })
+    }
+
+    /// The consumer whose heartbeat keeps this lease alive, and the number of the lease.
+    ///
+    /// Returns `None` for a lease that only has its expiry: that of a stock service, or of a reply queue.
+    pub fn consumer_and_number(&self) -> Option<(&'a str, u64)> {
+        let (consumer, number) = self.id.rsplit_once('-')?;
+        let number = u64::from_str_radix(number, 16).ok()?;
+        (is_consumer_id(consumer) && !is_reply_queue(self.queue)).then_some((consumer, number))
     }
 }
 
@@ -130,4 +184,44 @@ pub fn printable(text: &str) -> String {
 fn split_owner(text: &str) -> Option<(&str, &str)> {
     let at = text[..text.rfind(":host:")?].rfind(":pid:")?;
     Some((&text[..at], &text[at + 1..]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_names_that_rpc_makes_are_reply_queues() {
+        for queue in ["imq:OrdersClient-api-7d9f-0:client", "imq:0a1b-12:client"] {
+            assert!(is_reply_queue(queue), "{queue}");
+        }
+        for queue in [
+            "imq:client",
+            "imq:mail:client",
+            "imq:web-:client",
+            "imq:a-1b:client",
+        ] {
+            assert!(!is_reply_queue(queue), "{queue}");
+        }
+    }
+
+    #[test]
+    fn a_lease_names_its_consumer_only_if_that_has_a_heartbeat() {
+        let consumer = consumer_id(7);
+        let ours = lease_id(&consumer, 300);
+        let stock = "0b9e7c52-3f41-4d6a-9c1e-5a7d2e8f4b60";
+        let lease = |queue, id| Lease {
+            queue,
+            id,
+            owner: None,
+            expiry: 0,
+        };
+
+        assert_eq!(
+            lease("imq:A", &ours).consumer_and_number(),
+            Some((&*consumer, 300))
+        );
+        assert_eq!(lease("imq:A", stock).consumer_and_number(), None);
+        assert_eq!(lease("imq:A-0:client", &ours).consumer_and_number(), None);
+    }
 }

@@ -1,5 +1,6 @@
 //! What a [`Transport`](crate::Transport) takes, and what it answers. Its user chooses all ids.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,7 +8,9 @@ use bytes::Bytes;
 use imqueue_redis::{Password, Tls};
 use imqueue_udp_net::Level;
 
-use crate::{Cause, CircuitState, Config, Counters, Failure, OutboxStats, Presence};
+use crate::{
+    Cause, CircuitState, Config, Counters, Failure, HandlerEnd, OutboxStats, Presence, QueueStats,
+};
 
 /// What all queues of a transport share.
 #[derive(Debug)]
@@ -31,10 +34,12 @@ pub struct Settings {
 pub struct QueueOptions {
     /// The first part of all keys, without its colon.
     pub prefix: String,
-    /// With `safeDelivery`: for how long a lease lasts without a renewal.
+    /// With `safeDelivery`: how long after a renewal a stock service may return a lease.
     pub lease_ttl: Option<Duration>,
     /// The most handlers that run at once. It does not apply to a reply queue.
     pub concurrency: Option<usize>,
+    /// A handler that runs longer loses its slot, and its lease is retried.
+    pub handler_timeout: Duration,
     /// With `cleanup`: the pattern of the keys, without the prefix.
     pub cleanup_filter: Option<String>,
     /// Between two searches for abandoned leases and keys.
@@ -57,7 +62,7 @@ pub struct Outgoing {
     pub sender: u32,
     /// Names it in events. It is higher than all earlier tickets and ids of requests.
     pub ticket: u64,
-    /// The id of the leased message that this is the reply to.
+    /// The id of the running message that this is the reply to.
     pub answers: Option<u64>,
     /// Whether its sender wants to know that it is confirmed.
     pub is_tracked: bool,
@@ -87,33 +92,45 @@ pub struct Publication {
 pub struct BrokerAddress {
     /// A name, or an address without brackets.
     pub host: String,
-    /// Of TCP.
+    /// The TCP port.
     pub port: u16,
     /// The name in its certificate, unless the options of TLS have one.
     pub server_name: String,
+    /// `None` for a broker of a list.
+    pub heartbeat_age: Option<HeartbeatAge>,
+}
+
+/// Tells how long ago a broker last announced itself. It returns `None` if nobody listens for that any more.
+#[derive(Clone)]
+pub struct HeartbeatAge(pub Arc<dyn Fn() -> Option<Duration> + Send + Sync>);
+
+impl fmt::Debug for HeartbeatAge {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("HeartbeatAge").field(&self.0()).finish()
+    }
 }
 
 /// Commands take effect in their order.
 #[derive(Debug)]
 pub enum Command {
-    /// What the source says about a broker. After [`Event::Lost`], it has to say
-    /// `Up` again. An `Up` for a known broker checks its connection.
+    /// What the source says about a broker. An `Up` for a known broker checks its connection.
     Source(BrokerAddress, Presence),
-    /// Answers [`Event::Messages`]. No more is read from that broker before this.
+    /// Answers [`Event::Messages`]: the event loop starts no more of this batch. The rest goes back to the front
+    /// of its queue. No more is read from that broker before this.
     Dispatched {
-        /// Its id.
+        /// The id of the batch.
         batch: u64,
-        /// So many were handed to handlers. The rest goes back to the front of the queue.
-        count: usize,
         /// Whether the next batch may be larger.
         is_fast: bool,
     },
-    /// The handlers of a message have ended. That matters only with a lease, or with `concurrency`.
-    Release {
-        /// Its id.
+    /// The handlers of a message have ended. Each message that was started needs this.
+    HandlerEnded {
+        /// The id of the message.
         message: u64,
-        /// If false, the lease stays in Redis, and the message goes back to its queue later.
-        is_done: bool,
+        /// Decides about its lease.
+        how: HandlerEnd,
+        /// Whether the message has a lease or a slot. Otherwise it is not worth waking the thread.
+        is_urgent: bool,
     },
     /// [`Event::Done`] with this id follows, exactly once.
     Request(u64, Request),
@@ -139,24 +156,33 @@ pub enum Request {
     Length(String),
     /// Deletes the waiting and the delayed messages of the queue with this key.
     Clear(String),
-    /// Ends all consumers, and flushes for at most this time. The messages that are left then fail.
-    Shutdown(Duration),
+    /// Ends all consumers, flushes, and returns the leases of unfinished handlers. The messages that are left
+    /// then fail.
+    Shutdown {
+        /// The longest time that this may take.
+        limit: Duration,
+        /// Whether the process exits with an error. That counts as a crash for the queues that are still read.
+        is_error: bool,
+    },
 }
 
 /// What has happened.
 #[derive(Debug)]
 pub enum Event {
-    /// A batch was read. Answer with [`Command::Dispatched`].
+    /// A batch was read. Call [`start_next`](crate::Transport::start_next) before each message, and answer with
+    /// [`Command::Dispatched`].
     Messages {
         /// The id of the reader.
         consumer: u32,
-        /// The id of the batch, and of its first message. The next message has the next number.
+        /// The id of the batch.
         batch: u64,
         /// The broker, as `host:port`.
         endpoint: Arc<str>,
         /// Oldest first.
         packets: Vec<Bytes>,
     },
+    /// The handler of the message with this id has exceeded its timeout. Its end and its reply still count.
+    TimedOut(u64),
     /// The subscriber with this id got an event.
     Published(u32, Bytes),
     /// The message with this ticket no longer waits: its first write begins.
@@ -180,7 +206,8 @@ pub enum Event {
     },
     /// The request with this id has ended. Only the result of [`Request::Length`] has a meaning.
     Done(u64, Result<u64, (Failure, String)>),
-    /// The Redis at this endpoint has ended, cannot be reached, or was banned.
+    /// The Redis at this endpoint has ended, cannot be reached, or was banned. If the source still has it,
+    /// the transport tries it again.
     Lost(Arc<str>),
     /// The circuit of the broker at this endpoint has opened (true) or closed (false).
     Circuit(Arc<str>, bool, Cause),
@@ -213,6 +240,8 @@ pub struct Stats {
     pub brokers: Vec<BrokerStats>,
     /// All zero without an outbox.
     pub outbox: OutboxStats,
+    /// The queues that are read, with their names. Reply queues are left out.
+    pub queues: Vec<(String, QueueStats)>,
 }
 
 /// What a broker is good for now. index.d.ts explains each state.

@@ -14,6 +14,7 @@ use crate::connection::{Connection, Target, args, command, even_if_full};
 use crate::context::Context;
 use crate::resp::Reply;
 use crate::routing::State;
+use crate::system::random;
 
 /// A new connection replaces a silent one only if that stays silent for this time after the new one works.
 pub(crate) const REPLACEMENT_GRACE: Duration = Duration::from_millis(500);
@@ -166,6 +167,7 @@ pub(crate) fn backoff() -> impl Iterator<Item = Duration> {
         .with_min_delay(Duration::from_millis(20))
         .with_max_delay(Duration::from_secs(1))
         .with_jitter()
+        .with_jitter_seed(random())
         .without_max_times()
         .build()
 }

@@ -3,7 +3,7 @@
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
-use std::mem::MaybeUninit;
+use std::mem::{self, MaybeUninit};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -11,16 +11,16 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::select_ok;
+use imqueue_redis::Stream;
 use imqueue_redis::keys::ClientName;
-use imqueue_redis::{Stream, secure};
 use redis::{Cmd, cmd};
-use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::Settings;
 use crate::resp::{Malformed, Reply};
+use crate::scripts::EVEN_IF_FULL;
+use crate::system::{SendQueue, TcpStream, into_stream};
 
 /// Enough for three attempts of TCP. A new connection is faster than its next ones.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
@@ -31,10 +31,6 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Anybody can announce a server whose reply never ends. These are the limits before and after the login.
 const MAX_GREETING_BYTES: usize = 256 * 1024;
 const MAX_REPLY_BYTES: usize = 2_000_000_000;
-
-const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
-    .with_time(Duration::from_secs(15))
-    .with_interval(Duration::from_secs(5));
 
 /// Where a connection leads, and its name there.
 #[derive(Clone, Copy)]
@@ -49,11 +45,12 @@ pub(crate) struct Target<'a> {
 pub(crate) struct Connection {
     pub(crate) peer: SocketAddr,
     stream: Box<dyn Stream>,
-    #[cfg(target_os = "linux")]
-    descriptor: std::os::fd::RawFd,
+    send_queue: SendQueue,
     input: BytesMut,
     output: BytesMut,
     max_reply_bytes: usize,
+    /// Whether the next reply is that of [`send_and_ignore`](Self::send_and_ignore).
+    skips_reply: bool,
     /// How many bytes the stream has taken.
     pub(crate) written: u64,
     /// How many bytes the stream has given.
@@ -70,17 +67,16 @@ impl Connection {
         let tls = settings.tls.clone().transpose().map_err(io::Error::other)?;
         let connect = connect_to_any(target.addresses);
         let socket = within(CONNECT_TIMEOUT, "no answer", connect).await?;
-        SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
 
         within(HANDSHAKE_TIMEOUT, "not ready", async {
             let mut connection = Self {
-                #[cfg(target_os = "linux")]
-                descriptor: std::os::fd::AsRawFd::as_raw_fd(&socket),
+                send_queue: SendQueue::of(&socket),
                 peer: socket.peer_addr()?,
-                stream: secure(socket, target.server_name, tls.as_ref()).await?,
+                stream: into_stream(socket, target.server_name, tls.as_ref()).await?,
                 input: BytesMut::new(),
                 output: BytesMut::new(),
                 max_reply_bytes: MAX_GREETING_BYTES,
+                skips_reply: false,
                 written: 0,
                 received: 0,
             };
@@ -138,6 +134,14 @@ impl Connection {
         }
     }
 
+    /// Sends a command whose reply nobody gets, unless the last such command is still unanswered. No other
+    /// reply may be pending.
+    pub(crate) fn send_and_ignore(&mut self, command: &Cmd) {
+        if !mem::replace(&mut self.skips_reply, true) {
+            self.send(command);
+        }
+    }
+
     /// How many bytes were ever passed to [`send`](Self::send).
     pub(crate) fn queued(&self) -> u64 {
         self.written + self.output.len() as u64
@@ -145,15 +149,7 @@ impl Connection {
 
     /// About how many bytes the peer has acknowledged. Outside Linux: how many the system has taken.
     pub(crate) fn delivered(&self) -> u64 {
-        #[cfg(target_os = "linux")]
-        {
-            let mut unacknowledged: libc::c_int = 0;
-            // SAFETY: `stream` keeps the descriptor open, and this request writes one `int`.
-            unsafe { libc::ioctl(self.descriptor, libc::TIOCOUTQ, &raw mut unacknowledged) };
-            self.written.saturating_sub(unacknowledged as u64)
-        }
-        #[cfg(not(target_os = "linux"))]
-        self.written
+        self.written.saturating_sub(self.send_queue.bytes())
     }
 
     /// The next reply. If the future is dropped, nothing is lost.
@@ -172,6 +168,9 @@ impl Connection {
                 if self.input.is_empty() {
                     // An idle connection keeps no buffer.
                     self.input = BytesMut::new();
+                }
+                if mem::take(&mut self.skips_reply) {
+                    continue;
                 }
                 return Poll::Ready(Ok(reply));
             }
@@ -223,11 +222,12 @@ pub(crate) fn args(command: &Cmd) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// A command in a form that a full Redis accepts: a script may add data once it has run a write command.
-/// That one trims nothing off this list.
-pub(crate) fn even_if_full(list: &str, refused: &Cmd) -> Cmd {
-    let script = "redis.call('LTRIM', KEYS[1], 0, -1) return redis.call(unpack(ARGV))";
-    command("EVAL", (script, 1, list, Vec::from_iter(args(refused))))
+/// A command in a form that a full Redis accepts. The ACL has to allow the keys of this queue.
+pub(crate) fn even_if_full(queue: &str, refused: &Cmd) -> Cmd {
+    EVEN_IF_FULL.call(
+        format!("{queue}:never-written"),
+        Vec::from_iter(args(refused)),
+    )
 }
 
 /// Names an error as users of Node.js know it.
@@ -244,7 +244,7 @@ async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
         if index > 0 {
             sleep(ATTEMPT_DELAY * index).await;
         }
-        TcpStream::connect(address).await
+        TcpStream::connect(*address).await
     };
     if addresses.is_empty() {
         return Err(ErrorKind::AddrNotAvailable.into());

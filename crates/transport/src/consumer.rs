@@ -8,15 +8,17 @@ use tokio_util::sync::CancellationToken;
 
 use crate::ConsumerKind;
 use crate::broker::Broker;
-use crate::gate::Gate;
+use crate::leases::ConcurrencyLimiter;
 
 pub(crate) struct Consumer {
     pub(crate) id: u32,
     /// The key of its queue.
     pub(crate) queue: Rc<str>,
     pub(crate) kind: ConsumerKind,
-    /// Of a reader, unless it reads replies.
-    pub(crate) gate: Option<Rc<Gate>>,
+    /// Whether it reads the replies to an rpc client.
+    pub(crate) is_reply_queue: bool,
+    /// For a reader with the option `concurrency`.
+    pub(crate) limiter: Option<ConcurrencyLimiter>,
     /// Cancelled when the user closes it.
     pub(crate) closed: CancellationToken,
     pub(crate) links: RefCell<Vec<Rc<Link>>>,
@@ -35,17 +37,6 @@ pub(crate) struct Link {
 }
 
 impl Consumer {
-    pub(crate) fn new(id: u32, queue: Rc<str>, kind: ConsumerKind, gate: Option<Rc<Gate>>) -> Self {
-        Self {
-            id,
-            queue,
-            kind,
-            gate,
-            closed: CancellationToken::new(),
-            links: RefCell::default(),
-        }
-    }
-
     pub(crate) fn reads_from(&self, is_good: impl Fn(&Broker) -> bool) -> bool {
         self.closed.is_cancelled()
             || self

@@ -1,7 +1,7 @@
 //! What the tasks of a transport share.
 
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashMap};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::rc::{Rc, Weak};
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,22 +11,22 @@ use std::{io, mem};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use imqueue_redis::keys::consumer_id;
 use imqueue_udp_net::{Level, panic_text};
 use tokio::select;
 use tokio::sync::oneshot;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
-use uuid::Uuid;
 
 use crate::broker::Broker;
 use crate::connection::describe;
 use crate::consumer::Consumer;
-use crate::gate::Gate;
+use crate::leases::{self, LeaseId, LeaseTable};
 use crate::mailbox::Mailbox;
 use crate::routing::{Action, BrokerId, Message, Router, State, Time};
-use crate::running::Running;
-use crate::{Event, Settings};
+use crate::system::random;
+use crate::{BrokerAddress, Event, Settings};
 
 /// After a panic, a task starts again after this time.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -43,13 +43,12 @@ pub(crate) struct Context {
     pub(crate) started_at: Instant,
     pub(crate) router: RefCell<Router>,
     pub(crate) brokers: RefCell<BTreeMap<BrokerId, Rc<Broker>>>,
-    pub(crate) consumers: RefCell<HashMap<u32, Rc<Consumer>>>,
-    /// By queue. They outlive a reader for as long as its handlers run.
-    pub(crate) gates: RefCell<HashMap<String, Weak<Gate>>>,
-    next_message_id: Cell<u64>,
-    /// The batches that the user has not answered.
-    pub(crate) batches: RefCell<HashMap<u64, oneshot::Sender<(usize, bool)>>>,
-    pub(crate) running: Running,
+    /// By endpoint: the brokers that are tried again if they are lost.
+    pub(crate) wanted: RefCell<BTreeMap<String, BrokerAddress>>,
+    pub(crate) consumers: RefCell<BTreeMap<u32, Rc<Consumer>>>,
+    pub(crate) lease_table: RefCell<LeaseTable>,
+    /// The batches that the event loop has not answered. Each answer says whether the batch was fast.
+    pub(crate) batches: RefCell<BTreeMap<u64, oneshot::Sender<bool>>>,
     pub(crate) last_failure: RefCell<Option<String>>,
     pub(crate) watchers: RefCell<Vec<mpsc::Sender<()>>>,
     pub(crate) ended: CancellationToken,
@@ -57,7 +56,10 @@ pub(crate) struct Context {
 
 impl Context {
     pub(crate) fn new(settings: Settings, mailbox: Arc<Mailbox>, execute: Execute) -> Rc<Self> {
-        let first_turn = Uuid::new_v4().as_fields().0 as usize;
+        let first_turn = random() as u32 as usize;
+        let consumer = consumer_id(u128::from(random()) << 64 | u128::from(random()));
+        let redelivers = settings.routing.outbox_bytes.is_some();
+        let lease_table = LeaseTable::new(consumer, settings.owner.clone(), redelivers);
         Rc::new_cyclic(|this| Self {
             router: RefCell::new(Router::new(settings.routing, first_turn)),
             settings,
@@ -66,11 +68,10 @@ impl Context {
             this: Weak::clone(this),
             started_at: Instant::now(),
             brokers: RefCell::default(),
+            wanted: RefCell::default(),
             consumers: RefCell::default(),
-            gates: RefCell::default(),
-            next_message_id: Cell::new(1),
+            lease_table: RefCell::new(lease_table),
             batches: RefCell::default(),
-            running: Running::default(),
             last_failure: RefCell::default(),
             watchers: RefCell::default(),
             ended: CancellationToken::new(),
@@ -135,6 +136,39 @@ impl Context {
         result
     }
 
+    /// Calls the lease table, and executes what the table decides.
+    pub(crate) fn leases<T>(&self, call: impl FnOnce(&mut LeaseTable, Time) -> T) -> T {
+        let mut table = self.lease_table.borrow_mut();
+        let result = call(&mut table, self.started_at.elapsed());
+        let actions = table.take_actions();
+        drop(table);
+        for action in actions {
+            match action {
+                leases::Action::Wake(endpoint) => {
+                    if let Some(broker) = self.broker_at(&endpoint) {
+                        broker.has_lease_work.notify_one();
+                    }
+                }
+                leases::Action::TimedOut(message) => self.emit(Event::TimedOut(message)),
+                leases::Action::Log {
+                    queue,
+                    notice,
+                    count,
+                } => {
+                    let (level, code, message) = notice.describe(&queue, count);
+                    let subject = Arc::from(&*queue);
+                    self.emit(Event::Log {
+                        level,
+                        code,
+                        subject,
+                        message,
+                    });
+                }
+            }
+        }
+        result
+    }
+
     pub(crate) fn state(&self, broker: &Broker) -> State {
         self.router.borrow().state(broker.id)
     }
@@ -147,6 +181,14 @@ impl Context {
         self.brokers.borrow().get(&id).cloned()
     }
 
+    pub(crate) fn broker_at(&self, endpoint: &str) -> Option<Rc<Broker>> {
+        let brokers = self.brokers.borrow();
+        brokers
+            .values()
+            .find(|broker| *broker.endpoint == *endpoint)
+            .cloned()
+    }
+
     pub(crate) fn brokers(&self) -> Vec<Rc<Broker>> {
         self.brokers.borrow().values().cloned().collect()
     }
@@ -155,36 +197,32 @@ impl Context {
         self.consumers.borrow().values().cloned().collect()
     }
 
-    /// Returns the first of them.
-    pub(crate) fn new_message_ids(&self, count: usize) -> u64 {
-        self.next_message_id
-            .replace(self.next_message_id.get() + count as u64)
-    }
-
-    /// Hands packets to the user. Returns how many were dispatched, and whether that was fast.
-    pub(crate) async fn dispatch(
+    /// Hands messages to the event loop, as a batch that has the id of the first message. The result resolves
+    /// when the event loop starts no more of the batch, and says whether the handlers were fast.
+    pub(crate) fn offer(
         &self,
         consumer: u32,
-        batch: u64,
         broker: &Broker,
+        ids: Vec<LeaseId>,
         packets: Vec<Bytes>,
-    ) -> (usize, bool) {
-        let ((sender, answer), count) = (oneshot::channel(), packets.len());
+    ) -> impl Future<Output = bool> + use<> {
+        let batch = ids[0];
+        let (sender, answer) = oneshot::channel();
         self.batches.borrow_mut().insert(batch, sender);
+        self.mailbox.offer(batch, ids);
         self.emit(Event::Messages {
             consumer,
             batch,
             endpoint: Arc::clone(&broker.endpoint),
             packets,
         });
-        // If the user has ended in the middle of a batch, any of its messages may have run.
-        answer.await.unwrap_or((count, false))
+        async { answer.await.unwrap_or(false) }
     }
 
-    /// The user has dispatched so many messages of a batch.
-    pub(crate) fn answer(&self, batch: u64, count: usize, is_fast: bool) {
+    /// The event loop starts no more messages of this batch.
+    pub(crate) fn answer(&self, batch: u64, is_fast: bool) {
         if let Some(reader) = self.batches.borrow_mut().remove(&batch) {
-            reader.send((count, is_fast)).ok();
+            reader.send(is_fast).ok();
         }
     }
 

@@ -4,38 +4,37 @@
 use std::cell::Cell;
 
 use imqueue_redis::keys::delayed_key;
-use imqueue_udp_net::unix_millis;
 use redis::Cmd;
 use tokio::sync::Notify;
 
 use crate::connection::command;
 use crate::resp::Reply;
-
-/// The first command writes nothing, but a full Redis then allows the others. Redis does not roll a script
-/// back, so messages are copied before they are deleted. The reply is that of [`ask_next_due`].
-const MOVE_DUE: &str = "local waiting, queue = KEYS[1], KEYS[2]
-redis.call('ZREMRANGEBYRANK', waiting, 1, 0)
-local due = redis.call('ZRANGEBYSCORE', waiting, '-inf', ARGV[1], 'LIMIT', 0, 500)
-if due[1] then
-  redis.call('LPUSH', queue, unpack(due))
-  redis.call('ZREMRANGEBYRANK', waiting, 0, #due - 1)
-end
-return redis.call('ZRANGE', waiting, 0, 0, 'WITHSCORES')";
+use crate::scripts::MOVE_DUE;
+use crate::system::unix_millis;
 
 pub(crate) fn ask_next_due(queue: &str) -> Cmd {
-    command("ZRANGE", (delayed_key(queue), 0, 0, "WITHSCORES"))
+    command(
+        "ZRANGEBYSCORE",
+        (
+            delayed_key(queue),
+            "-inf",
+            "+inf",
+            "WITHSCORES",
+            "LIMIT",
+            0,
+            1,
+        ),
+    )
 }
 
+/// The reply is that of [`ask_next_due`].
 pub(crate) fn move_due(queue: &str) -> Cmd {
-    command(
-        "EVAL",
-        (MOVE_DUE, 2, delayed_key(queue), queue, unix_millis()),
-    )
+    MOVE_DUE.call((delayed_key(queue), queue), unix_millis())
 }
 
 /// An ACL may allow scripts only by their hash, as core runs them. This command returns that hash.
 pub(crate) fn load_script() -> Cmd {
-    command("SCRIPT", ("LOAD", MOVE_DUE))
+    command("SCRIPT", ("LOAD", MOVE_DUE.code()))
 }
 
 pub(crate) fn move_due_by_hash(queue: &str, hash: &str) -> Cmd {

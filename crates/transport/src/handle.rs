@@ -1,16 +1,14 @@
-//! The side of a transport that its user sees, and the thread that all transports of a process share.
+//! The side of a transport that its user sees.
 
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError, mpsc as sync_mpsc};
+use std::sync::{Arc, mpsc as sync_mpsc};
 use std::time::Duration;
 
-use imqueue_udp_net::{Waker, spawn_without_signals};
-use tokio::sync::mpsc;
-use tokio::task::{LocalSet, spawn_local};
+use imqueue_udp_net::Waker;
 
 use crate::mailbox::{Mail, Mailbox};
-use crate::{Command, Event, Outgoing, Request, Settings, Stats, worker};
+use crate::{Command, Event, Outgoing, Request, Settings, Stats, system, worker};
 
 /// Above so many bytes that wait for their first write, senders should wait.
 const MAX_UNSENT_BYTES: usize = 16_000_000;
@@ -33,7 +31,8 @@ impl Transport {
     /// The system refused a thread, or its event loop.
     pub fn start(settings: Settings, waker: Waker) -> io::Result<Self> {
         let mailbox = Arc::new(Mailbox::new(waker));
-        run_on_thread((settings, Arc::clone(&mailbox)))?;
+        let shared = Arc::clone(&mailbox);
+        system::spawn_on_thread(move || worker::run(settings, shared))?;
         Ok(Self(mailbox))
     }
 
@@ -54,10 +53,22 @@ impl Transport {
         is_awaited
     }
 
-    /// Hands a command to the thread. Only [`Command::Release`] waits for the end of the turn.
+    /// Hands a command to the thread. Only [`Command::HandlerEnded`] waits for the end of the turn.
     pub fn command(&self, command: Command) {
-        let ends_turn = !matches!(command, Command::Release { .. });
-        self.0.post(Mail::Command(command), ends_turn);
+        match command {
+            Command::HandlerEnded {
+                is_urgent: false, ..
+            } => self.0.post_quietly(Mail::Command(command)),
+            Command::HandlerEnded { .. } => self.0.post(Mail::Command(command), false),
+            _ => self.0.post(Mail::Command(command), true),
+        }
+    }
+
+    /// Claims the next message of a batch, right before its handler is called, and returns the id of that message.
+    ///
+    /// Returns `None` if the event loop has come too late: the rest of the batch has been requeued.
+    pub fn start_next(&self, batch: u64) -> Option<u64> {
+        self.0.start_next(batch)
     }
 
     /// The user has nothing more to send for now.
@@ -92,10 +103,10 @@ impl Transport {
     }
 
     /// Like [`Request::Shutdown`], but it blocks. For a process that exits.
-    pub fn shut_down_now(&self, limit: Duration) {
+    pub fn shut_down_now(&self, limit: Duration, is_error: bool) {
         let (sender, receiver) = sync_mpsc::channel();
         self.0.post(Mail::Watch(sender), false);
-        self.command(Command::Request(0, Request::Shutdown(limit)));
+        self.command(Command::Request(0, Request::Shutdown { limit, is_error }));
         receiver.recv_timeout(limit + ANSWER_TIMEOUT).ok();
     }
 }
@@ -104,37 +115,4 @@ impl Drop for Transport {
     fn drop(&mut self) {
         self.0.post(Mail::End(DROP_TIMEOUT), true);
     }
-}
-
-type Job = (Settings, Arc<Mailbox>);
-
-/// The thread starts with the first transport. Without one, it sleeps.
-fn run_on_thread(job: Job) -> io::Result<()> {
-    static JOBS: Mutex<Option<mpsc::UnboundedSender<Job>>> = Mutex::new(None);
-
-    let mut jobs = JOBS.lock().unwrap_or_else(PoisonError::into_inner);
-    let sender = match &mut *jobs {
-        Some(sender) => sender,
-        None => jobs.insert(start_thread()?),
-    };
-    sender.send(job).or(Err(io::Error::other(
-        "the thread of the transport has ended",
-    )))
-}
-
-fn start_thread() -> io::Result<mpsc::UnboundedSender<Job>> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .thread_name("imq-lookup")
-        .max_blocking_threads(4)
-        .build()?;
-    let (sender, mut jobs) = mpsc::unbounded_channel::<Job>();
-    spawn_without_signals("imq-transport", move || {
-        LocalSet::new().block_on(&runtime, async {
-            while let Some((settings, mailbox)) = jobs.recv().await {
-                spawn_local(worker::run(settings, mailbox));
-            }
-        });
-    })?;
-    Ok(sender)
 }

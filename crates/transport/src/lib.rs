@@ -13,10 +13,13 @@
 //! | `calls.rs` | how tasks call a broker, and wait for it |
 //! | `context.rs` | what the tasks share |
 //! | `broker/`, `consumer.rs`, `delay.rs` | the state of a broker and of a consumer, and their commands |
-//! | `running.rs`, `gate.rs`, `lease.rs` | the messages whose handlers run, `concurrency`, and `safeDelivery` |
+//! | `leases/` | owns each message that was read: `safeDelivery`, `concurrency`, timeouts and duplicates. Its rules do no I/O |
 //! | `connection.rs`, `resp.rs`, `resolver.rs` | sockets and login, the replies of Redis, and names |
 //! | `api.rs`, `mailbox.rs` | commands and events, and how they cross between the threads |
 //! | `routing/` | decides which broker gets a message, without I/O |
+//! | `scripts/`, `system/` | Lua scripts, and all that comes from the operating system |
+//!
+//! `simulation/` tests all of this together, under faults and in virtual time.
 
 mod api;
 mod broker;
@@ -25,24 +28,27 @@ mod connection;
 mod consumer;
 mod context;
 mod delay;
-mod gate;
 mod handle;
-mod lease;
+mod leases;
 mod mailbox;
 mod resolver;
 mod resp;
 mod routing;
-mod running;
+mod scripts;
+#[cfg(test)]
+mod simulation;
+mod system;
 mod tasks;
 mod worker;
 
 use std::io::{self, Read};
 
 pub use api::{
-    BrokerAddress, BrokerState, BrokerStats, Command, ConsumerKind, Event, Outgoing, Publication,
-    QueueOptions, Request, Settings, Stats,
+    BrokerAddress, BrokerState, BrokerStats, Command, ConsumerKind, Event, HeartbeatAge, Outgoing,
+    Publication, QueueOptions, Request, Settings, Stats,
 };
 pub use handle::Transport;
+pub use leases::{HandlerEnd, QueueStats};
 pub use routing::{Cause, CircuitState, Config, Counters, Failure, OutboxStats, Presence};
 
 /// Decompresses a zstd frame (RFC 8878). Node.js can do that only from version 22.15.

@@ -1,14 +1,16 @@
 //! How commands and events cross between the user's thread and that of the transport.
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc as sync_mpsc};
 use std::time::Duration;
-use std::{fmt, mem};
+use std::{fmt, mem, vec};
 
 use imqueue_udp_net::Waker;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use crate::leases::LeaseId;
 use crate::{BrokerAddress, Command, Event, Outgoing, Stats};
 
 /// If a turn of the user's event loop takes longer, the thread goes ahead with what it has.
@@ -22,6 +24,8 @@ pub(crate) enum Mail {
         is_awaited: bool,
     },
     Command(Command),
+    /// The event loop has claimed this message.
+    Started(LeaseId),
     Stats(sync_mpsc::Sender<Stats>),
     Obstacle(sync_mpsc::Sender<Option<String>>),
     /// From a task: a name has left this Redis, which has this `run_id`. It is read until it is empty.
@@ -35,6 +39,8 @@ pub(crate) enum Mail {
 #[derive(Default)]
 struct Incoming {
     mail: Vec<Mail>,
+    /// Whether the thread has been woken for this mail.
+    is_announced: bool,
     is_turn_open: bool,
     is_closed: bool,
 }
@@ -51,6 +57,9 @@ pub(crate) struct Mailbox {
     incoming: Mutex<Incoming>,
     has_mail: Notify,
     outbound: Mutex<Outbound>,
+    /// By batch: the messages that the event loop may still start. Either thread can take a message out, but
+    /// only one does. So no message is both started and requeued.
+    offers: Mutex<HashMap<u64, vec::IntoIter<LeaseId>>>,
     waker: Waker,
     pub(crate) unsent_bytes: AtomicUsize,
     pub(crate) is_available: AtomicBool,
@@ -68,6 +77,7 @@ impl Mailbox {
             incoming: Mutex::default(),
             has_mail: Notify::new(),
             outbound: Mutex::default(),
+            offers: Mutex::default(),
             waker,
             unsent_bytes: AtomicUsize::new(0),
             is_available: AtomicBool::new(false),
@@ -79,12 +89,20 @@ impl Mailbox {
         if incoming.is_closed {
             return;
         }
-        let is_first = incoming.mail.is_empty();
+        let is_first = !mem::replace(&mut incoming.is_announced, true);
         incoming.mail.push(mail);
         incoming.is_turn_open = !ends_turn && (is_first || incoming.is_turn_open);
         drop(incoming);
         if is_first || ends_turn {
             self.has_mail.notify_one();
+        }
+    }
+
+    /// For mail that is not worth waking the thread. It goes with the next mail, or with [`remind`](Self::remind).
+    pub(crate) fn post_quietly(&self, mail: Mail) {
+        let mut incoming = lock(&self.incoming);
+        if !incoming.is_closed {
+            incoming.mail.push(mail);
         }
     }
 
@@ -126,8 +144,6 @@ impl Mailbox {
             confirmed,
             ..
         } = mem::take(&mut *lock(&self.outbound));
-        // Any other event may run code of the user, which may end the process. It has to have the batches then.
-        events.sort_by_key(|it| !matches!(it, Event::Messages { .. }));
         if !confirmed.is_empty() {
             events.insert(0, Event::Confirmed(confirmed));
         }
@@ -139,7 +155,11 @@ impl Mailbox {
         lock(&self.outbound).confirmed.extend(tickets);
     }
 
+    /// Wakes either thread for what was not urgent.
     pub(crate) fn remind(&self) {
+        if !lock(&self.incoming).mail.is_empty() {
+            self.has_mail.notify_one();
+        }
         if !lock(&self.outbound).confirmed.is_empty() {
             (self.waker)();
         }
@@ -150,17 +170,23 @@ impl Mailbox {
         lock(&self.outbound).published_bytes
     }
 
-    /// Withdraws the batches that the user has not taken, and returns their ids.
-    pub(crate) fn withdraw_batches(&self) -> Vec<u64> {
-        let mut ids = Vec::new();
-        lock(&self.outbound).events.retain(|event| {
-            let Event::Messages { batch, .. } = event else {
-                return true;
-            };
-            ids.push(*batch);
-            false
-        });
-        ids
+    /// From now on, the event loop may start these messages.
+    pub(crate) fn offer(&self, batch: u64, messages: Vec<LeaseId>) {
+        lock(&self.offers).insert(batch, messages.into_iter());
+    }
+
+    /// The event loop claims the next message of a batch.
+    pub(crate) fn start_next(&self, batch: u64) -> Option<LeaseId> {
+        let message = lock(&self.offers).get_mut(&batch)?.next()?;
+        self.post_quietly(Mail::Started(message));
+        Some(message)
+    }
+
+    /// Ends an offer. Returns how many of its messages, counted from the last, were not started.
+    pub(crate) fn withdraw(&self, batch: u64) -> usize {
+        lock(&self.offers)
+            .remove(&batch)
+            .map_or(0, |rest| rest.len())
     }
 }
 

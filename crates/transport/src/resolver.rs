@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::net::lookup_host;
 use tokio::sync::Notify;
 use tokio::task::spawn_local;
 use tokio::time::timeout;
+
+use crate::system::lookup_host;
 
 /// If a lookup takes longer, the last answer is used.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -50,7 +51,7 @@ impl Resolver {
     }
 
     async fn look_up(self: Rc<Self>) {
-        let result = lookup_host((&*self.host, self.port)).await;
+        let result = lookup_host((self.host.clone(), self.port)).await;
         if result.is_ok() || self.found.borrow().is_err() {
             *self.found.borrow_mut() = result.map(Vec::from_iter).map_err(|it| it.to_string());
         }

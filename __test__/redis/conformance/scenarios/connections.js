@@ -4,8 +4,6 @@
 
 const { connect } = require('node:net');
 
-const { sleep } = require('../../../workload/wait.js');
-
 /** Starts messages, delayed messages and events. Returns the queue. */
 async function startTraffic(world, broker, options) {
     const queue = await world.queue(options);
@@ -211,23 +209,6 @@ for (const channel of ['reader', 'subscription', 'writer']) {
         },
     };
 }
-
-exports['a reader with a backlog is reset ten times, with safeDelivery'] = {
-    brokers: 0,
-    settleTimeout: 7000,
-    async run(world) {
-        const { broker, proxy } = await world.remoteBroker();
-
-        proxy.latency = 5;
-        await world.queue({ brokers: [broker], safeDelivery: true, safeDeliveryTtl: 60_000 });
-        for (let round = 0; round < 10; round += 1) {
-            await world.connected([broker], 'reader');
-            await world.push(broker, 200);
-            await sleep(3);
-            proxy.reset(':reader:');
-        }
-    },
-};
 
 exports['an ACL forbids RPOP, CLIENT and INFO'] = {
     args: [

@@ -92,10 +92,10 @@ exports['concurrency: a reader that waits for a slot keeps a connection'] = scen
 
 exports['concurrency: replies to a client are not held back'] = scenario(
     async world => {
-        const client = await world.queue({ name: 'Caller:client' });
+        const client = await world.queue({ name: 'Caller-0:client' });
 
         client.on('message', () => new Promise(() => {}));
-        times(20, () => client.send('Caller:client', world.message()));
+        times(20, () => client.send('Caller-0:client', world.message()));
     },
     { manager: { concurrency: 1 } },
 );

@@ -1,11 +1,9 @@
 'use strict';
 
-// `safeDelivery`: consumers die, freeze and block, and messages kill them.
+// `safeDelivery` with real processes and a real Redis. The simulation in crates/transport has the timing of faults.
 
-const { randomUUID } = require('node:crypto');
-const { EventEmitter, once } = require('node:events');
-
-const { sleep } = require('../../../workload/wait.js');
+const { once } = require('node:events');
+const { Redis } = require('ioredis');
 
 /** With this lifetime, which is the default of newer cores, no lease expires during a scenario. */
 const SAFE = { safeDelivery: true, safeDeliveryTtl: 300_000 };
@@ -15,27 +13,49 @@ const times = (count, action) => Array.from({ length: count }, action);
 const keys = async (world, pattern) =>
     (await Promise.all(world.fleet.brokers.map(broker => broker.call('KEYS', pattern)))).flat();
 
-/** The packet of a message whose consumer has died twice. */
-const suspect = message => `${JSON.stringify({ from: 'Other', id: randomUUID(), message })}  `;
+/** The commands of the ACL that @imqueue publishes for core. */
+const CORE_ACL =
+    `lpush brpop blmove lmove llen del exists set setnx zadd zrangebyscore zremrangebyscore evalsha eval
+    script|exists script|load publish subscribe unsubscribe psubscribe scan client|setname client|list config|get info quit`
+        .split(/\s+/)
+        .map(command => `+${command}`);
+
+const leases = world => keys(world, '*:worker:*');
+const crashCounts = world => keys(world, '*:crashes:*');
+
+/** A condition for `world.expect`, which first makes each retry due. A backoff can take 80 s. */
+const withoutBackoff = (world, condition) => async () => {
+    const makeDue = `for _, packet in ipairs(redis.call('ZRANGE', KEYS[1], 0, -1)) do redis.call('ZADD', KEYS[1], 1, packet) end`;
+
+    await Promise.all(
+        world.fleet.brokers.map(broker => broker.call('EVAL', makeDue, 1, 'imq:Work:delayed')),
+    );
+    return condition();
+};
 
 /** A worker that takes these messages, and never ends one. */
-async function stuckWorker(world, { count = 20, name = 'Work', options = SAFE, send } = {}) {
+async function stuckWorker(
+    world,
+    { count = 20, name = 'Work', options = SAFE, send, sends = true } = {},
+) {
     const child = world.process(
         `let count = 0;
         queue.on('message', () => new Promise(() => ++count === ${count} && process.send('has all')));
         await queue.start();`,
         { name, options },
     );
-    const sender = await world.queue({ name: 'Sender', ...send });
+    const hasAll = once(child, 'message');
 
-    times(count, () => sender.send(name, world.message()));
-    await once(child, 'message');
+    if (sends) {
+        const sender = await world.queue({ name: 'Sender', ...send });
+
+        times(count, () => sender.send(name, world.message()));
+    }
+    await hasAll;
     return child;
 }
 
-for (const [how, { name, send, signal = 'SIGKILL', prepare }] of Object.entries({
-    'is killed': {},
-    freezes: { signal: 'SIGSTOP' },
+for (const [how, { name, send, prepare }] of Object.entries({
     'with a colon in its name is killed': { name: 'mail:worker:high', send: { useGzip: true } },
     'is killed while all brokers are full': { prepare: ['CONFIG', 'SET', 'maxmemory', 1] },
     'is killed, and an ACL forbids scripts, CONFIG and CLIENT LIST': {
@@ -47,18 +67,40 @@ for (const [how, { name, send, signal = 'SIGKILL', prepare }] of Object.entries(
         const queue = await world.queue({ name, ...SAFE });
 
         await Promise.all(brokers.map(broker => prepare && broker.call(...prepare)));
-        child.kill(signal);
+        child.kill('SIGKILL');
         await world.expect('all are handled within 10 s', () => world.lost === 0);
         for (const broker of brokers) {
             await world.expect(
                 'it is unlisted',
-                async () => (await broker.call('HLEN', `imq:${queue.name}:consumers`)) === 1,
+                async () =>
+                    (await broker.call('ZCARD', `imq:${queue.name}:lease-heartbeats`)) === 1,
             );
         }
         await world.destroy(queue);
-        await world.expect('no key is left', async () => (await keys(world, '*')).length === 0);
+        await world.expect('only the counts of crashes are left, which expire', async () =>
+            (await keys(world, '*')).every(key => key.includes(':crashes:')),
+        );
     });
 }
+
+exports['leases: under the ACL of core, two workers are killed in turn'] = scenario(
+    async world => {
+        const options = { ...SAFE, password: 'secret', username: 'app' };
+        const first = await stuckWorker(world, { options });
+
+        first.kill('SIGKILL');
+        const second = await stuckWorker(world, { options, sends: false });
+
+        second.kill('SIGKILL');
+        await world.queue(options);
+        await world.expect('all are handled, after a backoff', () => world.lost === 0, 15_000);
+        world.check(
+            `nothing is refused: ${world.warnings}`,
+            !/NOPERM|refuses/.test(world.warnings),
+        );
+    },
+    { args: ['--user', 'app', 'on', '>secret', '~imq:*', '&*', ...CORE_ACL] },
+);
 
 exports['leases: a worker is killed among a million keys'] = scenario(
     async (world, broker) => {
@@ -79,37 +121,12 @@ exports['leases: a worker is killed among a million keys'] = scenario(
     { brokers: 1 },
 );
 
-exports['leases: a worker blocks its event loop for longer than a lease lasts'] = scenario(
-    async world => {
-        const options = { safeDelivery: true, safeDeliveryTtl: 1000, watcherCheckDelay: 200 };
-        const child = world.process(
-            `queue.on('message', async message => {
-                require('node:fs').writeSync(1, 'started');
-                await 0;
-                Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 12_000);
-                process.send(message);
-            });
-            await queue.start();`,
-            { name: 'Work', options },
-        );
-
-        await world.send(await world.queue({ name: 'Sender' }));
-        await once(child.stdout, 'data');
-        await world.queue(options);
-        world.receive((await once(child, 'message'))[0]);
-        await world.expect(
-            'its lease ends',
-            async () => (await keys(world, '*:worker:*')).length === 0,
-        );
-    },
-);
-
 exports['leases: a worker is killed before its reply is confirmed'] = scenario(
     async world => {
         const { broker, proxy } = await world.remoteBroker();
         const child = world.process(
             `queue.on('message', async (_, to) => {
-                await queue.send('Caller:client', { to });
+                await queue.send('Caller-0:client', { to });
                 setTimeout(() => process.send('has replied'), 300);
             });
             await queue.start();`,
@@ -134,20 +151,17 @@ exports['leases: a large reply on a slow link holds back no heartbeat'] = scenar
 
         proxy.uplink = 1_000_000;
         worker.on('message', (_, to) =>
-            worker.send('Caller:client', { text: 'x'.repeat(10_000_000), to }),
+            worker.send('Caller-0:client', { text: 'x'.repeat(10_000_000), to }),
         );
         await world.push(broker, 1);
         await world.expect('it is handled', () => world.lost === 0);
         await world.queue({ ...options, clusterManagers: [world.createManager()] });
         await world.expect(
             'the reply arrives',
-            () => broker.call('LLEN', 'imq:Caller:client'),
+            () => broker.call('LLEN', 'imq:Caller-0:client'),
             20_000,
         );
-        await world.expect(
-            'its lease ends',
-            async () => (await keys(world, '*:worker:*')).length === 0,
-        );
+        await world.expect('its lease ends', async () => (await leases(world)).length === 0);
     },
     { brokers: 0 },
 );
@@ -170,19 +184,16 @@ exports['leases: a full broker gets room although a client is dead'] = scenario(
 
         await world.push(broker, 300);
         await broker.call('CONFIG', 'SET', 'maxmemory', 1);
-        await worker.on('message', (_, to) => worker.send('Dead:client', { to })).start();
-        await world.expect(
-            'all end',
-            async () => !world.lost && !(await keys(world, '*:worker:*')).length,
-        );
+        await worker.on('message', (_, to) => worker.send('Dead-0:client', { to })).start();
+        await world.expect('all end', async () => !world.lost && !(await leases(world)).length);
         world.check(
             'few replies are forced in',
-            (await broker.call('LLEN', 'imq:Dead:client')) < 100,
+            (await broker.call('LLEN', 'imq:Dead-0:client')) < 100,
         );
         await broker.call('CONFIG', 'SET', 'maxmemory', 0);
         await world.expect(
             'the rest follows',
-            async () => (await broker.call('LLEN', 'imq:Dead:client')) === 300,
+            async () => (await broker.call('LLEN', 'imq:Dead-0:client')) === 300,
         );
     },
     { brokers: 1 },
@@ -205,110 +216,248 @@ exports['leases: stock queues read what a dead worker has left'] = scenario(asyn
     end();
 });
 
-exports['dead letters: a message kills each consumer, beside innocent ones in two queues'] =
-    scenario(async (world, broker) => {
+exports['dead letters: a message ends each of its consumers with an error'] = scenario(
+    async (world, broker) => {
         const packet = JSON.stringify({ from: 'Other', id: 'poison', message: { isPoison: true } });
-        const sender = await world.queue({ name: 'Sender' });
-        const worker = `const { setTimeout: sleep } = require('node:timers/promises');
-            const mail = new core.ClusteredRedisQueue('Mail', queue.options);
-            const handle = async message => {
-                await sleep(message.isPoison ? 100 : 300);
-                message.isPoison ? process.kill(process.pid, 'SIGKILL') : process.send(message);
-            };
-            await Promise.all([queue, mail].map(one => one.on('message', handle).start()));`;
-        const isBuried = () => broker.call('EXISTS', 'imq:Work:dead-letters');
-        let [child, deaths] = [undefined, 0];
+        const worker = `queue.on('message', message => message.isPoison ? process.exit(1) : process.send(message));
+            await queue.start();`;
+        let crashes = 0;
+        let child;
         const start = () => {
-            child = world.process(worker, {
-                name: 'Work',
-                options: { ...SAFE, watcherCheckDelay: 100 },
-            });
-            child.on('message', world.receive).once('exit', () => ++deaths < 8 && start());
+            child = world.process(worker, { name: 'Work', options: SAFE });
+            child.on('message', world.receive).once('exit', () => ++crashes < 8 && start());
         };
 
         await broker.call('LPUSH', 'imq:Work', packet);
-        times(12, (_, index) => sender.send(index % 2 ? 'Work' : 'Mail', world.message()));
         start();
         await world.expect(
-            'it is buried',
-            async () => world.lost === 0 && (await isBuried()),
-            80_000,
+            'a dead letter',
+            withoutBackoff(world, () => broker.call('EXISTS', 'imq:Work:dead-letters')),
+            30_000,
         );
+        await world.push(broker, 20);
+        await world.expect('the next worker lives', () => world.lost === 0);
         child.removeAllListeners('exit');
-        world.check(`five tries, not ${deaths}`, deaths === 5);
+        world.check(`five crashes, not ${crashes}`, crashes === 5);
         world.check(
-            'it alone',
-            String(await keys(world, '*:dead-letters')) === 'imq:Work:dead-letters',
+            'the packet is unchanged',
+            String(await broker.call('LRANGE', 'imq:Work:dead-letters', 0, -1)) === packet,
         );
-        world.check(
-            'as it was',
-            String(await broker.call('LRANGE', 'imq:Work:dead-letters', 0, -1)).trim() === packet,
-        );
-        // An innocent message can end just before a death, while its lease is still there.
-        world.allowedDuplicates = 6;
-    });
-
-exports['dead letters: a message that has come back twice runs alone'] = scenario(
-    async (world, ...brokers) => {
-        const queue = await world.queue(SAFE);
-        const running = new Set();
-
-        queue.on('message', async message => {
-            running.add(message);
-            world.check('alone', running.size === 1 || ![...running].some(one => one.isSuspect));
-            await sleep(50);
-            running.delete(message);
-        });
-        world.traffic(() => world.send(queue));
-        for (const broker of [...brokers, ...brokers]) {
-            await world.flow(10);
-            const packet = () => suspect({ ...world.message(), isSuspect: true });
-
-            await broker.call('RPUSH', 'imq:Work', ...times(3, packet));
-        }
-        await world.settle(3000);
-        await world.expect('all end', () => running.size === 0);
+        world.check('its count is gone', (await crashCounts(world)).length === 0);
     },
+    { brokers: 1 },
 );
 
-exports['dead letters: a message that runs alone waits for another queue of its process'] =
+exports['dead letters: a packet that cannot be decoded is kept, and its list can be read'] =
     scenario(
         async (world, broker) => {
-            const [front, back] = ['Front', 'Back'].map(name => world.createQueue(name, SAFE));
-            const answers = new EventEmitter();
+            await world.queue(SAFE);
+            await broker.call('LPUSH', 'imq:Work', 'no packet');
+            await world.expect(
+                'a dead letter',
+                async () =>
+                    String(await broker.call('LRANGE', 'imq:Work:dead-letters', 0, -1)) ===
+                    'no packet',
+            );
+            await world.expect('a line', () =>
+                /1 packet of imq:Work that cannot be decoded/.test(world.warnings),
+            );
+            world.check('a count', world.manager.stats().queues.Work.deadLetters === 1);
 
             await broker.call(
-                'LPUSH',
-                'imq:Front',
-                suspect(world.message()),
-                suspect(world.message()),
+                'LSET',
+                'imq:Work:dead-letters',
+                0,
+                JSON.stringify({ id: 'a', message: world.message() }),
             );
-            front.on('message', async ({ number }) => {
-                await broker.call('RPUSH', 'imq:Back', suspect(world.message()));
-                await front.send('Back', { ...world.message(), question: number });
-                await once(answers, `answer ${number}`);
-            });
-            back.on('message', ({ question }) => answers.emit(`answer ${question}`));
-            await Promise.all([front.start(), back.start()]);
-            await world.expect('all are handled', () => world.sent === 6 && world.lost === 0);
+            await world.queue({ name: 'Work:dead-letters', ...SAFE });
         },
         { brokers: 1 },
     );
 
-exports['dead letters: another queue starts nothing beside a message that runs alone'] = scenario(
-    async (world, broker) => {
-        const report = await world.queue({ name: 'Report', ...SAFE });
+const ORDERLY_ENDS = {
+    SIGTERM: `process.kill(process.pid, 'SIGTERM');`,
+    'process.exit(0)': 'process.exit(0);',
+    'an error after stop()': 'await queue.stop(); process.exit(1);',
+    'the end of its event loop, after destroy()': 'await queue.destroy(); process.disconnect();',
+};
 
-        await world.queue();
-        report.on('message', async () => {
-            await world.push(broker, 1);
-            await sleep(1500);
-            world.check('it waits', world.lost === 1);
-        });
-        await broker.call('LPUSH', 'imq:Report', suspect(world.message()));
-        await world.expect('both are handled', () => world.sent === 2 && world.lost === 0);
+for (const [end, source] of Object.entries(ORDERLY_ENDS)) {
+    exports[`leases: running messages return in their order when a worker ends by ${end}`] =
+        scenario(
+            async (world, broker) => {
+                await world.push(broker, 5);
+                const packets = String(await broker.call('LRANGE', 'imq:Work', 0, -1));
+                const child = world.process(
+                    `let count = 0;
+                queue.on('message', () => new Promise(async () => { if (++count === 5) { ${source} } }));
+                await queue.start();`,
+                    { name: 'Work', options: SAFE },
+                );
+
+                await once(child, 'exit');
+                world.check(
+                    'they are back before the process is gone',
+                    String(await broker.call('LRANGE', 'imq:Work', 0, -1)) === packets,
+                );
+                world.check(
+                    'with no lease, and no crash',
+                    String(await keys(world, '*')) === 'imq:Work',
+                );
+                await world.queue(SAFE);
+            },
+            { brokers: 1 },
+        );
+}
+
+exports['leases: a worker that is killed after stop() has not crashed'] = scenario(
+    async (world, broker) => {
+        await world.push(broker, 1);
+        const child = world.process(
+            `queue.on('message', () => new Promise(() => queue.stop().then(() => process.kill(process.pid, 'SIGKILL'))));
+            await queue.start();`,
+            { name: 'Work', options: SAFE },
+        );
+
+        await once(child, 'exit');
+        await world.queue(SAFE);
+        await world.expect('it returns', () => world.lost === 0);
+        world.check('no crash is counted', (await crashCounts(world)).length === 0);
     },
     { brokers: 1 },
+);
+
+for (const safeDelivery of [false, true]) {
+    exports[
+        `an event loop hangs in a batch, and the rest goes to another worker, safeDelivery ${safeDelivery}`
+    ] = scenario(
+        async (world, broker) => {
+            await world.push(broker, 1000);
+            // As in rpc, the work begins in a microtask.
+            const child = world.process(
+                `queue.on('message', async ({ number }) => {
+                    await 0;
+                    require('node:fs').writeSync(1, number + ' ');
+                    if (number === 300) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+                });
+                await queue.start();`,
+                { name: 'Work', options: { safeDelivery } },
+            );
+            let output = '';
+
+            child.stdout.on('data', text => (output += text));
+            await world.expect('it hangs', () => output.endsWith(' 300 '));
+            output
+                .trim()
+                .split(' ')
+                .forEach(number => world.receive({ number: Number(number) }));
+            await world.queue({ safeDelivery });
+            await world.expect('all others are handled within 5 s', () => world.lost === 0, 5000);
+        },
+        { brokers: 1 },
+    );
+}
+
+exports['handlerTimeout: a handler that hangs loses its slot and its lease'] = scenario(
+    async (world, broker) => {
+        const queue = world.createQueue('Work', SAFE).removeAllListeners('message');
+        const stats = () => world.manager.stats().queues.Work;
+        let replyLate;
+
+        queue.on('message', (message, to) =>
+            replyLate
+                ? world.receive(message)
+                : new Promise(
+                      end => (replyLate = () => end(queue.send('Caller-0:client', { to }))),
+                  ),
+        );
+        await world.push(broker, 3);
+        await queue.start();
+        await world.expect(
+            'stats() shows it',
+            () => stats().running === 1 && stats().oldestRunningMs > 300,
+        );
+        world.check('the others wait for the slot', world.lost === 3);
+        await world.expect('it runs again, and so do the others', () => world.lost === 0);
+        await world.expect('no lease stays', async () => (await leases(world)).length === 0);
+        world.check(
+            `the counts: ${JSON.stringify(stats())}`,
+            stats().timeouts === 1 && stats().retries === 1 && stats().running === 0,
+        );
+        world.check(
+            'a line',
+            /1 handler of imq:Work ran longer than "handlerTimeout" \(1500 ms\)/.test(
+                world.warnings,
+            ),
+        );
+        replyLate();
+        await world.expect('its late reply is sent', () =>
+            broker.call('LLEN', 'imq:Caller-0:client'),
+        );
+        await world.destroy(queue);
+        world.check('the counts outlive the queue', stats().timeouts === 1);
+    },
+    { brokers: 1, manager: { concurrency: 1, handlerTimeout: 1500 } },
+);
+
+exports['handlerTimeout: it frees slots without safeDelivery too'] = scenario(
+    async (world, broker) => {
+        const queue = await world.queue();
+
+        queue.on('message', () => new Promise(() => {}));
+        await world.push(broker, 6);
+        await world.expect('all time out', () => world.manager.stats().queues.Work.timeouts === 6);
+    },
+    { brokers: 1, manager: { concurrency: 2, handlerTimeout: 200 } },
+);
+
+for (const name of ['client', 'mail:client']) {
+    exports[`a queue named ${name} is no reply queue`] = scenario(
+        async (world, broker) => {
+            const queue = await world.queue({ name, ...SAFE });
+            const ends = [];
+
+            queue.on('message', () => new Promise(end => ends.push(end)));
+            times(3, () => queue.send(name, world.message()));
+            await world.expect(
+                'its concurrency is limited',
+                async () => ends.length === 2 && (await broker.call('LLEN', `imq:${name}`)) === 1,
+            );
+            world.check(
+                'it has a heartbeat',
+                await broker.call('EXISTS', `imq:${name}:lease-heartbeats`),
+            );
+            ends.shift()();
+            await world.expect('the third runs', () => ends.length === 2);
+            ends.forEach(end => end());
+
+            await broker.kill();
+            await world.expect('no broker', () => !world.manager.isReady);
+            const error = await queue.send(name, {}).catch(reason => reason);
+
+            world.check('its send() rejects', error.code === 'ERR_NO_BROKER');
+        },
+        { brokers: 1, manager: { concurrency: 2, routing: { sendTimeout: 300 } } },
+    );
+}
+
+exports['leases: Redis accepts no more connections right after start()'] = scenario(
+    async (world, broker) => {
+        const queue = await world.queue(SAFE);
+
+        await world.connected([broker], ':leases:');
+        const [leaseConnection] = await world.connections(broker, ':leases:');
+        const admin = new Redis(broker.address);
+
+        world.defer(() => admin.disconnect());
+        await admin.config('SET', 'maxclients', 1);
+        await admin.client('KILL', 'ID', leaseConnection);
+        await world.push(admin, 200);
+        await world.expect('all are handled', () => world.lost === 0);
+        await world.destroy(queue, 3000);
+        world.check('no key is left', (await admin.dbsize()) === 0);
+    },
+    { brokers: 1, manager: { concurrency: 5 } },
 );
 
 exports['leases: 30 queues with spaces in their names keep their leases on a slow link'] = scenario(
@@ -336,13 +485,11 @@ exports['leases: 30 queues with spaces in their names keep their leases on a slo
         );
         await world.expect('all run', () => world.lost === 0);
         await Promise.all(peers.map(peer => peer.start()));
-        const beats = async () =>
-            Math.min(...(await broker.call('HVALS', `imq:${names[0]}:consumers`)));
+        const end = performance.now() + 9000;
 
         await world.expect(
-            'time passes',
-            async () => (await beats()) > 16 || world.duplicated,
-            20_000,
+            'more time passes than a takeover needs',
+            () => performance.now() > end || world.duplicated,
         );
     },
     { brokers: 0 },
@@ -368,25 +515,24 @@ exports['leases: a job that ends within the grace of SIGTERM does not run again'
 );
 
 exports[
-    'dead letters: a call whose reply always fails is buried, and runs again from another broker'
+    'dead letters: a call whose reply always fails becomes one, and can run again from another broker'
 ] = scenario(
     async (world, broker, other) => {
         const worker = world.createQueue('Work', SAFE).removeAllListeners();
         let tries = 0;
 
-        await Promise.all([broker, other].map(one => one.call('SET', 'imq:Broken:client', '')));
+        await Promise.all([broker, other].map(one => one.call('SET', 'imq:Broken-0:client', '')));
         await worker
-            .on('message', (_, to) => ++tries && worker.send('Broken:client', { to }))
+            .on('message', (_, to) => ++tries && worker.send('Broken-0:client', { to }))
             .start();
         await world.push(broker, 1);
-        await world.expect('it is buried', () => broker.call('EXISTS', 'imq:Work:dead-letters'));
+        await world.expect(
+            'a dead letter',
+            withoutBackoff(world, () => broker.call('EXISTS', 'imq:Work:dead-letters')),
+        );
         world.check(`five tries, not ${tries}`, tries === 5);
         worker.removeAllListeners().on('message', world.receive);
-        await other.call(
-            'LPUSH',
-            'imq:Work',
-            (await broker.call('RPOP', 'imq:Work:dead-letters')).trim(),
-        );
+        await other.call('LPUSH', 'imq:Work', await broker.call('RPOP', 'imq:Work:dead-letters'));
     },
     { manager: { redeliver: true } },
 );

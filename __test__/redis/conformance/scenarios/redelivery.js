@@ -196,11 +196,11 @@ exports[
             ...members.splice(0, (members.length / 4) << 1).toReversed(),
         );
         await other.call('ZADD', 'imq:Work:delayed', ...members.toReversed());
-        const polls = await world.count(source, 'zrange');
+        const polls = await world.count(source, 'zrangebyscore');
 
         await world.expect(
             'the sender notices',
-            async () => (await world.count(source, 'zrange')) > polls + 1,
+            async () => (await world.count(source, 'zrangebyscore')) > polls + 1,
         );
         await source.stop();
         const lost = await target.call('ZCARD', 'imq:Work:delayed');

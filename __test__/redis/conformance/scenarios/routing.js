@@ -58,8 +58,8 @@ exports['all brokers are full'] = {
         const errors = [];
 
         await Promise.all(brokers.map(fill));
-        await world.queue({ name: 'Caller:client' });
-        await queue.send('Caller:client', world.message());
+        await world.queue({ name: 'Caller-0:client' });
+        await queue.send('Caller-0:client', world.message());
         await world.expect('a reply still arrives', () => world.lost === 0);
         await Promise.all(
             [0, 100].map(delay => queue.send('Work', {}, delay, error => errors.push(error))),

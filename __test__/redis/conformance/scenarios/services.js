@@ -33,27 +33,6 @@ exports['300 short-lived clients'] = {
     },
 };
 
-for (const [how, end] of Object.entries({
-    'is rolled out': 'destroy',
-    'crashes beside another': 'kill',
-})) {
-    exports[`a service with delayed calls ${how}`] = {
-        settleTimeout: 0,
-        async run(world) {
-            const old = await world.serviceProcess();
-
-            await world.serviceProcess();
-            const client = await world.client();
-
-            await world.resolves('a call', client.double(0));
-            times(100, () => world.call(client, 3000));
-            await world.resolves('a call', client.double(0));
-            old[end]();
-            await world.expect('all are answered', () => world.lost === 0, 13_000);
-        },
-    };
-}
-
 exports['a reply reaches a new broker before its client'] = {
     brokers: 1,
     async run(world, broker) {

@@ -2,8 +2,6 @@
 
 // A stock queue shares the brokers, as during each migration. It has a fixed list, and no manager.
 
-const { sleep } = require('../../../workload/wait.js');
-
 const LEASES = { safeDelivery: true, safeDeliveryTtl: 60_000 };
 const LOGIN = { password: 'secret', username: 'app' };
 
@@ -154,22 +152,5 @@ exports['abandoned leases of all cores go back to their own queue'] = {
             'a running one stays',
             await broker.call('EXISTS', `imq:A-0:client:worker:c:${future}`),
         );
-    },
-};
-
-exports['a lease lasts for as long as its handler'] = {
-    brokers: 1,
-    control: false,
-    async run(world, broker) {
-        const options = { safeDelivery: true, safeDeliveryTtl: 1000, watcherCheckDelay: 100 };
-        const queue = await world.queue(options);
-        const leases = async () => (await broker.call('KEYS', 'imq:Work:worker:*')).length;
-        let isRunning = true;
-
-        queue.on('message', () => sleep(5000).then(() => (isRunning = false)));
-        await world.send(queue);
-        await world.expect('it runs', () => world.lost === 0);
-        await world.expect('its lease goes', async () => (await leases()) === 0);
-        world.check('only after the handler', !isRunning);
     },
 };

@@ -4,7 +4,7 @@ use std::io::{BufReader, Read};
 
 use flate2::read::GzDecoder;
 use imqueue_broker::drain::STAGED_PREFIX;
-use imqueue_redis::keys::{DELAYED_SUFFIX, Lease};
+use imqueue_redis::keys::{DELAYED_SUFFIX, Lease, is_lease_bookkeeping};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use uuid::fmt::Hyphenated;
@@ -27,6 +27,8 @@ pub(super) enum Layout<'a> {
     Lease(Lease<'a>),
     /// A drain has renamed this key.
     Staged(&'a str),
+    /// The heartbeats or the index of our consumers. They hold no message, and mean nothing on another broker.
+    Bookkeeping,
 }
 
 impl<'a> Layout<'a> {
@@ -35,6 +37,7 @@ impl<'a> Layout<'a> {
             return Some(Self::Staged(rest.split_once(':')?.1));
         }
         match key_type {
+            KeyType::SortedSet if is_lease_bookkeeping(key) => Some(Self::Bookkeeping),
             KeyType::SortedSet => key.strip_suffix(DELAYED_SUFFIX).map(Self::Queue),
             KeyType::List => Lease::parse(key)
                 .map(Self::Lease)
@@ -73,7 +76,7 @@ fn is_envelope(json: impl Read) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use imqueue_redis::keys::ClientName;
+    use imqueue_redis::keys::{ClientName, is_reply_queue};
     use serde_json::Value;
 
     use super::*;
@@ -98,6 +101,7 @@ mod tests {
             let expected = match text("role") {
                 "queue" | "delayed" => Some(Layout::Queue(queue)),
                 "dead" => Some(Layout::Queue(text("key"))),
+                "other" if example["bookkeeping"] == true => Some(Layout::Bookkeeping),
                 "staged" => Some(Layout::Staged(&original)),
                 "lease" => Some(Layout::Lease(Lease {
                     id: "0b9e7c52-3f41-4d6a-9c1e-5a7d2e8f4b60",
@@ -108,6 +112,7 @@ mod tests {
                 _ => None,
             };
             assert_eq!(Layout::parse(text("key"), key_type), expected);
+            assert_eq!(is_reply_queue(text("key")), example["reply"] == true);
             if let Some(Layout::Lease(lease)) = expected {
                 assert_eq!(lease.to_string(), text("key"));
             }

@@ -135,7 +135,7 @@ struct Drain {
     /// Of the last scan.
     plan: Plan,
     scan_time: Duration,
-    write_stats: [Option<String>; 2],
+    write_stats: Option<String>,
     deadline: Instant,
     is_interrupted: Rc<Cell<bool>>,
     leaving_since: Option<Instant>,
@@ -321,7 +321,7 @@ impl Drain {
             && !self.plan.running.is_empty()
         {
             log::warn_once(
-                "Redis is about to stop: moving the jobs that still run. They may run twice",
+                "Redis is about to stop: moving the jobs that still run. Those of stock services may run twice",
             );
             Reclaim::All
         } else if self.last_arrival.elapsed() >= QUIET_PERIOD {

@@ -45,11 +45,18 @@ pub(super) struct Move {
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Origin {
     Staged,
-    AbandonedLease { expiry: u64 },
+    AbandonedLease {
+        expiry: u64,
+    },
+    /// It stays a lease on the target, where its consumer finds it again.
+    RunningLease,
     Queue,
 }
 
-/// Which leases of connected workers are moved. Their jobs may run twice.
+/// Which leases of connected workers are moved.
+///
+/// The lease of a stock worker goes back into the queue, so its job may run twice. A lease of our transport stays
+/// a lease, so it is moved with each value but `None`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Reclaim {
     None,
@@ -95,24 +102,30 @@ impl Plan {
             let (destination, origin) = match Layout::parse(&key.name, key.key_type) {
                 Some(Layout::Staged(original)) => (original, Origin::Staged),
                 Some(Layout::Queue(queue)) if is_ours(queue) => (&*key.name, Origin::Queue),
-                Some(Layout::Lease(Lease {
-                    queue,
-                    owner,
-                    expiry,
-                    ..
-                })) if is_ours(queue) => {
+                Some(Layout::Bookkeeping) => continue,
+                Some(Layout::Lease(lease)) if is_ours(lease.queue) => {
+                    let Lease {
+                        queue,
+                        owner,
+                        expiry,
+                        ..
+                    } = lease;
                     let has_worker = clients.is_none()
                         || owner.map_or(read.contains(queue), |it| owners.contains(it));
+                    let has_heartbeat = lease.consumer_and_number().is_some();
                     let is_reclaimed = match reclaim {
                         Reclaim::None => false,
-                        Reclaim::ExpiredAt(now) => expiry < now,
+                        Reclaim::ExpiredAt(now) => has_heartbeat || expiry < now,
                         Reclaim::All => true,
                     };
                     if has_worker && !is_reclaimed {
                         plan.running.push(key);
                         continue;
                     }
-                    (queue, Origin::AbandonedLease { expiry })
+                    match has_worker && has_heartbeat {
+                        true => (&*key.name, Origin::RunningLease),
+                        false => (queue, Origin::AbandonedLease { expiry }),
+                    }
                 }
                 _ => {
                     plan.foreign.push(key);
@@ -316,6 +329,25 @@ mod tests {
                 && !waits(LEASE, owner, Reclaim::All)
         );
         assert!(waits(OLD_LEASE, other, Reclaim::None) && !waits(OLD_LEASE, owner, Reclaim::None));
+    }
+
+    #[test]
+    fn moves_a_running_lease_of_our_transport_as_a_lease() {
+        let lease =
+            "imq:A:worker:0b9e7c52-3f41-8d6a-8c1e-00000000002a:pid:7:host:api:1790000000000";
+        let destination = |client, reclaim| {
+            let moves = plan(lease, true, Some(client), reclaim).moves;
+            moves.into_iter().next().map(|item| item.destination)
+        };
+        let owner = "imq:A:leases:pid:7:host:api";
+
+        assert_eq!(destination(owner, Reclaim::None), None);
+        assert_eq!(destination(owner, Reclaim::ExpiredAt(1)).unwrap(), lease);
+        assert_eq!(destination(owner, Reclaim::All).unwrap(), lease);
+        assert_eq!(
+            destination("imq:A:reader:pid:8:host:api", Reclaim::None).unwrap(),
+            "imq:A"
+        );
     }
 
     #[test]

@@ -345,9 +345,11 @@ impl Source {
     }
 
     /// A value that changes with each command that sends a message, even if Redis refuses it.
-    pub(super) async fn write_stats(&mut self) -> Result<[Option<String>; 2]> {
+    ///
+    /// ZADD does not count, since heartbeats use it. A scan sees a delayed message, or LPUSH has moved it.
+    pub(super) async fn write_stats(&mut self) -> Result<Option<String>> {
         let stats: InfoDict = self.query(cmd("INFO").arg("commandstats")).await?;
-        Ok(["cmdstat_lpush", "cmdstat_zadd"].map(|name| stats.get(name)))
+        Ok(stats.get("cmdstat_lpush"))
     }
 
     /// Renames the keys, so that no service reads or deletes them while they are moved.

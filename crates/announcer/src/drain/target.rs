@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use imqueue_broker::drain::LEAVING_KEY;
-use imqueue_redis::keys::{DELAYED_SUFFIX, timer_key};
+use imqueue_redis::keys::{DELAYED_SUFFIX, Lease, register_leases, timer_key};
 use imqueue_redis::{ClientError, Connection, ConnectionInfo, with_timeout};
 use redis::{InfoDict, pipe};
 use thiserror::Error;
@@ -100,6 +100,15 @@ impl Target {
         let mut commands = pipe();
         match batch.key_type {
             KeyType::List => {
+                if let Some(lease) = Lease::parse(key)
+                    && let Some((consumer, _)) = lease.consumer_and_number()
+                {
+                    for command in register_leases(lease.queue, consumer, &[key]) {
+                        commands.add_command(command);
+                    }
+                    // A lease has one message, also if this write is repeated.
+                    commands.cmd("DEL").arg(key);
+                }
                 commands.cmd("LPUSH").arg(key).arg(&batch.messages);
             }
             KeyType::SortedSet => {

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 
 use imqueue_redis::keys::delayed_key;
-use imqueue_udp_net::unix_millis;
 use redis::cmd;
 
 use super::{Broker, Purpose};
@@ -11,18 +10,8 @@ use crate::connection::command;
 use crate::delay;
 use crate::resp::Reply;
 use crate::routing::{self, Message, PollResult};
-
-/// A script, so that no other sender writes between LLEN and LPOS. A full Redis would refuse MULTI.
-const POSITIONS: &str = "local length, positions = redis.call('LLEN', KEYS[1]), {}
-for index, packet in ipairs(ARGV) do
-  positions[index] = length - (redis.call('LPOS', KEYS[1], packet) or length)
-end
-return positions";
-
-/// Adds replies even if Redis is full, unless their client has stopped reading. See `even_if_full`.
-const FORCE: &str = "if redis.call('LLEN', KEYS[1]) >= 64 then return {err = 'OOM and the client does not read'} end
-redis.call('LTRIM', KEYS[1], 0, -1)
-return redis.call('LPUSH', KEYS[1], unpack(ARGV))";
+use crate::scripts::{FORCE_REPLIES, POSITIONS};
+use crate::system::unix_millis;
 
 impl Broker {
     pub(crate) fn write(&self, messages: &[Rc<Message>]) {
@@ -50,7 +39,7 @@ impl Broker {
     pub(crate) fn force(&self, replies: &[Rc<Message>]) {
         let packets = Vec::from_iter(replies.iter().map(|it| &it.packet[..]));
         self.request(
-            &[command("EVAL", (FORCE, 1, &*replies[0].key, packets))],
+            &[FORCE_REPLIES.call(&*replies[0].key, packets)],
             Purpose::Write,
         );
     }
@@ -69,7 +58,7 @@ impl Broker {
         let mut commands = Vec::from_iter(asks_next_due.then(|| delay::ask_next_due(key)));
         if !packets.is_empty() {
             let packets = Vec::from_iter(packets.iter().map(|it| &it[..]));
-            commands.push(command("EVAL", (POSITIONS, 1, &**key, packets)));
+            commands.push(POSITIONS.call(&**key, packets));
         }
         commands.extend([command("INFO", "replication"), command("LLEN", &**key)]);
         self.request(

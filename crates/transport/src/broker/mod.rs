@@ -19,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 use crate::BrokerAddress;
 use crate::connection::Connection;
 use crate::delay::Timer;
-use crate::lease::Jobs;
 use crate::resolver::Resolver;
 use crate::resp::Reply;
 use crate::routing::BrokerId;
@@ -50,8 +49,10 @@ pub(crate) struct Broker {
     pub(crate) writer: RefCell<Option<Writer>>,
     /// For the delayed messages that we have sent, by queue.
     pub(crate) timers: RefCell<HashMap<Rc<str>, Rc<Timer>>>,
-    /// The keeper of the leases on its Redis, from the first reader with `safeDelivery`.
-    pub(crate) keeper: RefCell<Option<Jobs>>,
+    /// Wakes its lease manager.
+    pub(crate) has_lease_work: Notify,
+    /// Each is dropped when the next round of the lease manager is done.
+    pub(crate) lease_waiters: RefCell<Vec<oneshot::Sender<()>>>,
 }
 
 pub(crate) struct Writer {
@@ -98,7 +99,8 @@ impl Broker {
             has_failed: Cell::new(false),
             writer: RefCell::new(None),
             timers: RefCell::default(),
-            keeper: RefCell::default(),
+            has_lease_work: Notify::new(),
+            lease_waiters: RefCell::default(),
         }
     }
 

@@ -1,166 +1,182 @@
-//! What happens to the messages that a reader has taken: they go to the user, or back to their queue.
+//! What happens to the messages that a reader has taken: they go to the event loop, or back to their queue.
 
+use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use imqueue_redis::keys::{dead_letter_key, deaths, is_reply_queue};
 use imqueue_udp_net::Level;
+use tokio::select;
+use tokio::time::sleep;
 
+use super::lease_manager;
 use crate::calls::CallError;
 use crate::connection::command;
 use crate::consumer::{Consumer, Link};
 use crate::context::Context;
-use crate::gate::{Pause, Slot};
-use crate::lease::{ALONE_AFTER, Change, Lease, MAX_DEATHS};
+use crate::leases::{LeaseId, Slot};
 use crate::resp::Reply;
 use crate::routing::Message;
-use crate::running::Delivery;
+use crate::system::random;
+
+/// A message that the event loop has not started within this time is requeued, so that another process can take it.
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// When a blocked event loop goes on, its readers wait for a random part of this time. Otherwise the nearest
+/// broker would always deliver first, and a handler that blocks would starve the other brokers.
+const MAX_RESUME_DELAY: Duration = Duration::from_millis(100);
 
 /// A message that has left its queue.
 pub(crate) struct Taken {
     pub(crate) packet: Bytes,
-    pub(crate) lease: Option<Rc<Lease>>,
+    /// With `safeDelivery`.
+    pub(crate) lease: Option<LeaseId>,
+}
+
+/// A message that the lease table has accepted: it is no duplicate.
+struct Accepted {
+    id: LeaseId,
+    packet: Bytes,
 }
 
 /// One consumer on one broker.
-pub(crate) struct Courier {
+pub(crate) struct Deliverer {
     pub(crate) context: Rc<Context>,
     pub(crate) consumer: Rc<Consumer>,
     pub(crate) link: Rc<Link>,
 }
 
-impl Courier {
-    /// Takes messages, oldest first, and the slots that were reserved for them. Returns how many the handlers
-    /// have got, if that was fast. Else 0.
-    pub(crate) async fn deliver(&self, mut taken: Vec<Taken>, mut slots: Vec<Slot>) -> usize {
-        let is_suspect = |it: &Taken| it.lease.is_some() && deaths(&it.packet) >= ALONE_AFTER;
-        let mut count = taken.len();
-        if !is_reply_queue(&self.consumer.queue) {
-            count = taken.iter().position(is_suspect).unwrap_or(count);
+impl Deliverer {
+    /// Takes messages, oldest first, and the slots that were reserved for them. Returns when the event loop is
+    /// ready for more: with the number of messages that were dealt with if that was fast, and otherwise with 0.
+    pub(crate) async fn deliver(&self, taken: Vec<Taken>, slots: Vec<Slot>) -> usize {
+        let read_count = taken.len();
+        let messages = self.without_duplicates(taken);
+        let duplicate_count = read_count - messages.len();
+        let offered = &messages[..self.assign_slots(&messages, slots)];
+        if offered.is_empty() {
+            self.requeue(&messages).await;
+            return duplicate_count;
         }
-        if count == 0 {
-            drop(slots);
-            self.put_back(taken.split_off(1)).await;
-            self.deliver_alone(taken).await;
+
+        let batch = offered[0].id;
+        let ids = offered.iter().map(|message| message.id).collect();
+        let packets = offered
+            .iter()
+            .map(|message| message.packet.clone())
+            .collect();
+        let mut answer =
+            pin!(
+                self.context
+                    .offer(self.consumer.id, &self.link.broker, ids, packets)
+            );
+        let is_fast = select! {
+            biased;
+            is_fast = answer.as_mut() => Some(is_fast),
+            () = self.start_is_overdue() => None,
+        };
+        let started_count = offered.len() - self.context.mailbox.withdraw(batch);
+        self.requeue(&messages[started_count..]).await;
+
+        match is_fast {
+            Some(true) => duplicate_count + started_count,
+            Some(false) => 0,
+            // The event loop is blocked. To read on would only hold up more messages.
+            None => {
+                let resumed = async {
+                    answer.await;
+                    sleep(MAX_RESUME_DELAY * (random() % 100) as u32 / 100).await;
+                };
+                self.consumer.unless_ended(&self.link, resumed).await;
+                0
+            }
+        }
+    }
+
+    /// Resolves when a message is better off in Redis than in this process. That needs another process that may
+    /// read the queue, and a broker that takes the message back.
+    async fn start_is_overdue(&self) {
+        sleep(START_TIMEOUT).await;
+        while self.consumer.is_reply_queue || !self.context.is_available() {
+            sleep(START_TIMEOUT).await;
+        }
+    }
+
+    fn without_duplicates(&self, taken: Vec<Taken>) -> Vec<Accepted> {
+        self.context.leases(|table, now| {
+            let accept = |Taken { packet, lease }| {
+                let id = table.on_message(&self.consumer.queue, lease, &packet, now)?;
+                Some(Accepted { id, packet })
+            };
+            taken.into_iter().filter_map(accept).collect()
+        })
+    }
+
+    /// Returns how many of the messages may start.
+    fn assign_slots(&self, messages: &[Accepted], mut slots: Vec<Slot>) -> usize {
+        if self.consumer.closed.is_cancelled() {
             return 0;
         }
-        if let Some(gate) = &self.consumer.gate {
-            gate.fill(&mut slots, count);
-            count = slots.len();
-        }
-        let rest = taken.split_off(count);
-        let (fast_count, mut left) = self.dispatch(taken, slots, None).await;
-        left.extend(rest);
-        self.put_back(left).await;
-        fast_count
-    }
-
-    /// Takes one message, whose consumer has died before.
-    async fn deliver_alone(&self, mut taken: Vec<Taken>) {
-        let (context, broker, queue) = (&self.context, &self.link.broker, &self.consumer.queue);
-        let (Some(lease), Some(gate)) = (taken[0].lease.clone(), &self.consumer.gate) else {
-            return;
+        let Some(limiter) = &self.consumer.limiter else {
+            return messages.len();
         };
-        let deaths = deaths(&taken[0].packet);
-        if deaths >= MAX_DEATHS {
-            if lease.change(Change::Bury).await {
-                let list = dead_letter_key(queue);
-                let line = format!(
-                    "a message is now in {list}, since its consumer has died {deaths} times"
-                );
-                context.log_about(broker, Level::Error, "deadLetter", line);
+        limiter.resize(&mut slots, messages.len());
+        let count = slots.len();
+        self.context.leases(|table, _| {
+            for (message, slot) in messages.iter().zip(slots) {
+                table.assign_slot(message.id, slot);
             }
-            return;
-        }
-        let Some(pause) = gate.pause() else {
-            return self.put_back(taken).await;
-        };
-        if let Some(slot) = self.consumer.unless_ended(&self.link, pause.enter()).await {
-            let line = format!(
-                "a message of {queue} runs alone, since its consumer has died {deaths} times"
-            );
-            context.log_about(broker, Level::Warn, "runsAlone", line);
-            let counted = lease.change(Change::Count(deaths + 1));
-            broker
-                .unless_silent(context, context.settings.routing.ping_timeout, counted)
-                .await;
-            drop(lease);
-            (_, taken) = self.dispatch(taken, vec![slot], Some(pause)).await;
-        }
-        self.put_back(taken).await;
+        });
+        count
     }
 
-    /// Returns the result of [`deliver`](Self::deliver), and the messages that no handler has got.
-    async fn dispatch(
-        &self,
-        taken: Vec<Taken>,
-        slots: Vec<Slot>,
-        mut pause: Option<Rc<Pause>>,
-    ) -> (usize, Vec<Taken>) {
-        if taken.is_empty() || self.consumer.closed.is_cancelled() {
-            return (0, taken);
-        }
-        let (context, mut slots) = (&self.context, slots.into_iter());
-        let (first, mut packets) = (context.new_message_ids(taken.len()), Vec::new());
-        for (id, Taken { packet, lease }) in (first..).zip(taken) {
-            let delivery = Delivery {
-                lease,
-                slot: slots.next(),
-                pause: pause.take(),
-            };
-            // Only then does the user tell us when its handlers have ended.
-            if delivery.lease.is_some()
-                || self
-                    .consumer
-                    .gate
-                    .as_ref()
-                    .is_some_and(|it| it.is_limited())
-            {
-                context.running.add(id, delivery);
-            }
-            packets.push(packet);
-        }
-        let (count, is_fast) = context
-            .dispatch(self.consumer.id, first, &self.link.broker, packets.clone())
-            .await;
-        let left = (first..)
-            .zip(packets)
-            .skip(count)
-            .map(|(id, packet)| Taken {
-                packet,
-                lease: context.running.withdraw(id).and_then(|it| it.lease),
-            });
-        (if is_fast { count } else { 0 }, left.collect())
-    }
-
-    /// To the front of their queue, in their order. If that fails, any broker will do.
-    async fn put_back(&self, taken: Vec<Taken>) {
-        if taken.is_empty() {
+    /// Puts messages at the front of their queue, in their order. If that fails, any broker will do.
+    async fn requeue(&self, messages: &[Accepted]) {
+        if messages.is_empty() {
             return;
         }
-        let (context, broker, queue) = (&self.context, &self.link.broker, &self.consumer.queue);
+        let context = &self.context;
+        let broker = &self.link.broker;
+        let queue = &self.consumer.queue;
+        let is_leased = context.lease_table.borrow().is_in_redis(messages[0].id);
+        context.leases(|table, now| {
+            messages
+                .iter()
+                .for_each(|message| table.on_not_started(message.id, now))
+        });
+
         let config = &context.settings.routing;
-        let is_back = match config.outbox_bytes {
-            None => self.push_back(&taken).await,
+        let redelivers = config.outbox_bytes.is_some();
+        let is_back = if is_leased {
+            let limit = if redelivers {
+                config.redeliver_after
+            } else {
+                config.write_timeout
+            };
+            lease_manager::flush(context, broker, limit).await;
+            let table = context.lease_table.borrow();
+            Some(!messages.iter().any(|message| table.is_in_redis(message.id)))
+        } else if redelivers {
             // A duplicate is better than a wait.
-            Some(_) => {
-                let pushed =
-                    broker.unless_silent(context, config.redeliver_after, self.push_back(&taken));
-                Some(pushed.await == Some(Some(true)))
-            }
+            let pushed =
+                broker.unless_silent(context, config.redeliver_after, self.push_back(messages));
+            Some(pushed.await == Some(Some(true)))
+        } else {
+            self.push_back(messages).await
         };
-        let count = taken.len();
-        let messages = taken.into_iter().map(|it| Message {
+
+        let copies = messages.iter().map(|message| Message {
             key: Rc::clone(queue),
-            packet: it.packet,
+            packet: message.packet.clone(),
             ..Message::default()
         });
         match is_back {
             // Their sender has seen them leave the queue, so the backup is now ours.
             Some(true) => context
-                .route(|router, now| router.adopt(broker.id, messages.map(Rc::new).collect(), now)),
-            Some(false) => context.send(messages),
+                .route(|router, now| router.adopt(broker.id, copies.map(Rc::new).collect(), now)),
+            Some(false) => context.send(copies),
             None => {
+                let count = messages.len();
                 let problem = format!(
                     "{count} messages of {queue} were put back, but it did not confirm that"
                 );
@@ -169,17 +185,11 @@ impl Courier {
         }
     }
 
-    /// Whether they are back in their queue. `None` if that is unknown.
-    async fn push_back(&self, taken: &[Taken]) -> Option<bool> {
-        let (queue, newest_first) = (&*self.consumer.queue, taken.iter().rev());
-        if let Some(lease) = &taken[0].lease {
-            let leases = newest_first.filter_map(|it| it.lease.clone());
-            return Some(lease.holder.change(leases.collect(), Change::PutBack).await);
-        }
-        let push = command(
-            "RPUSH",
-            (queue, Vec::from_iter(newest_first.map(|it| &it.packet[..]))),
-        );
+    /// Requeues messages that have no lease. Returns whether that has worked, or `None` if that is unknown.
+    async fn push_back(&self, messages: &[Accepted]) -> Option<bool> {
+        let queue = &*self.consumer.queue;
+        let newest_first = messages.iter().rev().map(|message| &message.packet[..]);
+        let push = command("RPUSH", (queue, Vec::from_iter(newest_first)));
         match self
             .link
             .broker

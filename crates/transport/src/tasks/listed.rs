@@ -81,6 +81,7 @@ pub(crate) fn abandon(context: &Context, broker: &Broker, old: SocketAddr, run_i
         host: old.ip().to_string(),
         port: old.port(),
         server_name: broker.server_name.borrow().clone(),
+        heartbeat_age: None,
     };
     context.mailbox.post(Mail::Abandoned(place, run_id), true);
 }
@@ -96,11 +97,10 @@ pub(crate) async fn drop_when_empty(context: &Context, broker: &Broker) {
         let keys = Vec::from_iter(queues.flat_map(|queue| [delayed_key(&queue), queue]));
         let ask = command("EXISTS", (&context.settings.first_queue, keys));
         let reply = timeout(CHECK_INTERVAL, broker.call_one(context, &ask)).await;
-        let has_leases = broker
-            .keeper
+        let has_leases = context
+            .lease_table
             .borrow()
-            .as_ref()
-            .is_some_and(|it| context.running.has_lease_of(it));
+            .has_messages_on(&broker.endpoint);
         let is_needed = has_leases || context.route(|router, now| router.is_needed(broker.id, now));
         // A replica has the keys of its primary, and cannot be read.
         let is_replica = broker

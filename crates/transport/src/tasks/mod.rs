@@ -4,15 +4,15 @@
 //! | --- | --- |
 //! | `writer.rs` | keeps the one connection that all queues write to |
 //! | `link.rs` | keeps the connection of one consumer, for `reader.rs` (messages) or `pubsub.rs` (events) |
-//! | `delivery.rs` | hands what was read to the user, or puts it back |
-//! | `keeper.rs` | renews our leases, and returns those of dead consumers |
+//! | `delivery.rs` | hands what was read to the event loop, or requeues it |
+//! | `lease_manager.rs` | does in Redis what the lease table decides |
 //! | `timer.rs` | moves delayed messages when they are due |
 //! | `sweep.rs` | looks after what other processes have left |
 //! | `listed.rs` | follows the name of a broker in the DNS |
 //! | `readiness.rs` | finds out whether a service can work |
 
 mod delivery;
-mod keeper;
+pub(crate) mod lease_manager;
 mod link;
 pub(crate) mod listed;
 pub(crate) mod pubsub;
@@ -32,12 +32,14 @@ use crate::context::Context;
 /// Starts the tasks for a new Redis.
 pub(crate) fn start(context: &Rc<Context>, broker: &Rc<Broker>) {
     broker.life.replace(CancellationToken::new());
-    broker.keeper.take();
     for consumer in context.consumers() {
         consumer.attach(context, broker);
     }
     context.spawn_for(broker, async |context, broker| {
         broker.keep_connected(context).await
+    });
+    context.spawn_for(broker, async |context, broker| {
+        lease_manager::run(context, broker).await
     });
     context.spawn_for(broker, sweep::run);
     context.spawn_for(broker, async |context, broker| {

@@ -165,6 +165,7 @@ async fn is_alive(
         return true;
     }
     select! {
+        biased;
         () = forward(context, consumer, connection) => false,
         () = link.broker.replied_a_while_ago(context) => connection.received > received,
     }

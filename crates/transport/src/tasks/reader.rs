@@ -13,34 +13,21 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use imqueue_redis::keys::is_reply_queue;
-use imqueue_udp_net::unix_millis;
+use imqueue_redis::keys::register_leases;
 use redis::Cmd;
 use tokio::select;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
 
-use super::delivery::{Courier, Taken};
-use super::keeper;
-use crate::calls::REPLACEMENT_GRACE;
+use super::delivery::{Deliverer, START_TIMEOUT, Taken};
 use crate::connection::{Connection, command, even_if_full};
 use crate::consumer::{Consumer, Link};
 use crate::context::Context;
-use crate::gate::{Gate, Slot};
-use crate::lease::{Change, Holder, Lease};
+use crate::leases::{ConcurrencyLimiter, Reservation, Slot};
 use crate::resp::Reply;
+use crate::scripts::POP_MORE;
+use crate::system::unix_millis;
 use crate::{ConsumerKind, Event, delay};
-
-/// Pops up to `ARGV[1]` messages, but at most `ARGV[2]` bytes. A plain RPOP could exceed the limit for the
-/// output of a client. Redis would then close the connection, and the messages would be lost.
-const POP_MORE: &str =
-    "local next, taken, room = redis.call('LRANGE', KEYS[1], -ARGV[1], -1), {}, tonumber(ARGV[2])
-for index = #next, 1, -1 do
-  room = room - #next[index]
-  if room < 0 then break end
-  taken[#taken + 1] = next[index]
-end
-if taken[1] then redis.call('LTRIM', KEYS[1], 0, -#taken - 1) end
-return taken";
 
 const MAX_COUNT: usize = 32;
 /// Beyond its first message.
@@ -49,7 +36,12 @@ const MAX_BATCH_BYTES: usize = 128_000;
 const BURST_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// A slow broker keeps free slots from the others for at most this time.
-const RESERVATION_TIMEOUT: Duration = Duration::from_millis(50);
+const SLOT_HOLD_TIME: Duration = Duration::from_millis(50);
+/// The same, after a slow broker has had to requeue a message for want of a slot. Otherwise it would starve.
+const LONG_SLOT_HOLD_TIME: Duration = Duration::from_secs(2);
+
+/// While a reader waits for a slot, it sends a command this often. So `doctor` can tell it from a frozen one.
+const SIGN_OF_LIFE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a pop blocks. Its reply shows that the connection works, and due messages are found this often.
 const BLOCK_TIME: Duration = Duration::from_secs(1);
@@ -59,7 +51,8 @@ const REPLY_QUEUE_BLOCK_TIME: Duration = Duration::from_secs(5);
 /// After an error reply.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// A connection that we have given up may still bring a message, if it was only a network partition.
+/// A connection that we have given up may still bring a message, if it was only a network partition. Without
+/// a lease, that is the only copy.
 const LAST_READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What the task that reads shares with the one that watches it.
@@ -67,8 +60,8 @@ const LAST_READ_TIMEOUT: Duration = Duration::from_secs(60);
 struct Watch {
     /// While a read is pending: when its reply is overdue.
     deadline: Cell<Option<Instant>>,
-    /// Another connection takes over, so the pending read is the last.
-    is_retired: Cell<bool>,
+    /// Cancelled when another connection takes over, so the pending read is the last.
+    retired: CancellationToken,
 }
 
 /// Returns when the connection has closed or is given up, or when the consumer has ended.
@@ -83,26 +76,13 @@ pub(crate) async fn read(
         return;
     };
     let watch = Rc::new(Watch::default());
-    let block_time = if is_reply_queue(&consumer.queue) {
+    let block_time = if consumer.is_reply_queue {
         REPLY_QUEUE_BLOCK_TIME
     } else {
         BLOCK_TIME
     };
-    let holder = match options
-        .lease_ttl
-        .map(|ttl| (ttl, keeper::jobs(context, &link.broker)))
-    {
-        Some((ttl, Some(jobs))) => Some(Holder::new(
-            jobs,
-            &consumer.queue,
-            &context.settings.owner,
-            ttl,
-        )),
-        Some((_, None)) => return,
-        None => None,
-    };
     let reader = Reader {
-        courier: Courier {
+        deliverer: Deliverer {
             context: Rc::clone(context),
             consumer: Rc::clone(consumer),
             link: Rc::clone(link),
@@ -110,7 +90,8 @@ pub(crate) async fn read(
         watch: Rc::clone(&watch),
         connection,
         block_time,
-        holder,
+        has_leases: options.lease_ttl.is_some(),
+        slot_hold_time: SLOT_HOLD_TIME,
         count: 1,
         has_found: false,
         next_due: u64::MAX,
@@ -124,7 +105,7 @@ pub(crate) async fn read(
         () = overdue(context, link, &watch, block_time) => {}
         () = unblock_when_closed(context, consumer, link, &watch, client_id) => {}
     }
-    watch.is_retired.set(true);
+    watch.retired.cancel();
     context.spawn_once(async move {
         while timeout(LAST_READ_TIMEOUT, &mut reading).await.is_err()
             && watch.deadline.get().is_none()
@@ -170,12 +151,14 @@ async fn unblock_when_closed(
 }
 
 struct Reader {
-    courier: Courier,
+    deliverer: Deliverer,
     watch: Rc<Watch>,
     connection: Connection,
     block_time: Duration,
     /// With `safeDelivery`.
-    holder: Option<Rc<Holder>>,
+    has_leases: bool,
+    /// For how long the next pop may keep its slots.
+    slot_hold_time: Duration,
     /// The most messages that the next read takes.
     count: usize,
     /// Whether the last read has found a message.
@@ -194,31 +177,38 @@ impl Reader {
     }
 
     fn has_ended(&self) -> bool {
-        self.courier.consumer.closed.is_cancelled() || self.watch.is_retired.get()
+        self.deliverer.consumer.closed.is_cancelled() || self.watch.retired.is_cancelled()
     }
 
     /// Returns `None` if this reader has to end.
     async fn read_batch(&mut self) -> Option<()> {
-        let gate = self.courier.consumer.gate.clone();
-        let (turn, mut slots) = (
-            gate.filter(|it| self.has_found && it.is_narrow()),
-            Vec::new(),
-        );
-        if let Some(gate) = &turn {
-            slots.push(self.wait_for_slot(gate).await?);
-            gate.fill(&mut slots, self.count);
+        let limiter = self
+            .deliverer
+            .consumer
+            .limiter
+            .clone()
+            .filter(|_| self.has_found);
+        let mut slots = Vec::new();
+        if let Some(limiter) = &limiter {
+            slots.push(self.wait_for_slot(limiter).await?);
+            limiter.resize(&mut slots, self.count);
             self.count = slots.len();
         }
         let mut taken = Vec::new();
         let result = self.pop_with(&mut slots, &mut taken).await;
 
-        (self.count, self.has_found) = (1, !taken.is_empty());
+        self.count = 1;
+        self.has_found = !taken.is_empty();
+        self.slot_hold_time = SLOT_HOLD_TIME;
         if let Some(largest) = taken.iter().map(|it| it.packet.len().max(1)).max() {
-            // It was slow, and has lost its slots. To put its message back again would starve this broker.
-            if let Some(gate) = turn.filter(|_| slots.is_empty()) {
-                slots.extend(self.wait_for_slot(&gate).await);
+            // The pop was so slow that its slots went to other brokers. The message gets a short wait for a new one.
+            if let Some(limiter) = limiter.filter(|_| slots.is_empty()) {
+                match timeout(START_TIMEOUT, self.unless_ended(limiter.acquire())).await {
+                    Ok(slot) => slots.extend(slot),
+                    Err(_) => self.slot_hold_time = LONG_SLOT_HOLD_TIME,
+                }
             }
-            let fast_count = self.courier.deliver(taken, slots).await;
+            let fast_count = self.deliverer.deliver(taken, slots).await;
             self.count = (2 * fast_count)
                 .min(MAX_BATCH_BYTES / largest)
                 .clamp(1, MAX_COUNT);
@@ -227,10 +217,10 @@ impl Reader {
         }
         let refusal = result.ok()?;
         if !self.has_ended() {
-            self.courier.link.is_reading.set(refusal.is_none());
+            self.deliverer.link.is_reading.set(refusal.is_none());
         }
         if let Some(error) = refusal {
-            let step = if self.holder.is_some() {
+            let step = if self.has_leases {
                 "OnReadSafe"
             } else {
                 "OnReadUnsafe"
@@ -242,18 +232,23 @@ impl Reader {
     }
 
     /// `None` also if the connection closes meanwhile. Without one, `cleanup` would take the queue for abandoned.
-    async fn wait_for_slot(&mut self, gate: &Rc<Gate>) -> Option<Slot> {
-        select! {
-            biased;
-            slot = self.courier.consumer.unless_ended(&self.courier.link, gate.enter()) => slot,
-            _ = self.connection.reply() => None,
+    async fn wait_for_slot(&mut self, limiter: &ConcurrencyLimiter) -> Option<Slot> {
+        let Deliverer { consumer, link, .. } = &self.deliverer;
+        let mut slot = pin!(consumer.unless_ended(link, limiter.acquire()));
+        loop {
+            select! {
+                biased;
+                slot = &mut slot => return slot,
+                _ = self.connection.reply() => return None,
+                () = sleep(SIGN_OF_LIFE_INTERVAL) => self.connection.send_and_ignore(&command("LLEN", &*consumer.queue)),
+            }
         }
     }
 
     async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        self.courier
+        self.deliverer
             .consumer
-            .unless_ended(&self.courier.link, work)
+            .unless_ended(&self.deliverer.link, work)
             .await
     }
 
@@ -261,7 +256,7 @@ impl Reader {
     async fn reply(&mut self, block_time: Duration) -> io::Result<Reply> {
         let (connection, watch) = (&mut self.connection, &self.watch);
         let (patience, mut received) = (
-            block_time + self.courier.context.settings.routing.ping_timeout,
+            block_time + self.deliverer.context.settings.routing.ping_timeout,
             None,
         );
         let reply = poll_fn(|task| {
@@ -284,7 +279,7 @@ impl Reader {
     }
 
     async fn move_due(&mut self) -> io::Result<()> {
-        let queue = Rc::clone(&self.courier.consumer.queue);
+        let queue = Rc::clone(&self.deliverer.consumer.queue);
         let reply = if self.next_due <= unix_millis() {
             match self.ask(&delay::move_due(&queue)).await? {
                 refusal @ Reply::Error(_) => match self.ask(&delay::load_script()).await?.text() {
@@ -318,7 +313,7 @@ impl Reader {
     ) -> io::Result<Option<String>> {
         if slots.is_empty() {
             // After a refusal, a short pop soon shows whether that has passed.
-            let longest = if self.count > 1 || !self.courier.link.is_reading.get() {
+            let longest = if self.count > 1 || !self.deliverer.link.is_reading.get() {
                 BURST_TIMEOUT
             } else {
                 self.block_time
@@ -328,8 +323,9 @@ impl Reader {
                 Duration::from_millis(self.next_due.saturating_sub(unix_millis()).max(2));
             return self.pop(longest.min(until_due), taken).await;
         }
+        let hold_time = self.slot_hold_time;
         let mut popping = pin!(self.pop(Duration::ZERO, taken));
-        if let Ok(result) = timeout(RESERVATION_TIMEOUT, &mut popping).await {
+        if let Ok(result) = timeout(hold_time, &mut popping).await {
             return result.and(Ok(None));
         }
         slots.clear();
@@ -341,10 +337,10 @@ impl Reader {
         block_time: Duration,
         taken: &mut Vec<Taken>,
     ) -> io::Result<Option<String>> {
-        let first = match self.holder.clone() {
+        let first = match self.has_leases {
             _ if self.has_ended() => return Ok(None),
-            None => self.pop_plain(block_time, taken).await?,
-            Some(holder) => self.pop_leased(&holder, block_time, taken).await?,
+            false => self.pop_plain(block_time, taken).await?,
+            true => self.pop_leased(block_time, taken).await?,
         };
         Ok(first.error().map(Into::into))
     }
@@ -355,7 +351,7 @@ impl Reader {
         block_time: Duration,
         taken: &mut Vec<Taken>,
     ) -> io::Result<Reply> {
-        let (queue, more) = (&*self.courier.consumer.queue, self.count - 1);
+        let (queue, more) = (&*self.deliverer.consumer.queue, self.count - 1);
         let mut keep = |reply: &Reply| {
             taken.extend(reply.bytes().map(|it| Taken {
                 packet: it.clone(),
@@ -370,10 +366,9 @@ impl Reader {
             0 => {}
             // Each lone call comes here, and a script would slow it down.
             1 => self.connection.send(&command("RPOP", (queue, 1))),
-            _ => self.connection.send(&command(
-                "EVAL",
-                (POP_MORE, 1, queue, more, MAX_BATCH_BYTES),
-            )),
+            _ => self
+                .connection
+                .send(&POP_MORE.call(queue, (more, MAX_BATCH_BYTES))),
         }
         let first = self.reply(block_time).await?;
         keep(first.items().get(1).unwrap_or(&first));
@@ -388,79 +383,90 @@ impl Reader {
         Ok(first)
     }
 
-    /// Each message gets a key of its own, since stock sweepers expect that.
+    /// Each message gets a key of its own, since stock sweepers expect that. Returns the reply to the first pop.
     async fn pop_leased(
         &mut self,
-        holder: &Rc<Holder>,
         block_time: Duration,
         taken: &mut Vec<Taken>,
     ) -> io::Result<Reply> {
-        let leases = Vec::from_iter((0..self.count).map(|_| holder.lease(block_time)));
-        let pop = |name, lease: &Rc<Lease>| {
-            command(
-                name,
-                (&*holder.queue, &*lease.key.borrow(), "RIGHT", "LEFT"),
-            )
-        };
-        let mut commands = holder.announce(&leases);
-        let first = commands.len();
-        commands.extend(leases.iter().map(|it| pop("LMOVE", it)));
-        let blocking = (!block_time.is_zero()).then(|| {
-            pop("BLMOVE", &leases[0])
-                .arg(block_time.as_secs_f64())
-                .clone()
+        let context = Rc::clone(&self.deliverer.context);
+        let queue = Rc::clone(&self.deliverer.consumer.queue);
+        let last_date = unix_millis() + block_time.as_millis() as u64;
+        let reservations = context.leases(|table, now| {
+            let broker = &self.deliverer.link.broker.endpoint;
+            Vec::from_iter((0..self.count).map(|_| table.reserve(&queue, broker, last_date, now)))
         });
 
-        for (index, command) in commands.iter().enumerate() {
-            self.connection.send(
-                blocking
-                    .as_ref()
-                    .filter(|_| index == first)
-                    .unwrap_or(command),
-            );
-        }
         let mut replies = Vec::new();
-        let mut result = self.replies(commands.len(), block_time, &mut replies).await;
-        // Only reading makes room on a full broker.
-        if result.is_ok()
-            && replies[first].is_out_of_memory()
-            && replies[first..].iter().all(|it| it.bytes().is_none())
-        {
-            commands
-                .iter()
-                .for_each(|it| self.connection.send(&even_if_full(&holder.queue, it)));
+        let watch = Rc::clone(&self.watch);
+        // Unlike a plain pop, this need not wait for a connection that is given up: Redis keeps the messages.
+        let moved = self.move_into(&reservations, block_time, &mut replies);
+        let result = watch.retired.run_until_cancelled(moved).await;
+
+        context.leases(|table, now| {
+            for (index, Reservation { lease, .. }) in reservations.into_iter().enumerate() {
+                match replies.get(index) {
+                    Some(Reply::Text(packet)) => taken.push(Taken {
+                        packet: packet.clone(),
+                        lease: Some(lease),
+                    }),
+                    Some(_) => table.on_pop_empty(lease, now),
+                    None => table.on_pop_unanswered(lease, now),
+                }
+            }
+        });
+        result.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;
+        Ok(replies.swap_remove(0))
+    }
+
+    /// Pops a message into each key. `replies` gets the replies to these pops, as far as they arrive.
+    async fn move_into(
+        &mut self,
+        reservations: &[Reservation],
+        block_time: Duration,
+        replies: &mut Vec<Reply>,
+    ) -> io::Result<()> {
+        let queue = Rc::clone(&self.deliverer.consumer.queue);
+        let keys = Vec::from_iter(reservations.iter().map(|reservation| &*reservation.key));
+        let registration = if self.deliverer.consumer.is_reply_queue {
+            Vec::new()
+        } else {
+            let table = self.deliverer.context.lease_table.borrow();
+            register_leases(&queue, table.consumer_id(), &keys)
+        };
+        let pop = |key: &&str| command("LMOVE", (&*queue, key, "RIGHT", "LEFT"));
+        let first_pop = match block_time {
+            Duration::ZERO => pop(&keys[0]),
+            _ => command(
+                "BLMOVE",
+                (&*queue, keys[0], "RIGHT", "LEFT", block_time.as_secs_f64()),
+            ),
+        };
+        registration
+            .iter()
+            .for_each(|command| self.connection.send(command));
+        self.connection.send(&first_pop);
+        keys[1..]
+            .iter()
+            .for_each(|key| self.connection.send(&pop(key)));
+        self.replies(registration.len(), block_time, &mut Vec::new())
+            .await?;
+        self.replies(keys.len(), block_time, replies).await?;
+
+        // Only reading makes room on a full broker. A script cannot block, so an empty queue is polled.
+        if replies[0].is_out_of_memory() && replies.iter().all(|reply| reply.bytes().is_none()) {
             replies.clear();
-            result = self.replies(commands.len(), block_time, &mut replies).await;
-            if replies.get(first) == Some(&Reply::Nil) {
+            for command in registration.iter().cloned().chain(keys.iter().map(pop)) {
+                self.connection.send(&even_if_full(&queue, &command));
+            }
+            self.replies(registration.len(), block_time, &mut Vec::new())
+                .await?;
+            self.replies(keys.len(), block_time, replies).await?;
+            if replies[0] == Reply::Nil {
                 sleep(block_time.min(BURST_TIMEOUT)).await;
             }
         }
-
-        let mut unanswered = Vec::new();
-        for (index, lease) in (first..).zip(leases) {
-            match replies.get(index) {
-                Some(Reply::Text(packet)) => {
-                    lease.hold();
-                    taken.push(Taken {
-                        packet: packet.clone(),
-                        lease: Some(lease),
-                    });
-                }
-                Some(_) => lease.forget(),
-                None => unanswered.push(lease),
-            }
-        }
-        if !unanswered.is_empty() {
-            // These keys may have got a message. Redis may also not know yet that the connection has closed,
-            // and fill them until the pop times out.
-            let holder = Rc::clone(holder);
-            self.courier.context.spawn_once(async move {
-                holder.change(unanswered.clone(), Change::Recover).await;
-                sleep(block_time + REPLACEMENT_GRACE).await;
-                holder.change(unanswered, Change::PutBack).await;
-            });
-        }
-        result.map(|()| replies.swap_remove(first))
+        Ok(())
     }
 
     async fn replies(
@@ -477,13 +483,13 @@ impl Reader {
 
     fn report(&self, step: &'static str, action: &str, error: &str) {
         let (endpoint, queue) = (
-            &self.courier.link.broker.endpoint,
-            &self.courier.consumer.queue,
+            &self.deliverer.link.broker.endpoint,
+            &self.deliverer.consumer.queue,
         );
-        self.courier.link.broker.note_error(error);
+        self.deliverer.link.broker.note_error(error);
         let message = format!("{endpoint}: {action} {queue}: {error}");
-        self.courier.context.emit(Event::ConsumerFailed {
-            consumer: self.courier.consumer.id,
+        self.deliverer.context.emit(Event::ConsumerFailed {
+            consumer: self.deliverer.consumer.id,
             step,
             message,
         });

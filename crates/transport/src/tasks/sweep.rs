@@ -1,24 +1,24 @@
 //! Looks after what other processes have left on a broker: abandoned leases, and with `cleanup`, the keys of
 //! queues that nobody has any more. There is no election: each step may run in several processes at once.
 //!
-//! The leases of our own consumers have an index, which `keeper.rs` watches. This finds those of stock ones.
+//! Our own consumers have a heartbeat and an index, and `leases/` watches those. The sweep is for the leases that
+//! have only an expiry: those of stock services and of reply queues.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 use std::time::Duration;
 
 use imqueue_redis::keys::{ClientName, DEAD_LETTER_SUFFIX, Lease, printable};
-use imqueue_udp_net::{Level, unix_millis};
+use imqueue_udp_net::Level;
 use redis::Cmd;
 use tokio::time::{Instant, sleep};
 
-use super::keeper;
 use crate::ConsumerKind;
 use crate::broker::Broker;
 use crate::connection::command;
 use crate::context::Context;
-use crate::lease::Job;
 use crate::resp::Reply;
+use crate::system::unix_millis;
 
 /// While no queue is read, so often the options are looked at.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
         context,
         broker,
         cursors: HashMap::new(),
-        orphans: HashMap::new(),
+        orphans: BTreeMap::new(),
     };
     while broker.connected(context).await {
         let (mut prefixes, mut patterns, mut interval) = (BTreeSet::new(), BTreeSet::new(), None);
@@ -61,7 +61,7 @@ pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
             );
         }
         for prefix in prefixes {
-            sweep.return_leases(&prefix).await;
+            sweep.find_suspect_leases(&prefix).await;
         }
         if sweep.clean_up(&patterns).await.is_none() {
             // An owner may come and go while we cannot look.
@@ -78,42 +78,45 @@ struct Sweep<'a> {
     /// By pattern: where the next sweep goes on.
     cursors: HashMap<String, String>,
     /// Since when each key has had no owner.
-    orphans: HashMap<String, Instant>,
+    orphans: BTreeMap<String, Instant>,
 }
 
 impl Sweep<'_> {
-    /// A lease goes back to its queue if it has expired, or if its owner has no connection.
-    async fn return_leases(&mut self, prefix: &str) -> Option<()> {
-        let (seen_at, own) = (unix_millis(), Some(&*self.context.settings.owner));
+    /// Tells the lease table of each lease that has expired, or whose process has no connection.
+    async fn find_suspect_leases(&mut self, prefix: &str) -> Option<()> {
+        let seen_at = unix_millis();
         let keys = self.scan(&format!("{prefix}:*:worker:*")).await?;
+        let may_be_abandoned = |lease: &Lease<'_>| {
+            let is_own = lease.owner == Some(&self.context.settings.owner);
+            let has_heartbeat = lease.consumer_and_number().is_some();
+            lease.expiry < seen_at || !(is_own || has_heartbeat)
+        };
         let leases = keys
             .iter()
-            .filter_map(|key| Some((key, Lease::parse(key)?)));
-        let leases =
-            Vec::from_iter(leases.filter(|(_, it)| it.expiry < seen_at || it.owner != own));
+            .filter_map(|key| Some((key, Lease::parse(key).filter(may_be_abandoned)?)));
+        let leases = Vec::from_iter(leases);
         if leases.is_empty() {
             return Some(());
         }
         sleep(LEASE_GRACE).await;
         // CLIENT LIST is expensive, and most leases have ended by now.
         let keys = Vec::from_iter(leases.iter().map(|(key, _)| key));
-        self.call(command("EXISTS", keys))
-            .await
-            .filter(|it| *it != Reply::Integer(0))?;
+        if self.call(command("EXISTS", keys)).await? == Reply::Integer(0) {
+            return Some(());
+        }
         let clients = self.clients().await;
         let is_gone = |owner| {
-            clients
-                .as_ref()
-                .is_some_and(|all| all.iter().all(|it| it.owner != printable(owner)))
+            let clients = clients.as_ref();
+            clients.is_some_and(|all| all.iter().all(|client| client.owner != printable(owner)))
         };
-
-        let abandoned = leases
-            .iter()
-            .filter(|(_, it)| it.expiry < seen_at || it.owner.is_some_and(is_gone));
-        let abandoned = abandoned.map(|(key, it)| ((*key).clone(), it.queue.to_owned()));
-        keeper::jobs(self.context, self.broker)?
-            .send(Job::Reclaim(abandoned.collect()))
-            .ok()
+        self.context.leases(|table, _| {
+            for (key, lease) in leases {
+                if lease.expiry < seen_at || lease.owner.is_some_and(is_gone) {
+                    table.on_suspect_lease(&self.broker.endpoint, key);
+                }
+            }
+        });
+        Some(())
     }
 
     async fn clean_up(&mut self, patterns: &BTreeSet<String>) -> Option<()> {
@@ -145,10 +148,11 @@ impl Sweep<'_> {
                 !ends.any(|end| owned.contains(&key[..end]))
             });
         }
-        let old = self
-            .orphans
-            .extract_if(|_, since| since.elapsed() >= CLEANUP_GRACE);
-        let old = Vec::from_iter(old.map(|(key, _)| key));
+        let is_old = |since: &Instant| since.elapsed() >= CLEANUP_GRACE;
+        let old = self.orphans.iter().filter(|(_, since)| is_old(since));
+        let old = Vec::from_iter(old.map(|(key, _)| key.clone()));
+        self.orphans
+            .retain(|key, _| old.binary_search(key).is_err());
         if let Some(example) = old.first()
             && let Reply::Integer(count @ 1..) = self.call(command("DEL", &old)).await?
         {

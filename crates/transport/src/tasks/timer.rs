@@ -4,12 +4,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use imqueue_udp_net::unix_millis;
 use tokio::time::timeout;
 
 use crate::broker::Broker;
 use crate::context::Context;
 use crate::delay::{Timer, move_due, next_due};
+use crate::system::unix_millis;
 
 /// The sender's clock may be stepped while it waits.
 const MAX_SLEEP: Duration = Duration::from_secs(10);

@@ -4,14 +4,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use imqueue_redis::keys::is_reply_queue;
 use imqueue_udp_net::Level;
 use redis::cmd;
 
+use super::sources::await_return;
 use crate::Event;
 use crate::broker::{Broker, Purpose};
 use crate::context::Context;
 use crate::routing::{Action, Message, State};
-use crate::running::End;
 use crate::tasks::{self, timer};
 
 pub(super) fn execute(context: &Rc<Context>, action: Action) {
@@ -25,8 +26,9 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
             Action::Search(id, messages) => with(id, &|broker| broker.search(&messages)),
             Action::Kept(messages) => accept(context, &messages),
             Action::Stalled { replies, cause, is_full } => {
+                // The end of their leases is the only thing that makes room.
                 if is_full {
-                    end_replies(context, &replies, End::Done);
+                    end_replies(context, &replies, true);
                 }
                 let line = format!("replies for {} wait, since no broker takes them: {cause}", replies[0].key);
                 context.log(Level::Warn, "repliesWait", line);
@@ -36,15 +38,19 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
             Action::Dequeued(bytes) => drop(context.mailbox.unsent_bytes.fetch_sub(bytes, Relaxed)),
             Action::Confirmed(id, messages) => {
                 context.mailbox.confirm(tracked_tickets(&messages));
-                end_replies(context, &messages, End::Done);
+                end_replies(context, &messages, true);
                 if let Message { key, delay: Some(delay), .. } = &*messages[0] {
                     with(id, &|broker| timer::schedule(context, broker, key, delay.score));
                 }
             }
             Action::Failed { messages, failure, cause, broker } => {
                 let at = broker.and_then(|id| context.broker(id)).map(|it| format!(" at {}", it.endpoint));
-                end_replies(context, &messages, End::Failed);
+                end_replies(context, &messages, false);
                 for messages in messages.chunk_by(|a, b| a.key == b.key) {
+                    // A service of rpc 1.x would crash if the `send()` of its reply rejected.
+                    if is_reply_queue(&messages[0].key) {
+                        accept(context, messages);
+                    }
                     context.emit(Event::Failed {
                         tickets: tracked_tickets(messages).collect(),
                         first_ticket: messages.iter().map(|it| it.ticket).min().unwrap_or_default(),
@@ -79,9 +85,13 @@ fn accept(context: &Context, messages: &[Rc<Message>]) {
     awaited.for_each(|it| context.emit(Event::Accepted(it.ticket)));
 }
 
-fn end_replies(context: &Context, messages: &[Rc<Message>], end: End) {
-    let answered = messages.iter().filter_map(|it| it.answers.take());
-    answered.for_each(|id| context.running.end(id, end));
+/// Tells the lease table of those messages that are replies.
+fn end_replies(context: &Context, messages: &[Rc<Message>], is_confirmed: bool) {
+    context.leases(|table, now| {
+        for request in messages.iter().filter_map(|message| message.answers.take()) {
+            table.on_reply_ended(request, is_confirmed, now);
+        }
+    });
 }
 
 fn on_state_changed(context: &Rc<Context>, broker: &Rc<Broker>, state: State) {
@@ -94,10 +104,14 @@ fn on_state_changed(context: &Rc<Context>, broker: &Rc<Broker>, state: State) {
             broker.disconnect();
             life.cancel();
             broker.timers.borrow_mut().clear();
+            broker.lease_waiters.borrow_mut().clear();
+            context.leases(|table, _| table.on_broker_lost(&broker.endpoint));
             context.emit(Event::Lost(Arc::clone(&broker.endpoint)));
             if state == State::Gone {
                 context.brokers.borrow_mut().remove(&broker.id);
             }
+            let endpoint = Arc::clone(&broker.endpoint);
+            context.spawn(async move |context| await_return(context, &endpoint).await);
         }
     }
     broker.state_changed.notify_waiters();

@@ -3,6 +3,7 @@
 mod actions;
 mod mail;
 mod requests;
+mod sources;
 
 use std::sync::Arc;
 
@@ -57,6 +58,7 @@ fn tick(context: &Context) {
         }
         router.tick(now);
     });
+    context.leases(|table, now| table.tick(now));
     context.update_availability();
     context.mailbox.remind();
 }

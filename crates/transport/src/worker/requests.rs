@@ -1,6 +1,7 @@
 //! The commands that the user waits for.
 
-use std::rc::{Rc, Weak};
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -8,19 +9,18 @@ use futures_util::future::join_all;
 use imqueue_redis::keys::{delayed_key, is_reply_queue};
 use imqueue_udp_net::Level;
 use redis::{Cmd, cmd};
-use tokio::sync::oneshot;
 use tokio::task::spawn_local;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use crate::broker::Broker;
 use crate::connection::command;
 use crate::consumer::Consumer;
 use crate::context::Context;
-use crate::gate::Gate;
-use crate::lease::Job;
+use crate::leases::QueueSettings;
 use crate::resp::Reply;
 use crate::routing::{Router, Time};
-use crate::tasks::pubsub;
+use crate::tasks::{lease_manager, pubsub};
 use crate::{ConsumerKind, Event, Failure, Request};
 
 /// How often a flush looks whether it is done.
@@ -59,8 +59,7 @@ async fn serve(
             .await;
         }
         Request::Open(id, queue, kind) => {
-            let gate = gate(context, &queue, &kind);
-            let consumer = Rc::new(Consumer::new(id, queue.into(), kind, gate));
+            let consumer = Rc::new(new_consumer(context, id, queue.into(), kind));
             context
                 .consumers
                 .borrow_mut()
@@ -74,7 +73,7 @@ async fn serve(
         Request::Close(id) => {
             let consumer = context.consumers.borrow().get(&id).cloned();
             if let Some(consumer) = consumer {
-                consumer.close(context).await;
+                close(context, &consumer).await;
                 context.consumers.borrow_mut().remove(&id);
             }
         }
@@ -92,8 +91,8 @@ async fn serve(
         Request::Clear(key) => {
             sum(context, command("DEL", (&key, delayed_key(&key))), patience).await;
         }
-        Request::Shutdown(limit) => {
-            timeout(limit, wind_down(context)).await.ok();
+        Request::Shutdown { limit, is_error } => {
+            wind_down(context, limit, is_error).await;
             context.route(|router, _| router.abort("the transport has ended"));
             context.watchers.borrow_mut().clear();
         }
@@ -135,47 +134,88 @@ async fn sum(context: &Context, command: Cmd, limit: Duration) -> u64 {
     .sum()
 }
 
-pub(super) async fn wind_down(context: &Context) {
-    let consumers = context.consumers();
-    consumers.iter().for_each(|it| it.closed.cancel());
-    for batch in context.mailbox.withdraw_batches() {
-        context.answer(batch, 0, false);
-    }
-    context.batches.borrow_mut().clear();
-    join_all(consumers.iter().map(|it| it.close(context))).await;
-    flush(context, |router, _| router.is_flushed(u64::MAX)).await;
-    context.running.clear();
-
-    let finish = async |broker: Rc<Broker>| {
-        let (sender, leases_ended) = oneshot::channel();
-        broker
-            .keeper
-            .borrow()
-            .clone()
-            .map(|jobs| jobs.send(Job::Finish(sender)));
-        let finished = async {
-            leases_ended.await.ok();
-            // Its reply shows that the events have arrived.
-            broker.call_one(context, &cmd("PING")).await
-        };
-        broker
-            .unless_silent(context, context.settings.routing.slow_after, finished)
-            .await;
+fn new_consumer(context: &Context, id: u32, queue: Rc<str>, kind: ConsumerKind) -> Consumer {
+    let mut consumer = Consumer {
+        id,
+        is_reply_queue: is_reply_queue(&queue),
+        queue,
+        kind,
+        limiter: None,
+        closed: CancellationToken::new(),
+        links: RefCell::default(),
     };
-    join_all(context.brokers().into_iter().map(finish)).await;
+    if let ConsumerKind::Reader(options) = &consumer.kind {
+        let name = consumer.queue.strip_prefix(&format!("{}:", options.prefix));
+        let settings = QueueSettings {
+            name: name.unwrap_or(&consumer.queue).to_owned(),
+            is_reply_queue: consumer.is_reply_queue,
+            lease_ttl: options.lease_ttl,
+            concurrency: options.concurrency,
+            handler_timeout: options.handler_timeout,
+        };
+        consumer.limiter = context.leases(|table, _| table.open_reader(&consumer.queue, settings));
+    }
+    consumer
 }
 
-fn gate(context: &Context, queue: &str, kind: &ConsumerKind) -> Option<Rc<Gate>> {
-    let ConsumerKind::Reader(options) = kind else {
-        return None;
+/// Ends a consumer. Afterwards, the brokers know that it has stopped in order, even if the process is killed.
+async fn close(context: &Context, consumer: &Consumer) {
+    let was_open = !consumer.closed.is_cancelled();
+    consumer.closed.cancel();
+    let ConsumerKind::Reader(options) = &consumer.kind else {
+        return consumer.close(context).await;
     };
-    if is_reply_queue(queue) {
-        return None;
+    if was_open {
+        context.leases(|table, _| table.close_reader(&consumer.queue));
     }
-    let mut gates = context.gates.borrow_mut();
-    gates.retain(|_, it| it.strong_count() > 0);
-    let gate = gates.get(queue).and_then(Weak::upgrade);
-    let gate = gate.unwrap_or_else(|| Rc::new(Gate::new(options.concurrency)));
-    gates.insert(queue.to_owned(), Rc::downgrade(&gate));
-    Some(gate)
+    consumer.close(context).await;
+    if options.lease_ttl.is_some() {
+        flush_leases(context, context.settings.routing.ping_timeout).await;
+    }
+}
+
+/// Waits for the steps that the lease table has now, except on brokers that are silent for `limit`.
+async fn flush_leases(context: &Context, limit: Duration) {
+    let brokers = context.brokers();
+    join_all(
+        brokers
+            .iter()
+            .map(|broker| lease_manager::flush(context, broker, limit)),
+    )
+    .await;
+}
+
+/// Ends the transport's work within `limit`. `is_error` is that of [`Request::Shutdown`].
+pub(super) async fn wind_down(context: &Context, limit: Duration, is_error: bool) {
+    let start = Instant::now();
+    let consumers = context.consumers();
+    context.leases(|table, now| table.abandon_handlers(is_error, now));
+    // The readers take this as the answer that nothing more is started.
+    context.batches.borrow_mut().clear();
+
+    // A broker that hangs must leave time for the leases on the other brokers.
+    let closed = join_all(consumers.iter().map(|consumer| close(context, consumer)));
+    let flushed = async {
+        closed.await;
+        flush(context, |router, _| router.is_flushed(u64::MAX)).await;
+    };
+    timeout_at(start + limit * 3 / 4, flushed).await.ok();
+
+    context.leases(|table, now| table.close(now));
+    let silence_limit = context.settings.routing.slow_after;
+    let finish = async |broker: Rc<Broker>| {
+        lease_manager::flush(context, &broker, silence_limit).await;
+        // Its reply shows that the events have arrived.
+        let ping = cmd("PING");
+        broker
+            .unless_silent(context, silence_limit, broker.call_one(context, &ping))
+            .await;
+    };
+    timeout_at(
+        start + limit,
+        join_all(context.brokers().into_iter().map(finish)),
+    )
+    .await
+    .ok();
+    context.leases(|table, _| table.report_leftovers());
 }

@@ -25,7 +25,7 @@ const FAULTS: [(&str, Fault); 16] = [
         world.send_many(size, Some(2500))
     }),
     ("reply", |world, _, size| {
-        world.queue = "Caller:client";
+        world.queue = "Caller-0:client";
         world.send_many(5 * size, None);
         world.queue = "Work";
     }),

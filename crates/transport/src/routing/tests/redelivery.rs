@@ -233,7 +233,7 @@ fn messages_wait_while_no_broker_works_for_minutes() {
 #[test]
 fn replies_wait_while_all_brokers_refuse_them() {
     let mut world = world(2);
-    world.queue = "Caller:client";
+    world.queue = "Caller-0:client";
     world
         .brokers
         .iter_mut()

@@ -1,0 +1,91 @@
+//! Recognises a second copy of a message. Copies come from `redeliver`, and from leases that were returned
+//! while their handler still ran.
+
+use std::collections::{HashMap, HashSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::mem;
+
+use super::LeaseId;
+
+/// A process remembers at least so many messages that are done, and at most twice as many.
+const REMEMBERED_MESSAGES: usize = 50_000;
+
+/// Core begins a plain packet with `{"id":"UUID"`.
+const ID_FIELD: &[u8] = br#"{"id":""#;
+const ID_END: usize = ID_FIELD.len() + 36;
+
+/// The same for all copies of a message in one queue.
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
+pub(super) struct Fingerprint(u64, u64);
+
+impl Fingerprint {
+    /// Returns `None` for a packet without an id: two of those may be equal, and still be two messages.
+    pub(super) fn of(queue: &str, packet: &[u8]) -> Option<Self> {
+        let is_compressed = !packet.starts_with(b"{");
+        let identity = if packet.starts_with(ID_FIELD) && packet.get(ID_END) == Some(&b'"') {
+            &packet[..ID_END]
+        } else if is_compressed || packet.windows(5).any(|text| text == br#""id":"#) {
+            // Nothing changes a packet on its way, so all copies have the same bytes.
+            packet
+        } else {
+            return None;
+        };
+        let mut hasher = DefaultHasher::new();
+        (queue, identity).hash(&mut hasher);
+        let first_half = hasher.finish();
+        // With 64 bits, a busy fleet would one day drop a message by chance.
+        hasher.write_u8(0);
+        Some(Self(first_half, hasher.finish()))
+    }
+}
+
+/// What this process did with the first copy of a message.
+#[derive(Debug, Eq, PartialEq)]
+pub(super) enum FirstCopy {
+    /// There was none, or it was requeued or retried.
+    None,
+    InProgress(LeaseId),
+    /// Its handler has ended, and its reply is confirmed.
+    Done,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Duplicates {
+    in_progress: HashMap<Fingerprint, LeaseId>,
+    /// When `recently_done` is full, it replaces `done_earlier`.
+    recently_done: HashSet<Fingerprint>,
+    done_earlier: HashSet<Fingerprint>,
+}
+
+impl Duplicates {
+    /// If there is no first copy, this lease becomes the first copy.
+    pub(super) fn judge(&mut self, message: Fingerprint, lease: LeaseId) -> FirstCopy {
+        if self.recently_done.contains(&message) || self.done_earlier.contains(&message) {
+            return FirstCopy::Done;
+        }
+        match *self.in_progress.entry(message).or_insert(lease) {
+            first if first == lease => FirstCopy::None,
+            first => FirstCopy::InProgress(first),
+        }
+    }
+
+    /// From now on, a copy no longer waits for this lease.
+    pub(super) fn release(&mut self, message: Fingerprint, lease: LeaseId) {
+        if self.in_progress.get(&message) == Some(&lease) {
+            self.in_progress.remove(&message);
+        }
+    }
+
+    pub(super) fn remember_done(&mut self, message: Fingerprint) {
+        if self.recently_done.len() >= REMEMBERED_MESSAGES {
+            mem::swap(&mut self.recently_done, &mut self.done_earlier);
+            self.recently_done.clear();
+        }
+        self.recently_done.insert(message);
+    }
+
+    pub(super) fn forget_done(&mut self, message: Fingerprint) {
+        self.recently_done.remove(&message);
+        self.done_earlier.remove(&message);
+    }
+}

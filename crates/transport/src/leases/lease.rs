@@ -1,0 +1,134 @@
+//! One lease, and its states.
+//!
+//! ```text
+//! Reserved ──▶ Read ──▶ Running ──▶ Replying ──▶ Ended
+//!  │    │       │          │           ▲           ▲
+//!  │    │       │          └▶ TimedOut ┘           │
+//!  │    │       └────────── not started ───────────┤
+//!  │    └▶ Duplicate ───── its original ends ──────┤
+//!  └▶ InDoubt ─────────────────────────────────────┘
+//! ```
+
+use std::rc::Rc;
+
+use super::duplicates::Fingerprint;
+use super::{Endpoint, LeaseId, Slot, Time};
+
+#[derive(Debug)]
+pub(super) enum State {
+    /// A pop is under way that may move a message into the key.
+    Reserved,
+    /// The reply to that pop was lost. Redis may have filled the key, or may still do so.
+    InDoubt { since: Time },
+    /// The message waits for the event loop.
+    Read { slot: Option<Slot> },
+    /// The handler runs.
+    Running { since: Time, _slot: Option<Slot> },
+    /// The handler has exceeded `handlerTimeout`, so the message is retried. The handler may still end.
+    TimedOut { since: Time },
+    /// The handler has ended, and no broker has confirmed its reply yet.
+    Replying,
+    /// This process already has the same message under another lease. This lease ends when that one does.
+    Duplicate,
+    /// The verdict is final. The table keeps the lease until Redis has executed the verdict.
+    Ended { since: Time, verdict: Verdict },
+}
+
+/// What becomes of a message.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) enum Verdict {
+    /// Deletes the message.
+    Acknowledge,
+    /// Puts the message at the front of its queue.
+    Requeue,
+    /// Counts a crash. `retry.lua` decides the rest.
+    Retry,
+    /// Moves the message to the dead letters.
+    DeadLetter,
+}
+
+/// How the handlers of a message have ended.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum HandlerEnd {
+    /// They have returned or thrown.
+    Finished,
+    /// They have ended after `destroy()`, without a reply. From version 3.5.2, core refuses such a reply.
+    ReplyRefused,
+    /// They were not called, because the packet cannot be decoded.
+    Undecodable,
+}
+
+/// A key in Redis that holds the message of a lease.
+#[derive(Debug)]
+pub(super) struct StoredKey {
+    pub(super) broker: Endpoint,
+    pub(super) name: String,
+    /// When the key is next renewed, or when a step that Redis has refused is tried again.
+    pub(super) due_at: Time,
+}
+
+/// Whether Redis protects a message against a crash of this process.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Protection {
+    /// The message has no lease, or its verdict has been executed.
+    NotNeeded,
+    Held,
+    /// The key is gone, or its broker is. A drain may be moving the key.
+    Missing {
+        since: Time,
+    },
+    /// The key has been missing for so long that the log has said so.
+    Lost,
+}
+
+#[derive(Debug)]
+pub(super) struct Lease {
+    pub(super) queue: Rc<str>,
+    pub(super) state: State,
+    /// Usually one, and none without `safeDelivery`. After a drain, both brokers may have a key for a moment.
+    pub(super) keys: Vec<StoredKey>,
+    pub(super) protection: Protection,
+    /// Only if duplicates of the message are recognised.
+    pub(super) fingerprint: Option<Fingerprint>,
+    /// The leases in the state `Duplicate` that wait for this one.
+    pub(super) duplicates: Vec<LeaseId>,
+    /// The replies that the handler has sent, and that no broker has confirmed.
+    pub(super) pending_replies: u32,
+    pub(super) has_failed_reply: bool,
+}
+
+impl Lease {
+    pub(super) fn new(queue: &Rc<str>, keys: Vec<StoredKey>) -> Self {
+        Self {
+            queue: Rc::clone(queue),
+            state: State::Reserved,
+            keys,
+            protection: Protection::NotNeeded,
+            fingerprint: None,
+            duplicates: Vec::new(),
+            pending_replies: 0,
+            has_failed_reply: false,
+        }
+    }
+
+    /// What Redis has to do with the message. `None` while this process needs the lease.
+    pub(super) fn verdict(&self) -> Option<Verdict> {
+        match self.state {
+            State::TimedOut { .. } => Some(Verdict::Retry),
+            State::Ended { verdict, .. } => Some(verdict),
+            _ => None,
+        }
+    }
+
+    /// Whether the table has no more use for this lease.
+    pub(super) fn is_finished(&self) -> bool {
+        matches!(self.state, State::Ended { .. })
+            && self.keys.is_empty()
+            && self.protection == Protection::NotNeeded
+    }
+
+    pub(super) fn key_mut(&mut self, broker: &Endpoint, name: &str) -> Option<&mut StoredKey> {
+        let mut keys = self.keys.iter_mut();
+        keys.find(|key| key.broker == *broker && key.name == name)
+    }
+}

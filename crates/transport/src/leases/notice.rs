@@ -1,0 +1,89 @@
+//! What the log says about leases. docs/troubleshooting.md explains each code.
+
+use std::time::Duration;
+
+use imqueue_redis::keys::dead_letter_key;
+use imqueue_udp_net::Level;
+
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) enum Notice {
+    /// Another consumer has ended without returning its leases.
+    Reclaimed,
+    TimedOut {
+        after: Duration,
+        is_retried: bool,
+    },
+    TooManyCrashes,
+    Undecodable,
+    Lost,
+    /// The transport ends, and could not return these leases.
+    LeftBehind,
+    /// The count is that of the slots.
+    AllSlotsBusy,
+}
+
+impl Notice {
+    /// The level, the code and the text of the line.
+    pub(crate) fn describe(self, queue: &str, count: usize) -> (Level, &'static str, String) {
+        let some = |noun: &str| match count {
+            1 => format!("1 {noun} of {queue}"),
+            _ => format!("{count} {noun}s of {queue}"),
+        };
+        let dead_letters = dead_letter_key(queue);
+        match self {
+            Self::Reclaimed => {
+                let text = format!(
+                    "a consumer has vanished, so {} will run again",
+                    some("message")
+                );
+                (Level::Warn, "leasesReturned", text)
+            }
+            Self::TimedOut { after, is_retried } => {
+                let consequence = match is_retried {
+                    true => "Each message counts one crash, and is retried",
+                    false => "Without \"safeDelivery\", such a message is not retried",
+                };
+                let text = format!(
+                    "{} ran longer than \"handlerTimeout\" ({} ms). {consequence}",
+                    some("handler"),
+                    after.as_millis()
+                );
+                (Level::Warn, "handlerTimeout", text)
+            }
+            Self::TooManyCrashes => {
+                let text = format!(
+                    "moved {} to {dead_letters}, after five crashes or timeouts",
+                    some("message")
+                );
+                (Level::Error, "deadLetter", text)
+            }
+            Self::Undecodable => {
+                let text = format!(
+                    "moved {} that cannot be decoded to {dead_letters}",
+                    some("packet")
+                );
+                (Level::Error, "deadLetter", text)
+            }
+            Self::Lost => {
+                let text = format!(
+                    "lost {}: the broker is gone or has restarted, or another consumer has taken over. Such a message may run twice, or may not survive a crash of this process",
+                    some("lease")
+                );
+                (Level::Warn, "leaseLost", text)
+            }
+            Self::LeftBehind => {
+                let text = format!(
+                    "could not return {} before the end. If the broker still has such a lease, another consumer returns the message",
+                    some("lease")
+                );
+                (Level::Warn, "leasesLeft", text)
+            }
+            Self::AllSlotsBusy => {
+                let text = format!(
+                    "{queue} is at its concurrency limit of {count}, and no handler has ended for a minute. The handlers may hang, or may wait for calls to their own service"
+                );
+                (Level::Warn, "slotsBusy", text)
+            }
+        }
+    }
+}

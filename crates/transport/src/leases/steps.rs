@@ -1,0 +1,621 @@
+//! What has to be done on a broker, and what the answers of that broker mean.
+//!
+//! The work goes in *rounds*. The owner of the table takes the [next steps](LeaseTable::next_steps) for a broker,
+//! executes them in their order, and reports the outcomes or a failure. Only then does the next round begin.
+//!
+//! A connection can fail in the middle of a round, so each step is harmless if it runs twice, or late. The table
+//! does not have to know what became of such a round: an *audit* reads the consumer's own index, which names each
+//! key that Redis really has. The same audit finds the leases of a broker that has returned, and the leases that a
+//! drain has moved.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::rc::Rc;
+use std::time::Duration;
+
+use imqueue_redis::keys;
+
+use super::lease::{Protection, State, StoredKey, Verdict};
+use super::peers::{Heartbeat, Peers};
+use super::queue::Queue;
+use super::{Action, Endpoint, LeaseId, LeaseTable, Notice, Time};
+
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+const AUDIT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Between two tries of a step that Redis refuses, and between two looks at a key that is in doubt.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A Lua script takes only a few thousand arguments, and blocks Redis while it runs.
+const MAX_KEYS_IN_STEP: usize = 500;
+
+/// Redis remembers the crashes of a message for this time, plus the time that its handler may take.
+const CRASH_COUNT_TTL: Duration = Duration::from_secs(24 * 3600);
+
+/// One thing to do for one queue.
+#[derive(Debug)]
+pub(crate) struct Step {
+    pub(crate) queue: Rc<str>,
+    /// Whose index or heartbeat the step is about.
+    pub(crate) consumer: String,
+    pub(crate) task: Task,
+}
+
+#[derive(Debug)]
+pub(crate) enum Task {
+    /// Executes a verdict. A retry has only one key.
+    End {
+        verdict: Verdict,
+        keys: Vec<LeaseKey>,
+        crash_count_ttl: Duration,
+    },
+    /// Requeues what these keys hold, and leaves the keys in the index.
+    Recover {
+        keys: Vec<LeaseKey>,
+    },
+    Renew {
+        key: LeaseKey,
+        new_name: String,
+    },
+    SendHeartbeat(Heartbeat),
+    ReadHeartbeats,
+    /// Reads our own index.
+    Audit,
+    /// Reads the index of a dead consumer, whose leases then get this verdict.
+    TakeOver(Verdict),
+    /// Removes the heartbeat of a consumer that has no leases.
+    Unlist,
+    /// Makes sure that a lease is in the index of its consumer, and that this consumer is listed.
+    Relist {
+        key: String,
+    },
+}
+
+#[derive(Debug)]
+pub(crate) struct LeaseKey {
+    /// `None` if the lease is not in this table.
+    pub(super) lease: Option<LeaseId>,
+    pub(crate) name: String,
+}
+
+/// What Redis has answered to a step.
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    /// For each key of the step.
+    Keys(Vec<KeyOutcome>),
+    Heartbeats(Vec<(String, Heartbeat)>),
+    /// The keys in an index.
+    Index(Vec<String>),
+    Done,
+    /// An error reply.
+    Refused,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum KeyOutcome {
+    Missing,
+    Done,
+    /// A retry has reached the limit of crashes.
+    DeadLetter,
+}
+
+/// What the table has to do on one broker.
+#[derive(Debug, Default)]
+pub(super) struct BrokerWork {
+    /// The leases whose key on this broker needs a step.
+    due: BTreeSet<LeaseId>,
+    /// Steps about leases that are not in this table. If their round fails, their cause is found again.
+    steps: Vec<Step>,
+    /// The queues whose heartbeat has changed its meaning, and must not wait for the next second.
+    urgent_heartbeats: BTreeSet<Rc<str>>,
+    /// The queues for which this broker may have our heartbeat.
+    listed: BTreeSet<Rc<str>>,
+    peers: BTreeMap<Rc<str>, Peers>,
+    next_heartbeat_at: Time,
+    next_audit_at: Time,
+}
+
+impl LeaseTable {
+    /// The broker is new, or is back. Its first round renews the leases that still run, and ends the others.
+    pub(crate) fn on_broker_connected(&mut self, broker: &Endpoint, now: Time) {
+        self.brokers
+            .insert(Endpoint::clone(broker), BrokerWork::default());
+        for id in self.ids_where(|lease| lease.keys.iter().any(|key| key.broker == *broker)) {
+            self.schedule(id, now);
+        }
+    }
+
+    pub(crate) fn on_broker_lost(&mut self, broker: &Endpoint) {
+        self.brokers.remove(broker);
+    }
+
+    /// Whether any queue has `safeDelivery`.
+    pub(crate) fn uses_redis(&self) -> bool {
+        let mut queues = self.queues.values();
+        queues.any(|queue| queue.is_in_use() && queue.settings.lease_ttl.is_some())
+    }
+
+    /// The sweep has found a lease that has expired, or whose process has no connection.
+    pub(crate) fn on_suspect_lease(&mut self, broker: &Endpoint, key: &str) {
+        let Some(lease) = keys::Lease::parse(key) else {
+            return;
+        };
+        let queue = Rc::from(lease.queue);
+        let step = match lease.consumer_and_number() {
+            // Only the heartbeat judges a consumer of ours. The clock of this process may be wrong.
+            Some((consumer, _)) => Step {
+                queue,
+                consumer: consumer.to_owned(),
+                task: Task::Relist {
+                    key: key.to_owned(),
+                },
+            },
+            None => self.end_step(
+                &queue,
+                Verdict::Retry,
+                vec![LeaseKey::foreign(key.to_owned())],
+            ),
+        };
+        self.add_step(broker, step);
+    }
+
+    /// Begins a round. `date` is in ms since 1970.
+    pub(crate) fn next_steps(&mut self, broker: &Endpoint, date: u64, now: Time) -> Vec<Step> {
+        let Some(work) = self.brokers.get_mut(broker) else {
+            return Vec::new();
+        };
+        let due = mem::take(&mut work.due);
+        let foreign_steps = mem::take(&mut work.steps);
+        let mut steps = self.steps_for_leases(broker, &due, date, now);
+        steps.extend(foreign_steps);
+        // These come last, so that they see the effect of the other steps.
+        steps.extend(self.steps_for_heartbeats(broker, now));
+        steps
+    }
+
+    /// Ends a round. There is one outcome for each step.
+    pub(crate) fn on_round_done(
+        &mut self,
+        broker: &Endpoint,
+        steps: Vec<Step>,
+        outcomes: Vec<Outcome>,
+        now: Time,
+    ) {
+        for (step, outcome) in steps.into_iter().zip(outcomes) {
+            self.on_outcome(broker, step, outcome, now);
+        }
+    }
+
+    /// Ends a round of which any part may have run.
+    pub(crate) fn on_round_failed(&mut self, broker: &Endpoint, steps: &[Step], now: Time) {
+        let Some(work) = self.brokers.get_mut(broker) else {
+            return;
+        };
+        // The outage may have cut off the other consumers too, so their missed heartbeats no longer count.
+        work.peers.clear();
+        work.next_heartbeat_at = now;
+        work.next_audit_at = now;
+        for step in steps {
+            if let Task::Unlist = step.task
+                && step.consumer == self.consumer_id
+            {
+                work.listed.insert(Rc::clone(&step.queue));
+            }
+        }
+        for id in steps
+            .iter()
+            .flat_map(Step::keys)
+            .filter_map(|key| key.lease)
+        {
+            self.schedule(id, now);
+            // If the next try finds no key, this round has probably ended the lease. That is no loss.
+            if let Some(lease) = self.leases.get_mut(&id)
+                && lease.verdict() == Some(Verdict::Acknowledge)
+            {
+                lease.protection = Protection::NotNeeded;
+            }
+        }
+    }
+
+    /// Has all keys of a lease looked at in the next round.
+    pub(super) fn schedule(&mut self, id: LeaseId, now: Time) {
+        if let Some(lease) = self.leases.get_mut(&id) {
+            lease.keys.iter_mut().for_each(|key| key.due_at = now);
+            self.add_to_work(id, now);
+        }
+    }
+
+    /// Has the due keys of a lease looked at in the next round.
+    pub(super) fn add_to_work(&mut self, id: LeaseId, now: Time) {
+        for key in self.leases[&id].keys.iter().filter(|key| key.due_at <= now) {
+            if let Some(work) = self.brokers.get_mut(&key.broker) {
+                if work.due.is_empty() {
+                    self.actions
+                        .push(Action::Wake(Endpoint::clone(&key.broker)));
+                }
+                work.due.insert(id);
+            }
+        }
+    }
+
+    /// A reader of this queue has begun or ended, or the last lease of the queue has ended.
+    pub(super) fn send_heartbeat_now(&mut self, queue: &Rc<str>) {
+        if self.queues.get(queue).is_some_and(Queue::has_index) {
+            for (broker, work) in &mut self.brokers {
+                work.urgent_heartbeats.insert(Rc::clone(queue));
+                self.actions.push(Action::Wake(Endpoint::clone(broker)));
+            }
+        }
+    }
+
+    pub(super) fn wake_for_heartbeats(&mut self, now: Time) {
+        let due = self
+            .brokers
+            .iter()
+            .filter(|(_, work)| work.next_heartbeat_at <= now);
+        self.actions
+            .extend(due.map(|(broker, _)| Action::Wake(Endpoint::clone(broker))));
+    }
+
+    /// Has each broker audited with its next heartbeat.
+    pub(super) fn audit_soon(&mut self) {
+        for work in self.brokers.values_mut() {
+            work.next_audit_at = Time::ZERO;
+        }
+    }
+
+    fn steps_for_leases(
+        &self,
+        broker: &Endpoint,
+        due: &BTreeSet<LeaseId>,
+        date: u64,
+        now: Time,
+    ) -> Vec<Step> {
+        let mut steps = Vec::new();
+        let mut ended = BTreeMap::<_, Vec<_>>::new();
+        let mut in_doubt = BTreeMap::<_, Vec<_>>::new();
+        // The newest first: each requeued message goes in front of the one before.
+        for id in due.iter().rev() {
+            let Some(lease) = self.leases.get(id) else {
+                continue;
+            };
+            for stored in lease.keys.iter().filter(|key| key.broker == *broker) {
+                let key = LeaseKey {
+                    lease: Some(*id),
+                    name: stored.name.clone(),
+                };
+                match (lease.verdict(), &lease.state) {
+                    (Some(Verdict::Retry), _) => {
+                        steps.push(self.end_step(&lease.queue, Verdict::Retry, vec![key]))
+                    }
+                    (Some(verdict), _) => {
+                        ended.entry((&lease.queue, verdict)).or_default().push(key)
+                    }
+                    (None, State::Reserved) => {}
+                    (None, _) if stored.due_at > now => {}
+                    (None, State::InDoubt { .. }) => {
+                        in_doubt.entry(&lease.queue).or_default().push(key)
+                    }
+                    (None, _) if self.has_index(&lease.queue) => {
+                        let new_name = self.key_name(&lease.queue, *id, date);
+                        steps.push(self.own_step(&lease.queue, Task::Renew { key, new_name }));
+                    }
+                    // Without an index, a failed renewal would leave us without the name of the key.
+                    (None, _) => {}
+                }
+            }
+        }
+        for ((queue, verdict), keys) in ended {
+            steps.extend(in_chunks(keys).map(|keys| self.end_step(queue, verdict, keys)));
+        }
+        for (queue, keys) in in_doubt {
+            steps.extend(in_chunks(keys).map(|keys| self.own_step(queue, Task::Recover { keys })));
+        }
+        steps
+    }
+
+    fn steps_for_heartbeats(&mut self, broker: &Endpoint, now: Time) -> Vec<Step> {
+        let Some(work) = self.brokers.get_mut(broker) else {
+            return Vec::new();
+        };
+        let mut queues = mem::take(&mut work.urgent_heartbeats);
+        // Peers are judged only in these rounds, so that five missed heartbeats are at least five seconds.
+        let is_regular = work.next_heartbeat_at <= now;
+        let is_audit = is_regular && work.next_audit_at <= now;
+        if is_regular {
+            work.next_heartbeat_at = now + HEARTBEAT_INTERVAL;
+            let indexed = self
+                .queues
+                .iter()
+                .filter(|(_, queue)| queue.has_index() && queue.is_in_use());
+            queues.extend(indexed.map(|(key, _)| Rc::clone(key)));
+            queues.extend(work.listed.iter().cloned());
+        }
+        if is_audit {
+            work.next_audit_at = now + AUDIT_INTERVAL;
+        }
+
+        let mut tasks = Vec::new();
+        for key in queues {
+            let queue = self
+                .queues
+                .get(&key)
+                .filter(|queue| queue.is_in_use() && !self.is_closing);
+            let Some(queue) = queue else {
+                work.listed.remove(&key);
+                work.peers.remove(&key);
+                tasks.push((key, Task::Unlist));
+                continue;
+            };
+            self.heartbeats_sent += 1;
+            let heartbeat = Heartbeat::new(self.heartbeats_sent, queue.readers == 0);
+            work.listed.insert(Rc::clone(&key));
+            tasks.push((Rc::clone(&key), Task::SendHeartbeat(heartbeat)));
+            if is_regular {
+                tasks.push((Rc::clone(&key), Task::ReadHeartbeats));
+            }
+            if is_audit {
+                tasks.push((key, Task::Audit));
+            }
+        }
+        let steps = tasks
+            .into_iter()
+            .map(|(queue, task)| self.own_step(&queue, task));
+        steps.collect()
+    }
+
+    fn on_outcome(&mut self, broker: &Endpoint, step: Step, outcome: Outcome, now: Time) {
+        let Step {
+            queue,
+            consumer,
+            task,
+        } = step;
+        match (task, outcome) {
+            (Task::End { verdict, keys, .. }, Outcome::Keys(outcomes)) => {
+                for (key, outcome) in keys.into_iter().zip(outcomes) {
+                    self.report_end(&queue, verdict, &key, outcome);
+                    self.drop_key(broker, &key, outcome);
+                }
+            }
+            (Task::Renew { key, .. }, Outcome::Keys(outcomes))
+                if outcomes == [KeyOutcome::Missing] =>
+            {
+                self.drop_key(broker, &key, KeyOutcome::Missing);
+            }
+            (Task::Renew { key, new_name }, Outcome::Keys(_)) => {
+                let due_at = now + self.renewal_interval(&queue);
+                if let Some(stored) = self.stored_key(broker, &key) {
+                    stored.name = new_name;
+                    stored.due_at = due_at;
+                }
+            }
+            (Task::Renew { key, .. }, _) => {
+                self.postpone(broker, &[key], now + self.renewal_interval(&queue))
+            }
+            (Task::End { keys, .. } | Task::Recover { keys }, _) => {
+                self.postpone(broker, &keys, now + REPEAT_INTERVAL)
+            }
+            // If Redis refuses our heartbeat, it also refuses those of the other consumers.
+            (Task::SendHeartbeat(_) | Task::ReadHeartbeats, Outcome::Refused) => {
+                if let Some(work) = self.brokers.get_mut(broker) {
+                    work.peers.remove(&queue);
+                }
+            }
+            (Task::ReadHeartbeats, Outcome::Heartbeats(heartbeats)) => {
+                self.judge_peers(broker, &queue, heartbeats)
+            }
+            (Task::TakeOver(verdict), Outcome::Index(names)) => {
+                self.take_over(broker, &queue, &consumer, verdict, names)
+            }
+            (Task::Audit, Outcome::Index(names)) => self.audit(broker, &queue, names, now),
+            _ => {}
+        }
+    }
+
+    fn report_end(
+        &mut self,
+        queue: &Rc<str>,
+        verdict: Verdict,
+        key: &LeaseKey,
+        outcome: KeyOutcome,
+    ) {
+        match (verdict, outcome) {
+            (_, KeyOutcome::Missing) | (Verdict::Acknowledge, _) => {}
+            (Verdict::DeadLetter, _) | (_, KeyOutcome::DeadLetter) => {
+                let notice = match verdict {
+                    Verdict::DeadLetter => Notice::Undecodable,
+                    _ => Notice::TooManyCrashes,
+                };
+                self.count(queue, |counters| &mut counters.dead_letters);
+                self.log(queue, notice, 1);
+            }
+            (Verdict::Retry | Verdict::Requeue, KeyOutcome::Done) => {
+                if verdict == Verdict::Retry {
+                    self.count(queue, |counters| &mut counters.retries);
+                }
+                if key.lease.is_none() && !key.name.contains(&self.consumer_id) {
+                    self.log(queue, Notice::Reclaimed, 1);
+                }
+            }
+        }
+    }
+
+    /// The broker no longer has this key.
+    fn drop_key(&mut self, broker: &Endpoint, key: &LeaseKey, outcome: KeyOutcome) {
+        let Some(id) = key.lease else { return };
+        if let Some(lease) = self.leases.get_mut(&id) {
+            lease
+                .keys
+                .retain(|stored| stored.broker != *broker || stored.name != key.name);
+            if outcome != KeyOutcome::Missing {
+                lease.protection = Protection::NotNeeded;
+            }
+            self.remove_if_finished(id);
+        }
+    }
+
+    fn postpone(&mut self, broker: &Endpoint, keys: &[LeaseKey], due_at: Time) {
+        for key in keys {
+            if let Some(stored) = self.stored_key(broker, key) {
+                stored.due_at = due_at;
+            }
+        }
+    }
+
+    fn stored_key(&mut self, broker: &Endpoint, key: &LeaseKey) -> Option<&mut StoredKey> {
+        self.leases.get_mut(&key.lease?)?.key_mut(broker, &key.name)
+    }
+
+    fn judge_peers(
+        &mut self,
+        broker: &Endpoint,
+        queue: &Rc<str>,
+        mut heartbeats: Vec<(String, Heartbeat)>,
+    ) {
+        let Some(work) = self.brokers.get_mut(broker) else {
+            return;
+        };
+        heartbeats.retain(|(consumer, _)| *consumer != self.consumer_id);
+        let peers = work.peers.entry(Rc::clone(queue)).or_default();
+        for (consumer, last) in peers.observe(heartbeats) {
+            let verdict = if last.has_stopped() {
+                Verdict::Requeue
+            } else {
+                Verdict::Retry
+            };
+            let task = Task::TakeOver(verdict);
+            self.add_step(
+                broker,
+                Step {
+                    queue: Rc::clone(queue),
+                    consumer,
+                    task,
+                },
+            );
+        }
+    }
+
+    fn take_over(
+        &mut self,
+        broker: &Endpoint,
+        queue: &Rc<str>,
+        consumer: &str,
+        verdict: Verdict,
+        names: Vec<String>,
+    ) {
+        // The index is sorted by the numbers of the leases. The oldest message has to end up in front.
+        for name in names.into_iter().rev() {
+            let mut step = self.end_step(queue, verdict, vec![LeaseKey::foreign(name)]);
+            step.consumer = consumer.to_owned();
+            self.add_step(broker, step);
+        }
+        let unlist = Step {
+            queue: Rc::clone(queue),
+            consumer: consumer.to_owned(),
+            task: Task::Unlist,
+        };
+        self.add_step(broker, unlist);
+    }
+
+    /// Brings the table in line with our own index on a broker.
+    fn audit(&mut self, broker: &Endpoint, queue: &Rc<str>, names: Vec<String>, now: Time) {
+        let indexed = BTreeSet::from_iter(names);
+        // A renewal shows whether a key that has left the index is really gone.
+        let is_unindexed = |key: &StoredKey| key.broker == *broker && !indexed.contains(&key.name);
+        let mut doubtful =
+            self.ids_where(|lease| lease.queue == *queue && lease.keys.iter().any(is_unindexed));
+
+        for name in indexed {
+            let number = keys::Lease::parse(&name).and_then(|key| key.consumer_and_number());
+            let Some((id, lease)) =
+                number.and_then(|(_, id)| Some((id, self.leases.get_mut(&id)?)))
+            else {
+                // Redis has restored an older state, or a pop has arrived very late. A second run is safer than a loss.
+                let step = self.end_step(queue, Verdict::Requeue, vec![LeaseKey::foreign(name)]);
+                self.add_step(broker, step);
+                continue;
+            };
+            if lease.key_mut(broker, &name).is_none() {
+                lease.keys.push(StoredKey {
+                    broker: Endpoint::clone(broker),
+                    name,
+                    due_at: now,
+                });
+                doubtful.push(id);
+            }
+        }
+        for id in doubtful {
+            self.schedule(id, now);
+        }
+    }
+
+    fn add_step(&mut self, broker: &Endpoint, step: Step) {
+        if let Some(work) = self.brokers.get_mut(broker) {
+            if work.steps.is_empty() {
+                self.actions.push(Action::Wake(Endpoint::clone(broker)));
+            }
+            work.steps.push(step);
+        }
+    }
+
+    fn end_step(&self, queue: &Rc<str>, verdict: Verdict, keys: Vec<LeaseKey>) -> Step {
+        let settings = self.queues.get(queue).map(|queue| &queue.settings);
+        // The sweep also finds leases of queues that this process does not read.
+        let is_reply_queue = settings.map_or_else(
+            || keys::is_reply_queue(queue),
+            |settings| settings.is_reply_queue,
+        );
+        // Nobody would read the dead letters of an rpc client.
+        let verdict = match verdict {
+            Verdict::Retry if is_reply_queue => Verdict::Requeue,
+            Verdict::DeadLetter if is_reply_queue => Verdict::Acknowledge,
+            verdict => verdict,
+        };
+        let handler_timeout = settings.map(|settings| settings.handler_timeout);
+        let crash_count_ttl = CRASH_COUNT_TTL + handler_timeout.unwrap_or_default();
+        self.own_step(
+            queue,
+            Task::End {
+                verdict,
+                keys,
+                crash_count_ttl,
+            },
+        )
+    }
+
+    fn own_step(&self, queue: &Rc<str>, task: Task) -> Step {
+        Step {
+            queue: Rc::clone(queue),
+            consumer: self.consumer_id.clone(),
+            task,
+        }
+    }
+
+    fn has_index(&self, queue: &str) -> bool {
+        self.queues.get(queue).is_some_and(Queue::has_index)
+    }
+}
+
+impl Step {
+    /// The leases that this step changes.
+    pub(crate) fn keys(&self) -> &[LeaseKey] {
+        match &self.task {
+            Task::End { keys, .. } | Task::Recover { keys } => keys,
+            Task::Renew { key, .. } => std::slice::from_ref(key),
+            _ => &[],
+        }
+    }
+}
+
+impl LeaseKey {
+    fn foreign(name: String) -> Self {
+        Self { lease: None, name }
+    }
+}
+
+fn in_chunks(keys: Vec<LeaseKey>) -> impl Iterator<Item = Vec<LeaseKey>> {
+    let mut keys = keys.into_iter();
+    let chunks =
+        std::iter::repeat_with(move || Vec::from_iter(keys.by_ref().take(MAX_KEYS_IN_STEP)));
+    chunks.take_while(|chunk| !chunk.is_empty())
+}

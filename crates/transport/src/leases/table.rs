@@ -1,0 +1,433 @@
+//! What readers, handlers and replies do to a lease.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::rc::Rc;
+use std::time::Duration;
+
+use imqueue_redis::keys;
+
+use super::duplicates::{Duplicates, Fingerprint, FirstCopy};
+use super::lease::{HandlerEnd, Lease, Protection, State, StoredKey, Verdict};
+use super::queue::{ConcurrencyLimiter, Queue, QueueSettings, QueueStats, Slot};
+use super::steps::BrokerWork;
+use super::{Action, Endpoint, LeaseId, Notice, Time};
+
+/// A shorter lease could expire between two renewals.
+const MIN_LEASE_TTL: Duration = Duration::from_secs(3);
+
+/// An empty key, into which a pop may move a message.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    pub(crate) lease: LeaseId,
+    pub(crate) key: String,
+}
+
+/// All leases of a transport. After each call, the owner has to [take the actions](Self::take_actions).
+#[derive(Debug)]
+pub(crate) struct LeaseTable {
+    /// The same for all queues and brokers. So this consumer finds its leases wherever they turn up.
+    pub(super) consumer_id: String,
+    /// This process, as `pid:N:host:NAME`.
+    owner: String,
+    /// With `redeliver`, any message may come twice. Otherwise only a leased one may.
+    expects_duplicates: bool,
+    next_id: LeaseId,
+    pub(super) leases: BTreeMap<LeaseId, Lease>,
+    pub(super) queues: BTreeMap<Rc<str>, Queue>,
+    /// The brokers that are in use now. The keys on other brokers wait for their return.
+    pub(super) brokers: BTreeMap<Endpoint, BrokerWork>,
+    pub(super) duplicates: Duplicates,
+    pub(super) heartbeats_sent: i64,
+    pub(super) next_scan_at: Time,
+    /// Whether the transport is about to end.
+    pub(super) is_closing: bool,
+    pub(super) actions: Vec<Action>,
+    /// The lines for the log, each with its count of messages.
+    notices: BTreeMap<(Rc<str>, Notice), usize>,
+}
+
+impl LeaseTable {
+    pub(crate) fn new(consumer_id: String, owner: String, expects_duplicates: bool) -> Self {
+        Self {
+            consumer_id,
+            owner,
+            expects_duplicates,
+            next_id: 1,
+            leases: BTreeMap::new(),
+            queues: BTreeMap::new(),
+            brokers: BTreeMap::new(),
+            duplicates: Duplicates::default(),
+            heartbeats_sent: 0,
+            next_scan_at: Time::ZERO,
+            is_closing: false,
+            actions: Vec::new(),
+            notices: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn consumer_id(&self) -> &str {
+        &self.consumer_id
+    }
+
+    pub(crate) fn take_actions(&mut self) -> Vec<Action> {
+        while let Some(((queue, notice), count)) = self.notices.pop_first() {
+            self.actions.push(Action::Log {
+                queue,
+                notice,
+                count,
+            });
+        }
+        mem::take(&mut self.actions)
+    }
+
+    /// Returns the concurrency limit of the queue, which includes the handlers of earlier readers.
+    pub(crate) fn open_reader(
+        &mut self,
+        queue: &Rc<str>,
+        mut settings: QueueSettings,
+    ) -> Option<ConcurrencyLimiter> {
+        let entry = self.queues.entry(Rc::clone(queue));
+        let state = entry.or_insert_with(|| Queue::new(settings.clone()));
+        // The leases of an earlier reader may still need their heartbeat.
+        settings.lease_ttl = settings.lease_ttl.or(state.settings.lease_ttl);
+        state.settings = settings;
+        state.readers += 1;
+        let limiter = state.limiter.clone();
+        self.send_heartbeat_now(queue);
+        limiter
+    }
+
+    /// The reader takes no more messages. Its handlers go on.
+    pub(crate) fn close_reader(&mut self, queue: &Rc<str>) {
+        if let Some(state) = self.queues.get_mut(queue) {
+            state.readers -= 1;
+            self.send_heartbeat_now(queue);
+        }
+    }
+
+    /// Makes a key for a pop. `date` is the latest date at which that pop can take a message, in ms since 1970.
+    pub(crate) fn reserve(
+        &mut self,
+        queue: &Rc<str>,
+        broker: &Endpoint,
+        date: u64,
+        now: Time,
+    ) -> Reservation {
+        let key = self.key_name(queue, self.next_id, date);
+        let stored = StoredKey {
+            broker: Endpoint::clone(broker),
+            name: key.clone(),
+            due_at: now + self.renewal_interval(queue),
+        };
+        let lease = self.insert(Lease::new(queue, vec![stored]));
+        Reservation { lease, key }
+    }
+
+    /// The pop has found no message.
+    pub(crate) fn on_pop_empty(&mut self, id: LeaseId, now: Time) {
+        if let Some(lease) = self.leases.get_mut(&id)
+            && !self.queues.get(&lease.queue).is_some_and(Queue::has_index)
+        {
+            // No index lists the key, so Redis has nothing to clean up.
+            lease.keys.clear();
+        }
+        self.end(id, Verdict::Acknowledge, now);
+    }
+
+    /// The connection was closed or given up before the reply to the pop had come.
+    pub(crate) fn on_pop_unanswered(&mut self, id: LeaseId, now: Time) {
+        if let Some(lease) = self.leases.get_mut(&id) {
+            lease.state = State::InDoubt { since: now };
+            self.schedule(id, now);
+        }
+    }
+
+    /// A pop has brought a message: into the `reserved` lease, or without `safeDelivery` into none.
+    ///
+    /// Returns the id of the message, or `None` for a duplicate that must not run.
+    pub(crate) fn on_message(
+        &mut self,
+        queue: &Rc<str>,
+        reserved: Option<LeaseId>,
+        packet: &[u8],
+        now: Time,
+    ) -> Option<LeaseId> {
+        let id = reserved.unwrap_or_else(|| self.insert(Lease::new(queue, Vec::new())));
+        let may_be_duplicate = self.expects_duplicates || reserved.is_some();
+        let fingerprint = may_be_duplicate
+            .then(|| Fingerprint::of(queue, packet))
+            .flatten();
+        let first_copy = fingerprint.map_or(FirstCopy::None, |message| {
+            self.duplicates.judge(message, id)
+        });
+
+        let lease = self.leases.get_mut(&id)?;
+        if reserved.is_some() {
+            lease.protection = Protection::Held;
+        }
+        match first_copy {
+            FirstCopy::None => {
+                lease.state = State::Read { slot: None };
+                lease.fingerprint = fingerprint;
+                return Some(id);
+            }
+            // The first copy may have lost its lease. Then only this lease protects the message.
+            FirstCopy::InProgress(original) if reserved.is_some() => {
+                lease.state = State::Duplicate;
+                self.leases.get_mut(&original)?.duplicates.push(id);
+            }
+            FirstCopy::InProgress(_) | FirstCopy::Done => self.end(id, Verdict::Acknowledge, now),
+        }
+        None
+    }
+
+    /// The message keeps this slot until its handler ends.
+    pub(crate) fn assign_slot(&mut self, id: LeaseId, slot: Slot) {
+        if let Some(Lease {
+            state: State::Read { slot: place },
+            ..
+        }) = self.leases.get_mut(&id)
+        {
+            *place = Some(slot);
+        }
+    }
+
+    /// No handler has got this message, and none will.
+    pub(crate) fn on_not_started(&mut self, id: LeaseId, now: Time) {
+        self.end(id, Verdict::Requeue, now);
+    }
+
+    /// Whether a broker may still have this message under its lease.
+    pub(crate) fn is_in_redis(&self, id: LeaseId) -> bool {
+        self.leases
+            .get(&id)
+            .is_some_and(|lease| !lease.keys.is_empty())
+    }
+
+    /// Whether this broker has the lease of a message that this process has read.
+    pub(crate) fn has_messages_on(&self, broker: &Endpoint) -> bool {
+        let mut held = self
+            .leases
+            .values()
+            .filter(|lease| lease.protection == Protection::Held);
+        held.any(|lease| lease.keys.iter().any(|key| key.broker == *broker))
+    }
+
+    pub(crate) fn on_handler_started(&mut self, id: LeaseId, now: Time) {
+        if let Some(lease) = self.leases.get_mut(&id)
+            && let State::Read { slot } = &mut lease.state
+        {
+            lease.state = State::Running {
+                since: now,
+                _slot: slot.take(),
+            };
+        }
+    }
+
+    pub(crate) fn on_handler_ended(&mut self, id: LeaseId, how: HandlerEnd, now: Time) {
+        let Some(lease) = self.leases.get_mut(&id) else {
+            return;
+        };
+        if !matches!(lease.state, State::Running { .. } | State::TimedOut { .. }) {
+            return;
+        }
+        match how {
+            HandlerEnd::Finished => {
+                lease.state = State::Replying;
+                self.end_if_answered(id, now);
+            }
+            HandlerEnd::ReplyRefused => self.end(id, Verdict::Requeue, now),
+            HandlerEnd::Undecodable => self.end(id, Verdict::DeadLetter, now),
+        }
+    }
+
+    /// The handler has sent a reply. The lease lasts until [`on_reply_ended`](Self::on_reply_ended).
+    pub(crate) fn on_reply_sent(&mut self, id: LeaseId) {
+        if let Some(lease) = self.leases.get_mut(&id) {
+            lease.pending_replies += 1;
+        }
+    }
+
+    /// A broker has confirmed the reply, or the router has given up on the reply.
+    pub(crate) fn on_reply_ended(&mut self, id: LeaseId, is_confirmed: bool, now: Time) {
+        if let Some(lease) = self.leases.get_mut(&id) {
+            lease.pending_replies -= 1;
+            lease.has_failed_reply |= !is_confirmed;
+            self.end_if_answered(id, now);
+        }
+    }
+
+    /// The process ends, so no running handler will finish. Call this before the readers are closed.
+    ///
+    /// An exit with an error is a crash, but only for the queues that were not stopped before.
+    pub(crate) fn abandon_handlers(&mut self, is_error: bool, now: Time) {
+        for id in self.ids_where(|lease| matches!(lease.state, State::Running { .. })) {
+            let queue = self.queues.get(&self.leases[&id].queue);
+            let is_crash = is_error && queue.is_some_and(|queue| queue.readers > 0);
+            self.end(
+                id,
+                if is_crash {
+                    Verdict::Retry
+                } else {
+                    Verdict::Requeue
+                },
+                now,
+            );
+        }
+    }
+
+    /// The transport ends, and waits for no more replies.
+    pub(crate) fn close(&mut self, now: Time) {
+        self.is_closing = true;
+        for id in self.ids_where(|lease| matches!(lease.state, State::Replying)) {
+            self.end(id, Verdict::Requeue, now);
+        }
+        self.resolve_doubts(now);
+        for queue in Vec::from_iter(self.queues.keys().cloned()) {
+            self.send_heartbeat_now(&queue);
+        }
+    }
+
+    /// Logs the leases that Redis has not taken back after [`close`](Self::close).
+    pub(crate) fn report_leftovers(&mut self) {
+        for id in self.ids_where(|lease| lease.protection != Protection::NotNeeded) {
+            if let Some(lease) = self.remove(id)
+                && lease.verdict() != Some(Verdict::Acknowledge)
+            {
+                self.log(&lease.queue, Notice::LeftBehind, 1);
+            }
+        }
+    }
+
+    /// By the name of each queue, without the reply queues.
+    pub(crate) fn stats(&self, now: Time) -> Vec<(String, QueueStats)> {
+        let running = self.running_handlers();
+        let queues = self
+            .queues
+            .iter()
+            .filter(|(_, queue)| !queue.settings.is_reply_queue);
+        let stats = queues.map(|(key, queue)| {
+            let mut stats = queue.counters.clone();
+            if let Some(handlers) = running.get(key) {
+                stats.running = handlers.count;
+                stats.oldest_running = now - handlers.oldest_since;
+            }
+            (queue.settings.name.clone(), stats)
+        });
+        stats.collect()
+    }
+
+    fn end_if_answered(&mut self, id: LeaseId, now: Time) {
+        let lease = &self.leases[&id];
+        if !matches!(lease.state, State::Replying) || lease.pending_replies > 0 {
+            return;
+        }
+        match lease.fingerprint {
+            // An earlier run that had timed out may have ended as done.
+            Some(message) if lease.has_failed_reply => self.duplicates.forget_done(message),
+            Some(message) => self.duplicates.remember_done(message),
+            None => {}
+        }
+        let verdict = if lease.has_failed_reply {
+            Verdict::Retry
+        } else {
+            Verdict::Acknowledge
+        };
+        self.end(id, verdict, now);
+    }
+
+    pub(super) fn end(&mut self, id: LeaseId, verdict: Verdict, now: Time) {
+        self.decide(
+            id,
+            State::Ended {
+                since: now,
+                verdict,
+            },
+            now,
+        );
+    }
+
+    /// Moves a lease to a state that has a verdict. That frees its slot, and ends its duplicates in the same way.
+    pub(super) fn decide(&mut self, id: LeaseId, state: State, now: Time) {
+        let Some(lease) = self.leases.get_mut(&id) else {
+            return;
+        };
+        lease.state = state;
+        if let Some(message) = lease.fingerprint {
+            self.duplicates.release(message, id);
+        }
+        if let Some(verdict) = lease.verdict() {
+            for duplicate in mem::take(&mut lease.duplicates) {
+                self.end(duplicate, verdict, now);
+            }
+        }
+        self.schedule(id, now);
+        self.remove_if_finished(id);
+    }
+
+    fn insert(&mut self, lease: Lease) -> LeaseId {
+        if let Some(queue) = self.queues.get_mut(&lease.queue) {
+            queue.leases += 1;
+        }
+        let id = self.next_id;
+        self.next_id += 1;
+        self.leases.insert(id, lease);
+        id
+    }
+
+    pub(super) fn remove_if_finished(&mut self, id: LeaseId) {
+        if self.leases.get(&id).is_some_and(Lease::is_finished) {
+            self.remove(id);
+        }
+    }
+
+    pub(super) fn remove(&mut self, id: LeaseId) -> Option<Lease> {
+        let lease = self.leases.remove(&id)?;
+        if let Some(queue) = self.queues.get_mut(&lease.queue) {
+            queue.leases -= 1;
+            if !queue.is_in_use() {
+                self.send_heartbeat_now(&lease.queue);
+            }
+        }
+        Some(lease)
+    }
+
+    pub(super) fn ids_where(&self, matches: impl Fn(&Lease) -> bool) -> Vec<LeaseId> {
+        let matching = self.leases.iter().filter(|(_, lease)| matches(lease));
+        matching.map(|(id, _)| *id).collect()
+    }
+
+    pub(super) fn log(&mut self, queue: &Rc<str>, notice: Notice, count: usize) {
+        *self.notices.entry((Rc::clone(queue), notice)).or_default() += count;
+    }
+
+    pub(super) fn count(&mut self, queue: &str, counter: impl Fn(&mut QueueStats) -> &mut u64) {
+        if let Some(queue) = self.queues.get_mut(queue) {
+            *counter(&mut queue.counters) += 1;
+        }
+    }
+
+    /// The key of a lease that is renewed at this date.
+    pub(super) fn key_name(&self, queue: &str, id: LeaseId, date: u64) -> String {
+        let key = keys::Lease {
+            queue,
+            id: &keys::lease_id(&self.consumer_id, id),
+            owner: Some(&self.owner),
+            expiry: date + self.lease_ttl(queue).as_millis() as u64,
+        };
+        key.to_string()
+    }
+
+    pub(super) fn renewal_interval(&self, queue: &str) -> Duration {
+        self.lease_ttl(queue) / 3
+    }
+
+    fn lease_ttl(&self, queue: &str) -> Duration {
+        let ttl = self
+            .queues
+            .get(queue)
+            .and_then(|queue| queue.settings.lease_ttl);
+        ttl.unwrap_or_default().max(MIN_LEASE_TTL)
+    }
+}

@@ -1,0 +1,315 @@
+//! The rules of the table, one at a time. `simulation/` tests them together, with the rest of the transport.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::lease::Verdict;
+use super::peers::Heartbeat;
+use super::steps::{KeyOutcome, Task};
+use super::{
+    Action, Endpoint, HandlerEnd, LeaseId, LeaseTable, Notice, Outcome, QueueSettings, QueueStats,
+    Time,
+};
+
+const HANDLER_TIMEOUT: Duration = Duration::from_secs(100);
+const PACKET: &[u8] = br#"{"id":"0b9e7c52-3f41-4d6a-9c1e-5a7d2e8f4b60","message":1}"#;
+
+/// A table with one queue, and one broker that keeps the index as Redis would.
+struct World {
+    table: LeaseTable,
+    queue: Rc<str>,
+    broker: Endpoint,
+    now: Time,
+    index: Vec<String>,
+    /// What the broker has for other consumers.
+    peer_heartbeat: Option<Heartbeat>,
+    /// Since the last call of `verdicts`.
+    verdicts: Vec<Verdict>,
+    takeovers: Vec<(Time, Verdict)>,
+    notices: Vec<Notice>,
+}
+
+impl World {
+    fn new(concurrency: Option<usize>) -> Self {
+        let consumer = imqueue_redis::keys::consumer_id(1);
+        let mut world = Self {
+            table: LeaseTable::new(consumer, "pid:1:host:a".into(), false),
+            queue: "imq:Work".into(),
+            broker: "a:1".into(),
+            now: Time::ZERO,
+            index: Vec::new(),
+            peer_heartbeat: None,
+            verdicts: Vec::new(),
+            takeovers: Vec::new(),
+            notices: Vec::new(),
+        };
+        let settings = QueueSettings {
+            name: "Work".into(),
+            is_reply_queue: false,
+            lease_ttl: Some(Duration::from_secs(6)),
+            concurrency,
+            handler_timeout: HANDLER_TIMEOUT,
+        };
+        world.table.open_reader(&world.queue, settings);
+        world.table.on_broker_connected(&world.broker, world.now);
+        world
+    }
+
+    /// Pops a packet, and starts its handler unless it is a duplicate.
+    fn receive(&mut self, packet: &[u8]) -> Option<LeaseId> {
+        let reservation = self
+            .table
+            .reserve(&self.queue, &self.broker, self.date(), self.now);
+        self.index.push(reservation.key);
+        let id = self
+            .table
+            .on_message(&self.queue, Some(reservation.lease), packet, self.now)?;
+        self.table.on_handler_started(id, self.now);
+        Some(id)
+    }
+
+    fn finish(&mut self, id: LeaseId) {
+        self.table
+            .on_handler_ended(id, HandlerEnd::Finished, self.now);
+    }
+
+    fn wait(&mut self, seconds: u64) {
+        for _ in 0..4 * seconds {
+            self.now += Duration::from_millis(250);
+            self.table.tick(self.now);
+            self.round();
+        }
+    }
+
+    /// What Redis has done with messages since the last call.
+    fn verdicts(&mut self) -> Vec<Verdict> {
+        self.round();
+        std::mem::take(&mut self.verdicts)
+    }
+
+    fn stats(&self) -> QueueStats {
+        self.table.stats(self.now).remove(0).1
+    }
+
+    fn date(&self) -> u64 {
+        1_790_000_000_000 + self.now.as_millis() as u64
+    }
+
+    fn round(&mut self) {
+        let steps = self.table.next_steps(&self.broker, self.date(), self.now);
+        let outcomes = steps.iter().map(|step| self.execute(&step.task)).collect();
+        self.table
+            .on_round_done(&self.broker, steps, outcomes, self.now);
+        for action in self.table.take_actions() {
+            if let Action::Log { notice, .. } = action {
+                self.notices.push(notice);
+            }
+        }
+    }
+
+    fn execute(&mut self, task: &Task) -> Outcome {
+        let mut take = |name: &String| match self.index.extract_if(.., |key| key == name).count() {
+            0 => KeyOutcome::Missing,
+            _ => KeyOutcome::Done,
+        };
+        match task {
+            Task::End { verdict, keys, .. } => {
+                let outcomes = Vec::from_iter(keys.iter().map(|key| take(&key.name)));
+                let found = outcomes
+                    .iter()
+                    .filter(|outcome| **outcome == KeyOutcome::Done);
+                self.verdicts.extend(found.map(|_| *verdict));
+                Outcome::Keys(outcomes)
+            }
+            Task::Renew { key, new_name } => {
+                let outcome = take(&key.name);
+                self.index
+                    .extend((outcome == KeyOutcome::Done).then(|| new_name.clone()));
+                Outcome::Keys(vec![outcome])
+            }
+            Task::Audit => Outcome::Index(self.index.clone()),
+            Task::ReadHeartbeats => Outcome::Heartbeats(Vec::from_iter(
+                self.peer_heartbeat.map(|beat| ("peer".into(), beat)),
+            )),
+            Task::TakeOver(verdict) => {
+                self.takeovers.push((self.now, *verdict));
+                self.peer_heartbeat = None;
+                Outcome::Index(Vec::new())
+            }
+            _ => Outcome::Done,
+        }
+    }
+}
+
+#[test]
+fn a_lease_lasts_until_its_reply_is_confirmed() {
+    for (is_confirmed, verdict) in [(true, Verdict::Acknowledge), (false, Verdict::Retry)] {
+        let mut world = World::new(None);
+        let id = world.receive(PACKET).unwrap();
+        world.table.on_reply_sent(id);
+        world.finish(id);
+        world.wait(20);
+        assert_eq!(world.verdicts(), []);
+
+        world.table.on_reply_ended(id, is_confirmed, world.now);
+        assert_eq!(world.verdicts(), [verdict]);
+        assert!(world.table.leases.is_empty());
+    }
+}
+
+#[test]
+fn a_running_lease_never_expires_for_stock_services() {
+    let mut world = World::new(None);
+    world.receive(PACKET);
+    for _ in 0..30 {
+        world.wait(1);
+        let lease = imqueue_redis::keys::Lease::parse(&world.index[0]).unwrap();
+        assert!(lease.expiry > world.date() + 3000, "{lease}");
+    }
+}
+
+#[test]
+fn only_an_exit_with_an_error_while_the_queue_is_read_counts_as_a_crash() {
+    for (is_error, is_stopped, verdict) in [
+        (false, false, Verdict::Requeue),
+        (true, true, Verdict::Requeue),
+        (true, false, Verdict::Retry),
+    ] {
+        let mut world = World::new(None);
+        world.receive(PACKET);
+        if is_stopped {
+            world.table.close_reader(&world.queue);
+        }
+        world.table.abandon_handlers(is_error, world.now);
+        assert_eq!(world.verdicts(), [verdict]);
+    }
+}
+
+#[test]
+fn a_duplicate_shares_the_end_of_the_running_message() {
+    let mut world = World::new(None);
+    let id = world.receive(PACKET).unwrap();
+    assert_eq!(world.receive(PACKET), None);
+    world.wait(20);
+    assert_eq!((world.verdicts(), world.index.len()), (vec![], 2));
+
+    world.finish(id);
+    assert_eq!(world.verdicts(), [Verdict::Acknowledge; 2]);
+}
+
+#[test]
+fn a_later_copy_is_dropped_only_if_the_first_was_answered() {
+    let mut world = World::new(None);
+    let first = world.receive(PACKET).unwrap();
+    world
+        .table
+        .on_handler_ended(first, HandlerEnd::ReplyRefused, world.now);
+    assert_eq!(world.verdicts(), [Verdict::Requeue]);
+
+    let second = world.receive(PACKET).unwrap();
+    world.finish(second);
+    assert_eq!(world.receive(PACKET), None);
+    assert_eq!(world.verdicts(), [Verdict::Acknowledge; 2]);
+}
+
+#[test]
+fn equal_packets_without_an_id_are_two_messages() {
+    let mut world = World::new(None);
+    assert!(world.receive(b"{}").is_some() && world.receive(b"{}").is_some());
+}
+
+#[test]
+fn a_handler_that_times_out_is_retried_and_its_late_end_still_counts() {
+    let mut world = World::new(None);
+    let slow = world.receive(PACKET).unwrap();
+    world.wait(HANDLER_TIMEOUT.as_secs() - 1);
+    assert_eq!(
+        (world.stats().running, world.stats().oldest_running),
+        (1, world.now)
+    );
+    world.wait(2);
+    assert_eq!(world.verdicts(), [Verdict::Retry]);
+    assert_eq!(
+        world.stats(),
+        QueueStats {
+            retries: 1,
+            timeouts: 1,
+            ..QueueStats::default()
+        }
+    );
+
+    assert!(
+        world.receive(PACKET).is_some(),
+        "the retry must not wait for the handler that hangs"
+    );
+    world.finish(slow);
+    world.wait(HANDLER_TIMEOUT.as_secs() + 1);
+    assert_eq!(world.receive(PACKET), None);
+}
+
+#[test]
+fn the_log_warns_once_if_no_slot_is_freed_for_a_minute() {
+    let mut world = World::new(Some(2));
+    let first = world.receive(b"{}").unwrap();
+    world.receive(b"{}");
+    world.wait(20);
+    world.finish(first);
+    world.receive(b"{}");
+    world.wait(59);
+    assert_eq!(world.notices, []);
+    world.wait(15);
+    assert_eq!(world.notices, [Notice::AllSlotsBusy]);
+}
+
+#[test]
+fn a_lease_that_vanishes_is_logged_and_counted_once() {
+    let mut world = World::new(None);
+    let id = world.receive(PACKET).unwrap();
+    world.index.clear();
+    world.wait(12);
+    world.finish(id);
+    world.wait(12);
+    assert_eq!(
+        (world.stats().lost_leases, &world.notices[..]),
+        (1, &[Notice::Lost][..])
+    );
+}
+
+#[test]
+fn leases_are_resumed_when_their_broker_returns_under_any_address() {
+    for address in ["a:1", "b:2"] {
+        let mut world = World::new(None);
+        let [ended, running] = [b"{}"; 2].map(|packet| world.receive(packet).unwrap());
+        world.table.on_broker_lost(&world.broker);
+        world.finish(ended);
+        world.wait(3);
+
+        world.broker = address.into();
+        world.table.on_broker_connected(&world.broker, world.now);
+        world.wait(20);
+        assert_eq!(
+            (world.verdicts(), world.index.len()),
+            (vec![Verdict::Acknowledge], 1)
+        );
+        world.finish(running);
+        assert_eq!(world.verdicts(), [Verdict::Acknowledge]);
+        assert_eq!(world.notices, []);
+    }
+}
+
+#[test]
+fn a_peer_is_dead_after_five_seconds_however_many_rounds_there_are() {
+    for (heartbeat, verdict) in [
+        (Heartbeat(7), Verdict::Retry),
+        (Heartbeat(-7), Verdict::Requeue),
+    ] {
+        let mut world = World::new(None);
+        world.peer_heartbeat = Some(heartbeat);
+        for _ in 0..20 {
+            world.table.send_heartbeat_now(&world.queue);
+            world.round();
+        }
+        world.wait(10);
+        assert_eq!(world.takeovers, [(Duration::from_millis(5250), verdict)]);
+    }
+}

@@ -1,0 +1,180 @@
+//! What the passing of time does to a lease.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::lease::{Lease, Protection, State, Verdict};
+use super::{Action, LeaseTable, Notice, QueueStats, Time};
+
+/// How often all leases are looked at. Each timeout can be this much late.
+const SCAN_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A pop whose connection we have closed can still reach Redis, if a proxy has held it. For this time, whatever
+/// arrives in its key is requeued.
+const DOUBT_TIME: Duration = Duration::from_secs(60);
+
+/// By this time, a pop that had reached Redis has stopped blocking. A transport that ends cannot wait longer.
+const SHORTEST_DOUBT_TIME: Duration = Duration::from_secs(2);
+
+/// A lease that stays missing for this time is lost. A drain moves a lease much faster.
+const LOST_AFTER: Duration = Duration::from_secs(5);
+
+/// For this time, the table waits for the broker of an ended lease, and for a handler that has timed out.
+/// If the key turns up later, its message is requeued.
+const FORGET_AFTER: Duration = Duration::from_secs(3600);
+
+/// The log warns if all slots of a queue are busy, and none was freed for this time.
+const BUSY_WARNING_AFTER: Duration = Duration::from_secs(60);
+
+/// The running handlers of one queue.
+pub(super) struct RunningHandlers {
+    pub(super) count: usize,
+    pub(super) oldest_since: Time,
+    newest_since: Time,
+}
+
+impl LeaseTable {
+    /// Call this several times a second.
+    pub(crate) fn tick(&mut self, now: Time) {
+        self.wake_for_heartbeats(now);
+        if now < self.next_scan_at {
+            return;
+        }
+        self.next_scan_at = now + SCAN_INTERVAL;
+        self.time_out_handlers(now);
+        self.resolve_doubts(now);
+        self.notice_lost_leases(now);
+        self.forget_old_leases(now);
+        self.warn_of_busy_slots(now);
+        self.schedule_due_keys(now);
+        self.forget_unused_queues();
+    }
+
+    fn time_out_handlers(&mut self, now: Time) {
+        let timeout = |lease: &Lease| Some(self.queues.get(&lease.queue)?.settings.handler_timeout);
+        let overdue = self.leases.iter().filter_map(|(id, lease)| {
+            let State::Running { since, .. } = lease.state else {
+                return None;
+            };
+            let after = timeout(lease).filter(|timeout| now - since >= *timeout)?;
+            let is_retried = lease.protection != Protection::NotNeeded;
+            Some((
+                *id,
+                Rc::clone(&lease.queue),
+                Notice::TimedOut { after, is_retried },
+            ))
+        });
+        for (id, queue, notice) in Vec::from_iter(overdue) {
+            self.decide(id, State::TimedOut { since: now }, now);
+            self.count(&queue, |counters| &mut counters.timeouts);
+            self.log(&queue, notice, 1);
+            self.actions.push(Action::TimedOut(id));
+        }
+    }
+
+    pub(super) fn resolve_doubts(&mut self, now: Time) {
+        let limit = if self.is_closing {
+            SHORTEST_DOUBT_TIME
+        } else {
+            DOUBT_TIME
+        };
+        let is_over =
+            |lease: &Lease| matches!(lease.state, State::InDoubt { since } if now - since >= limit);
+        for id in self.ids_where(is_over) {
+            self.end(id, Verdict::Requeue, now);
+        }
+    }
+
+    fn notice_lost_leases(&mut self, now: Time) {
+        let mut lost = Vec::new();
+        let mut is_any_missing = false;
+        for lease in self.leases.values_mut() {
+            let has_key = lease
+                .keys
+                .iter()
+                .any(|key| self.brokers.contains_key(&key.broker));
+            lease.protection = match lease.protection {
+                Protection::NotNeeded => continue,
+                _ if has_key => Protection::Held,
+                Protection::Held => Protection::Missing { since: now },
+                Protection::Missing { since } if now - since >= LOST_AFTER => {
+                    lost.push(Rc::clone(&lease.queue));
+                    Protection::Lost
+                }
+                unchanged => unchanged,
+            };
+            is_any_missing |= matches!(lease.protection, Protection::Missing { .. });
+        }
+        for queue in lost {
+            self.count(&queue, |counters| &mut counters.lost_leases);
+            self.log(&queue, Notice::Lost, 1);
+        }
+        if is_any_missing {
+            self.audit_soon();
+        }
+    }
+
+    fn forget_old_leases(&mut self, now: Time) {
+        let is_old = |lease: &Lease| match lease.state {
+            State::Ended { since, .. } | State::TimedOut { since } => now - since >= FORGET_AFTER,
+            _ => false,
+        };
+        for id in self.ids_where(is_old) {
+            self.remove(id);
+        }
+    }
+
+    fn warn_of_busy_slots(&mut self, now: Time) {
+        let running = self.running_handlers();
+        let mut warnings = Vec::new();
+        for (key, queue) in &mut self.queues {
+            let Some(limiter) = &queue.limiter else {
+                continue;
+            };
+            // A slot that was freed would now be empty, or would have a newer handler.
+            let is_busy = running.get(key).is_some_and(|handlers| {
+                handlers.count >= limiter.limit && now - handlers.newest_since >= BUSY_WARNING_AFTER
+            });
+            if is_busy && !queue.is_reported_busy {
+                warnings.push((Rc::clone(key), limiter.limit));
+            }
+            queue.is_reported_busy = is_busy;
+        }
+        for (queue, limit) in warnings {
+            self.log(&queue, Notice::AllSlotsBusy, limit);
+        }
+    }
+
+    fn schedule_due_keys(&mut self, now: Time) {
+        let is_due = |lease: &Lease| lease.keys.iter().any(|key| key.due_at <= now);
+        for id in self.ids_where(is_due) {
+            self.add_to_work(id, now);
+        }
+    }
+
+    fn forget_unused_queues(&mut self) {
+        self.queues
+            .retain(|_, queue| queue.is_in_use() || queue.counters != QueueStats::default());
+    }
+
+    pub(super) fn running_handlers(&self) -> BTreeMap<Rc<str>, RunningHandlers> {
+        let mut queues = BTreeMap::new();
+        for lease in self.leases.values() {
+            let State::Running { since, .. } = lease.state else {
+                continue;
+            };
+            let handlers = queues
+                .entry(Rc::clone(&lease.queue))
+                .or_insert(RunningHandlers {
+                    count: 0,
+                    oldest_since: since,
+                    newest_since: since,
+                });
+            handlers.count += 1;
+            handlers.oldest_since = handlers.oldest_since.min(since);
+            handlers.newest_since = handlers.newest_since.max(since);
+        }
+        queues
+    }
+}

@@ -1,0 +1,15 @@
+-- Removes the heartbeat of a consumer that has ended. A consumer that still has a lease stays listed, so that
+-- another consumer finds that lease.
+--
+-- KEYS[1]  the index of the consumer
+-- KEYS[2]  the heartbeats of its queue
+-- ARGV[1]  the id of the consumer
+-- Returns  an empty array
+local index, heartbeats = KEYS[1], KEYS[2]
+
+redis.call('ZREMRANGEBYSCORE', heartbeats, 0, 0)
+if redis.call('EXISTS', index) == 0 then
+  redis.call('ZADD', heartbeats, 'XX', 0, ARGV[1])
+  redis.call('ZREMRANGEBYSCORE', heartbeats, 0, 0)
+end
+return {}

@@ -1,0 +1,49 @@
+//! The Lua scripts that run inside Redis. The header of each file names its keys and arguments.
+//! The scripts for leases are in `leases/`.
+//!
+//! Two idioms recur:
+//!
+//! - A full Redis refuses commands that add data, except in a script that has already run a write command.
+//!   So a script that has to work there begins with a write that changes nothing.
+//! - Core's ACL has no `ZREM`. So a script removes a member by giving it a score that no other member has, and
+//!   then removing that score.
+
+use std::sync::OnceLock;
+
+use redis::{Cmd, ToRedisArgs, cmd};
+
+pub(crate) static EVEN_IF_FULL: Script = Script::new(include_str!("even_if_full.lua"));
+pub(crate) static FORCE_REPLIES: Script = Script::new(include_str!("force_replies.lua"));
+pub(crate) static MOVE_DUE: Script = Script::new(include_str!("move_due.lua"));
+pub(crate) static POP_MORE: Script = Script::new(include_str!("pop_more.lua"));
+pub(crate) static POSITIONS: Script = Script::new(include_str!("positions.lua"));
+
+pub(crate) struct Script {
+    file: &'static str,
+    code: OnceLock<String>,
+}
+
+impl Script {
+    pub(crate) const fn new(file: &'static str) -> Self {
+        Self {
+            file,
+            code: OnceLock::new(),
+        }
+    }
+
+    /// The file without its comments, since each call sends the whole text. The lines keep their numbers.
+    pub(crate) fn code(&self) -> &str {
+        self.code.get_or_init(|| {
+            let lines = self.file.lines().map(str::trim);
+            let code = lines.map(|line| if line.starts_with("--") { "" } else { line });
+            Vec::from_iter(code).join("\n")
+        })
+    }
+
+    pub(crate) fn call(&self, keys: impl ToRedisArgs, args: impl ToRedisArgs) -> Cmd {
+        let keys = keys.to_redis_args();
+        let mut call = cmd("EVAL");
+        call.arg(self.code()).arg(keys.len()).arg(keys).arg(args);
+        call
+    }
+}

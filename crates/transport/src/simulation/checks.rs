@@ -1,0 +1,238 @@
+//! What must hold after a run.
+//!
+//! If the setting promises that a fault loses nothing, there is no excuse for a lost message. A fault may
+//! delay a message, but only by what `faults.rs` allows for that fault.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use std::time::Duration;
+
+use super::history::{Disturbance, History, Job, JobId, Kind};
+use super::scenario::{Fault, Scenario, Work};
+use super::world::World;
+use super::{Time, ms, seconds};
+
+/// Without a fault, a quick call is answered within this time.
+const QUICK: Duration = seconds(2);
+
+/// The handler of a quick call takes at most this time.
+pub(super) const QUICK_WORK: Duration = ms(300);
+
+/// A pop that was pending when a fault began can take a message for this much longer.
+const IN_FLIGHT_TIME: Duration = ms(1200);
+
+/// The longest backoff after each of the first four crashes.
+const BACKOFFS: [Duration; 4] = [Duration::ZERO, seconds(5), seconds(20), seconds(80)];
+const MAX_CRASHES: usize = 5;
+
+const MAX_SHOWN_VIOLATIONS: usize = 5;
+const MAX_SHOWN_LINES: usize = 70;
+
+/// The result of a run.
+pub(super) struct Report {
+    pub(super) seed: u64,
+    pub(super) faults: usize,
+    pub(super) messages: usize,
+    pub(super) duration: Duration,
+    pub(super) digest: u64,
+    pub(super) log_codes: BTreeSet<&'static str>,
+    /// The scenario, the violations, and the trace that belongs to the first of them.
+    pub(super) failure: Option<String>,
+}
+
+/// Whether a message has to be done or a dead letter before the run may end.
+pub(super) fn is_promised(scenario: &Scenario, history: &History, job: &Job) -> bool {
+    let is_exposed = |fault: &Disturbance| {
+        // No setting protects an event.
+        let may_lose = fault.may_lose || job.kind == Kind::Event;
+        let longest_life = job.delay + QUICK + total_delay(history);
+        let is_over = is_quick(job) && job.sent_at + longest_life < fault.from;
+        may_lose && job.sent_at <= fault.until && !is_over
+    };
+    job.kind != Kind::InnerCall
+        && (scenario.safe_delivery || can_finish(job.work))
+        && !history.disturbances.iter().any(is_exposed)
+}
+
+/// Checks each message. `dead_letters` has a job once for each of its dead letters.
+pub(super) fn check_jobs(world: &World, dead_letters: &[JobId]) {
+    let scenario = &world.scenario;
+    let mut history = world.history.borrow_mut();
+    let mut violations = Vec::new();
+    for (id, job) in history.jobs.iter().enumerate() {
+        let problems = [
+            check_outcome(scenario, &history, job, dead_letters.contains(&id)),
+            check_runs(scenario, job),
+            check_time(scenario, &history, job),
+        ];
+        let describe = |problem| format!("{:?} {id} ({:?}) {problem}", job.kind, job.work);
+        violations.extend(
+            problems
+                .into_iter()
+                .flatten()
+                .map(|problem| (Some(id), describe(problem))),
+        );
+    }
+    history.violations.extend(violations);
+
+    let is_orderly = |fault: Fault| fault.spares_handlers() || fault.is_rollout();
+    // Without `redeliver`, a fault of a broker can make a reply fail. That counts as a crash.
+    let may_count = |fault| !is_orderly(fault) || !scenario.is_safe_against(fault);
+    let crashes: usize = world
+        .brokers
+        .iter()
+        .map(|broker| broker.database.borrow().count_keys("*:crashes:*"))
+        .sum();
+    if crashes > 0 && !scenario.has_fault(may_count) && !scenario.has_timeouts() {
+        history.violate(
+            None,
+            format!("{crashes} messages have a count of crashes, but nothing has crashed"),
+        );
+    }
+}
+
+/// Safety: a message is done, or is a dead letter for a reason.
+fn check_outcome(
+    scenario: &Scenario,
+    history: &History,
+    job: &Job,
+    is_dead_letter: bool,
+) -> Option<String> {
+    if is_dead_letter {
+        let crashes = overlapping(history, job)
+            .filter(|fault| fault.is_crash)
+            .count();
+        let is_at_fault = !can_finish(job.work) || scenario.exceeds_timeout(job.work);
+        return (!is_at_fault && crashes < MAX_CRASHES)
+            .then(|| format!("is a dead letter after {crashes} crashes"));
+    }
+    (job.done_at.is_none() && is_promised(scenario, history, job))
+        .then(|| "is lost, or is never answered".into())
+}
+
+/// Safety: a message runs no more often than its setting allows, and not before its time.
+fn check_runs(scenario: &Scenario, job: &Job) -> Option<String> {
+    let runs = job.runs.len();
+    let is_default = !scenario.redeliver && !scenario.safe_delivery;
+    let is_special =
+        scenario.special_calls.contains(&job.work) && !scenario.exceeds_timeout(job.work);
+    let is_spared =
+        !scenario.has_fault(|fault| !fault.spares_handlers() || !scenario.is_safe_against(fault));
+    let processes = BTreeSet::from_iter(job.runs.iter().map(|(_, process)| process));
+    let has_skew = scenario.has_fault(|fault| matches!(fault, Fault::ClockSkew(..)));
+
+    if job.kind == Kind::Event {
+        (runs > processes.len()).then(|| "has reached a subscriber twice".into())
+    } else if runs > 1 && (is_default || (is_special && is_spared)) {
+        Some(format!("has run {runs} times"))
+    } else if matches!(job.work, Work::KillsProcess(_))
+        && scenario.safe_delivery
+        && runs != MAX_CRASHES
+    {
+        Some(format!("has killed {runs} processes"))
+    } else {
+        // Dates are rounded to whole ms.
+        let is_early = job
+            .runs
+            .iter()
+            .any(|(at, _)| *at + ms(2) < job.sent_at + job.delay);
+        (is_early && !has_skew).then(|| "has run before its delay was over".into())
+    }
+}
+
+/// Liveness: a quick message is done in time.
+fn check_time(scenario: &Scenario, history: &History, job: &Job) -> Option<String> {
+    let took = (job.done_at? - job.sent_at).saturating_sub(job.delay);
+    if !is_quick(job) || !is_promised(scenario, history, job) {
+        return None;
+    }
+    let mut allowed = QUICK;
+    let mut backoffs = BACKOFFS.into_iter();
+    // A message that is late must not earn more time from the faults that it meets only because it is late.
+    for fault in &history.disturbances {
+        if fault.until < job.sent_at || fault.from > job.sent_at + job.delay + allowed {
+            continue;
+        }
+        let has_started = job.runs.iter().any(|(at, _)| *at <= fault.from + ms(50));
+        let is_chain = job.work == Work::CallsOwnService;
+        let is_in_flight = job.sent_at <= fault.from + IN_FLIGHT_TIME;
+        allowed += if is_chain {
+            // The outer and the inner call can both be hit.
+            fault.delay_of_started + fault.delay_of_new
+        } else if has_started {
+            fault.delay_of_started
+        } else if is_in_flight {
+            fault.delay_in_flight
+        } else {
+            fault.delay_of_new
+        };
+        if fault.is_crash && (is_chain || is_in_flight) {
+            allowed += backoffs.next().unwrap_or_default();
+        }
+    }
+    (took > allowed).then(|| format!("has taken {took:.1?}, but may take {allowed:.1?}"))
+}
+
+fn is_quick(job: &Job) -> bool {
+    job.work == Work::CallsOwnService || matches!(job.work, Work::Takes(time) if time <= QUICK_WORK)
+}
+
+fn can_finish(work: Work) -> bool {
+    !matches!(
+        work,
+        Work::NeverEnds | Work::KillsProcess(_) | Work::Undecodable
+    )
+}
+
+fn overlapping<'a>(history: &'a History, job: &Job) -> impl Iterator<Item = &'a Disturbance> {
+    let sent_at = job.sent_at;
+    history
+        .disturbances
+        .iter()
+        .filter(move |fault| fault.until >= sent_at)
+}
+
+fn total_delay(history: &History) -> Duration {
+    history
+        .disturbances
+        .iter()
+        .map(|fault| fault.delay_of_started)
+        .sum()
+}
+
+pub(super) fn report(world: &World, duration: Time) -> Report {
+    let history = world.history.borrow();
+    Report {
+        seed: world.scenario.seed,
+        faults: world.scenario.faults.len(),
+        messages: history.jobs.len(),
+        duration,
+        digest: history.digest(),
+        log_codes: history.log_codes.clone(),
+        failure: (!history.violations.is_empty())
+            .then(|| describe_failure(&world.scenario, &history)),
+    }
+}
+
+fn describe_failure(scenario: &Scenario, history: &History) -> String {
+    let violations = &history.violations;
+    let mut text = format!(
+        "Seed {} has {} violations.\n{scenario:?}\n\n",
+        scenario.seed,
+        violations.len()
+    );
+    for (_, violation) in violations.iter().take(MAX_SHOWN_VIOLATIONS) {
+        writeln!(text, "  - {violation}").unwrap();
+    }
+    text.push_str("\nThe faults, the logs, and the message of the first violation:\n");
+    let mut shown = BTreeSet::new();
+    let lines = history.lines.iter().filter(|line| match line.job {
+        // As the real logger does, this leaves out a line that repeats.
+        None => shown.insert((&line.text, line.at.as_secs() / 10)),
+        job => job == violations[0].0,
+    });
+    for line in lines.take(MAX_SHOWN_LINES) {
+        writeln!(text, "{line}").unwrap();
+    }
+    text
+}

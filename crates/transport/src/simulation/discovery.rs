@@ -1,0 +1,54 @@
+//! Tells a transport which brokers exist, as the listener of heartbeats or a list in the DNS does.
+
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::process::Process;
+use super::redis::Server;
+use super::{Time, now, seconds};
+use crate::{BrokerAddress, Command, HeartbeatAge, Presence};
+
+const HEARTBEAT_INTERVAL: Duration = seconds(1);
+
+/// The interval, and the default of `aliveTimeoutCorrection`.
+const LAPSE_TIME: Duration = seconds(6);
+
+/// Runs for one broker in one process.
+pub(super) async fn follow(process: Rc<Process>, broker: Rc<Server>) {
+    let world = &process.world;
+    let has_heartbeats = world.scenario.has_heartbeats;
+    let heard_at = Arc::new(Mutex::new(Time::ZERO));
+    let shared = Arc::clone(&heard_at);
+    let heartbeat_age = HeartbeatAge(Arc::new(move || Some(now() - *shared.lock().unwrap())));
+    let address = BrokerAddress {
+        host: broker.host.into(),
+        port: Server::PORT,
+        server_name: broker.host.into(),
+        heartbeat_age: has_heartbeats.then_some(heartbeat_age),
+    };
+
+    let mut reported = None;
+    loop {
+        let is_heard = broker.program().is_running()
+            && !world.cuts.borrow().contains(&(process.host, broker.host));
+        if is_heard {
+            *heard_at.lock().unwrap() = now();
+        }
+        let presence = match (has_heartbeats, broker.is_leaving.get()) {
+            (true, true) => Presence::Down,
+            (false, true) => Presence::Unlisted,
+            (true, false) if now() - *heard_at.lock().unwrap() > LAPSE_TIME => Presence::Silent,
+            (_, false) => Presence::Up,
+        };
+        // Changes go through the event loop.
+        if !process.is_blocked() && reported.replace(presence) != Some(presence) {
+            process
+                .transport()
+                .command(Command::Source(address.clone(), presence));
+        }
+        sleep(HEARTBEAT_INTERVAL).await;
+    }
+}

@@ -1,0 +1,84 @@
+//! A model of `imq-announcer drain`, which has sockets of its own and so cannot run here.
+//! `__test__/broker/drain/` tests the real one.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use imqueue_redis::keys::{Lease, is_lease_bookkeeping, register_leases};
+use redis::Cmd;
+use tokio::time::sleep;
+
+use super::faults::restart;
+use super::redis::{Server, Value};
+use super::scenario::{Data, Host};
+use super::world::World;
+use super::{ms, now, seconds};
+use crate::connection::command;
+
+/// Leases are moved, and the drain is done, only after nothing has arrived for this time.
+const QUIET_PERIOD: Duration = seconds(6);
+
+/// In each pass, keys leave the source. They reach their target at the end of the pass.
+const PASS_TIME: Duration = ms(200);
+
+pub(super) async fn drain(world: &Rc<World>, host: Host) {
+    let source = world.broker(host);
+    let targets = Vec::from_iter(world.brokers.iter().filter(|broker| broker.host != host));
+    let mut last_arrival = now();
+    source.is_leaving.set(true);
+    loop {
+        let is_quiet = now() - last_arrival >= QUIET_PERIOD;
+        let pushes = source.pushes.get();
+        let staged = stage(source, is_quiet);
+        if is_quiet && staged.is_empty() {
+            break;
+        }
+        sleep(PASS_TIME).await;
+        if source.pushes.get() > pushes {
+            last_arrival = now();
+        }
+        for (key, value) in staged {
+            let target = targets[world.random.borrow_mut().usize(..targets.len())];
+            writes(&key, value)
+                .iter()
+                .for_each(|write| target.execute_for_tool(write));
+        }
+    }
+    restart(world, host, Data::Nothing, ms(500)).await;
+}
+
+/// Takes the keys with messages out of the source.
+fn stage(source: &Server, takes_leases: bool) -> Vec<(String, Value)> {
+    let mut database = source.database.borrow_mut();
+    let keys = database.collections().into_iter().map(|(key, _)| key);
+    let moved = keys
+        .filter(|key| !is_lease_bookkeeping(key) && (takes_leases || Lease::parse(key).is_none()));
+    moved
+        .filter_map(|key| Some((key.clone(), database.remove(key.as_bytes())?)))
+        .collect()
+}
+
+fn writes(key: &str, value: Value) -> Vec<Cmd> {
+    let push = |key: &str, packet: &Bytes| command("LPUSH", (key, &packet[..]));
+    match (value, Lease::parse(key)) {
+        (Value::List(packets), Some(lease)) => match lease.consumer_and_number() {
+            Some((consumer, _)) => [
+                register_leases(lease.queue, consumer, &[key]),
+                vec![push(key, &packets[0])],
+            ]
+            .concat(),
+            None => vec![push(lease.queue, &packets[0])],
+        },
+        (Value::List(packets), None) => packets
+            .iter()
+            .rev()
+            .map(|packet| push(key, packet))
+            .collect(),
+        (Value::SortedSet(members), _) => {
+            let add = |(packet, score): (&Bytes, &f64)| command("ZADD", (key, *score, &packet[..]));
+            members.iter().map(add).collect()
+        }
+        (Value::Text { .. }, _) => Vec::new(),
+    }
+}

@@ -1,0 +1,125 @@
+//! Runs the whole transport under faults, in virtual time: a client, two services and three brokers.
+//!
+//! A seed decides the settings, the messages and the faults, and repeats a run exactly. Each run checks both
+//! halves of the promise. *Safety*: nothing is lost, and nothing is left in Redis. *Liveness*: quick calls are
+//! answered in time, whatever happens to other calls.
+//!
+//! ```sh
+//! npm run test:simulation -- 1-1000       # these seeds
+//! npm run test:simulation -- 417 --trace  # one seed, with each command of Redis
+//! ```
+//!
+//! The transport and its Lua scripts are the real ones. The network is turmoil's, and the rest is a model:
+//!
+//! | file | what it has |
+//! | --- | --- |
+//! | `scenario.rs` | what a seed chooses, and which setting promises what under which fault |
+//! | `regressions.rs` | fixed scenarios, for faults that we once had |
+//! | `world.rs` | the hosts, and the course of a run |
+//! | `faults.rs`, `drain.rs` | how each fault happens, and how long it may delay a call |
+//! | `process.rs`, `discovery.rs` | stand-ins for `lib/` with rpc, and for the listener of heartbeats |
+//! | `redis/` | the model of Redis, and its comparison with a real one |
+//! | `history.rs`, `checks.rs` | what has happened, and what must hold |
+
+mod checks;
+mod discovery;
+mod drain;
+mod faults;
+mod history;
+mod pausable;
+mod process;
+mod redis;
+mod regressions;
+mod scenario;
+mod world;
+
+use std::num::NonZero;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use std::{env, thread};
+
+use self::scenario::Scenario;
+
+/// The time since the run began.
+type Time = Duration;
+
+/// Without `SIMULATION_SEEDS`.
+const DEFAULT_SEEDS: &str = "1-50";
+const MAX_SHOWN_FAILURES: usize = 3;
+
+fn now() -> Time {
+    turmoil::sim_elapsed().unwrap_or_default()
+}
+
+const fn ms(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
+
+const fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+#[test]
+#[expect(
+    clippy::print_stdout,
+    reason = "the totals are the result of a long run"
+)]
+fn random_seeds_keep_the_promise() {
+    let text = env::var("SIMULATION_SEEDS").unwrap_or(DEFAULT_SEEDS.into());
+    let (first, last) = text.split_once('-').unwrap_or((&text, &text));
+    let range = first.parse::<u64>().ok().zip(last.parse::<u64>().ok());
+    let Some((first, last)) = range.filter(|(first, last)| first <= last) else {
+        panic!("the seeds must be a number or a range such as 1-1000, but are {text:?}");
+    };
+
+    let next_seed = AtomicU64::new(first);
+    let reports = Mutex::new(Vec::new());
+    let run_seeds = || {
+        while let seed = next_seed.fetch_add(1, Ordering::Relaxed)
+            && seed <= last
+        {
+            let report = world::run(Scenario::random(seed));
+            reports.lock().unwrap().push(report);
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, NonZero::get) {
+            scope.spawn(run_seeds);
+        }
+    });
+
+    let mut reports = reports.into_inner().unwrap();
+    reports.sort_by_key(|report| report.seed);
+    let total = |count: fn(&checks::Report) -> usize| reports.iter().map(count).sum::<usize>();
+    println!(
+        "{} seeds, {} faults, {} messages, {} minutes of virtual time",
+        reports.len(),
+        total(|report| report.faults),
+        total(|report| report.messages),
+        total(|report| report.duration.as_secs() as usize) / 60,
+    );
+    let failed = Vec::from_iter(
+        reports
+            .iter()
+            .filter_map(|report| Some((report.seed, report.failure.as_ref()?))),
+    );
+    for (seed, failure) in failed.iter().take(MAX_SHOWN_FAILURES) {
+        println!("\n{failure}\nTo repeat it: npm run test:simulation -- {seed} --trace");
+    }
+    let seeds = Vec::from_iter(failed.iter().map(|(seed, _)| seed));
+    assert!(
+        seeds.is_empty(),
+        "{} seeds have failed: {seeds:?}",
+        seeds.len()
+    );
+}
+
+#[test]
+fn a_seed_repeats_exactly() {
+    let digest = |seed| world::run(Scenario::random(seed)).digest;
+    for seed in 1..=8 {
+        assert_eq!(digest(seed), digest(seed), "seed {seed}");
+    }
+    assert_ne!(digest(1), digest(2));
+}

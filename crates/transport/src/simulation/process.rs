@@ -1,0 +1,554 @@
+//! A Node.js process with a real transport. This file stands in for `lib/`, and for rpc's service and client.
+//!
+//! Each process has a reply queue. A service also reads the queue `Work`, and subscribes to `News`.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{LocalBoxFuture, join_all};
+use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::task::spawn_local;
+use tokio::time::{sleep, timeout};
+
+use super::faults::TAKEOVER_TIME;
+use super::history::{Disturbance, Job, JobId, Kind};
+use super::pausable::Pausable;
+use super::scenario::{CLIENT, Death, Host, Work};
+use super::world::{DESTROY_LIMIT, World};
+use super::{Time, discovery, ms, now, seconds};
+use crate::system::{CLOCK_SKEW, random};
+use crate::{
+    Command, Config, ConsumerKind, Event, HandlerEnd, Outgoing, Publication, QueueOptions, Request,
+    Settings, Transport,
+};
+
+const WORK_QUEUE: &str = "imq:Work";
+const CHANNEL: &str = "imq:News";
+
+/// The ids of the consumers.
+const REPLY_READER: u32 = 1;
+const WORK_READER: u32 = 2;
+const SUBSCRIBER: u32 = 3;
+const SENDER: u32 = 1;
+
+/// After SIGTERM, rpc exits after this time.
+const SHUTDOWN_TIMEOUT: Duration = seconds(1);
+/// As in `lib/process-end.js`.
+const EXIT_TIMEOUT: Duration = seconds(1);
+/// Of an inner call, which a weak setting may lose. No fault may delay a call for so long.
+const CALL_TIMEOUT: Duration = seconds(90);
+/// A process that has crashed is replaced after this time.
+const RESTART_DELAY: Duration = ms(300);
+
+/// A packet has core's id, so that duplicates are recognised. The rest is simpler than JSON.
+pub(super) struct Packet {
+    pub(super) job: JobId,
+    /// The process that waits for the reply.
+    caller: u32,
+}
+
+impl Packet {
+    fn encode(&self, padding: usize) -> String {
+        let id = uuid::Uuid::from_u64_pair(random(), random());
+        format!(
+            r#"{{"id":"{id}" {} {} {}"#,
+            self.job,
+            self.caller,
+            "x".repeat(padding)
+        )
+    }
+
+    pub(super) fn decode(packet: &[u8]) -> Self {
+        let mut fields = packet.splitn(4, |byte| *byte == b' ').skip(1);
+        let mut number = || {
+            str::from_utf8(fields.next().unwrap())
+                .unwrap()
+                .parse::<usize>()
+                .unwrap()
+        };
+        Self {
+            job: number(),
+            caller: number() as u32,
+        }
+    }
+}
+
+pub(super) struct Process {
+    pub(super) world: Rc<World>,
+    pub(super) host: Host,
+    pub(super) program: Pausable,
+    pub(super) reply_queue: String,
+    pid: u32,
+    /// From its first moment on its host.
+    transport: RefCell<Option<Rc<Transport>>>,
+    /// What the director wants done inside this process.
+    tasks: mpsc::UnboundedSender<LocalBoxFuture<'static, ()>>,
+    /// When the last of its handlers ends that take a fixed time.
+    pub(super) busy_until: Cell<Time>,
+    blocked_until: Cell<Time>,
+    is_destroyed: Cell<bool>,
+    /// While the exit hook runs, no handler does.
+    is_exiting: Cell<bool>,
+    last_ticket: Cell<u64>,
+    requests: RefCell<BTreeMap<u64, oneshot::Sender<()>>>,
+    inner_calls: RefCell<BTreeMap<JobId, oneshot::Sender<()>>>,
+}
+
+fn reply_queue(pid: u32) -> String {
+    format!("imq:WorkClient-{pid}:client")
+}
+
+impl Process {
+    pub(super) fn start(world: &Rc<World>, host: Host) {
+        let pid = world.processes.borrow().len() as u32;
+        let (tasks, mut receiver) = mpsc::unbounded_channel();
+        let process = Rc::new(Self {
+            world: Rc::clone(world),
+            host,
+            program: Pausable::default(),
+            reply_queue: reply_queue(pid),
+            pid,
+            transport: RefCell::default(),
+            tasks,
+            busy_until: Cell::default(),
+            blocked_until: Cell::default(),
+            is_destroyed: Cell::new(false),
+            is_exiting: Cell::new(false),
+            last_ticket: Cell::new(0),
+            requests: RefCell::default(),
+            inner_calls: RefCell::default(),
+        });
+        world.processes.borrow_mut().push(Rc::clone(&process));
+        let main = async move {
+            let program = async {
+                process.open();
+                while let Some(task) = receiver.recv().await {
+                    process.spawn(task);
+                }
+            };
+            process.program.run(program).await;
+        };
+        world.launch(
+            host,
+            CLOCK_SKEW.scope(Rc::clone(&world.clock_skews[host]), main),
+        );
+    }
+
+    pub(super) fn transport(&self) -> Rc<Transport> {
+        self.transport
+            .borrow()
+            .clone()
+            .expect("the process has started")
+    }
+
+    pub(super) fn is_blocked(&self) -> bool {
+        now() < self.blocked_until.get()
+    }
+
+    pub(super) fn send_job(&self, job: Job) -> JobId {
+        let mut history = self.world.history.borrow_mut();
+        let id = history.jobs.len();
+        history.note(
+            Some(id),
+            format!(
+                "{} sends {id}: {:?}, delay {:?}, {} bytes",
+                self.name(),
+                job.kind,
+                job.delay,
+                job.bytes
+            ),
+        );
+        let packet = Packet {
+            job: id,
+            caller: self.pid,
+        }
+        .encode(job.bytes);
+        if job.kind == Kind::Event {
+            let event = Publication {
+                channel: CHANNEL.into(),
+                payload: packet,
+                fans_out: false,
+                settle_time: seconds(7),
+            };
+            drop(self.request(Request::Publish(event)));
+        } else {
+            self.send(WORK_QUEUE.into(), packet, job.delay, None);
+        }
+        history.jobs.push(job);
+        id
+    }
+
+    /// What rpc does at SIGTERM: `destroy()`, and a second later `process.exit(0)`.
+    pub(super) async fn terminate(self: &Rc<Self>) {
+        self.inside(async |process| {
+            process.note("gets SIGTERM");
+            let destroyed = Rc::clone(&process);
+            process.spawn(async move { destroyed.destroy().await });
+            sleep(SHUTDOWN_TIMEOUT).await;
+            process.exit(false).await;
+        })
+        .await;
+    }
+
+    pub(super) async fn destroy_and_kill(self: &Rc<Self>) {
+        self.inside(async |process| {
+            process.note("is destroyed");
+            process.destroy().await;
+            sleep(SHUTDOWN_TIMEOUT).await;
+            process.note("gets SIGKILL");
+            process.note_disturbance(false);
+            process.program.kill();
+        })
+        .await;
+    }
+
+    pub(super) async fn crash(self: &Rc<Self>, death: Death) {
+        self.inside(async move |process| process.die(death).await)
+            .await;
+    }
+
+    /// Runs a task in this process, until that task or the process ends.
+    async fn inside(self: &Rc<Self>, task: impl AsyncFnOnce(Rc<Self>) + 'static) {
+        let (running, ended) = oneshot::channel::<()>();
+        let process = Rc::clone(self);
+        let task = async move {
+            task(process).await;
+            drop(running);
+        };
+        self.tasks.send(Box::pin(task)).ok();
+        ended.await.ok();
+    }
+
+    fn open(self: &Rc<Self>) {
+        let scenario = &self.world.scenario;
+        let settings = Settings {
+            routing: Config {
+                outbox_bytes: scenario.redeliver.then_some(64_000_000),
+                ..Config::default()
+            },
+            owner: format!("pid:{}:host:{}", self.pid, self.host),
+            first_queue: self.reply_queue.clone(),
+            user: None,
+            password: None,
+            tls: None,
+        };
+        let has_events = Arc::new(Notify::new());
+        let waker = Arc::clone(&has_events);
+        let transport = Transport::start(settings, Arc::new(move || waker.notify_one())).unwrap();
+        self.transport.replace(Some(Rc::new(transport)));
+        self.note("starts");
+
+        for broker in &self.world.brokers {
+            self.spawn(discovery::follow(Rc::clone(self), Rc::clone(broker)));
+        }
+        let reader = || {
+            ConsumerKind::Reader(QueueOptions {
+                prefix: "imq".into(),
+                lease_ttl: scenario.safe_delivery.then_some(scenario.lease_ttl),
+                concurrency: scenario.concurrency,
+                handler_timeout: scenario.handler_timeout,
+                cleanup_filter: None,
+                sweep_interval: seconds(5),
+            })
+        };
+        drop(self.request(Request::Open(
+            REPLY_READER,
+            self.reply_queue.clone(),
+            reader(),
+        )));
+        if self.host != CLIENT {
+            drop(self.request(Request::Open(WORK_READER, WORK_QUEUE.into(), reader())));
+            drop(self.request(Request::Open(
+                SUBSCRIBER,
+                WORK_QUEUE.into(),
+                ConsumerKind::Subscriber(CHANNEL.into()),
+            )));
+        }
+        let process = Rc::clone(self);
+        self.spawn(async move {
+            loop {
+                has_events.notified().await;
+                process.unblocked().await;
+                process
+                    .transport()
+                    .take_events()
+                    .into_iter()
+                    .for_each(|event| process.on_event(event));
+            }
+        });
+    }
+
+    fn on_event(self: &Rc<Self>, event: Event) {
+        match event {
+            Event::Messages {
+                consumer,
+                batch,
+                packets,
+                ..
+            } => self.spawn(Rc::clone(self).dispatch(consumer, batch, packets)),
+            Event::Published(_, payload) => {
+                let job = Packet::decode(&payload).job;
+                self.note_start(job);
+                self.note_done(job);
+            }
+            Event::Done(request, _) => drop(self.requests.borrow_mut().remove(&request)),
+            Event::Failed {
+                count,
+                target,
+                cause,
+                ..
+            } => self.note(&format!(
+                "could not send {count} messages for {target}: {cause}"
+            )),
+            Event::Lost(endpoint) => self.note(&format!("has lost {endpoint}")),
+            Event::ConsumerFailed { message, .. } => self.note(&message),
+            Event::Log { code, message, .. } => {
+                self.world.history.borrow_mut().log_codes.insert(code);
+                self.note(&format!("logs {code}: {message}"));
+                if code == "panic" {
+                    self.world.violate(message);
+                }
+            }
+            Event::TimedOut(_) | Event::Accepted(_) | Event::Confirmed(_) | Event::Circuit(..) => {}
+        }
+    }
+
+    /// As `lib/native/dispatcher.js` does.
+    async fn dispatch(self: Rc<Self>, consumer: u32, batch: u64, packets: Vec<Bytes>) {
+        self.turn().await;
+        let began_at = now();
+        for packet in packets {
+            let may_start = !self.is_destroyed.get() && now() - began_at <= ms(50);
+            let Some(message) = may_start
+                .then(|| self.transport().start_next(batch))
+                .flatten()
+            else {
+                break;
+            };
+            let packet = Packet::decode(&packet);
+            if consumer == REPLY_READER {
+                self.inner_calls.borrow_mut().remove(&packet.job);
+                self.note_done(packet.job);
+                self.end_handler(message, HandlerEnd::Finished);
+            } else {
+                self.start_handler(message, packet);
+            }
+            self.turn().await;
+        }
+        let is_fast = now() == began_at;
+        self.transport()
+            .command(Command::Dispatched { batch, is_fast });
+    }
+
+    fn start_handler(self: &Rc<Self>, message: u64, request: Packet) {
+        let work = self.world.history.borrow().jobs[request.job].work;
+        if work == Work::Undecodable {
+            return self.end_handler(message, HandlerEnd::Undecodable);
+        }
+        self.note_start(request.job);
+        if let Work::Blocks(duration) = work {
+            self.blocked_until.set(now() + duration);
+        }
+        let process = Rc::clone(self);
+        self.spawn(async move {
+            process.work(work).await;
+            process.turn().await;
+            process.finish_handler(message, &request);
+        });
+    }
+
+    async fn work(self: &Rc<Self>, work: Work) {
+        match work {
+            Work::Takes(duration) => {
+                self.busy_until.update(|time| time.max(now() + duration));
+                sleep(duration).await;
+            }
+            Work::CallsOwnService => {
+                let (waiting, answered) = oneshot::channel();
+                let inner = self.send_job(Job::new(Kind::InnerCall, Work::Takes(ms(1))));
+                self.inner_calls.borrow_mut().insert(inner, waiting);
+                timeout(CALL_TIMEOUT, answered).await.ok();
+            }
+            Work::NeverEnds => pending().await,
+            Work::KillsProcess(death) => self.die(death).await,
+            Work::Blocks(_) | Work::Undecodable => {}
+        }
+    }
+
+    fn finish_handler(&self, message: u64, request: &Packet) {
+        let Job { kind, bytes, .. } = self.world.history.borrow().jobs[request.job];
+        let is_refused = self.is_destroyed.get() && self.world.scenario.refuses_late_replies;
+        let replies = kind != Kind::Plain && !is_refused;
+        if kind == Kind::Plain {
+            self.note_done(request.job);
+        }
+        if replies {
+            self.world.history.borrow_mut().note(
+                Some(request.job),
+                format!("{} replies to {}", self.name(), request.job),
+            );
+            self.send(
+                reply_queue(request.caller),
+                request.encode(bytes),
+                Duration::ZERO,
+                Some(message),
+            );
+        }
+        // As in `lib/reader.js`.
+        let how = if self.is_destroyed.get() && !replies {
+            HandlerEnd::ReplyRefused
+        } else {
+            HandlerEnd::Finished
+        };
+        self.end_handler(message, how);
+    }
+
+    fn end_handler(&self, message: u64, how: HandlerEnd) {
+        let scenario = &self.world.scenario;
+        let is_urgent = scenario.safe_delivery || scenario.concurrency.is_some();
+        self.transport().command(Command::HandlerEnded {
+            message,
+            how,
+            is_urgent,
+        });
+        self.transport().end_turn();
+    }
+
+    fn send(&self, key: String, packet: String, delay: Duration, answers: Option<u64>) {
+        let ticket = self.next_ticket();
+        let delay = (!delay.is_zero()).then(|| (delay, format!("{}-{ticket}", self.pid)));
+        self.transport().send(Outgoing {
+            sender: SENDER,
+            ticket,
+            answers,
+            is_tracked: false,
+            key,
+            packet,
+            delay,
+        });
+        self.transport().end_turn();
+    }
+
+    /// Begins at once. The result resolves when the transport has answered.
+    fn request(&self, request: Request) -> oneshot::Receiver<()> {
+        let (waiting, answered) = oneshot::channel();
+        let id = self.next_ticket();
+        self.requests.borrow_mut().insert(id, waiting);
+        self.transport().command(Command::Request(id, request));
+        answered
+    }
+
+    async fn destroy(&self) {
+        self.is_destroyed.set(true);
+        let destroyed = async {
+            join_all(
+                [REPLY_READER, WORK_READER, SUBSCRIBER].map(|id| self.request(Request::Close(id))),
+            )
+            .await;
+            self.request(Request::CloseSender(SENDER)).await.ok();
+        };
+        if timeout(DESTROY_LIMIT, destroyed).await.is_err() {
+            self.world.violate(format!(
+                "destroy() of {} has not ended in {DESTROY_LIMIT:?}",
+                self.name()
+            ));
+        }
+    }
+
+    /// `process.exit()`, with the exit hook of `lib/process-end.js`.
+    async fn exit(&self, is_error: bool) {
+        self.is_exiting.set(true);
+        self.request(Request::Shutdown {
+            limit: EXIT_TIMEOUT,
+            is_error,
+        })
+        .await
+        .ok();
+        self.note("has exited");
+        self.program.kill();
+    }
+
+    /// The process crashes, and its supervisor starts a new one.
+    async fn die(self: &Rc<Self>, death: Death) {
+        if !self.is_exiting.replace(true) {
+            self.note(&format!("crashes: {death:?}"));
+            self.note_disturbance(true);
+            let (world, host) = (Rc::clone(&self.world), self.host);
+            self.world.launch(host, async move {
+                sleep(RESTART_DELAY).await;
+                Process::start(&world, host);
+            });
+            match death {
+                Death::Killed => self.program.kill(),
+                Death::ExitWithError => self.exit(true).await,
+            }
+        }
+        pending().await
+    }
+
+    /// The messages that this process has now may have to wait until another consumer takes over.
+    fn note_disturbance(&self, is_crash: bool) {
+        self.world
+            .history
+            .borrow_mut()
+            .disturbances
+            .push(Disturbance {
+                from: now(),
+                until: now() + ms(100),
+                delay_of_started: TAKEOVER_TIME,
+                delay_in_flight: TAKEOVER_TIME,
+                delay_of_new: Duration::ZERO,
+                is_crash,
+                may_lose: !self.world.scenario.safe_delivery,
+            });
+    }
+
+    async fn unblocked(&self) {
+        while self.is_blocked() {
+            sleep(self.blocked_until.get() - now()).await;
+        }
+    }
+
+    /// Waits until JavaScript can run.
+    async fn turn(&self) {
+        self.unblocked().await;
+        if self.is_exiting.get() {
+            pending().await
+        }
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        let world = Rc::clone(&self.world);
+        spawn_local(async move { world.guard(task).await });
+    }
+
+    fn next_ticket(&self) -> u64 {
+        self.last_ticket.update(|ticket| ticket + 1);
+        self.last_ticket.get()
+    }
+
+    fn name(&self) -> String {
+        format!("{}/{}", self.host, self.pid)
+    }
+
+    fn note(&self, text: &str) {
+        self.world.note(format!("{} {text}", self.name()));
+    }
+
+    fn note_start(&self, job: JobId) {
+        let mut history = self.world.history.borrow_mut();
+        history.jobs[job].runs.push((now(), self.pid));
+        history.note(Some(job), format!("{} starts {job}", self.name()));
+    }
+
+    fn note_done(&self, job: JobId) {
+        let mut history = self.world.history.borrow_mut();
+        history.jobs[job].done_at.get_or_insert(now());
+        history.note(Some(job), format!("{} is done with {job}", self.name()));
+    }
+}

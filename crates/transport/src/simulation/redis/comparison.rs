@@ -1,0 +1,338 @@
+//! Compares the model with a real Redis: both get the same commands, and have to give the same replies.
+//!
+//! The real one is `redis-server` of the PATH, or the program that `REDIS_SERVER` names.
+
+use std::cell::RefCell;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+use bytes::{Bytes, BytesMut};
+use fastrand::Rng;
+use redis::Cmd;
+use tokio::sync::mpsc;
+
+use super::{ClientId, Server};
+use crate::connection::{args, command, even_if_full};
+use crate::leases::SCRIPTS;
+use crate::resp::Reply;
+use crate::scripts::{FORCE_REPLIES, MOVE_DUE, POP_MORE, POSITIONS};
+use crate::simulation::history::History;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+const LISTS: [&str; 5] = [
+    "q",
+    "q:dead-letters",
+    "q:worker:1",
+    "q:worker:2",
+    "q:worker:3",
+];
+const SORTED_SETS: [&str; 3] = ["q:delayed", "q:index", "q:heartbeats"];
+
+struct Fixture {
+    real: Child,
+    port: u16,
+    model: Server,
+}
+
+/// A client of both.
+struct Pair<'a> {
+    model: &'a Server,
+    model_id: ClientId,
+    model_pushes: mpsc::UnboundedReceiver<Reply>,
+    socket: TcpStream,
+    input: BytesMut,
+}
+
+impl Fixture {
+    fn start() -> Self {
+        let port = TcpListener::bind("127.0.0.1:0")
+            .unwrap()
+            .local_addr()
+            .unwrap()
+            .port();
+        let program = env::var("REDIS_SERVER").unwrap_or("redis-server".into());
+        let mut start = Command::new(&program);
+        start
+            .args([
+                "--port",
+                &port.to_string(),
+                "--bind",
+                "127.0.0.1",
+                "--save",
+                "",
+            ])
+            .stdout(Stdio::null());
+        let real = start.spawn().unwrap_or_else(|error| {
+            panic!("cannot run {program} ({error}). `npm run test:simulation` unpacks a Redis")
+        });
+        let model = Server::new("model", false, Rc::new(RefCell::new(History::new())));
+        Self { real, port, model }
+    }
+
+    fn connect(&self) -> Pair<'_> {
+        let deadline = Instant::now() + TIMEOUT;
+        let socket = loop {
+            match TcpStream::connect(("127.0.0.1", self.port)) {
+                Ok(socket) => break socket,
+                Err(error) => assert!(Instant::now() < deadline, "Redis does not start: {error}"),
+            }
+            thread::sleep(Duration::from_millis(10));
+        };
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let (model_id, model_pushes) = self.model.add_client();
+        Pair {
+            model: &self.model,
+            model_id,
+            model_pushes,
+            socket,
+            input: BytesMut::new(),
+        }
+    }
+}
+
+impl Drop for Fixture {
+    fn drop(&mut self) {
+        self.real.kill().ok();
+        self.real.wait().ok();
+    }
+}
+
+impl Pair<'_> {
+    /// Returns the reply of both.
+    fn compare(&mut self, request: &Cmd) -> Reply {
+        let real = normalize(self.ask_real(request));
+        let shown = Vec::from_iter(args(request).map(String::from_utf8_lossy));
+        assert_eq!(
+            self.ask_model(request).map(normalize).as_ref(),
+            Some(&real),
+            "{shown:?}"
+        );
+        real
+    }
+
+    /// Sends a pop that blocks in both.
+    fn block(&mut self, request: &Cmd, observer: &mut Pair<'_>) {
+        let mut blocked = || {
+            observer
+                .ask_real(&command("CLIENT", "LIST"))
+                .text()
+                .unwrap()
+                .matches("flags=b")
+                .count()
+        };
+        let (before, deadline) = (blocked(), Instant::now() + TIMEOUT);
+        self.socket
+            .write_all(&request.get_packed_command())
+            .unwrap();
+        assert_eq!(self.ask_model(request), None);
+        while blocked() == before {
+            assert!(Instant::now() < deadline, "the pop does not block");
+        }
+    }
+
+    /// Compares the next event, or the reply to the pop that has blocked.
+    fn compare_push(&mut self) -> Reply {
+        let real = self.read_real();
+        assert_eq!(self.model_pushes.try_recv().as_ref(), Ok(&real));
+        real
+    }
+
+    fn ask_model(&self, request: &Cmd) -> Option<Reply> {
+        self.model.execute(
+            self.model_id,
+            &Vec::from_iter(args(request).map(Bytes::copy_from_slice)),
+        )
+    }
+
+    fn ask_real(&mut self, request: &Cmd) -> Reply {
+        self.socket
+            .write_all(&request.get_packed_command())
+            .unwrap();
+        self.read_real()
+    }
+
+    fn read_real(&mut self) -> Reply {
+        loop {
+            if let Some(reply) = Reply::take(&mut self.input).unwrap() {
+                return reply;
+            }
+            let mut chunk = [0; 4096];
+            let count = self.socket.read(&mut chunk).unwrap();
+            assert!(count > 0, "Redis has closed the connection");
+            self.input.extend_from_slice(&chunk[..count]);
+        }
+    }
+}
+
+/// Keeps only the kind of an error. Its text differs between the versions of Redis.
+fn normalize(reply: Reply) -> Reply {
+    let kind = reply.error().and_then(|error| {
+        ["OOM", "WRONGTYPE"]
+            .into_iter()
+            .find(|kind| error.contains(kind))
+    });
+    kind.map_or(reply, |kind| Reply::Error(kind.into()))
+}
+
+/// One of the commands and scripts that the transport sends. Now and then, its key has the wrong type.
+fn random_command(random: &mut Rng) -> Cmd {
+    let is_wrong = random.u8(..30) == 0;
+    let mut pick = |choices: &[&'static str]| choices[random.usize(..choices.len())];
+    let list = if is_wrong {
+        pick(&SORTED_SETS)
+    } else {
+        pick(&LISTS)
+    };
+    let set = if is_wrong {
+        pick(&LISTS)
+    } else {
+        pick(&SORTED_SETS)
+    };
+    let [lease, other_lease] = [(); 2].map(|()| pick(&LISTS[2..]));
+    let [packet, other_packet] =
+        [(); 2].map(|()| pick(&["a", "b", "long one", "q:worker:1", "q:worker:2"]));
+    let [end, other_end] = [(); 2].map(|()| pick(&["LEFT", "RIGHT"]));
+    let condition = pick(&["NX", "XX"]);
+    let [small, other_small] = [(); 2].map(|()| random.i32(-3..4));
+    let count = random.u8(1..4);
+    let [acknowledge, move_leases, renew, retry, unlist] = SCRIPTS;
+    match random.u8(..29) {
+        0..3 => command("LPUSH", (list, packet, other_packet)),
+        3 => command("RPUSH", (list, packet, other_packet)),
+        4 => command("LPUSHX", (list, packet)),
+        5 => command("RPOP", (list, random.bool().then_some(count))),
+        6 => command("LMOVE", (list, lease, end, other_end)),
+        7 => command("LLEN", list),
+        8 => command("LPOS", (list, packet)),
+        9 => command("LRANGE", (list, small, other_small)),
+        10 => command("LTRIM", (list, small, other_small)),
+        11 => command("DEL", (list, lease)),
+        12 => command("EXISTS", (list, set, lease)),
+        13 => command(
+            "SET",
+            (
+                "q:timer",
+                packet,
+                "PX",
+                3_600_000,
+                if random.bool() { "NX" } else { "GET" },
+            ),
+        ),
+        14 => command("ZADD", (set, small, packet, other_small, other_packet)),
+        15 => command("ZADD", (set, condition, small, packet)),
+        16 => command("ZSCORE", (set, packet)),
+        17 => command(
+            "ZRANGEBYSCORE",
+            (set, small, "+inf", "WITHSCORES", "LIMIT", 0, count),
+        ),
+        18 => command("ZREMRANGEBYSCORE", (set, small, other_small)),
+        19 => even_if_full("q", &command("LMOVE", (list, lease, end, other_end))),
+        20 => FORCE_REPLIES.call(list, (packet, other_packet)),
+        21 => MOVE_DUE.call(("q:delayed", list), small),
+        22 => POP_MORE.call(list, (count, 9)),
+        23 => POSITIONS.call(list, (packet, other_packet)),
+        24 => acknowledge.call(("q:index", lease, other_lease), None::<u8>),
+        25 => move_leases.call(("q:index", list, lease, other_lease), (end, random.u8(..2))),
+        26 => renew.call(("q:index", lease, other_lease), None::<u8>),
+        27 => retry.call(
+            ("q:index", "q", "q:delayed", "q:dead-letters", lease),
+            (1, 0.5, 3_600_000),
+        ),
+        _ => unlist.call(("q:index", "q:heartbeats"), packet),
+    }
+}
+
+#[test]
+fn commands_and_scripts_do_the_same_as_in_a_real_redis() {
+    let fixture = Fixture::start();
+    let mut client = fixture.connect();
+    let random = &mut Rng::with_seed(1);
+    for round in 0..400 {
+        let is_full = round % 4 == 3;
+        client.ask_real(&command("CONFIG", ("SET", "maxmemory", u8::from(is_full))));
+        fixture.model.database.borrow_mut().is_full = is_full;
+        for _ in 0..50 {
+            client.compare(&random_command(random));
+        }
+        for list in LISTS {
+            client.compare(&command("LRANGE", (list, 0, -1)));
+        }
+        for set in SORTED_SETS {
+            client.compare(&command(
+                "ZRANGEBYSCORE",
+                (set, "-inf", "+inf", "WITHSCORES"),
+            ));
+        }
+        let scan = command("SCAN", (0, "MATCH", "q:*r*:*", "COUNT", 1000));
+        let keys = |reply: Reply| {
+            let names = reply.items()[1]
+                .items()
+                .iter()
+                .filter_map(Reply::text)
+                .map(String::from);
+            // The timers of retries expire, and the clock of the model stands still here.
+            std::collections::BTreeSet::from_iter(names.filter(|name| !name.ends_with(":ttl")))
+        };
+        assert_eq!(
+            keys(client.ask_model(&scan).unwrap()),
+            keys(client.ask_real(&scan))
+        );
+    }
+}
+
+#[test]
+fn more_due_messages_than_one_script_moves_arrive_once_each() {
+    let fixture = Fixture::start();
+    let mut client = fixture.connect();
+    let members = Vec::from_iter((0..1200).map(|number| (number / 400, number)));
+    client.compare(&command("ZADD", ("q:delayed", members)));
+    for expected in [500, 800, 800] {
+        client.compare(&MOVE_DUE.call(("q:delayed", "q"), 1));
+        assert_eq!(
+            client.compare(&command("LLEN", "q")),
+            Reply::Integer(expected)
+        );
+    }
+}
+
+#[test]
+fn blocking_pops_and_events_do_the_same_as_in_a_real_redis() {
+    let fixture = Fixture::start();
+    let [mut first, mut second, mut sender] = [(); 3].map(|()| fixture.connect());
+
+    first.block(
+        &command("BLMOVE", ("q", "lease", "RIGHT", "LEFT", 10)),
+        &mut sender,
+    );
+    second.block(&command("BRPOP", ("q", 10)), &mut sender);
+    sender.compare(&command("LPUSH", ("q", "a", "b", "c")));
+    assert_eq!(first.compare_push().text(), Some("a"));
+    second.compare_push();
+    second.compare(&command("BRPOP", ("q", 10)));
+    sender.compare(&command("LLEN", "lease"));
+
+    let real_id = first.ask_real(&command("CLIENT", "ID")).integer();
+    first.block(&command("BRPOP", ("q", 10)), &mut sender);
+    for expected in [1, 0].map(Reply::Integer) {
+        assert_eq!(
+            sender.ask_real(&command("CLIENT", ("UNBLOCK", real_id))),
+            expected
+        );
+        assert_eq!(
+            sender.ask_model(&command("CLIENT", ("UNBLOCK", first.model_id))),
+            Some(expected)
+        );
+    }
+    first.compare_push();
+
+    first.compare(&command("SUBSCRIBE", "news"));
+    sender.compare(&command("PUBLISH", ("news", "hello")));
+    sender.compare(&command("PUBLISH", ("other", "hello")));
+    first.compare_push();
+    first.compare(&redis::cmd("PING"));
+}

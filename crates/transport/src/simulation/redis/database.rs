@@ -1,0 +1,330 @@
+//! The keys of the model, and the commands that read and change them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::resp::Reply;
+
+/// The commands of the ACL that @imqueue publishes for core.
+const CORE_ACL: &str = "LPUSH BRPOP BLMOVE LMOVE LLEN DEL EXISTS SET SETNX ZADD ZRANGEBYSCORE ZREMRANGEBYSCORE \
+    EVALSHA EVAL PUBLISH SUBSCRIBE UNSUBSCRIBE PSUBSCRIBE SCAN INFO QUIT";
+
+/// An error reply.
+type Refusal = &'static str;
+
+const WRONG_TYPE: Refusal = "WRONGTYPE Operation against a key holding the wrong kind of value";
+
+#[derive(Clone, Debug)]
+pub(in crate::simulation) enum Value {
+    /// The front is the left end.
+    List(VecDeque<Bytes>),
+    /// The score of each member.
+    SortedSet(BTreeMap<Bytes, f64>),
+    Text {
+        text: Bytes,
+        expires_at: Duration,
+    },
+}
+
+#[derive(Clone, Default)]
+pub(in crate::simulation) struct Database {
+    keys: BTreeMap<Bytes, Value>,
+    /// Whether it has reached `maxmemory`.
+    pub(in crate::simulation) is_full: bool,
+    /// For the expiry of keys.
+    pub(super) now: Duration,
+}
+
+impl Database {
+    /// The lists and the sorted sets, with their lengths.
+    pub(in crate::simulation) fn collections(&self) -> Vec<(String, usize)> {
+        let lengths = self
+            .keys
+            .iter()
+            .filter_map(|(key, value)| Some((key, length(value)?)));
+        lengths
+            .map(|(key, length)| (String::from_utf8_lossy(key).into_owned(), length))
+            .collect()
+    }
+
+    pub(in crate::simulation) fn count_keys(&self, pattern: &str) -> usize {
+        self.keys
+            .keys()
+            .filter(|key| is_match(pattern.as_bytes(), key))
+            .count()
+    }
+
+    pub(in crate::simulation) fn remove(&mut self, key: &[u8]) -> Option<Value> {
+        self.has(key).then(|| self.keys.remove(key)).flatten()
+    }
+
+    pub(super) fn elements(&self, is_wanted: impl Fn(&[u8]) -> bool) -> Vec<Bytes> {
+        let lists = self.keys.iter().filter_map(|(key, value)| match value {
+            Value::List(list) if is_wanted(key) => Some(list),
+            _ => None,
+        });
+        lists.flatten().cloned().collect()
+    }
+
+    pub(super) fn has(&self, key: &[u8]) -> bool {
+        match self.keys.get(key) {
+            Some(Value::Text { expires_at, .. }) => *expires_at > self.now,
+            value => value.is_some(),
+        }
+    }
+
+    /// A blocking pop does not block here, and replies with nil.
+    pub(super) fn execute(&mut self, request: &[Bytes]) -> Reply {
+        if self.is_full && may_add_data(&request[0]) {
+            return Reply::Error("OOM command not allowed when used memory > 'maxmemory'.".into());
+        }
+        self.execute_even_if_full(request)
+    }
+
+    pub(super) fn execute_even_if_full(&mut self, request: &[Bytes]) -> Reply {
+        let reply = self.apply(&request[0], &request[1..]);
+        // Redis has no empty lists and no empty sets.
+        for key in request.iter().skip(1).take(2) {
+            if self.keys.get(key).and_then(length) == Some(0) {
+                self.keys.remove(key);
+            }
+        }
+        reply.unwrap_or_else(|refusal| Reply::Error(refusal.into()))
+    }
+
+    fn apply(&mut self, name: &[u8], args: &[Bytes]) -> Result<Reply, Refusal> {
+        let key = &args[0];
+        let count = |count: usize| Reply::Integer(count as i64);
+        let element = |element: Option<Bytes>| element.map_or(Reply::Nil, Reply::Text);
+        Ok(match name {
+            b"DEL" => count(args.iter().filter(|key| self.remove(key).is_some()).count()),
+            b"EXISTS" => count(args.iter().filter(|key| self.has(key)).count()),
+            b"SCAN" => {
+                let keys = self
+                    .keys
+                    .keys()
+                    .filter(|key| self.has(key) && is_match(&args[2], key));
+                Reply::Array(vec![text("0"), texts(keys.cloned())])
+            }
+            b"SET" => self.set(key, &args[1], &args[2..])?,
+            b"LLEN" => count(self.list(key)?.len()),
+            b"LPUSHX" if self.list(key)?.is_empty() => count(0),
+            b"LPUSH" | b"LPUSHX" | b"RPUSH" => {
+                let list = self.list(key)?;
+                args[1..]
+                    .iter()
+                    .for_each(|element| push(list, name != b"RPUSH", element.clone()));
+                count(list.len())
+            }
+            b"RPOP" => match (self.list(key)?, args.get(1)) {
+                (list, Some(limit)) if !list.is_empty() => {
+                    texts((0..number(limit) as usize).map_while(|_| list.pop_back()))
+                }
+                (list, _) => element(list.pop_back()),
+            },
+            b"BRPOP" => self
+                .list(key)?
+                .pop_back()
+                .map_or(Reply::Nil, |popped| texts([key.clone(), popped])),
+            b"LMOVE" | b"BLMOVE" if self.list(key)?.is_empty() => Reply::Nil,
+            b"LMOVE" | b"BLMOVE" => {
+                self.list(&args[1])?;
+                let source = self.list(key)?;
+                let moved = if args[2] == "LEFT" {
+                    source.pop_front()
+                } else {
+                    source.pop_back()
+                };
+                let target = self.list(&args[1])?;
+                moved
+                    .iter()
+                    .for_each(|moved| push(target, args[3] == "LEFT", moved.clone()));
+                element(moved)
+            }
+            b"LPOS" => self
+                .list(key)?
+                .iter()
+                .position(|element| *element == args[1])
+                .map_or(Reply::Nil, count),
+            b"LRANGE" => texts(range(self.list(key)?, &args[1], &args[2])),
+            b"LTRIM" => {
+                let list = self.list(key)?;
+                *list = range(list, &args[1], &args[2]);
+                ok()
+            }
+            b"ZADD" => count(add_members(self.sorted_set(key)?, &args[1..])),
+            b"ZSCORE" => self
+                .sorted_set(key)?
+                .get(&args[1])
+                .map_or(Reply::Nil, |score| text(&score.to_string())),
+            b"ZRANGEBYSCORE" => range_by_score(self.sorted_set(key)?, &args[1..]),
+            b"ZREMRANGEBYSCORE" => {
+                let scores = number(&args[1])..=number(&args[2]);
+                let members = self.sorted_set(key)?;
+                let before = members.len();
+                members.retain(|_, score| !scores.contains(score));
+                count(before - members.len())
+            }
+            _ => panic!("the model of Redis lacks {}", name.escape_ascii()),
+        })
+    }
+
+    /// The transport always sets an expiry: the options are `PX ms`, and then `NX` or `GET`.
+    fn set(&mut self, key: &Bytes, value: &Bytes, options: &[Bytes]) -> Result<Reply, Refusal> {
+        let option = options.get(2).map_or(&[][..], |option| &option[..]);
+        let reply = match (option, self.keys.get(key).filter(|_| self.has(key))) {
+            (b"NX", Some(_)) => return Ok(Reply::Nil),
+            (b"GET", Some(Value::Text { text, .. })) => Reply::Text(text.clone()),
+            (b"GET", Some(_)) => return Err(WRONG_TYPE),
+            (b"GET", None) => Reply::Nil,
+            _ => ok(),
+        };
+        let expires_at = self.now + Duration::from_millis(number(&options[1]) as u64);
+        self.keys.insert(
+            key.clone(),
+            Value::Text {
+                text: value.clone(),
+                expires_at,
+            },
+        );
+        Ok(reply)
+    }
+
+    /// Makes an empty list if the key does not exist.
+    fn list(&mut self, key: &Bytes) -> Result<&mut VecDeque<Bytes>, Refusal> {
+        match self.entry(key, Value::List(VecDeque::new())) {
+            Value::List(list) => Ok(list),
+            _ => Err(WRONG_TYPE),
+        }
+    }
+
+    fn sorted_set(&mut self, key: &Bytes) -> Result<&mut BTreeMap<Bytes, f64>, Refusal> {
+        match self.entry(key, Value::SortedSet(BTreeMap::new())) {
+            Value::SortedSet(members) => Ok(members),
+            _ => Err(WRONG_TYPE),
+        }
+    }
+
+    fn entry(&mut self, key: &Bytes, empty: Value) -> &mut Value {
+        if !self.has(key) {
+            self.keys.insert(key.clone(), empty);
+        }
+        self.keys.get_mut(key).unwrap()
+    }
+}
+
+pub(super) fn is_in_core_acl(request: &[Bytes]) -> bool {
+    match &request[0][..] {
+        b"CLIENT" => request[1] == "SETNAME" || request[1] == "LIST",
+        name => CORE_ACL
+            .split(' ')
+            .any(|allowed| allowed.as_bytes() == name),
+    }
+}
+
+/// Whether a full Redis refuses the command.
+pub(super) fn may_add_data(name: &[u8]) -> bool {
+    matches!(
+        name,
+        b"LPUSH" | b"LPUSHX" | b"RPUSH" | b"LMOVE" | b"BLMOVE" | b"SET" | b"ZADD"
+    )
+}
+
+pub(super) fn is_write(name: &[u8]) -> bool {
+    may_add_data(name)
+        || matches!(
+            name,
+            b"DEL" | b"LTRIM" | b"RPOP" | b"BRPOP" | b"ZREMRANGEBYSCORE"
+        )
+}
+
+pub(super) fn ok() -> Reply {
+    text("OK")
+}
+
+pub(super) fn text(text: &str) -> Reply {
+    Reply::Text(Bytes::copy_from_slice(text.as_bytes()))
+}
+
+pub(super) fn number(argument: &[u8]) -> f64 {
+    str::from_utf8(argument).unwrap().parse().unwrap()
+}
+
+fn texts(items: impl IntoIterator<Item = Bytes>) -> Reply {
+    Reply::Array(items.into_iter().map(Reply::Text).collect())
+}
+
+fn length(value: &Value) -> Option<usize> {
+    match value {
+        Value::List(list) => Some(list.len()),
+        Value::SortedSet(members) => Some(members.len()),
+        Value::Text { .. } => None,
+    }
+}
+
+fn push(list: &mut VecDeque<Bytes>, is_left: bool, element: Bytes) {
+    if is_left {
+        list.push_front(element)
+    } else {
+        list.push_back(element)
+    }
+}
+
+/// A negative index counts from the end.
+fn range(list: &VecDeque<Bytes>, first: &[u8], last: &[u8]) -> VecDeque<Bytes> {
+    let index = |argument| match number(argument) as i64 {
+        index @ ..0 => index + list.len() as i64,
+        index => index,
+    };
+    (index(first).max(0)..=index(last))
+        .map_while(|index| list.get(index as usize).cloned())
+        .collect()
+}
+
+/// The arguments are `NX` or `XX`, and then pairs of a score and a member. Returns how many members are new.
+fn add_members(members: &mut BTreeMap<Bytes, f64>, args: &[Bytes]) -> usize {
+    let (condition, pairs) = args.split_at(args.len() % 2);
+    let before = members.len();
+    for pair in pairs.chunks(2) {
+        let forbidden = if members.contains_key(&pair[1]) {
+            "NX"
+        } else {
+            "XX"
+        };
+        if !condition.iter().any(|condition| condition == forbidden) {
+            members.insert(pair[1].clone(), number(&pair[0]));
+        }
+    }
+    members.len() - before
+}
+
+/// The arguments are the lowest and the highest score, and then `WITHSCORES` and `LIMIT 0 count`.
+fn range_by_score(members: &BTreeMap<Bytes, f64>, args: &[Bytes]) -> Reply {
+    let scores = number(&args[0])..=number(&args[1]);
+    let limit = args
+        .iter()
+        .position(|argument| argument == "LIMIT")
+        .map(|at| number(&args[at + 2]) as usize);
+    let has_scores = args.iter().any(|argument| argument == "WITHSCORES");
+    let mut found = Vec::from_iter(members.iter().filter(|(_, score)| scores.contains(score)));
+    // The sort is stable, so members with the same score stay in the order of their bytes.
+    found.sort_by(|left, right| left.1.total_cmp(right.1));
+    found.truncate(limit.unwrap_or(usize::MAX));
+    let with_score = |(member, score): (&Bytes, &f64)| {
+        [member.clone()]
+            .into_iter()
+            .chain(has_scores.then(|| score.to_string().into()))
+    };
+    texts(found.into_iter().flat_map(with_score))
+}
+
+/// Of the patterns of SCAN, the simulation needs only `*`.
+fn is_match(pattern: &[u8], key: &[u8]) -> bool {
+    match pattern.split_first() {
+        None => key.is_empty(),
+        Some((b'*', rest)) => (0..=key.len()).any(|skipped| is_match(rest, &key[skipped..])),
+        Some((byte, rest)) => key.first() == Some(byte) && is_match(rest, &key[1..]),
+    }
+}

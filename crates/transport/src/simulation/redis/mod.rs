@@ -1,0 +1,400 @@
+//! A model of Redis, for the commands that the transport uses. It executes the transport's real Lua scripts.
+//!
+//! `database.rs` has the keys and their commands, and `lua.rs` the scripts. This file has the connections, with
+//! blocking pops and events. `comparison.rs` checks all three against a real Redis.
+
+mod comparison;
+mod database;
+mod lua;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt::Write as _;
+use std::future::pending;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use redis::Cmd;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::select;
+use tokio::sync::mpsc;
+use tokio::task::spawn_local;
+use tokio::time::{Instant, sleep, sleep_until};
+use turmoil::net::{TcpListener, TcpStream};
+
+pub(super) use self::database::Value;
+use self::database::{Database, number, ok, text};
+use self::lua::Scripts;
+use super::history::History;
+use super::pausable::Pausable;
+use super::scenario::Host;
+use super::{ms, now};
+use crate::connection::args;
+use crate::resp::Reply;
+use crate::system::random;
+
+/// On a slow link, each direction adds this latency, and carries this many bytes in each ms.
+const SLOW_LATENCY: Duration = ms(100);
+const SLOW_BYTES_PER_MS: usize = 1000;
+
+type ClientId = i64;
+
+struct Client {
+    name: String,
+    channel: Option<Bytes>,
+    /// For events, and for the reply to a blocking pop. To drop it closes the connection.
+    pushes: mpsc::UnboundedSender<Reply>,
+}
+
+/// One broker. Its data can outlive its process.
+pub(super) struct Server {
+    pub(super) host: Host,
+    pub(super) database: Rc<RefCell<Database>>,
+    pub(super) is_slow: Cell<bool>,
+    pub(super) is_leaving: Cell<bool>,
+    pub(super) drops_replies: Cell<bool>,
+    pub(super) refuses_connections: Cell<bool>,
+    /// How many LPUSH commands its clients have sent.
+    pub(super) pushes: Cell<usize>,
+    has_core_acl: bool,
+    history: Rc<RefCell<History>>,
+    program: RefCell<Rc<Pausable>>,
+    scripts: Scripts,
+    run_id: Cell<u64>,
+    last_client_id: Cell<ClientId>,
+    clients: RefCell<BTreeMap<ClientId, Client>>,
+    /// The blocking pops that wait, oldest first.
+    blocked: RefCell<VecDeque<(ClientId, Vec<Bytes>)>>,
+}
+
+impl Server {
+    pub(super) const PORT: u16 = 6379;
+
+    pub(super) fn new(host: Host, has_core_acl: bool, history: Rc<RefCell<History>>) -> Self {
+        let database = Rc::default();
+        Self {
+            host,
+            scripts: Scripts::new(Rc::clone(&database), has_core_acl),
+            database,
+            is_slow: Cell::new(false),
+            is_leaving: Cell::new(false),
+            drops_replies: Cell::new(false),
+            refuses_connections: Cell::new(false),
+            pushes: Cell::new(0),
+            has_core_acl,
+            history,
+            program: RefCell::default(),
+            run_id: Cell::new(0),
+            last_client_id: Cell::new(0),
+            clients: RefCell::default(),
+            blocked: RefCell::default(),
+        }
+    }
+
+    /// Its current process.
+    pub(super) fn program(&self) -> Rc<Pausable> {
+        Rc::clone(&self.program.borrow())
+    }
+
+    /// A new process, which has to run on the host of this broker.
+    pub(super) fn start(self: &Rc<Self>) -> impl Future<Output = ()> + use<> {
+        self.program.take();
+        self.run_id.set(random());
+        self.is_leaving.set(false);
+        self.clients.take();
+        self.blocked.take();
+        let server = Rc::clone(self);
+        async move { server.program().run(server.listen()).await }
+    }
+
+    pub(super) fn close_connections(&self, part_of_name: &str) {
+        self.clients
+            .borrow_mut()
+            .retain(|_, client| !client.name.contains(part_of_name));
+    }
+
+    /// The elements of all lists whose keys have this end.
+    pub(super) fn lists_ending_with(&self, suffix: &str) -> Vec<Bytes> {
+        self.database
+            .borrow()
+            .elements(|key| key.ends_with(suffix.as_bytes()))
+    }
+
+    /// Runs a command of a program that has no simulated connection.
+    pub(super) fn execute_for_tool(&self, command: &Cmd) {
+        let request = Vec::from_iter(args(command).map(Bytes::copy_from_slice));
+        let reply = self.database.borrow_mut().execute(&request);
+        assert_eq!(reply.error(), None);
+        self.serve_blocked();
+    }
+
+    async fn listen(self: &Rc<Self>) {
+        let listener = TcpListener::bind(("0.0.0.0", Self::PORT)).await.unwrap();
+        while let Ok((mut socket, _)) = listener.accept().await {
+            let server = Rc::clone(self);
+            spawn_local(async move {
+                if server.refuses_connections.get() {
+                    socket
+                        .write_all(b"-ERR max number of clients reached\r\n")
+                        .await
+                        .ok();
+                    return;
+                }
+                let (client, pushes) = server.add_client();
+                server.serve(client, socket, pushes).await;
+                server.clients.borrow_mut().remove(&client);
+                server.unblock(client);
+            });
+        }
+    }
+
+    fn add_client(&self) -> (ClientId, mpsc::UnboundedReceiver<Reply>) {
+        let (pushes, receiver) = mpsc::unbounded_channel();
+        self.last_client_id.update(|id| id + 1);
+        let id = self.last_client_id.get();
+        self.clients.borrow_mut().insert(
+            id,
+            Client {
+                name: String::new(),
+                channel: None,
+                pushes,
+            },
+        );
+        (id, receiver)
+    }
+
+    /// Returns when the connection closes.
+    async fn serve(
+        &self,
+        client: ClientId,
+        mut socket: TcpStream,
+        mut pushes: mpsc::UnboundedReceiver<Reply>,
+    ) -> Option<()> {
+        let mut input = BytesMut::new();
+        let mut output = Vec::new();
+        let mut blocked_until = None;
+        let mut has_quit = false;
+        loop {
+            while blocked_until.is_none()
+                && let Some(request) = Reply::take(&mut input).unwrap()
+            {
+                let request =
+                    Vec::from_iter(request.items().iter().filter_map(Reply::bytes).cloned());
+                has_quit |= request[0] == "QUIT";
+                match self.execute(client, &request) {
+                    Some(reply) => encode(&reply, &mut output),
+                    None => {
+                        blocked_until =
+                            Some(Instant::now() + Duration::from_secs_f64(number(request.last()?)))
+                    }
+                }
+            }
+            if !output.is_empty() && self.drops_replies.get() {
+                return None;
+            }
+            self.write(&mut socket, &output).await?;
+            output.clear();
+            if has_quit {
+                return None;
+            }
+
+            let timed_out = async {
+                match blocked_until {
+                    Some(deadline) => sleep_until(deadline).await,
+                    None => pending().await,
+                }
+            };
+            input.reserve(4096);
+            select! {
+                biased;
+                pushed = pushes.recv() => {
+                    encode(&pushed?, &mut output);
+                    blocked_until = None;
+                }
+                count = socket.read_buf(&mut input) => {
+                    let count = count.ok().filter(|count| *count > 0)?;
+                    if self.is_slow.get() {
+                        // What else has arrived meanwhile has had the same latency.
+                        let is_first_part = input.len() == count;
+                        sleep(SLOW_LATENCY * u32::from(is_first_part) + ms((count / SLOW_BYTES_PER_MS) as u64)).await;
+                    }
+                }
+                () = timed_out => drop(self.unblock(client)),
+            }
+        }
+    }
+
+    async fn write(&self, socket: &mut TcpStream, bytes: &[u8]) -> Option<()> {
+        if bytes.is_empty() || !self.is_slow.get() {
+            return socket.write_all(bytes).await.ok();
+        }
+        sleep(SLOW_LATENCY).await;
+        for part in bytes.chunks(20 * SLOW_BYTES_PER_MS) {
+            sleep(ms((part.len() / SLOW_BYTES_PER_MS) as u64)).await;
+            socket.write_all(part).await.ok()?;
+        }
+        Some(())
+    }
+
+    /// Returns `None` if the command blocks. Its reply is then pushed.
+    fn execute(&self, client: ClientId, request: &[Bytes]) -> Option<Reply> {
+        self.database.borrow_mut().now = now();
+        let mut reply = Some(self.reply_to(client, request));
+        if matches!(&request[0][..], b"BRPOP" | b"BLMOVE") && reply == Some(Reply::Nil) {
+            self.blocked
+                .borrow_mut()
+                .push_back((client, request.to_vec()));
+            reply = None;
+        }
+        self.history
+            .borrow_mut()
+            .detail((self.host, client, &request[0], request.len()), || {
+                self.describe(client, request, reply.as_ref())
+            });
+        self.serve_blocked();
+        reply
+    }
+
+    fn reply_to(&self, client: ClientId, request: &[Bytes]) -> Reply {
+        if self.has_core_acl && !database::is_in_core_acl(request) {
+            return Reply::Error("NOPERM this user has no permissions to run the command".into());
+        }
+        let mut clients = self.clients.borrow_mut();
+        let subcommand = request.get(1).map_or(&[][..], |argument| &argument[..]);
+        let own = clients.get_mut(&client);
+        match (&request[0][..], subcommand, own) {
+            (_, _, None) | (b"QUIT", ..) => ok(),
+            (
+                b"PING",
+                _,
+                Some(Client {
+                    channel: Some(_), ..
+                }),
+            ) => Reply::Array(vec![text("pong"), text("")]),
+            (b"PING", ..) => text("PONG"),
+            (b"INFO", ..) => text(&format!(
+                "run_id:{:040x}\r\nrole:master\r\n",
+                self.run_id.get()
+            )),
+            (b"CLIENT", b"ID", _) => Reply::Integer(client),
+            (b"CLIENT", b"SETNAME", Some(own)) => {
+                own.name = String::from_utf8_lossy(&request[2]).into_owned();
+                ok()
+            }
+            (b"CLIENT", b"LIST", _) => {
+                let line = |(id, client): (&ClientId, &Client)| {
+                    format!("id={id} name={} db=0\n", client.name)
+                };
+                text(&clients.iter().map(line).collect::<String>())
+            }
+            (b"CLIENT", b"UNBLOCK", _) => {
+                drop(clients);
+                Reply::Integer(self.unblock(number(&request[2]) as ClientId).into())
+            }
+            (b"SUBSCRIBE", _, Some(own)) => {
+                own.channel = Some(request[1].clone());
+                Reply::Array(vec![
+                    text("subscribe"),
+                    Reply::Text(request[1].clone()),
+                    Reply::Integer(1),
+                ])
+            }
+            (b"PUBLISH", ..) => {
+                let event = Reply::Array(vec![
+                    text("message"),
+                    Reply::Text(request[1].clone()),
+                    Reply::Text(request[2].clone()),
+                ]);
+                let subscribers = clients
+                    .values()
+                    .filter(|client| client.channel.as_ref() == Some(&request[1]));
+                Reply::Integer(
+                    subscribers
+                        .filter(|client| client.pushes.send(event.clone()).is_ok())
+                        .count() as i64,
+                )
+            }
+            (b"EVAL", ..) => self.scripts.evaluate(request),
+            (name, ..) => {
+                self.pushes
+                    .update(|count| count + usize::from(name == b"LPUSH"));
+                self.database.borrow_mut().execute(request)
+            }
+        }
+    }
+
+    /// As Redis does after each command, this gives new elements to the pops that have waited longest.
+    fn serve_blocked(&self) {
+        let clients = self.clients.borrow();
+        self.blocked.borrow_mut().retain(|(id, request)| {
+            let Some(client) = clients.get(id) else {
+                return false;
+            };
+            let mut database = self.database.borrow_mut();
+            if !database.has(&request[1]) {
+                return true;
+            }
+            // Redis checks its memory when a command arrives, and not again when the command is served.
+            let reply = database.execute_even_if_full(request);
+            self.history.borrow_mut().detail(id, || {
+                format!("{} serves the pop of {}", self.host, client.name)
+            });
+            client.pushes.send(reply).ok();
+            false
+        });
+    }
+
+    /// Ends the blocking pop of a client with an empty reply. Returns whether there was one.
+    fn unblock(&self, client: ClientId) -> bool {
+        let mut blocked = self.blocked.borrow_mut();
+        let position = blocked.iter().position(|(id, _)| *id == client);
+        let was_blocked = position
+            .and_then(|position| blocked.remove(position))
+            .is_some();
+        if was_blocked && let Some(client) = self.clients.borrow().get(&client) {
+            client.pushes.send(Reply::Nil).ok();
+        }
+        was_blocked
+    }
+
+    fn describe(&self, client: ClientId, request: &[Bytes], reply: Option<&Reply>) -> String {
+        let clients = self.clients.borrow();
+        let mut line = format!(
+            "{} [{}]",
+            self.host,
+            clients.get(&client).map_or("", |client| &client.name)
+        );
+        for (position, argument) in request.iter().enumerate() {
+            let is_script = position == 1 && request[0] == "EVAL";
+            let shown = argument.trim_ascii_start();
+            write!(
+                line,
+                " {}",
+                shown[..shown.len().min(if is_script { 40 } else { 100 })].escape_ascii()
+            )
+            .unwrap();
+        }
+        let reply = reply.map_or("blocks".into(), |reply| format!("{reply:?}"));
+        format!("{line} -> {reply:.300}")
+    }
+}
+
+fn encode(reply: &Reply, output: &mut Vec<u8>) {
+    use std::io::Write;
+
+    match reply {
+        Reply::Nil => output.extend(b"$-1\r\n"),
+        Reply::Integer(number) => write!(output, ":{number}\r\n").unwrap(),
+        Reply::Error(error) => write!(output, "-{error}\r\n").unwrap(),
+        Reply::Text(text) => {
+            write!(output, "${}\r\n", text.len()).unwrap();
+            output.extend_from_slice(text);
+            output.extend(b"\r\n");
+        }
+        Reply::Array(items) => {
+            write!(output, "*{}\r\n", items.len()).unwrap();
+            items.iter().for_each(|item| encode(item, output));
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! Fixed scenarios for faults that we once had. Each runs with heartbeats and with a list, and with both
+//! usual values of `safeDeliveryTtl`.
+
+use std::time::Duration;
+
+use super::scenario::{BROKERS, Data, Death, Fault, SERVICES, Scenario, Work};
+use super::{ms, seconds, world};
+
+/// `expected_log` has codes that some process has to log, and `forbidden_log` those that none may log.
+#[derive(Default)]
+struct Case {
+    calls: Vec<Work>,
+    faults: Vec<(Fault, Duration)>,
+    adjust: Option<fn(&mut Scenario)>,
+    expected_log: &'static [&'static str],
+    forbidden_log: &'static [&'static str],
+}
+
+impl Case {
+    fn check(self) {
+        for seed in 0..4 {
+            let mut scenario = Scenario {
+                has_heartbeats: seed % 2 == 0,
+                lease_ttl: if seed < 2 { seconds(300) } else { seconds(5) },
+                special_calls: self.calls.clone(),
+                faults: self.faults.clone(),
+                ..Scenario::recommended(seed)
+            };
+            self.adjust.inspect(|adjust| adjust(&mut scenario));
+            let report = world::run(scenario);
+            if let Some(failure) = report.failure {
+                panic!("{failure}");
+            }
+            for code in self.expected_log {
+                assert!(
+                    report.log_codes.contains(code),
+                    "seed {seed}: nobody has logged {code}"
+                );
+            }
+            for code in self.forbidden_log {
+                assert!(
+                    !report.log_codes.contains(code),
+                    "seed {seed}: somebody has logged {code}"
+                );
+            }
+        }
+    }
+}
+
+fn calls(count: usize, each: u64) -> Vec<Work> {
+    vec![Work::Takes(seconds(each)); count]
+}
+
+fn rollouts(count: usize) -> Vec<(Fault, Duration)> {
+    vec![(Fault::Rollout(seconds(3)), seconds(3)); count]
+}
+
+#[test]
+fn a_rollout_with_long_handlers_delays_no_quick_call() {
+    Case {
+        calls: calls(12, 30),
+        faults: rollouts(1),
+        forbidden_log: &["leasesReturned", "leaseLost"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_broker_that_is_cut_off_twice_counts_as_no_crash() {
+    let faults = vec![(Fault::CutBroker(BROKERS[0], seconds(8)), seconds(9)); 2];
+    Case {
+        calls: calls(18, 30),
+        faults,
+        forbidden_log: &["leasesReturned"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_call_that_never_ends_and_two_deploys_stop_no_service() {
+    Case {
+        calls: vec![Work::NeverEnds; 2],
+        faults: rollouts(2),
+        adjust: Some(|scenario| scenario.handler_timeout = seconds(30)),
+        expected_log: &["handlerTimeout", "deadLetter"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn long_calls_survive_a_rollout_of_the_brokers_and_then_one_of_the_service() {
+    let drains = BROKERS.map(|broker| (Fault::Drain(broker), seconds(3)));
+    let faults = [drains.into(), rollouts(1)].concat();
+    Case {
+        calls: calls(30, 90),
+        faults,
+        forbidden_log: &["leaseLost", "leasesLeft"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_rollout_of_the_brokers_repeats_no_running_call() {
+    let faults = BROKERS
+        .map(|broker| (Fault::Drain(broker), seconds(3)))
+        .into();
+    Case {
+        calls: calls(30, 60),
+        faults,
+        forbidden_log: &["leaseLost"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn any_number_of_orderly_restarts_makes_no_dead_letter() {
+    let kills = vec![(Fault::RolloutWithKill(seconds(7)), seconds(3)); 4];
+    Case {
+        calls: calls(3, 300),
+        faults: [rollouts(6), kills].concat(),
+        forbidden_log: &["deadLetter"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn two_crashes_delay_no_new_call() {
+    let crashes = |pause| SERVICES.into_iter().zip([Duration::ZERO, pause]);
+    let faults = crashes(seconds(8))
+        .chain(crashes(seconds(8)))
+        .map(|(host, pause)| (Fault::Crash(host, Death::Killed), pause));
+    Case {
+        calls: calls(20, 30),
+        faults: faults.collect(),
+        expected_log: &["leasesReturned"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_message_that_kills_its_consumer_becomes_a_dead_letter_alone() {
+    for death in [Death::Killed, Death::ExitWithError] {
+        let faults = vec![(Fault::Poison(death), seconds(1))];
+        Case {
+            calls: calls(20, 3),
+            faults,
+            expected_log: &["deadLetter"],
+            ..Case::default()
+        }
+        .check();
+    }
+}
+
+#[test]
+fn a_wrong_clock_takes_no_lease_from_a_living_consumer() {
+    let faults = vec![(Fault::ClockSkew(SERVICES[0], 600_000), seconds(1))];
+    Case {
+        calls: calls(10, 40),
+        faults,
+        forbidden_log: &["leasesReturned"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn leases_work_although_their_own_connection_cannot_open() {
+    let faults = vec![(Fault::MaxClients(BROKERS[0], seconds(20)), seconds(1))];
+    Case {
+        calls: calls(10, 15),
+        faults,
+        forbidden_log: &["leasesReturned"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_blocked_event_loop_keeps_only_the_messages_that_it_has_started() {
+    let faults = vec![(Fault::BlockEventLoop(seconds(60)), seconds(1))];
+    Case {
+        faults: faults.clone(),
+        ..Case::default()
+    }
+    .check();
+    let adjust =
+        |scenario: &mut Scenario| (scenario.redeliver, scenario.safe_delivery) = (false, false);
+    Case {
+        faults,
+        adjust: Some(adjust),
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn under_the_acl_of_core_the_messages_of_crashed_consumers_return() {
+    Case {
+        calls: calls(5, 10),
+        faults: vec![(Fault::Poison(Death::Killed), seconds(1))],
+        adjust: Some(|scenario| (scenario.has_core_acl, scenario.redeliver) = (true, false)),
+        expected_log: &["deadLetter"],
+        forbidden_log: &["leaseFailed"],
+    }
+    .check();
+}
+
+#[test]
+fn a_consumer_that_loses_a_lease_logs_that() {
+    for fault in [
+        Fault::RestartBroker(BROKERS[0], Data::Nothing, ms(500)),
+        Fault::FreezeProcess(SERVICES[0], seconds(9)),
+    ] {
+        Case {
+            calls: calls(18, 40),
+            faults: vec![(fault, seconds(1))],
+            expected_log: &["leaseLost"],
+            ..Case::default()
+        }
+        .check();
+    }
+}

@@ -1,0 +1,269 @@
+//! What a seed chooses: the settings, the special calls, and the faults.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use super::{ms, seconds};
+
+pub(super) const BROKERS: [&str; 3] = ["broker0", "broker1", "broker2"];
+pub(super) const SERVICES: [&str; 2] = ["service0", "service1"];
+pub(super) const CLIENT: &str = "client";
+
+pub(super) type Host = &'static str;
+
+#[derive(Clone, Debug)]
+pub(super) struct Scenario {
+    pub(super) seed: u64,
+    pub(super) redeliver: bool,
+    pub(super) safe_delivery: bool,
+    /// Otherwise the brokers are a list.
+    pub(super) has_heartbeats: bool,
+    /// Whether the brokers allow only the commands of core's published ACL.
+    pub(super) has_core_acl: bool,
+    /// Whether core refuses a reply after `destroy()`, as it does from version 3.5.2.
+    pub(super) refuses_late_replies: bool,
+    pub(super) concurrency: Option<usize>,
+    pub(super) lease_ttl: Duration,
+    pub(super) handler_timeout: Duration,
+    /// These calls start before the first fault. Ordinary traffic flows beside them, from the start to the end.
+    pub(super) special_calls: Vec<Work>,
+    /// Each begins when the one before has healed, and its pause is over.
+    pub(super) faults: Vec<(Fault, Duration)>,
+}
+
+/// What the handler of a message does.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Work {
+    Takes(Duration),
+    /// Calls its own service, and waits for the answer.
+    CallsOwnService,
+    NeverEnds,
+    /// Blocks the event loop of its process.
+    Blocks(Duration),
+    KillsProcess(Death),
+    /// The packet cannot be decoded.
+    Undecodable,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Death {
+    /// As by SIGKILL, or for want of memory.
+    Killed,
+    /// As by an uncaught exception, which runs the exit hook.
+    ExitWithError,
+}
+
+/// What a broker has after a restart.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Data {
+    All,
+    /// An append-only file can lack its last second.
+    AllButLastSecond,
+    Nothing,
+}
+
+/// The durations say how long a fault lasts. `faults.rs` has the details.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Fault {
+    Crash(Host, Death),
+    /// A call that kills each process that handles it.
+    Poison(Death),
+    /// Each service gets a new process, and the old one gets SIGTERM. The duration lies between two services.
+    Rollout(Duration),
+    /// The same, but each old process gets SIGKILL after `destroy()`, as at the end of a grace period.
+    RolloutWithKill(Duration),
+    FreezeProcess(Host, Duration),
+    BlockEventLoop(Duration),
+    /// The date of this host is wrong by so many ms, until the run ends.
+    ClockSkew(Host, i64),
+    /// Between one process and one broker.
+    CutLink(Host, Host, Duration),
+    /// Between one broker and everybody.
+    CutBroker(Host, Duration),
+    FreezeBroker(Host, Duration),
+    SlowBroker(Host, Duration),
+    FullBroker(Host, Duration),
+    /// For a moment, the broker closes each connection instead of replying.
+    ResetConnections(Host),
+    /// The broker closes the connections for leases, and accepts no new connection.
+    MaxClients(Host, Duration),
+    RestartBroker(Host, Data, Duration),
+    /// The broker is drained, stops, and starts again.
+    Drain(Host),
+}
+
+impl Fault {
+    /// Whether the processes of the services keep their heartbeats, and all handlers get to their end.
+    /// Then no crash may be counted, and no long handler may run twice.
+    pub(super) fn spares_handlers(self) -> bool {
+        !self.ends_process()
+            && !matches!(self, Self::FreezeProcess(host, _) | Self::CutLink(host, ..) if host != CLIENT)
+    }
+
+    pub(super) fn ends_process(self) -> bool {
+        matches!(
+            self,
+            Self::Crash(..) | Self::Poison(_) | Self::Rollout(_) | Self::RolloutWithKill(_)
+        )
+    }
+
+    pub(super) fn is_rollout(self) -> bool {
+        matches!(self, Self::Rollout(_) | Self::RolloutWithKill(_))
+    }
+
+    fn loses_data(self) -> bool {
+        matches!(self, Self::RestartBroker(_, data, _) if data != Data::All)
+    }
+
+    fn random(random: &mut Rng) -> Self {
+        let broker = BROKERS[random.usize(..BROKERS.len())];
+        let service = SERVICES[random.usize(..SERVICES.len())];
+        let process = if random.u8(..4) == 0 { CLIENT } else { service };
+        let death = pick(random, [Death::Killed, Death::ExitWithError]);
+        let duration = match random.bool() {
+            true => between(random, ms(100), seconds(3)),
+            false => between(random, seconds(3), seconds(15)),
+        };
+        match random.u8(..42) {
+            0..5 => Self::Crash(service, death),
+            5 => Self::Poison(death),
+            6..10 => Self::Rollout(between(random, ms(100), seconds(6))),
+            10 => Self::RolloutWithKill(between(random, ms(100), seconds(6))),
+            11..14 => Self::FreezeProcess(process, duration),
+            14..17 => Self::BlockEventLoop(duration),
+            17..19 => Self::ClockSkew(service, pick(random, [-600_000, -15_000, 15_000, 600_000])),
+            19..22 => Self::CutLink(process, broker, duration),
+            22..25 => Self::CutBroker(broker, duration),
+            25..27 => Self::FreezeBroker(broker, duration),
+            27..29 => Self::SlowBroker(broker, duration),
+            29..31 => Self::FullBroker(broker, duration),
+            31..34 => Self::ResetConnections(broker),
+            34 => Self::MaxClients(broker, duration),
+            35..39 => {
+                let data = pick(random, [Data::All, Data::AllButLastSecond, Data::Nothing]);
+                Self::RestartBroker(broker, data, duration)
+            }
+            _ => Self::Drain(broker),
+        }
+    }
+}
+
+impl Scenario {
+    /// The setting that the README recommends, with ordinary traffic and no fault.
+    pub(super) fn recommended(seed: u64) -> Self {
+        Self {
+            seed,
+            redeliver: true,
+            safe_delivery: true,
+            has_heartbeats: true,
+            has_core_acl: false,
+            refuses_late_replies: false,
+            concurrency: None,
+            lease_ttl: seconds(300),
+            handler_timeout: seconds(1800),
+            special_calls: Vec::new(),
+            faults: Vec::new(),
+        }
+    }
+
+    pub(super) fn random(seed: u64) -> Self {
+        let random = &mut Rng::with_seed(seed);
+        let (redeliver, safe_delivery) = match random.u8(..10) {
+            0..2 => (false, false),
+            2 => (true, false),
+            3 => (false, true),
+            _ => (true, true),
+        };
+        let mut scenario = Self {
+            redeliver,
+            safe_delivery,
+            has_heartbeats: random.bool(),
+            refuses_late_replies: random.bool(),
+            concurrency: pick(random, [None, None, Some(20), Some(50)]),
+            lease_ttl: pick(random, [seconds(5), seconds(300)]),
+            ..Self::recommended(seed)
+        };
+        scenario.add_special_calls(random);
+        let fault_count = pick(random, [1, 1, 2, 3]);
+        while scenario.faults.len() < fault_count {
+            let fault = Fault::random(random);
+            if scenario.is_documented_with(fault) {
+                scenario
+                    .faults
+                    .push((fault, between(random, seconds(3), seconds(8))));
+            }
+        }
+        scenario
+    }
+
+    /// Whether this setting promises that the fault loses nothing. docs/guarantees.md is the source.
+    pub(super) fn is_safe_against(&self, fault: Fault) -> bool {
+        match fault {
+            Fault::FreezeProcess(..)
+            | Fault::BlockEventLoop(_)
+            | Fault::ClockSkew(..)
+            | Fault::SlowBroker(..)
+            | Fault::FullBroker(..)
+            | Fault::MaxClients(..)
+            | Fault::Drain(_) => true,
+            Fault::Crash(..) | Fault::Poison(_) | Fault::Rollout(_) | Fault::RolloutWithKill(_) => {
+                self.safe_delivery
+            }
+            Fault::CutBroker(..) | Fault::FreezeBroker(..) | Fault::RestartBroker(..) => {
+                self.redeliver
+            }
+            Fault::CutLink(..) | Fault::ResetConnections(_) => self.redeliver && self.safe_delivery,
+        }
+    }
+
+    pub(super) fn has_fault(&self, matches: impl Fn(Fault) -> bool) -> bool {
+        self.faults.iter().any(|(fault, _)| matches(*fault))
+    }
+
+    pub(super) fn exceeds_timeout(&self, work: Work) -> bool {
+        work == Work::NeverEnds || matches!(work, Work::Takes(time) if time >= self.handler_timeout)
+    }
+
+    pub(super) fn has_timeouts(&self) -> bool {
+        self.special_calls
+            .iter()
+            .any(|work| self.exceeds_timeout(*work))
+    }
+
+    fn add_special_calls(&mut self, random: &mut Rng) {
+        for _ in 0..random.u8(1..6) {
+            self.special_calls
+                .push(Work::Takes(between(random, seconds(3), seconds(20))));
+        }
+        // These make a run much longer, so they are rare.
+        match random.u8(..100) {
+            0 => self.special_calls.push(Work::Takes(seconds(600))),
+            1..5 => {
+                self.handler_timeout = seconds(25);
+                self.special_calls
+                    .push(pick(random, [Work::NeverEnds, Work::Takes(seconds(30))]));
+            }
+            5..15 => self.special_calls.push(Work::Undecodable),
+            _ => {}
+        }
+    }
+
+    /// Leaves out the combinations that docs/guarantees.md does not cover.
+    fn is_documented_with(&self, fault: Fault) -> bool {
+        let has = |matches: fn(Fault) -> bool| matches(fault) || self.has_fault(matches);
+        // A lease that is lost with its broker no longer protects its handler.
+        let needs_leases = has(Fault::ends_process) || self.has_timeouts();
+        // Redis itself repeats what was popped in the lost second.
+        let repeats_pops = matches!(fault, Fault::RestartBroker(_, Data::AllButLastSecond, _));
+        !(needs_leases && has(Fault::loses_data)) && (self.redeliver || !repeats_pops)
+    }
+}
+
+pub(super) fn between(random: &mut Rng, shortest: Duration, longest: Duration) -> Duration {
+    ms(random.u64(shortest.as_millis() as u64..=longest.as_millis() as u64))
+}
+
+fn pick<T: Copy, const COUNT: usize>(random: &mut Rng, choices: [T; COUNT]) -> T {
+    choices[random.usize(..COUNT)]
+}

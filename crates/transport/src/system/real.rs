@@ -1,0 +1,98 @@
+//! The operating system, as the product uses it.
+
+use std::io;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use imqueue_redis::{Stream, Tls, secure};
+use imqueue_udp_net::spawn_without_signals;
+pub(crate) use imqueue_udp_net::unix_millis;
+use socket2::{SockRef, TcpKeepalive};
+pub(crate) use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::mpsc;
+use tokio::task::{LocalSet, spawn_local};
+use uuid::Uuid;
+
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(15))
+    .with_interval(Duration::from_secs(5));
+
+pub(crate) fn random() -> u64 {
+    // Each half has a few fixed bits, but in other places.
+    let (high, low) = Uuid::new_v4().as_u64_pair();
+    high ^ low
+}
+
+/// Sets the options of a new socket, and does the handshake of TLS if there is one.
+pub(crate) async fn into_stream(
+    socket: TcpStream,
+    server_name: &str,
+    tls: Option<&Tls>,
+) -> io::Result<Box<dyn Stream>> {
+    SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
+    secure(socket, server_name, tls).await
+}
+
+/// The bytes that the system has taken for a socket, and that the peer has not acknowledged.
+pub(crate) struct SendQueue(#[cfg(target_os = "linux")] std::os::fd::RawFd);
+
+#[cfg(target_os = "linux")]
+impl SendQueue {
+    /// The result must not outlive the socket.
+    pub(crate) fn of(socket: &TcpStream) -> Self {
+        Self(std::os::fd::AsRawFd::as_raw_fd(socket))
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        let mut bytes: libc::c_int = 0;
+        // SAFETY: this request writes one `int`.
+        unsafe { libc::ioctl(self.0, libc::TIOCOUTQ, &raw mut bytes) };
+        bytes as u64
+    }
+}
+
+/// Only Linux tells the length of the queue.
+#[cfg(not(target_os = "linux"))]
+impl SendQueue {
+    pub(crate) fn of(_: &TcpStream) -> Self {
+        Self()
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        0
+    }
+}
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// Runs a task on the thread that all transports of a process share. The first call starts that thread.
+pub(crate) fn spawn_on_thread<Task: Future<Output = ()> + 'static>(
+    make_task: impl FnOnce() -> Task + Send + 'static,
+) -> io::Result<()> {
+    let job = Box::new(|| drop(spawn_local(make_task())));
+    let has_ended = |_| io::Error::other("the thread of the transport has ended");
+    thread()?.send(job).map_err(has_ended)
+}
+
+fn thread() -> io::Result<mpsc::UnboundedSender<Job>> {
+    static THREAD: Mutex<Option<mpsc::UnboundedSender<Job>>> = Mutex::new(None);
+
+    let mut thread = THREAD.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(sender) = &*thread {
+        return Ok(sender.clone());
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .thread_name("imq-lookup")
+        .max_blocking_threads(4)
+        .build()?;
+    let (sender, mut jobs) = mpsc::unbounded_channel::<Job>();
+    spawn_without_signals("imq-transport", move || {
+        LocalSet::new().block_on(&runtime, async {
+            while let Some(job) = jobs.recv().await {
+                job();
+            }
+        });
+    })?;
+    Ok(thread.insert(sender).clone())
+}

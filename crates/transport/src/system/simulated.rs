@@ -1,0 +1,60 @@
+//! The operating system, as the simulation replaces it. `real.rs` explains each item.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::rc::Rc;
+
+use imqueue_redis::{Stream, Tls};
+use tokio::task::spawn_local;
+pub(crate) use turmoil::net::{TcpStream, lookup_host};
+
+thread_local! {
+    /// Each simulation runs on one thread.
+    static RANDOM: RefCell<fastrand::Rng> = RefCell::new(fastrand::Rng::with_seed(0));
+}
+
+tokio::task_local! {
+    /// By how many ms the date of the current process is ahead.
+    pub(crate) static CLOCK_SKEW: Rc<Cell<i64>>;
+}
+
+pub(crate) fn seed_random(seed: u64) {
+    RANDOM.set(fastrand::Rng::with_seed(seed));
+}
+
+pub(crate) fn random() -> u64 {
+    RANDOM.with_borrow_mut(|random| random.u64(..))
+}
+
+pub(crate) fn unix_millis() -> u64 {
+    let date = turmoil::since_epoch().expect("only a simulated host has a date");
+    let skew = CLOCK_SKEW.try_with(|skew| skew.get()).unwrap_or(0);
+    (date.as_millis() as u64).saturating_add_signed(skew)
+}
+
+pub(crate) async fn into_stream(
+    socket: TcpStream,
+    _server_name: &str,
+    _tls: Option<&Tls>,
+) -> io::Result<Box<dyn Stream>> {
+    Ok(Box::new(socket))
+}
+
+pub(crate) struct SendQueue;
+
+impl SendQueue {
+    pub(crate) fn of(_: &TcpStream) -> Self {
+        Self
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        0
+    }
+}
+
+pub(crate) fn spawn_on_thread<Task: Future<Output = ()> + 'static>(
+    make_task: impl FnOnce() -> Task + Send + 'static,
+) -> io::Result<()> {
+    spawn_local(make_task());
+    Ok(())
+}

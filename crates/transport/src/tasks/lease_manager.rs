@@ -1,0 +1,222 @@
+//! Executes the steps of the lease table on one broker. It decides nothing: the rules are in `leases/`.
+//!
+//! The steps have a connection of their own, so that no large message holds back a heartbeat. While that
+//! connection is not open, as when Redis has reached `maxclients`, they use the writer.
+
+use std::cell::{Cell, RefCell};
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::join;
+use imqueue_udp_net::Level;
+use redis::{Cmd, cmd};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::broker::Broker;
+use crate::calls::backoff;
+use crate::connection::{Connection, even_if_full};
+use crate::context::Context;
+use crate::leases::{Outcome, Step};
+use crate::resp::Reply;
+use crate::system::{random, unix_millis};
+
+/// While a round waits for the writer, so often it looks whether the own connection has opened.
+const SWITCH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Runs for as long as the Redis of this broker lives.
+pub(crate) async fn run(context: &Context, broker: &Broker) {
+    if broker.connected(context).await {
+        context.leases(|table, now| table.on_broker_connected(&broker.endpoint, now));
+        let manager = LeaseManager {
+            context,
+            broker,
+            connection: RefCell::new(None),
+            wants_connection: Notify::new(),
+            silence_limit: Cell::new(context.settings.routing.ping_timeout),
+        };
+        join(manager.run_rounds(), manager.open_connections()).await;
+    }
+}
+
+/// Waits until the broker has answered all steps that are due now. Gives up if the broker is silent for `limit`.
+pub(crate) async fn flush(context: &Context, broker: &Broker, limit: Duration) {
+    let (waiter, flushed) = oneshot::channel();
+    let is_still_waiting = |waiter: &oneshot::Sender<()>| !waiter.is_closed();
+    broker.lease_waiters.borrow_mut().retain(is_still_waiting);
+    broker.lease_waiters.borrow_mut().push(waiter);
+    broker.has_lease_work.notify_one();
+    broker.unless_silent(context, limit, flushed).await;
+}
+
+struct LeaseManager<'a> {
+    context: &'a Context,
+    broker: &'a Broker,
+    /// `None` also while a round uses it.
+    connection: RefCell<Option<Connection>>,
+    wants_connection: Notify,
+    /// After this silence, the connection is replaced. It follows the round trip, as the timeout of TCP does.
+    silence_limit: Cell<Duration>,
+}
+
+impl LeaseManager<'_> {
+    async fn run_rounds(&self) {
+        let endpoint = &self.broker.endpoint;
+        let mut delays = backoff();
+        loop {
+            let waiters = self.broker.lease_waiters.take();
+            let steps = self
+                .context
+                .leases(|table, now| table.next_steps(endpoint, unix_millis(), now));
+            if steps.is_empty() {
+                drop(waiters);
+                if !self.context.lease_table.borrow().uses_redis() {
+                    self.connection.take();
+                }
+                self.broker.has_lease_work.notified().await;
+            } else if let Some(outcomes) = self.execute(&steps).await {
+                self.context
+                    .leases(|table, now| table.on_round_done(endpoint, steps, outcomes, now));
+                delays = backoff();
+            } else {
+                self.context
+                    .leases(|table, now| table.on_round_failed(endpoint, &steps, now));
+                self.broker.lease_waiters.borrow_mut().extend(waiters);
+                sleep(delays.next().unwrap_or_default()).await;
+            }
+        }
+    }
+
+    /// Makes one attempt each time that a round has found no connection.
+    async fn open_connections(&self) {
+        let name = &self.context.settings.first_queue;
+        let mut delays = backoff();
+        loop {
+            self.wants_connection.notified().await;
+            if self.connection.borrow().is_some() {
+                continue;
+            }
+            match self
+                .broker
+                .connect(self.context, name, "leases", &cmd("PING"))
+                .await
+            {
+                Ok((connection, _)) => {
+                    self.connection.replace(Some(connection));
+                    delays = backoff();
+                }
+                Err(error) => {
+                    self.context.connection_failed(self.broker, &error);
+                    sleep(delays.next().unwrap_or_default()).await;
+                }
+            }
+        }
+    }
+
+    /// Returns `None` if the connection has failed.
+    async fn execute(&self, steps: &[Step]) -> Option<Vec<Outcome>> {
+        let fraction = || random() as f64 / u64::MAX as f64;
+        let commands = steps
+            .iter()
+            .map(|step| step.commands(unix_millis(), fraction));
+        let replies = self.call_groups(commands.collect()).await?;
+        let mut outcomes = Vec::from_iter(
+            steps
+                .iter()
+                .zip(&replies)
+                .map(|(step, replies)| step.outcome(replies)),
+        );
+
+        let is_forbidden = |reply: &Reply| reply.error().is_some_and(is_forbidden_command);
+        let forbidden = Vec::from_iter(
+            (0..steps.len()).filter(|index| replies[*index].iter().any(is_forbidden)),
+        );
+        let substitutes = forbidden
+            .iter()
+            .map(|index| steps[*index].commands_without_scripts());
+        let replies = self.call_groups(substitutes.collect()).await?;
+        for (index, replies) in forbidden.into_iter().zip(replies) {
+            outcomes[index] = steps[index].outcome_without_scripts(&replies);
+        }
+        Some(outcomes)
+    }
+
+    /// Runs groups of commands in one round trip, and returns the replies in the same groups.
+    async fn call_groups(&self, groups: Vec<Vec<Cmd>>) -> Option<Vec<Vec<Reply>>> {
+        let sizes = Vec::from_iter(groups.iter().map(Vec::len));
+        let commands = Vec::from_iter(groups.into_iter().flatten());
+        let mut replies = self.call_even_if_full(&commands).await?.into_iter();
+        let group = |size| Vec::from_iter(replies.by_ref().take(size));
+        Some(sizes.into_iter().map(group).collect())
+    }
+
+    /// Logs the first error reply.
+    async fn call_even_if_full(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
+        let mut replies = self.call(commands).await?;
+        let refused =
+            Vec::from_iter((0..replies.len()).filter(|index| replies[*index].is_out_of_memory()));
+        let force =
+            |index: &usize| even_if_full(&self.context.settings.first_queue, &commands[*index]);
+        let forced = self
+            .call(&Vec::from_iter(refused.iter().map(force)))
+            .await?;
+        for (index, reply) in refused.into_iter().zip(forced) {
+            replies[index] = reply;
+        }
+        if let Some(error) = replies.iter().find_map(Reply::error) {
+            let problem = format!("it refuses what \"safeDelivery\" needs: {error}");
+            self.context
+                .log_about(self.broker, Level::Warn, "leaseFailed", problem);
+        }
+        Some(replies)
+    }
+
+    async fn call(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
+        if commands.is_empty() {
+            return Some(Vec::new());
+        }
+        let sent_at = Instant::now();
+        let replies = match self.connection.take() {
+            Some(connection) => self.call_on(connection, commands).await?,
+            None => self.call_on_writer(commands).await?,
+        };
+        let shortest_limit = self.context.settings.routing.ping_timeout;
+        self.silence_limit
+            .set(shortest_limit.max(2 * sent_at.elapsed()));
+        Some(replies)
+    }
+
+    /// Keeps the connection if it has answered.
+    async fn call_on(&self, mut connection: Connection, commands: &[Cmd]) -> Option<Vec<Reply>> {
+        commands.iter().for_each(|command| connection.send(command));
+        let progress = |connection: &Connection| (connection.delivered(), connection.received);
+        let mut replies = Vec::new();
+        while replies.len() < commands.len() {
+            let before = progress(&connection);
+            match timeout(self.silence_limit.get(), connection.reply()).await {
+                Ok(reply) => replies.push(reply.ok()?),
+                Err(_) if progress(&connection) == before => return None,
+                Err(_) => {}
+            }
+        }
+        self.connection.replace(Some(connection));
+        Some(replies)
+    }
+
+    /// Gives up if the writer is slow, and the own connection has opened meanwhile.
+    async fn call_on_writer(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
+        let mut call = pin!(self.broker.call(self.context, commands));
+        while self.connection.borrow().is_none() {
+            self.wants_connection.notify_one();
+            if let Ok(replies) = timeout(SWITCH_INTERVAL, &mut call).await {
+                return replies.ok();
+            }
+        }
+        None
+    }
+}
+
+/// Whether an ACL or `rename-command` forbids the command.
+fn is_forbidden_command(error: &str) -> bool {
+    error.starts_with("NOPERM") || error.contains("unknown command")
+}
