@@ -329,6 +329,7 @@ class Queue {
             imq: this.#imq,
             isDestroyed: () => this.#state === 'destroyed',
             isLimited: options.concurrency !== undefined,
+            redelivers: this.#pool.redelivers,
             running: this.#running,
             report: (error, step, problem) => this.#report(error, step, problem),
         });

@@ -12,6 +12,7 @@ const MAX_RUNNING = 256;
 /**
  * @typedef {object} Host - the queue of a reader
  * @property {CoreQueue} imq
+ * @property {boolean} redelivers
  * @property {boolean} isLimited - whether `concurrency` applies
  * @property {import('./running-messages.js').RunningMessages} running
  * @property {() => boolean} isDestroyed
@@ -63,13 +64,15 @@ class Reader {
             return;
         }
         const letGo = this.hasLeases ? this.#transport.hold() : undefined;
-        const message = { id, isAnswered: false, isReleased: false, letGo, packetId: envelope.id };
+        // The reply decides about a lease, and about a later copy of the message. Otherwise nobody asks for it.
+        const packetId = this.hasLeases || this.#host.redelivers ? envelope.id : undefined;
+        const message = { id, isAnswered: false, isReleased: false, letGo, packetId };
 
         running.add(message);
         const handled = this.#handle(envelope);
         const end = () => {
             // From 3.5.2, core refuses a reply after `destroy()`, and does not tell us. So the call has to run again.
-            const isRefused = handled && isDestroyed() && !message.isAnswered;
+            const isRefused = this.hasLeases && handled && isDestroyed() && !message.isAnswered;
 
             this.#reportEnd(id, isRefused ? 'replyRefused' : 'finished');
             running.end(message);

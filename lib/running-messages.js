@@ -7,7 +7,7 @@ const MAX_TIMED_OUT = 10_000;
 /**
  * @typedef {object} RunningMessage
  * @property {number} id - the transport's number for the message
- * @property {unknown} packetId - the id that an rpc reply names as its request
+ * @property {unknown} packetId - the id that an rpc reply names as its request. `undefined` if the reply does not matter
  * @property {boolean} isAnswered
  * @property {boolean} isReleased - whether the handler has ended or timed out
  * @property {(() => unknown) | undefined} letGo - with a lease: ends the hold that keeps the transport open
@@ -23,7 +23,9 @@ class RunningMessages {
     count = 0;
 
     add(/** @type {RunningMessage} */ message) {
-        this.#byPacketId.set(message.packetId, message);
+        if (message.packetId !== undefined) {
+            this.#byPacketId.set(message.packetId, message);
+        }
         this.count += 1;
     }
 

@@ -52,6 +52,7 @@ class TransportPool {
         this.concurrency = options.concurrency;
         this.handlerTimeout = options.handlerTimeout;
         this.logger = options.logger;
+        this.redelivers = options.outboxBytes !== undefined;
     }
 
     get hasBrokers() {

@@ -58,7 +58,6 @@ class Transport {
     /** By ticket. @type {Map<number, (error: SendError) => void>} */
     #errorHandlers = new Map();
     #exitHook;
-    #hasEvents = false;
     #holds = 0;
     #isScheduled = false;
     #openQueues = 0;
@@ -147,7 +146,7 @@ class Transport {
         }
         const accepted = waits ? this.#wait(ticket) : undefined;
 
-        this.#schedule();
+        this.#scheduleEndOfTurn();
         this.#exitHook.flushIfExiting();
         return accepted;
     }
@@ -169,7 +168,7 @@ class Transport {
         this.#timeoutHandlers.delete(message);
         this.native.handlerEnded(message, HANDLER_OUTCOMES[outcome], isUrgent);
         if (isUrgent) {
-            this.#schedule();
+            this.#scheduleEndOfTurn();
         }
     }
 
@@ -208,28 +207,24 @@ class Transport {
 
     /** The bridge calls this. */
     fetchEvents() {
-        this.#hasEvents = true;
-        this.#schedule();
+        ROOT_CONTEXT.runInAsyncScope(this.#takeEvents);
         return false;
     }
 
-    #schedule() {
-        if (!this.#isScheduled) {
+    #takeEvents = () => this.native.takeEvents(this.#sink);
+
+    /** Tells the transport when this turn of the event loop has sent all its messages. */
+    #scheduleEndOfTurn() {
+        // Otherwise the end of a batch ends the turn, so the replies to that batch are written together.
+        if (!this.#isScheduled && this.#dispatcher.isIdle) {
             this.#isScheduled = true;
-            ROOT_CONTEXT.runInAsyncScope(setImmediate, undefined, this.#turn);
+            ROOT_CONTEXT.runInAsyncScope(setImmediate, undefined, this.#endTurn);
         }
     }
 
-    #turn = () => {
+    #endTurn = () => {
         this.#isScheduled = false;
-        if (this.#hasEvents) {
-            this.#hasEvents = false;
-            this.native.takeEvents(this.#sink);
-        }
-        // Otherwise the end of the batch ends the turn, and the replies to the batch are written together.
-        if (this.#dispatcher.isIdle) {
-            this.native.endTurn();
-        }
+        this.native.endTurn();
     };
 
     #wait(/** @type {number} */ id) {

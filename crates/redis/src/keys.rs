@@ -36,24 +36,19 @@ pub fn heartbeats_key(queue: &str) -> String {
     format!("{queue}{HEARTBEATS_SUFFIX}")
 }
 
-/// The sorted set with the keys of the leases that one of our consumers holds.
+/// The sorted set with the keys of the leases that one of our consumers holds. Each score is the number of
+/// the lease, from 1.
 pub fn index_key(queue: &str, consumer: &str) -> String {
     format!("{queue}{INDEX_INFIX}{consumer}")
 }
 
-/// The score of each member of an index.
-pub const INDEXED: u8 = 1;
-
 /// The commands that let other consumers find these leases, in case their consumer dies. They have to run before
-/// the keys get their messages.
-pub fn register_leases(queue: &str, consumer: &str, leases: &[&str]) -> Vec<Cmd> {
+/// the keys get their messages. Each lease is its number and its key.
+pub fn register_leases(queue: &str, consumer: &str, leases: &[(u64, &str)]) -> Vec<Cmd> {
     let mut list = redis::cmd("ZADD");
     list.arg((heartbeats_key(queue), "NX", 1, consumer));
     let mut index = redis::cmd("ZADD");
-    index.arg(index_key(queue, consumer));
-    for lease in leases {
-        index.arg((INDEXED, lease));
-    }
+    index.arg((index_key(queue, consumer), leases));
     vec![list, index]
 }
 

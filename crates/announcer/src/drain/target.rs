@@ -101,9 +101,9 @@ impl Target {
         match batch.key_type {
             KeyType::List => {
                 if let Some(lease) = Lease::parse(key)
-                    && let Some((consumer, _)) = lease.consumer_and_number()
+                    && let Some((consumer, number)) = lease.consumer_and_number()
                 {
-                    for command in register_leases(lease.queue, consumer, &[key]) {
+                    for command in register_leases(lease.queue, consumer, &[(number, key)]) {
                         commands.add_command(command);
                     }
                     // A lease has one message, also if this write is repeated.

@@ -1,7 +1,7 @@
 //! The steps of the table as commands of Redis. They use only commands that core's own ACL allows.
 
 use imqueue_redis::keys::{
-    INDEXED, dead_letter_key, delayed_key, heartbeats_key, index_key, register_leases,
+    Lease, dead_letter_key, delayed_key, heartbeats_key, index_key, register_leases,
 };
 use redis::Cmd;
 
@@ -12,7 +12,6 @@ use crate::connection::command;
 use crate::resp::Reply;
 use crate::scripts::Script;
 
-static ACKNOWLEDGE: Script = Script::new(include_str!("acknowledge.lua"));
 static MOVE: Script = Script::new(include_str!("move.lua"));
 static RENEW: Script = Script::new(include_str!("renew.lua"));
 static RETRY: Script = Script::new(include_str!("retry.lua"));
@@ -20,7 +19,7 @@ static UNLIST: Script = Script::new(include_str!("unlist.lua"));
 
 /// For the comparison of the simulation's Redis with a real one.
 #[cfg(test)]
-pub(crate) static SCRIPTS: [&Script; 5] = [&ACKNOWLEDGE, &MOVE, &RENEW, &RETRY, &UNLIST];
+pub(crate) static SCRIPTS: [&Script; 4] = [&MOVE, &RENEW, &RETRY, &UNLIST];
 
 /// The ends of a list. Consumers pop on the right.
 const FRONT: &str = "RIGHT";
@@ -41,10 +40,11 @@ impl Step {
                 crash_count_ttl,
                 ..
             } => match verdict {
-                Verdict::Acknowledge => ACKNOWLEDGE.call((index, leases), None::<u8>),
-                Verdict::Requeue => MOVE.call((index, queue, leases), (FRONT, REMOVED)),
+                // Each message comes here, and a script would cost Redis more time.
+                Verdict::Acknowledge => return self.commands_without_scripts(),
+                Verdict::Requeue => MOVE.call((index, queue, leases), (FRONT, "remove")),
                 Verdict::DeadLetter => {
-                    MOVE.call((index, dead_letter_key(queue), leases), (BACK, REMOVED))
+                    MOVE.call((index, dead_letter_key(queue), leases), (BACK, "remove"))
                 }
                 Verdict::Retry => RETRY.call(
                     (
@@ -57,8 +57,8 @@ impl Step {
                     (date, random(), crash_count_ttl.as_millis() as u64),
                 ),
             },
-            Task::Recover { .. } => MOVE.call((index, queue, leases), (FRONT, INDEXED)),
-            Task::Renew { new_name, .. } => RENEW.call((index, leases, new_name), None::<u8>),
+            Task::Recover { .. } => MOVE.call((index, queue, leases), (FRONT, "keep")),
+            Task::Renew { key, new_name } => RENEW.call((index, leases, new_name), key.lease),
             Task::SendHeartbeat(heartbeat) => {
                 command("ZADD", (heartbeats_key(queue), heartbeat.0, &self.consumer))
             }
@@ -66,9 +66,11 @@ impl Step {
                 "ZRANGEBYSCORE",
                 (heartbeats_key(queue), "-inf", "+inf", "WITHSCORES"),
             ),
-            Task::Audit | Task::TakeOver(_) => command("ZRANGEBYSCORE", (index, INDEXED, INDEXED)),
+            Task::Audit | Task::TakeOver(_) => command("ZRANGEBYSCORE", (index, 1, "+inf")),
             Task::Unlist => UNLIST.call((index, heartbeats_key(queue)), &self.consumer),
-            Task::Relist { key } => return register_leases(queue, &self.consumer, &[key]),
+            Task::Relist { number, key } => {
+                return register_leases(queue, &self.consumer, &[(*number, key)]);
+            }
         };
         vec![only]
     }
@@ -80,6 +82,10 @@ impl Step {
         }
         let items = replies.first().map_or(&[][..], Reply::items);
         match self.task {
+            Task::End {
+                verdict: Verdict::Acknowledge,
+                ..
+            } => self.outcome_without_scripts(replies),
             Task::End { .. } | Task::Recover { .. } | Task::Renew { .. } => {
                 let outcomes = items.iter().map(|item| match item {
                     Reply::Integer(0) => KeyOutcome::Missing,
@@ -115,26 +121,35 @@ impl Step {
                     .map(|lease| command("LMOVE", (lease, list, "LEFT", end))),
             )
         };
-        let remove = |set: String, members: &[&str]| {
-            let members = Vec::from_iter(members.iter().map(|member| (REMOVED, member)));
-            vec![
-                command("ZADD", (&set, "XX", members)),
-                command("ZREMRANGEBYSCORE", (&set, REMOVED, REMOVED)),
-            ]
-        };
         match &self.task {
-            Task::End { verdict, .. } => {
-                let ends = match verdict {
+            Task::End {
+                verdict,
+                is_indexed,
+                ..
+            } => {
+                let mut commands = match verdict {
                     Verdict::Acknowledge => {
                         Vec::from_iter(leases.iter().map(|lease| command("DEL", lease)))
                     }
                     Verdict::Requeue | Verdict::Retry => move_to(queue, FRONT),
                     Verdict::DeadLetter => move_to(&dead_letter_key(queue), BACK),
                 };
-                [ends, remove(index_key(queue, &self.consumer), &leases)].concat()
+                if *is_indexed {
+                    commands.extend(self.remove_from_index());
+                }
+                commands
             }
             Task::Recover { .. } => move_to(queue, FRONT),
-            Task::Unlist => remove(heartbeats_key(queue), &[&self.consumer]),
+            Task::Unlist => vec![
+                command(
+                    "ZADD",
+                    (heartbeats_key(queue), "XX", REMOVED, &self.consumer),
+                ),
+                command(
+                    "ZREMRANGEBYSCORE",
+                    (heartbeats_key(queue), REMOVED, REMOVED),
+                ),
+            ],
             _ => Vec::new(),
         }
     }
@@ -152,6 +167,21 @@ impl Step {
                 _ => KeyOutcome::Done,
             });
         Outcome::Keys(outcomes.collect())
+    }
+
+    /// The leases of a batch have consecutive numbers, so one command usually removes all of them.
+    fn remove_from_index(&self) -> Vec<Cmd> {
+        let index = index_key(&self.queue, &self.consumer);
+        let number_in_name = |name| Some(Lease::parse(name)?.consumer_and_number()?.1);
+        let numbers = self
+            .keys()
+            .iter()
+            .filter_map(|key| key.lease.or_else(|| number_in_name(&key.name)));
+        let mut numbers = Vec::from_iter(numbers);
+        numbers.sort_unstable();
+        let runs = numbers.chunk_by(|earlier, later| earlier + 1 == *later);
+        runs.map(|run| command("ZREMRANGEBYSCORE", (&index, run[0], run[run.len() - 1])))
+            .collect()
     }
 
     fn key_names(&self) -> Vec<&str> {

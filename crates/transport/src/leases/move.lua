@@ -4,7 +4,7 @@
 -- KEYS[2]    the list
 -- KEYS[3..]  the leases
 -- ARGV[1]    the end of the list that gets them. RIGHT is the front of a queue
--- ARGV[2]    1 to keep the leases in the index, because a pop may still fill them. Otherwise 0
+-- ARGV[2]    `remove` the leases from the index, or `keep` them there because a pop may still fill them
 -- Returns    for each lease: 1 if it had a message, or 0
 local index, list = KEYS[1], KEYS[2]
 local found = {}
@@ -14,7 +14,9 @@ for position = 3, #KEYS do
   local lease = KEYS[position]
 
   found[position - 2] = redis.call('LMOVE', lease, list, 'LEFT', ARGV[1]) and 1 or 0
-  redis.call('ZADD', index, 'XX', ARGV[2], lease)
+  if ARGV[2] == 'remove' then
+    redis.call('ZADD', index, 'XX', 0, lease)
+  end
 end
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 return found

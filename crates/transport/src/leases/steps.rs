@@ -47,6 +47,7 @@ pub(crate) enum Task {
     End {
         verdict: Verdict,
         keys: Vec<LeaseKey>,
+        is_indexed: bool,
         crash_count_ttl: Duration,
     },
     /// Requeues what these keys hold, and leaves the keys in the index.
@@ -67,6 +68,7 @@ pub(crate) enum Task {
     Unlist,
     /// Makes sure that a lease is in the index of its consumer, and that this consumer is listed.
     Relist {
+        number: u64,
         key: String,
     },
 }
@@ -143,10 +145,11 @@ impl LeaseTable {
         let queue = Rc::from(lease.queue);
         let step = match lease.consumer_and_number() {
             // Only the heartbeat judges a consumer of ours. The clock of this process may be wrong.
-            Some((consumer, _)) => Step {
+            Some((consumer, number)) => Step {
                 queue,
                 consumer: consumer.to_owned(),
                 task: Task::Relist {
+                    number,
                     key: key.to_owned(),
                 },
             },
@@ -578,6 +581,7 @@ impl LeaseTable {
             Task::End {
                 verdict,
                 keys,
+                is_indexed: !is_reply_queue,
                 crash_count_ttl,
             },
         )

@@ -63,8 +63,8 @@ fn writes(key: &str, value: Value) -> Vec<Cmd> {
     let push = |key: &str, packet: &Bytes| command("LPUSH", (key, &packet[..]));
     match (value, Lease::parse(key)) {
         (Value::List(packets), Some(lease)) => match lease.consumer_and_number() {
-            Some((consumer, _)) => [
-                register_leases(lease.queue, consumer, &[key]),
+            Some((consumer, number)) => [
+                register_leases(lease.queue, consumer, &[(number, key)]),
                 vec![push(key, &packets[0])],
             ]
             .concat(),

@@ -400,7 +400,7 @@ impl Process {
             );
         }
         // As in `lib/reader.js`.
-        let how = if self.is_destroyed.get() && !replies {
+        let how = if self.is_destroyed.get() && !replies && self.world.scenario.safe_delivery {
             HandlerEnd::ReplyRefused
         } else {
             HandlerEnd::Finished

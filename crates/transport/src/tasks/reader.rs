@@ -432,7 +432,9 @@ impl Reader {
             Vec::new()
         } else {
             let table = self.deliverer.context.lease_table.borrow();
-            register_leases(&queue, table.consumer_id(), &keys)
+            let numbers = reservations.iter().map(|reservation| reservation.lease);
+            let leases = Vec::from_iter(numbers.zip(keys.iter().copied()));
+            register_leases(&queue, table.consumer_id(), &leases)
         };
         let pop = |key: &&str| command("LMOVE", (&*queue, key, "RIGHT", "LEFT"));
         let first_pop = match block_time {

@@ -200,7 +200,7 @@ fn random_command(random: &mut Rng) -> Cmd {
     let condition = pick(&["NX", "XX"]);
     let [small, other_small] = [(); 2].map(|()| random.i32(-3..4));
     let count = random.u8(1..4);
-    let [acknowledge, move_leases, renew, retry, unlist] = SCRIPTS;
+    let [move_leases, renew, retry, unlist] = SCRIPTS;
     match random.u8(..29) {
         0..3 => command("LPUSH", (list, packet, other_packet)),
         3 => command("RPUSH", (list, packet, other_packet)),
@@ -236,9 +236,11 @@ fn random_command(random: &mut Rng) -> Cmd {
         21 => MOVE_DUE.call(("q:delayed", list), small),
         22 => POP_MORE.call(list, (count, 9)),
         23 => POSITIONS.call(list, (packet, other_packet)),
-        24 => acknowledge.call(("q:index", lease, other_lease), None::<u8>),
-        25 => move_leases.call(("q:index", list, lease, other_lease), (end, random.u8(..2))),
-        26 => renew.call(("q:index", lease, other_lease), None::<u8>),
+        24..26 => move_leases.call(
+            ("q:index", list, lease, other_lease),
+            (end, if random.bool() { "keep" } else { "remove" }),
+        ),
+        26 => renew.call(("q:index", lease, other_lease), count),
         27 => retry.call(
             ("q:index", "q", "q:delayed", "q:dead-letters", lease),
             (1, 0.5, 3_600_000),
