@@ -6,8 +6,9 @@ use imqueue_redis::keys::{
 use redis::Cmd;
 
 use super::lease::Verdict;
+use super::outcomes::{KeyOutcome, Outcome};
 use super::peers::Heartbeat;
-use super::steps::{KeyOutcome, Outcome, Step, Task};
+use super::steps::{Step, Task};
 use crate::connection::command;
 use crate::resp::Reply;
 use crate::scripts::Script;

@@ -29,7 +29,7 @@
 //! | `lease.rs` | the states of a lease |
 //! | `table.rs` | what readers, handlers and replies do to a lease |
 //! | `timeouts.rs` | what the passing of time does to a lease |
-//! | `steps.rs` | what has to be done on a broker, and what its answers mean |
+//! | `steps.rs`, `outcomes.rs` | what has to be done on a broker, and what its answers mean |
 //! | `commands.rs`, `*.lua` | those steps as commands of Redis |
 //! | `peers.rs` | which other consumers are dead |
 //! | `duplicates.rs` | which messages this process has seen |
@@ -40,6 +40,7 @@ mod commands;
 mod duplicates;
 mod lease;
 mod notice;
+mod outcomes;
 mod peers;
 mod queue;
 mod steps;
@@ -55,9 +56,10 @@ use std::sync::Arc;
 pub(crate) use commands::SCRIPTS;
 pub use lease::HandlerEnd;
 pub(crate) use notice::Notice;
+pub(crate) use outcomes::Outcome;
 pub use queue::QueueStats;
 pub(crate) use queue::{ConcurrencyLimiter, QueueSettings, Slot};
-pub(crate) use steps::{Outcome, Step};
+pub(crate) use steps::Step;
 pub(crate) use table::{LeaseTable, Reservation};
 
 /// The time since the table was made.

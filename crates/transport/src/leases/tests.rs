@@ -4,8 +4,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::lease::Verdict;
+use super::outcomes::KeyOutcome;
 use super::peers::Heartbeat;
-use super::steps::{KeyOutcome, Task};
+use super::steps::Task;
 use super::{
     Action, Endpoint, HandlerEnd, LeaseId, LeaseTable, Notice, Outcome, QueueSettings, QueueStats,
     Time,

@@ -8,8 +8,8 @@ use tokio::time::sleep;
 use super::drain::drain;
 use super::history::{Disturbance, Job, Kind};
 use super::process::Process;
-use super::scenario::{CLIENT, Data, Fault, Host, SERVICES, Scenario, Work};
-use super::world::World;
+use super::scenario::{CLIENT, Data, Death, Fault, Host, SERVICES, Scenario, Work};
+use super::world::{World, dead_letters_on};
 use super::{ms, now, seconds};
 
 /// Five missed heartbeats, the second in which the first one was due, and the round trips.
@@ -21,12 +21,16 @@ const REDELIVERY_TIME: Duration = seconds(3);
 /// After an outage: the next heartbeat of the broker, or the backoff of a connection.
 const RECONNECT_TIME: Duration = seconds(4);
 
+/// A silent connection is replaced: the longest pop, `pingTimeout`, and a check of its broker.
+const REPLACEMENT_TIME: Duration = seconds(8);
+
 /// A message that a blocked event loop has not started reaches another process.
 const REQUEUE_TIME: Duration = ms(2500);
 
 /// Five crashes with their takeovers and backoffs.
 const POISON_TIME: Duration = seconds(160);
 
+const UNSENT_TIME: Duration = ms(500);
 const RESET_TIME: Duration = ms(400);
 
 /// Resolves when the fault has healed.
@@ -44,6 +48,16 @@ pub(super) async fn inject(world: &Rc<World>, fault: Fault) {
 
     match fault {
         Fault::Crash(host, death) => world.process(host).crash(death).await,
+        Fault::CrashWithUnsentReplies(host) => {
+            let process = world.process(host);
+            let writer = format!(":writer:{}", process.owner());
+            world
+                .brokers
+                .iter()
+                .for_each(|broker| broker.ignore_connections(&writer));
+            sleep(UNSENT_TIME).await;
+            process.crash(Death::Killed).await;
+        }
         Fault::Poison(death) => {
             let job = world.send(Job::new(Kind::Call, Work::KillsProcess(death)));
             let limit = if scenario.safe_delivery {
@@ -115,6 +129,10 @@ pub(super) async fn inject(world: &Rc<World>, fault: Fault) {
             })
             .await
         }
+        Fault::SwallowReplies(host, part_of_name) => {
+            world.broker(host).mute_connections(part_of_name);
+            sleep(REPLACEMENT_TIME).await;
+        }
         Fault::MaxClients(host, duration) => {
             let broker = world.broker(host);
             broker.close_connections(":leases:");
@@ -143,6 +161,7 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
     };
     match fault {
         Fault::Crash(..)
+        | Fault::CrashWithUnsentReplies(_)
         | Fault::Poison(_)
         | Fault::Rollout(_)
         | Fault::RolloutWithKill(_)
@@ -175,6 +194,8 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
                 REDELIVERY_TIME,
             )
         },
+        // The broker seems healthy, so it goes on getting messages that wait for a new reader.
+        Fault::SwallowReplies(..) => delays(REPLACEMENT_TIME, REPLACEMENT_TIME, REPLACEMENT_TIME),
         Fault::BlockEventLoop(duration) => delays(duration, REQUEUE_TIME, REQUEUE_TIME),
         Fault::CutBroker(..)
         | Fault::FreezeBroker(..)
@@ -213,7 +234,13 @@ pub(super) async fn restart(world: &Rc<World>, host: Host, data: Data, downtime:
     match data {
         Data::All => {}
         Data::AllButLastSecond => drop(broker.database.replace(earlier)),
-        Data::Nothing => drop(broker.database.take()),
+        Data::Nothing => {
+            world
+                .deleted_dead_letters
+                .borrow_mut()
+                .extend(dead_letters_on(broker));
+            broker.database.take();
+        }
     }
     sleep(downtime).await;
     world.launch(host, broker.start());

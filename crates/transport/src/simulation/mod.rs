@@ -17,7 +17,7 @@
 //! | `regressions.rs` | fixed scenarios, for faults that we once had |
 //! | `world.rs` | the hosts, and the course of a run |
 //! | `faults.rs`, `drain.rs` | how each fault happens, and how long it may delay a call |
-//! | `process.rs`, `discovery.rs` | stand-ins for `lib/` with rpc, and for the listener of heartbeats |
+//! | `process/`, `discovery.rs` | stand-ins for `lib/` with rpc, and for the listener of heartbeats |
 //! | `redis/` | the model of Redis, and its comparison with a real one |
 //! | `history.rs`, `checks.rs` | what has happened, and what must hold |
 

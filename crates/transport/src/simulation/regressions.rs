@@ -227,3 +227,12 @@ fn a_consumer_that_loses_a_lease_logs_that() {
         .check();
     }
 }
+
+#[test]
+fn a_message_whose_pop_has_silently_lost_its_reply_does_not_wait_for_its_expiry() {
+    Case {
+        faults: vec![(Fault::SwallowReplies(BROKERS[0], ":reader:"), seconds(1))],
+        ..Case::default()
+    }
+    .check();
+}

@@ -67,6 +67,8 @@ pub(super) enum Data {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Fault {
     Crash(Host, Death),
+    /// The process is killed, and the last messages that it has written never arrive.
+    CrashWithUnsentReplies(Host),
     /// A call that kills each process that handles it.
     Poison(Death),
     /// Each service gets a new process, and the old one gets SIGTERM. The duration lies between two services.
@@ -86,6 +88,8 @@ pub(super) enum Fault {
     FullBroker(Host, Duration),
     /// For a moment, the broker closes each connection instead of replying.
     ResetConnections(Host),
+    /// A firewall forgets the open connections that have this part in their names, and swallows their replies.
+    SwallowReplies(Host, &'static str),
     /// The broker closes the connections for leases, and accepts no new connection.
     MaxClients(Host, Duration),
     RestartBroker(Host, Data, Duration),
@@ -104,7 +108,11 @@ impl Fault {
     pub(super) fn ends_process(self) -> bool {
         matches!(
             self,
-            Self::Crash(..) | Self::Poison(_) | Self::Rollout(_) | Self::RolloutWithKill(_)
+            Self::Crash(..)
+                | Self::CrashWithUnsentReplies(_)
+                | Self::Poison(_)
+                | Self::Rollout(_)
+                | Self::RolloutWithKill(_)
         )
     }
 
@@ -126,7 +134,8 @@ impl Fault {
             false => between(random, seconds(3), seconds(15)),
         };
         match random.u8(..42) {
-            0..5 => Self::Crash(service, death),
+            0..3 => Self::Crash(service, death),
+            3..5 => Self::CrashWithUnsentReplies(service),
             5 => Self::Poison(death),
             6..10 => Self::Rollout(between(random, ms(100), seconds(6))),
             10 => Self::RolloutWithKill(between(random, ms(100), seconds(6))),
@@ -138,7 +147,8 @@ impl Fault {
             25..27 => Self::FreezeBroker(broker, duration),
             27..29 => Self::SlowBroker(broker, duration),
             29..31 => Self::FullBroker(broker, duration),
-            31..34 => Self::ResetConnections(broker),
+            31..33 => Self::ResetConnections(broker),
+            33 => Self::SwallowReplies(broker, pick(random, [":reader:", ":leases:", ":writer:"])),
             34 => Self::MaxClients(broker, duration),
             35..39 => {
                 let data = pick(random, [Data::All, Data::AllButLastSecond, Data::Nothing]);
@@ -189,9 +199,12 @@ impl Scenario {
         while scenario.faults.len() < fault_count {
             let fault = Fault::random(random);
             if scenario.is_documented_with(fault) {
+                // A process that has vanished counts as a fault until its leases are taken over. An earlier
+                // fault of their broker would be an overlap, and would delay them for as long as it lasts.
+                let shortest_pause = seconds(if fault.ends_process() { 7 } else { 3 });
                 scenario
                     .faults
-                    .push((fault, between(random, seconds(3), seconds(8))));
+                    .push((fault, shortest_pause + between(random, ms(0), seconds(5))));
             }
         }
         scenario
@@ -207,13 +220,17 @@ impl Scenario {
             | Fault::FullBroker(..)
             | Fault::MaxClients(..)
             | Fault::Drain(_) => true,
-            Fault::Crash(..) | Fault::Poison(_) | Fault::Rollout(_) | Fault::RolloutWithKill(_) => {
-                self.safe_delivery
-            }
+            Fault::Crash(..)
+            | Fault::CrashWithUnsentReplies(_)
+            | Fault::Poison(_)
+            | Fault::Rollout(_)
+            | Fault::RolloutWithKill(_) => self.safe_delivery,
             Fault::CutBroker(..) | Fault::FreezeBroker(..) | Fault::RestartBroker(..) => {
                 self.redeliver
             }
-            Fault::CutLink(..) | Fault::ResetConnections(_) => self.redeliver && self.safe_delivery,
+            Fault::CutLink(..) | Fault::ResetConnections(_) | Fault::SwallowReplies(..) => {
+                self.redeliver && self.safe_delivery
+            }
         }
     }
 

@@ -49,6 +49,8 @@ pub(super) struct World {
     pub(super) clock_skews: BTreeMap<Host, Rc<Cell<i64>>>,
     /// The hosts of a process and of a broker that cannot reach each other.
     pub(super) cuts: RefCell<BTreeSet<(Host, Host)>>,
+    /// Those that a broker has lost with its data. No sender keeps a copy of a dead letter.
+    pub(super) deleted_dead_letters: RefCell<Vec<JobId>>,
     /// By host: starts a program there.
     launchers: BTreeMap<Host, mpsc::UnboundedSender<Program>>,
 }
@@ -104,6 +106,7 @@ pub(super) fn run(scenario: Scenario) -> Report {
             .map(|host| (host, Rc::default()))
             .collect(),
         cuts: RefCell::default(),
+        deleted_dead_letters: RefCell::default(),
         launchers,
         history,
         scenario,
@@ -120,6 +123,14 @@ pub(super) fn run(scenario: Scenario) -> Report {
     // Each process refers to the world.
     world.processes.take();
     checks::report(&world, sim.elapsed())
+}
+
+pub(super) fn dead_letters_on(broker: &Server) -> Vec<JobId> {
+    let packets = broker.lists_ending_with(DEAD_LETTER_SUFFIX);
+    packets
+        .iter()
+        .map(|packet| Packet::decode(packet).job)
+        .collect()
 }
 
 impl World {
@@ -181,12 +192,15 @@ impl World {
         self.process(CLIENT).send_job(job)
     }
 
+    /// The messages that have become dead letters.
     pub(super) fn dead_letters(&self) -> Vec<JobId> {
-        let lists = self
+        let stored = self
             .brokers
             .iter()
-            .flat_map(|broker| broker.lists_ending_with(DEAD_LETTER_SUFFIX));
-        lists.map(|packet| Packet::decode(&packet).job).collect()
+            .flat_map(|broker| dead_letters_on(broker));
+        stored
+            .chain(self.deleted_dead_letters.borrow().clone())
+            .collect()
     }
 
     /// Returns whether the condition has become true within the limit.

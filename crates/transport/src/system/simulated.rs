@@ -10,7 +10,7 @@ pub(crate) use turmoil::net::{TcpStream, lookup_host};
 
 thread_local! {
     /// Each simulation runs on one thread.
-    static RANDOM: RefCell<fastrand::Rng> = RefCell::new(fastrand::Rng::with_seed(0));
+    static RANDOM: RefCell<fastrand::Rng> = const { RefCell::new(fastrand::Rng::with_seed(0)) };
 }
 
 tokio::task_local! {

@@ -39,8 +39,11 @@ pub(crate) async fn run(context: &Context, broker: &Broker) {
     }
 }
 
-/// Waits until the broker has answered all steps that are due now. Gives up if the broker is silent for `limit`.
+/// Waits until the broker has answered all steps that are due now. Gives up if the broker is lost, or is silent for `limit`.
 pub(crate) async fn flush(context: &Context, broker: &Broker, limit: Duration) {
+    if context.state(broker).presence().is_none() {
+        return;
+    }
     let (waiter, flushed) = oneshot::channel();
     let is_still_waiting = |waiter: &oneshot::Sender<()>| !waiter.is_closed();
     broker.lease_waiters.borrow_mut().retain(is_still_waiting);

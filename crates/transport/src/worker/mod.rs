@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use crate::Settings;
 use crate::context::Context;
+use crate::leases::LeaseTable;
 use crate::mailbox::{Mail, Mailbox};
 
 /// Runs a transport until it is dropped. Its tasks and connections end with it.
@@ -58,7 +59,7 @@ fn tick(context: &Context) {
         }
         router.tick(now);
     });
-    context.leases(|table, now| table.tick(now));
+    context.leases(LeaseTable::tick);
     context.update_availability();
     context.mailbox.remind();
 }

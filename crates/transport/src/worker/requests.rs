@@ -17,7 +17,7 @@ use crate::broker::Broker;
 use crate::connection::command;
 use crate::consumer::Consumer;
 use crate::context::Context;
-use crate::leases::QueueSettings;
+use crate::leases::{LeaseTable, QueueSettings};
 use crate::resp::Reply;
 use crate::routing::{Router, Time};
 use crate::tasks::{lease_manager, pubsub};
@@ -201,7 +201,7 @@ pub(super) async fn wind_down(context: &Context, limit: Duration, is_error: bool
     };
     timeout_at(start + limit * 3 / 4, flushed).await.ok();
 
-    context.leases(|table, now| table.close(now));
+    context.leases(LeaseTable::close);
     let silence_limit = context.settings.routing.slow_after;
     let finish = async |broker: Rc<Broker>| {
         lease_manager::flush(context, &broker, silence_limit).await;

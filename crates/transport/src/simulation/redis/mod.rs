@@ -43,6 +43,10 @@ type ClientId = i64;
 struct Client {
     name: String,
     channel: Option<Bytes>,
+    /// Its commands still run, but no reply arrives.
+    is_muted: bool,
+    /// Its commands never arrive.
+    is_ignored: bool,
     /// For events, and for the reply to a blocking pop. To drop it closes the connection.
     pushes: mpsc::UnboundedSender<Reply>,
 }
@@ -114,6 +118,18 @@ impl Server {
             .retain(|_, client| !client.name.contains(part_of_name));
     }
 
+    pub(super) fn mute_connections(&self, part_of_name: &str) {
+        for client in self.clients.borrow_mut().values_mut() {
+            client.is_muted |= client.name.contains(part_of_name);
+        }
+    }
+
+    pub(super) fn ignore_connections(&self, part_of_name: &str) {
+        for client in self.clients.borrow_mut().values_mut() {
+            client.is_ignored |= client.name.contains(part_of_name);
+        }
+    }
+
     /// The elements of all lists whose keys have this end.
     pub(super) fn lists_ending_with(&self, suffix: &str) -> Vec<Bytes> {
         self.database
@@ -158,6 +174,8 @@ impl Server {
             Client {
                 name: String::new(),
                 channel: None,
+                is_muted: false,
+                is_ignored: false,
                 pushes,
             },
         );
@@ -176,6 +194,9 @@ impl Server {
         let mut blocked_until = None;
         let mut has_quit = false;
         loop {
+            if self.clients.borrow().get(&client)?.is_ignored {
+                input.clear();
+            }
             while blocked_until.is_none()
                 && let Some(request) = Reply::take(&mut input).unwrap()
             {
@@ -193,7 +214,9 @@ impl Server {
             if !output.is_empty() && self.drops_replies.get() {
                 return None;
             }
-            self.write(&mut socket, &output).await?;
+            if !self.clients.borrow().get(&client)?.is_muted {
+                self.write(&mut socket, &output).await?;
+            }
             output.clear();
             if has_quit {
                 return None;

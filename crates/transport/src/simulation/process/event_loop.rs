@@ -1,0 +1,176 @@
+//! What a process does with the events of its transport: it runs handlers, and sends their replies.
+
+use std::future::pending;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use super::{Packet, Process, REPLY_READER, reply_queue};
+use crate::simulation::history::{Job, JobId, Kind};
+use crate::simulation::scenario::Work;
+use crate::simulation::{ms, now, seconds};
+use crate::{Command, Event, HandlerEnd};
+
+/// Of an inner call, which a weak setting may lose. No fault may delay a call for so long.
+const CALL_TIMEOUT: Duration = seconds(90);
+
+impl Process {
+    pub(super) fn on_event(self: &Rc<Self>, event: Event) {
+        match event {
+            Event::Messages {
+                consumer,
+                batch,
+                packets,
+                ..
+            } => self.spawn(Rc::clone(self).dispatch(consumer, batch, packets)),
+            Event::Published(_, payload) => {
+                let job = Packet::decode(&payload).job;
+                self.note_start(job);
+                self.note_done(job);
+            }
+            Event::Done(request, _) => drop(self.requests.borrow_mut().remove(&request)),
+            Event::Failed {
+                count,
+                target,
+                cause,
+                ..
+            } => self.note(&format!(
+                "could not send {count} messages for {target}: {cause}"
+            )),
+            Event::Lost(endpoint) => self.note(&format!("has lost {endpoint}")),
+            Event::ConsumerFailed { message, .. } => self.note(&message),
+            Event::Log { code, message, .. } => {
+                self.world.history.borrow_mut().log_codes.insert(code);
+                self.note(&format!("logs {code}: {message}"));
+                if code == "panic" {
+                    self.world.violate(message);
+                }
+            }
+            Event::TimedOut(_) | Event::Accepted(_) | Event::Confirmed(_) | Event::Circuit(..) => {}
+        }
+    }
+
+    /// As `lib/native/dispatcher.js` does.
+    async fn dispatch(self: Rc<Self>, consumer: u32, batch: u64, packets: Vec<Bytes>) {
+        self.turn().await;
+        let began_at = now();
+        for packet in packets {
+            let may_start = !self.is_destroyed.get() && now() - began_at <= ms(50);
+            let Some(message) = may_start
+                .then(|| self.transport().start_next(batch))
+                .flatten()
+            else {
+                break;
+            };
+            let packet = Packet::decode(&packet);
+            if consumer == REPLY_READER {
+                self.inner_calls.borrow_mut().remove(&packet.job);
+                self.note_done(packet.job);
+                self.end_handler(message, HandlerEnd::Finished);
+            } else {
+                self.start_handler(message, packet);
+            }
+            self.turn().await;
+        }
+        let is_fast = now() == began_at;
+        self.transport()
+            .command(Command::Dispatched { batch, is_fast });
+    }
+
+    fn start_handler(self: &Rc<Self>, message: u64, request: Packet) {
+        let work = self.world.history.borrow().jobs[request.job].work;
+        if work == Work::Undecodable {
+            return self.end_handler(message, HandlerEnd::Undecodable);
+        }
+        self.note_start(request.job);
+        if let Work::Blocks(duration) = work {
+            self.blocked_until.set(now() + duration);
+        }
+        let process = Rc::clone(self);
+        self.spawn(async move {
+            process.work(work).await;
+            process.turn().await;
+            process.finish_handler(message, &request);
+        });
+    }
+
+    async fn work(self: &Rc<Self>, work: Work) {
+        match work {
+            Work::Takes(duration) => {
+                self.busy_until.update(|time| time.max(now() + duration));
+                sleep(duration).await;
+            }
+            Work::CallsOwnService => {
+                let (waiting, answered) = oneshot::channel();
+                let inner = self.send_job(Job::new(Kind::InnerCall, Work::Takes(ms(1))));
+                self.inner_calls.borrow_mut().insert(inner, waiting);
+                timeout(CALL_TIMEOUT, answered).await.ok();
+            }
+            Work::NeverEnds => pending().await,
+            Work::KillsProcess(death) => self.die(death).await,
+            Work::Blocks(_) | Work::Undecodable => {}
+        }
+    }
+
+    fn finish_handler(&self, message: u64, request: &Packet) {
+        let Job { kind, bytes, .. } = self.world.history.borrow().jobs[request.job];
+        let is_refused = self.is_destroyed.get() && self.world.scenario.refuses_late_replies;
+        let replies = kind != Kind::Plain && !is_refused;
+        if kind == Kind::Plain {
+            self.note_done(request.job);
+        }
+        if replies {
+            self.world.history.borrow_mut().note(
+                Some(request.job),
+                format!("{} replies to {}", self.name(), request.job),
+            );
+            self.send(
+                reply_queue(request.caller),
+                request.encode(bytes),
+                Duration::ZERO,
+                Some(message),
+            );
+        }
+        // As in `lib/reader.js`.
+        let how = if self.is_destroyed.get() && !replies && self.world.scenario.safe_delivery {
+            HandlerEnd::ReplyRefused
+        } else {
+            HandlerEnd::Finished
+        };
+        self.end_handler(message, how);
+    }
+
+    fn end_handler(&self, message: u64, how: HandlerEnd) {
+        let scenario = &self.world.scenario;
+        let is_urgent = scenario.safe_delivery || scenario.concurrency.is_some();
+        self.transport().command(Command::HandlerEnded {
+            message,
+            how,
+            is_urgent,
+        });
+        self.transport().end_turn();
+    }
+
+    /// Waits until JavaScript can run.
+    async fn turn(&self) {
+        self.unblocked().await;
+        if self.is_exiting.get() {
+            pending().await
+        }
+    }
+
+    fn note_start(&self, job: JobId) {
+        let mut history = self.world.history.borrow_mut();
+        history.jobs[job].runs.push((now(), self.pid));
+        history.note(Some(job), format!("{} starts {job}", self.name()));
+    }
+
+    fn note_done(&self, job: JobId) {
+        let mut history = self.world.history.borrow_mut();
+        history.jobs[job].done_at.get_or_insert(now());
+        history.note(Some(job), format!("{} is done with {job}", self.name()));
+    }
+}
