@@ -85,6 +85,8 @@ export declare class Transport {
   dispatched(batch: number, isFast: boolean): void
   /** The handlers of a message have ended. That is urgent if the message has a lease or a slot. */
   handlerEnded(message: number, how: HandlerOutcome, isUrgent: boolean): void
+  /** The process has an uncaught exception. */
+  uncaughtException(): void
   /** Waits for the writers of the known brokers. */
   connect(request: number): void
   /** Starts to read a queue. */

@@ -14,10 +14,14 @@ const EXIT_TIMEOUT_MS = 1000;
 /** The same as in core. @type {NodeJS.Signals[]} */
 const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGABRT'];
 
-/** Blocks for at most `limit` ms. `isError`: the exit code is not 0. @typedef {(limit: number, isError: boolean) => void} Flush */
+/**
+ * @typedef {object} EndHooks
+ * @property {(limit: number, isError: boolean) => void} flush - at the exit. It blocks for at most `limit` ms
+ * @property {() => void} onException - an exception is uncaught, whether or not a listener will handle it
+ */
 
-/** @type {Set<Flush>} */
-const flushes = new Set();
+/** @type {Set<EndHooks>} */
+const allHooks = new Set();
 /** Set when the process exits. @type {number | undefined} */
 let exitDeadline;
 let isFlushing = false;
@@ -25,16 +29,24 @@ let isFlushing = false;
 /** @type {Set<() => Promise<unknown>>} */
 const destroys = new Set();
 
-/** @param {Flush} flush */
-function flushAtExit(flush) {
-    if (flushes.add(flush).size === 1) {
-        process.on('exit', onExit);
+/** @param {EndHooks} hooks */
+function watchProcessEnd(hooks) {
+    if (allHooks.add(hooks).size === 1) {
+        process.on('exit', onExit).on('uncaughtExceptionMonitor', onException);
     }
     return {
         /** For a message that a later listener of `exit` sends. */
         flushIfExiting: () => exitDeadline !== undefined && onExit(),
-        remove: () => flushes.delete(flush) && flushes.size === 0 && process.off('exit', onExit),
+        remove() {
+            if (allHooks.delete(hooks) && allHooks.size === 0) {
+                process.off('exit', onExit).off('uncaughtExceptionMonitor', onException);
+            }
+        },
     };
+}
+
+function onException() {
+    allHooks.forEach(hooks => hooks.onException());
 }
 
 function onExit(code = process.exitCode) {
@@ -43,7 +55,7 @@ function onExit(code = process.exitCode) {
     // An error handler may send again.
     if (!isFlushing) {
         isFlushing = true;
-        [...flushes].forEach(flush =>
+        [...allHooks].forEach(({ flush }) =>
             flush(Math.max(deadline - now(), 0), Number(code ?? 0) !== 0),
         );
         isFlushing = false;
@@ -90,4 +102,4 @@ async function onSignal(/** @type {NodeJS.Signals} */ signal) {
     process.exit();
 }
 
-module.exports = { destroyAtSignal, flushAtExit };
+module.exports = { destroyAtSignal, watchProcessEnd };

@@ -249,6 +249,12 @@ impl Transport {
         });
     }
 
+    /// The process has an uncaught exception.
+    #[napi(catch_unwind)]
+    pub fn uncaught_exception(&self) {
+        self.command(Command::UncaughtException);
+    }
+
     /// Waits for the writers of the known brokers.
     #[napi(catch_unwind)]
     pub fn connect(&self, request: i64) {

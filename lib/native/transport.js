@@ -6,7 +6,7 @@ const { AsyncResource } = require('node:async_hooks');
 const { setImmediate } = require('node:timers');
 
 const { callUser, oneLine } = require('../logger.js');
-const { flushAtExit } = require('../process-end.js');
+const { watchProcessEnd } = require('../process-end.js');
 const { Dispatcher } = require('./dispatcher.js');
 
 /** @import { Consumer, TransportSink } from './types.js' */
@@ -79,9 +79,12 @@ class Transport {
         this.#owner = owner;
         this.native = bridge.add(this, (binding, native) => new binding.Transport(native, options));
         this.#dispatcher = new Dispatcher(this.native);
-        this.#exitHook = flushAtExit((limit, isError) => {
-            this.native.shutDownNow(limit, isError);
-            this.native.takeEvents(this.#sink);
+        this.#exitHook = watchProcessEnd({
+            flush: (limit, isError) => {
+                this.native.shutDownNow(limit, isError);
+                this.native.takeEvents(this.#sink);
+            },
+            onException: () => this.native.uncaughtException(),
         });
     }
 

@@ -132,6 +132,9 @@ pub enum Command {
         /// Whether the message has a lease or a slot. Otherwise it is not worth waking the thread.
         is_urgent: bool,
     },
+    /// The process has an uncaught exception. If the handlers that run now do not get to their end, that counts
+    /// as a crash.
+    UncaughtException,
     /// [`Event::Done`] with this id follows, exactly once.
     Request(u64, Request),
 }

@@ -216,37 +216,50 @@ exports['leases: stock queues read what a dead worker has left'] = scenario(asyn
     end();
 });
 
-exports['dead letters: a message ends each of its consumers with an error'] = scenario(
-    async (world, broker) => {
-        const packet = JSON.stringify({ from: 'Other', id: 'poison', message: { isPoison: true } });
-        const worker = `queue.on('message', message => message.isPoison ? process.exit(1) : process.send(message));
-            await queue.start();`;
-        let crashes = 0;
-        let child;
-        const start = () => {
-            child = world.process(worker, { name: 'Work', options: SAFE });
-            child.on('message', world.receive).once('exit', () => ++crashes < 8 && start());
-        };
+const CRASHES = {
+    'process.exit(1)': 'process.exit(1);',
+    'an exception, whose listener shuts down in order': `
+        process.on('uncaughtException', () => queue.destroy().then(() => process.exit(1)));
+        setImmediate(() => { throw new Error('poison'); });`,
+};
 
-        await broker.call('LPUSH', 'imq:Work', packet);
-        start();
-        await world.expect(
-            'a dead letter',
-            withoutBackoff(world, () => broker.call('EXISTS', 'imq:Work:dead-letters')),
-            30_000,
-        );
-        await world.push(broker, 20);
-        await world.expect('the next worker lives', () => world.lost === 0);
-        child.removeAllListeners('exit');
-        world.check(`five crashes, not ${crashes}`, crashes === 5);
-        world.check(
-            'the packet is unchanged',
-            String(await broker.call('LRANGE', 'imq:Work:dead-letters', 0, -1)) === packet,
-        );
-        world.check('its count is gone', (await crashCounts(world)).length === 0);
-    },
-    { brokers: 1 },
-);
+for (const [crash, source] of Object.entries(CRASHES)) {
+    exports[`dead letters: a message ends each of its consumers by ${crash}`] = scenario(
+        async (world, broker) => {
+            const packet = JSON.stringify({
+                from: 'Other',
+                id: 'poison',
+                message: { isPoison: true },
+            });
+            const worker = `queue.on('message', message => message.isPoison ? new Promise(() => { ${source} }) : process.send(message));
+            await queue.start();`;
+            let crashes = 0;
+            let child;
+            const start = () => {
+                child = world.process(worker, { name: 'Work', options: SAFE });
+                child.on('message', world.receive).once('exit', () => ++crashes < 8 && start());
+            };
+
+            await broker.call('LPUSH', 'imq:Work', packet);
+            start();
+            await world.expect(
+                'a dead letter',
+                withoutBackoff(world, () => broker.call('EXISTS', 'imq:Work:dead-letters')),
+                30_000,
+            );
+            await world.push(broker, 20);
+            await world.expect('the next worker lives', () => world.lost === 0);
+            child.removeAllListeners('exit');
+            world.check(`five crashes, not ${crashes}`, crashes === 5);
+            world.check(
+                'the packet is unchanged',
+                String(await broker.call('LRANGE', 'imq:Work:dead-letters', 0, -1)) === packet,
+            );
+            world.check('its count is gone', (await crashCounts(world)).length === 0);
+        },
+        { brokers: 1 },
+    );
+}
 
 exports['dead letters: a packet that cannot be decoded is kept, and its list can be read'] =
     scenario(

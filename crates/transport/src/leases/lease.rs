@@ -3,7 +3,8 @@
 //! ```text
 //! Reserved ──▶ Read ──▶ Running ──▶ Replying ──▶ Ended
 //!  │    │       │          │           ▲           ▲
-//!  │    │       │          └▶ TimedOut ┘           │
+//!  │    │       │          ├▶ TimedOut ┘           │
+//!  │    │       │          └▶ Abandoned            │
 //!  │    │       └────────── not started ───────────┤
 //!  │    └▶ Duplicate ───── its original ends ──────┤
 //!  └▶ InDoubt ─────────────────────────────────────┘
@@ -30,6 +31,8 @@ pub(super) enum State {
     Replying,
     /// This process already has the same message under another lease. This lease ends when that one does.
     Duplicate,
+    /// The process crashes while the handler runs. The lease stays in Redis, and another consumer retries it.
+    Abandoned,
     /// The verdict is final. The table keeps the lease until Redis has executed the verdict.
     Ended { since: Time, verdict: Verdict },
 }
@@ -95,6 +98,8 @@ pub(super) struct Lease {
     /// The replies that the handler has sent, and that no broker has confirmed.
     pub(super) pending_replies: u32,
     pub(super) has_failed_reply: bool,
+    /// Whether the process had an uncaught exception while the handler ran.
+    pub(super) has_seen_exception: bool,
 }
 
 impl Lease {
@@ -108,6 +113,7 @@ impl Lease {
             duplicates: Vec::new(),
             pending_replies: 0,
             has_failed_reply: false,
+            has_seen_exception: false,
         }
     }
 

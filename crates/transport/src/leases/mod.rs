@@ -11,7 +11,7 @@
 //! | The handler ends after `destroy()`, without a reply | requeued | no |
 //! | The event loop does not start the handler in time | requeued | no |
 //! | The broker was away, or a drain has moved the lease | found in the index, and resumed | no |
-//! | The consumer misses five heartbeats, or exits with an error | retried | yes |
+//! | The consumer misses five heartbeats, exits with an error, or ends after an uncaught exception | retried | yes |
 //! | The handler exceeds `handlerTimeout`, or no broker takes its reply | retried | yes |
 //! | The packet cannot be decoded | a dead letter | |
 //!

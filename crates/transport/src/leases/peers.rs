@@ -14,6 +14,10 @@ const MAX_MISSED_HEARTBEATS: u32 = 5;
 pub(crate) struct Heartbeat(pub(crate) i64);
 
 impl Heartbeat {
+    /// The last heartbeat of a consumer that exits with an error. Its peers need not wait for five more.
+    /// No count gets so high, and Redis stores this number exactly.
+    pub(super) const CRASHED: Self = Self(1 << 50);
+
     /// `count` is not 0. A consumer that has stopped reading sends a negative number. If it vanishes after that,
     /// as by SIGKILL at the end of a grace period, its messages are not to blame.
     pub(super) fn new(count: i64, has_stopped: bool) -> Self {
@@ -48,7 +52,7 @@ impl Peers {
                 Some(peer) if peer.last == last => peer.missed + 1,
                 _ => 0,
             };
-            if missed >= MAX_MISSED_HEARTBEATS {
+            if missed >= MAX_MISSED_HEARTBEATS || last == Heartbeat::CRASHED {
                 dead.push((id.clone(), last));
             }
             self.0.insert(id, Peer { last, missed });

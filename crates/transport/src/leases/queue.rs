@@ -41,6 +41,8 @@ pub(super) struct Queue {
     pub(super) leases: usize,
     /// Only the counts. The running handlers are found in the table.
     pub(super) counters: QueueStats,
+    /// Whether the process is exiting, and has abandoned leases of this queue.
+    pub(super) has_crashed: bool,
     /// Whether the log has said that all slots stay busy.
     pub(super) is_reported_busy: bool,
 }
@@ -54,6 +56,7 @@ impl Queue {
             readers: 0,
             leases: 0,
             counters: QueueStats::default(),
+            has_crashed: false,
             is_reported_busy: false,
         }
     }

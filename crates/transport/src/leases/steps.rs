@@ -275,7 +275,7 @@ impl LeaseTable {
             let queue = self
                 .queues
                 .get(&key)
-                .filter(|queue| queue.is_in_use() && !self.is_closing);
+                .filter(|queue| queue.is_in_use() && (queue.has_crashed || !self.is_closing));
             let Some(queue) = queue else {
                 work.listed.remove(&key);
                 work.peers.remove(&key);
@@ -283,10 +283,15 @@ impl LeaseTable {
                 continue;
             };
             self.heartbeats_sent += 1;
-            let heartbeat = Heartbeat::new(self.heartbeats_sent, queue.readers == 0);
+            let heartbeat = match queue.has_crashed {
+                true if self.is_closing => Heartbeat::CRASHED,
+                true => Heartbeat::new(self.heartbeats_sent, false),
+                false => Heartbeat::new(self.heartbeats_sent, queue.readers == 0),
+            };
             work.listed.insert(Rc::clone(&key));
             tasks.push((Rc::clone(&key), Task::SendHeartbeat(heartbeat)));
-            if is_regular {
+            // A consumer that has crashed takes over from nobody, for the reason that `abandon_handlers` gives.
+            if is_regular && !queue.has_crashed {
                 tasks.push((Rc::clone(&key), Task::ReadHeartbeats));
             }
             if is_audit {

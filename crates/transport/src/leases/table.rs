@@ -237,6 +237,9 @@ impl LeaseTable {
                 lease.state = State::Replying;
                 self.end_if_answered(id, now);
             }
+            HandlerEnd::ReplyRefused if lease.has_seen_exception => {
+                self.end(id, Verdict::Retry, now)
+            }
             HandlerEnd::ReplyRefused => self.end(id, Verdict::Requeue, now),
             HandlerEnd::Undecodable => self.end(id, Verdict::DeadLetter, now),
         }
@@ -258,22 +261,31 @@ impl LeaseTable {
         }
     }
 
+    /// Many services answer an uncaught exception with an orderly shutdown. If that counted as no crash, a message
+    /// that throws would end one process after the other, for ever.
+    pub(crate) fn on_uncaught_exception(&mut self) {
+        for lease in self.leases.values_mut() {
+            lease.has_seen_exception |= matches!(lease.state, State::Running { .. });
+        }
+    }
+
     /// The process ends, so no running handler will finish. Call this before the readers are closed.
     ///
-    /// An exit with an error is a crash, but only for the queues that were not stopped before.
+    /// An exit with an error is a crash, but only for the queues that were not stopped before. After a crash, the
+    /// retry is left to a living consumer. A backoff that began now could pass while no process runs, and then
+    /// would not separate the messages.
     pub(crate) fn abandon_handlers(&mut self, is_error: bool, now: Time) {
         for id in self.ids_where(|lease| matches!(lease.state, State::Running { .. })) {
-            let queue = self.queues.get(&self.leases[&id].queue);
-            let is_crash = is_error && queue.is_some_and(|queue| queue.readers > 0);
-            self.end(
-                id,
-                if is_crash {
-                    Verdict::Retry
-                } else {
-                    Verdict::Requeue
-                },
-                now,
-            );
+            if let Some(lease) = self.leases.get_mut(&id)
+                && let Some(queue) = self.queues.get_mut(&lease.queue)
+                && queue.has_index()
+                && (lease.has_seen_exception || (is_error && queue.readers > 0))
+            {
+                lease.state = State::Abandoned;
+                queue.has_crashed = true;
+            } else {
+                self.end(id, Verdict::Requeue, now);
+            }
         }
     }
 
@@ -293,7 +305,9 @@ impl LeaseTable {
     pub(crate) fn report_leftovers(&mut self) {
         for id in self.ids_where(|lease| lease.protection != Protection::NotNeeded) {
             if let Some(lease) = self.remove(id)
-                && lease.verdict() != Some(Verdict::Acknowledge)
+                && lease
+                    .verdict()
+                    .is_some_and(|verdict| verdict != Verdict::Acknowledge)
             {
                 self.log(&lease.queue, Notice::LeftBehind, 1);
             }

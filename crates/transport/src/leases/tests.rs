@@ -22,6 +22,7 @@ struct World {
     broker: Endpoint,
     now: Time,
     index: Vec<String>,
+    own_heartbeat: Option<Heartbeat>,
     /// What the broker has for other consumers.
     peer_heartbeat: Option<Heartbeat>,
     /// Since the last call of `verdicts`.
@@ -39,6 +40,7 @@ impl World {
             broker: "a:1".into(),
             now: Time::ZERO,
             index: Vec::new(),
+            own_heartbeat: None,
             peer_heartbeat: None,
             verdicts: Vec::new(),
             takeovers: Vec::new(),
@@ -128,6 +130,10 @@ impl World {
                     .extend((outcome == KeyOutcome::Done).then(|| new_name.clone()));
                 Outcome::Keys(vec![outcome])
             }
+            Task::SendHeartbeat(heartbeat) => {
+                self.own_heartbeat = Some(*heartbeat);
+                Outcome::Done
+            }
             Task::Audit => Outcome::Index(self.index.clone()),
             Task::ReadHeartbeats => Outcome::Heartbeats(Vec::from_iter(
                 self.peer_heartbeat.map(|beat| ("peer".into(), beat)),
@@ -170,18 +176,41 @@ fn a_running_lease_never_expires_for_stock_services() {
 }
 
 #[test]
-fn only_an_exit_with_an_error_while_the_queue_is_read_counts_as_a_crash() {
-    for (is_error, is_stopped, verdict) in [
-        (false, false, Verdict::Requeue),
-        (true, true, Verdict::Requeue),
-        (true, false, Verdict::Retry),
+fn an_exit_requeues_a_running_message_unless_it_is_a_crash() {
+    for (is_error, is_stopped, has_exception, is_crash) in [
+        (false, false, false, false),
+        (true, true, false, false),
+        (true, false, false, true),
+        (false, true, true, true),
     ] {
         let mut world = World::new(None);
         world.receive(PACKET);
+        if has_exception {
+            world.table.on_uncaught_exception();
+        }
         if is_stopped {
             world.table.close_reader(&world.queue);
         }
         world.table.abandon_handlers(is_error, world.now);
+        world.table.close(world.now);
+        assert_eq!(
+            world.verdicts(),
+            Vec::from_iter((!is_crash).then_some(Verdict::Requeue))
+        );
+        assert_eq!(world.own_heartbeat == Some(Heartbeat::CRASHED), is_crash);
+    }
+}
+
+#[test]
+fn an_exception_counts_only_against_the_handlers_that_ran_then() {
+    let mut world = World::new(None);
+    let earlier = world.receive(b"{}").unwrap();
+    world.table.on_uncaught_exception();
+    let later = world.receive(b"{}").unwrap();
+    for (id, verdict) in [(earlier, Verdict::Retry), (later, Verdict::Requeue)] {
+        world
+            .table
+            .on_handler_ended(id, HandlerEnd::ReplyRefused, world.now);
         assert_eq!(world.verdicts(), [verdict]);
     }
 }

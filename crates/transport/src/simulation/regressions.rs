@@ -146,7 +146,11 @@ fn two_crashes_delay_no_new_call() {
 
 #[test]
 fn a_message_that_kills_its_consumer_becomes_a_dead_letter_alone() {
-    for death in [Death::Killed, Death::ExitWithError] {
+    for death in [
+        Death::Killed,
+        Death::ExitWithError,
+        Death::ShutdownAfterException,
+    ] {
         let faults = vec![(Fault::Poison(death), seconds(1))];
         Case {
             calls: calls(20, 3),

@@ -50,8 +50,10 @@ pub(super) enum Work {
 pub(super) enum Death {
     /// As by SIGKILL, or for want of memory.
     Killed,
-    /// As by an uncaught exception, which runs the exit hook.
+    /// As by `process.exit(1)`, which runs the exit hook.
     ExitWithError,
+    /// A listener for uncaught exceptions calls `destroy()`, and then exits.
+    ShutdownAfterException,
 }
 
 /// What a broker has after a restart.
@@ -128,7 +130,15 @@ impl Fault {
         let broker = BROKERS[random.usize(..BROKERS.len())];
         let service = SERVICES[random.usize(..SERVICES.len())];
         let process = if random.u8(..4) == 0 { CLIENT } else { service };
-        let death = pick(random, [Death::Killed, Death::ExitWithError]);
+        let death = pick(
+            random,
+            [
+                Death::Killed,
+                Death::Killed,
+                Death::ExitWithError,
+                Death::ShutdownAfterException,
+            ],
+        );
         let duration = match random.bool() {
             true => between(random, ms(100), seconds(3)),
             false => between(random, seconds(3), seconds(15)),

@@ -32,6 +32,9 @@ pub(super) fn take_mail(context: &Rc<Context>, mail: Vec<Mail>) {
             Mail::Command(Command::HandlerEnded { message, how, .. }) => {
                 context.leases(|table, now| table.on_handler_ended(message, how, now));
             }
+            Mail::Command(Command::UncaughtException) => {
+                context.leases(|table, _| table.on_uncaught_exception())
+            }
             Mail::Command(Command::Source(place, presence)) => on_source(context, place, presence),
             Mail::Command(Command::Request(id, request)) => {
                 flush(&mut messages);

@@ -354,6 +354,11 @@ impl Process {
             match death {
                 Death::Killed => self.program.kill(),
                 Death::ExitWithError => self.exit(true).await,
+                Death::ShutdownAfterException => {
+                    self.transport().command(Command::UncaughtException);
+                    self.destroy().await;
+                    self.exit(true).await;
+                }
             }
         }
         pending().await
