@@ -184,7 +184,7 @@ pub enum Event {
         /// Oldest first.
         packets: Vec<Bytes>,
     },
-    /// The handler of the message with this id has exceeded its timeout. Its end and its reply still count.
+    /// The handler of the message with this id has exceeded `handlerTimeout`. A late end or reply still counts.
     TimedOut(u64),
     /// The subscriber with this id got an event.
     Published(u32, Bytes),

@@ -17,6 +17,8 @@ exports.SCENARIOS = {
     // One of these takes a minute, so they start first.
     ...require('./stock-peers.js'),
     ...require('./leases.js'),
+    ...require('./dead-letters.js'),
+    ...require('./stuck-handlers.js'),
     ...require('./services.js'),
     ...require('./connections.js'),
     ...require('./membership.js'),

@@ -5,13 +5,7 @@
 const { once } = require('node:events');
 const { Redis } = require('ioredis');
 
-/** With this lifetime, which is the default of newer cores, no lease expires during a scenario. */
-const SAFE = { safeDelivery: true, safeDeliveryTtl: 300_000 };
-
-const scenario = (run, more) => ({ control: false, run, ...more });
-const times = (count, action) => Array.from({ length: count }, action);
-const keys = async (world, pattern) =>
-    (await Promise.all(world.fleet.brokers.map(broker => broker.call('KEYS', pattern)))).flat();
+const { SAFE, crashCounts, keys, leases, scenario, times } = require('./lease-helpers.js');
 
 /** The commands of the ACL that @imqueue publishes for core. */
 const CORE_ACL =
@@ -19,19 +13,6 @@ const CORE_ACL =
     script|exists script|load publish subscribe unsubscribe psubscribe scan client|setname client|list config|get info quit`
         .split(/\s+/)
         .map(command => `+${command}`);
-
-const leases = world => keys(world, '*:worker:*');
-const crashCounts = world => keys(world, '*:crashes:*');
-
-/** A condition for `world.expect`, which first makes each retry due. A backoff can take 80 s. */
-const withoutBackoff = (world, condition) => async () => {
-    const makeDue = `for _, packet in ipairs(redis.call('ZRANGE', KEYS[1], 0, -1)) do redis.call('ZADD', KEYS[1], 1, packet) end`;
-
-    await Promise.all(
-        world.fleet.brokers.map(broker => broker.call('EVAL', makeDue, 1, 'imq:Work:delayed')),
-    );
-    return condition();
-};
 
 /** A worker that takes these messages, and never ends one. */
 async function stuckWorker(
@@ -216,78 +197,6 @@ exports['leases: stock queues read what a dead worker has left'] = scenario(asyn
     end();
 });
 
-const CRASHES = {
-    'process.exit(1)': 'process.exit(1);',
-    'an exception, whose listener shuts down in order': `
-        process.on('uncaughtException', () => queue.destroy().then(() => process.exit(1)));
-        setImmediate(() => { throw new Error('poison'); });`,
-};
-
-for (const [crash, source] of Object.entries(CRASHES)) {
-    exports[`dead letters: a message ends each of its consumers by ${crash}`] = scenario(
-        async (world, broker) => {
-            const packet = JSON.stringify({
-                from: 'Other',
-                id: 'poison',
-                message: { isPoison: true },
-            });
-            const worker = `queue.on('message', message => message.isPoison ? new Promise(() => { ${source} }) : process.send(message));
-            await queue.start();`;
-            let crashes = 0;
-            let child;
-            const start = () => {
-                child = world.process(worker, { name: 'Work', options: SAFE });
-                child.on('message', world.receive).once('exit', () => ++crashes < 8 && start());
-            };
-
-            await broker.call('LPUSH', 'imq:Work', packet);
-            start();
-            await world.expect(
-                'a dead letter',
-                withoutBackoff(world, () => broker.call('EXISTS', 'imq:Work:dead-letters')),
-                30_000,
-            );
-            await world.push(broker, 20);
-            await world.expect('the next worker lives', () => world.lost === 0);
-            child.removeAllListeners('exit');
-            world.check(`five crashes, not ${crashes}`, crashes === 5);
-            world.check(
-                'the packet is unchanged',
-                String(await broker.call('LRANGE', 'imq:Work:dead-letters', 0, -1)) === packet,
-            );
-            world.check('its count is gone', (await crashCounts(world)).length === 0);
-        },
-        { brokers: 1 },
-    );
-}
-
-exports['dead letters: a packet that cannot be decoded is kept, and its list can be read'] =
-    scenario(
-        async (world, broker) => {
-            await world.queue(SAFE);
-            await broker.call('LPUSH', 'imq:Work', 'no packet');
-            await world.expect(
-                'a dead letter',
-                async () =>
-                    String(await broker.call('LRANGE', 'imq:Work:dead-letters', 0, -1)) ===
-                    'no packet',
-            );
-            await world.expect('a line', () =>
-                /1 packet of imq:Work that cannot be decoded/.test(world.warnings),
-            );
-            world.check('a count', world.manager.stats().queues.Work.deadLetters === 1);
-
-            await broker.call(
-                'LSET',
-                'imq:Work:dead-letters',
-                0,
-                JSON.stringify({ id: 'a', message: world.message() }),
-            );
-            await world.queue({ name: 'Work:dead-letters', ...SAFE });
-        },
-        { brokers: 1 },
-    );
-
 const ORDERLY_ENDS = {
     SIGTERM: `process.kill(process.pid, 'SIGTERM');`,
     'process.exit(0)': 'process.exit(0);',
@@ -339,120 +248,6 @@ exports['leases: a worker that is killed after stop() has not crashed'] = scenar
     },
     { brokers: 1 },
 );
-
-for (const safeDelivery of [false, true]) {
-    exports[
-        `an event loop hangs in a batch, and the rest goes to another worker, safeDelivery ${safeDelivery}`
-    ] = scenario(
-        async (world, broker) => {
-            await world.push(broker, 1000);
-            // As in rpc, the work begins in a microtask.
-            const child = world.process(
-                `queue.on('message', async ({ number }) => {
-                    await 0;
-                    require('node:fs').writeSync(1, number + ' ');
-                    if (number === 300) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
-                });
-                await queue.start();`,
-                { name: 'Work', options: { safeDelivery } },
-            );
-            let output = '';
-
-            child.stdout.on('data', text => (output += text));
-            await world.expect('it hangs', () => output.endsWith(' 300 '));
-            output
-                .trim()
-                .split(' ')
-                .forEach(number => world.receive({ number: Number(number) }));
-            await world.queue({ safeDelivery });
-            await world.expect('all others are handled within 5 s', () => world.lost === 0, 5000);
-        },
-        { brokers: 1 },
-    );
-}
-
-exports['handlerTimeout: a handler that hangs loses its slot and its lease'] = scenario(
-    async (world, broker) => {
-        const queue = world.createQueue('Work', SAFE).removeAllListeners('message');
-        const stats = () => world.manager.stats().queues.Work;
-        let replyLate;
-
-        queue.on('message', (message, to) =>
-            replyLate
-                ? world.receive(message)
-                : new Promise(
-                      end => (replyLate = () => end(queue.send('Caller-0:client', { to }))),
-                  ),
-        );
-        await world.push(broker, 3);
-        await queue.start();
-        await world.expect(
-            'stats() shows it',
-            () => stats().running === 1 && stats().oldestRunningMs > 300,
-        );
-        world.check('the others wait for the slot', world.lost === 3);
-        await world.expect('it runs again, and so do the others', () => world.lost === 0);
-        await world.expect('no lease stays', async () => (await leases(world)).length === 0);
-        world.check(
-            `the counts: ${JSON.stringify(stats())}`,
-            stats().timeouts === 1 && stats().retries === 1 && stats().running === 0,
-        );
-        world.check(
-            'a line',
-            /1 handler of imq:Work ran longer than "handlerTimeout" \(1500 ms\)/.test(
-                world.warnings,
-            ),
-        );
-        replyLate();
-        await world.expect('its late reply is sent', () =>
-            broker.call('LLEN', 'imq:Caller-0:client'),
-        );
-        await world.destroy(queue);
-        world.check('the counts outlive the queue', stats().timeouts === 1);
-    },
-    { brokers: 1, manager: { concurrency: 1, handlerTimeout: 1500 } },
-);
-
-exports['handlerTimeout: it frees slots without safeDelivery too'] = scenario(
-    async (world, broker) => {
-        const queue = await world.queue();
-
-        queue.on('message', () => new Promise(() => {}));
-        await world.push(broker, 6);
-        await world.expect('all time out', () => world.manager.stats().queues.Work.timeouts === 6);
-    },
-    { brokers: 1, manager: { concurrency: 2, handlerTimeout: 200 } },
-);
-
-for (const name of ['client', 'mail:client']) {
-    exports[`a queue named ${name} is no reply queue`] = scenario(
-        async (world, broker) => {
-            const queue = await world.queue({ name, ...SAFE });
-            const ends = [];
-
-            queue.on('message', () => new Promise(end => ends.push(end)));
-            times(3, () => queue.send(name, world.message()));
-            await world.expect(
-                'its concurrency is limited',
-                async () => ends.length === 2 && (await broker.call('LLEN', `imq:${name}`)) === 1,
-            );
-            world.check(
-                'it has a heartbeat',
-                await broker.call('EXISTS', `imq:${name}:lease-heartbeats`),
-            );
-            ends.shift()();
-            await world.expect('the third runs', () => ends.length === 2);
-            ends.forEach(end => end());
-
-            await broker.kill();
-            await world.expect('no broker', () => !world.manager.isReady);
-            const error = await queue.send(name, {}).catch(reason => reason);
-
-            world.check('its send() rejects', error.code === 'ERR_NO_BROKER');
-        },
-        { brokers: 1, manager: { concurrency: 2, routing: { sendTimeout: 300 } } },
-    );
-}
 
 exports['leases: Redis accepts no more connections right after start()'] = scenario(
     async (world, broker) => {
@@ -525,27 +320,4 @@ exports['leases: a job that ends within the grace of SIGTERM does not run again'
         world.check('no key is left', (await keys(world, '*')).length === 0);
     },
     { brokers: 1 },
-);
-
-exports[
-    'dead letters: a call whose reply always fails becomes one, and can run again from another broker'
-] = scenario(
-    async (world, broker, other) => {
-        const worker = world.createQueue('Work', SAFE).removeAllListeners();
-        let tries = 0;
-
-        await Promise.all([broker, other].map(one => one.call('SET', 'imq:Broken-0:client', '')));
-        await worker
-            .on('message', (_, to) => ++tries && worker.send('Broken-0:client', { to }))
-            .start();
-        await world.push(broker, 1);
-        await world.expect(
-            'a dead letter',
-            withoutBackoff(world, () => broker.call('EXISTS', 'imq:Work:dead-letters')),
-        );
-        world.check(`five tries, not ${tries}`, tries === 5);
-        worker.removeAllListeners().on('message', world.receive);
-        await other.call('LPUSH', 'imq:Work', await broker.call('RPOP', 'imq:Work:dead-letters'));
-    },
-    { manager: { redeliver: true } },
 );

@@ -48,7 +48,7 @@ pub(super) enum Origin {
     AbandonedLease {
         expiry: u64,
     },
-    /// It stays a lease on the target, where its consumer finds it again.
+    /// The message stays under its lease on the target, where the consumer finds the lease again.
     RunningLease,
     Queue,
 }

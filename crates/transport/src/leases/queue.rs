@@ -31,7 +31,7 @@ pub struct QueueStats {
     pub dead_letters: u64,
 }
 
-/// It outlives its readers for as long as it has leases, or a counter that is not 0.
+/// The table keeps a queue after its last reader, while the queue has leases or a counter that is not 0.
 #[derive(Debug)]
 pub(super) struct Queue {
     /// Those of the newest reader.

@@ -20,7 +20,7 @@ pub(crate) enum State {
     /// It has no writer. Its readers may still work.
     Connecting(Presence),
     Connected(Presence),
-    /// Its Redis has ended. Another Redis could take its address, so it waits for the next `Up` (`worker/sources.rs`).
+    /// Its Redis has ended. Another Redis could take the address, so the broker waits for the next `Up` (`worker/sources.rs`).
     Lost,
     /// It is forgotten.
     Gone,

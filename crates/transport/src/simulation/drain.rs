@@ -9,7 +9,6 @@ use imqueue_redis::keys::{Lease, is_lease_bookkeeping, register_leases};
 use redis::Cmd;
 use tokio::time::sleep;
 
-use super::faults::restart;
 use super::redis::{Server, Value};
 use super::scenario::{Data, Host};
 use super::world::World;
@@ -45,7 +44,7 @@ pub(super) async fn drain(world: &Rc<World>, host: Host) {
                 .for_each(|write| target.execute_for_tool(write));
         }
     }
-    restart(world, host, Data::Nothing, ms(500)).await;
+    world.restart_broker(host, Data::Nothing, ms(500)).await;
 }
 
 /// Takes the keys with messages out of the source.

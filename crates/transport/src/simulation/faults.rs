@@ -7,13 +7,10 @@ use tokio::time::sleep;
 
 use super::drain::drain;
 use super::history::{Disturbance, Job, Kind};
-use super::process::Process;
-use super::scenario::{CLIENT, Data, Death, Fault, Host, SERVICES, Scenario, Work};
-use super::world::{World, dead_letters_on};
+use super::process::{Processes, TAKEOVER_TIME};
+use super::scenario::{CLIENT, Death, Fault, Host, SERVICES, Scenario, Work};
+use super::world::World;
 use super::{ms, now, seconds};
-
-/// Five missed heartbeats, the second in which the first one was due, and the round trips.
-pub(super) const TAKEOVER_TIME: Duration = seconds(7);
 
 /// A sender notices a silent broker, and writes its messages to another one.
 const REDELIVERY_TIME: Duration = seconds(3);
@@ -34,7 +31,8 @@ const UNSENT_TIME: Duration = ms(500);
 const RESET_TIME: Duration = ms(400);
 
 /// Resolves when the fault has healed.
-pub(super) async fn inject(world: &Rc<World>, fault: Fault) {
+pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
+    let world = &processes.world;
     world.note(format!("FAULT {fault:?}"));
     let scenario = &world.scenario;
     let disturbance = Disturbance {
@@ -47,9 +45,9 @@ pub(super) async fn inject(world: &Rc<World>, fault: Fault) {
     world.history.borrow_mut().disturbances.push(disturbance);
 
     match fault {
-        Fault::Crash(host, death) => world.process(host).crash(death).await,
+        Fault::Crash(host, death) => processes.newest(host).crash(death).await,
         Fault::CrashWithUnsentReplies(host) => {
-            let process = world.process(host);
+            let process = processes.newest(host);
             let writer = format!(":writer:{}", process.owner());
             world
                 .brokers
@@ -59,7 +57,7 @@ pub(super) async fn inject(world: &Rc<World>, fault: Fault) {
             process.crash(Death::Killed).await;
         }
         Fault::Poison(death) => {
-            let job = world.send(Job::new(Kind::Call, Work::KillsProcess(death)));
+            let job = processes.send(Job::new(Kind::Call, Work::KillsProcess(death)));
             let limit = if scenario.safe_delivery {
                 POISON_TIME
             } else {
@@ -71,8 +69,8 @@ pub(super) async fn inject(world: &Rc<World>, fault: Fault) {
         }
         Fault::Rollout(pause) | Fault::RolloutWithKill(pause) => {
             for host in SERVICES {
-                let old = world.process(host);
-                Process::start(world, host);
+                let old = processes.newest(host);
+                processes.start(host);
                 sleep(ms(300)).await;
                 match fault {
                     Fault::Rollout(_) => old.terminate().await,
@@ -82,7 +80,7 @@ pub(super) async fn inject(world: &Rc<World>, fault: Fault) {
             }
         }
         Fault::FreezeProcess(host, duration) => {
-            let process = world.process(host);
+            let process = processes.newest(host);
             during(duration, |is_on| process.program.set_frozen(is_on)).await;
         }
         Fault::BlockEventLoop(duration) => {
@@ -93,7 +91,7 @@ pub(super) async fn inject(world: &Rc<World>, fault: Fault) {
                 } else {
                     Work::Takes(ms(1))
                 };
-                world.send(Job::new(Kind::Call, work));
+                processes.send(Job::new(Kind::Call, work));
             }
             sleep(duration).await;
         }
@@ -138,7 +136,9 @@ pub(super) async fn inject(world: &Rc<World>, fault: Fault) {
             broker.close_connections(":leases:");
             during(duration, |is_on| broker.refuses_connections.set(is_on)).await;
         }
-        Fault::RestartBroker(host, data, duration) => restart(world, host, data, duration).await,
+        Fault::RestartBroker(host, data, duration) => {
+            world.restart_broker(host, data, duration).await
+        }
         Fault::Drain(host) => drain(world, host).await,
     }
     world.note(format!("HEALED {fault:?}"));
@@ -222,26 +222,4 @@ fn cut(world: &World, host: Host, broker: Host, is_cut: bool) {
         world.cuts.borrow_mut().remove(&(host, broker));
         turmoil::release(host, broker);
     }
-}
-
-pub(super) async fn restart(world: &Rc<World>, host: Host, data: Data, downtime: Duration) {
-    let broker = world.broker(host);
-    let earlier = broker.database.borrow().clone();
-    if data == Data::AllButLastSecond {
-        sleep(seconds(1)).await;
-    }
-    broker.program().kill();
-    match data {
-        Data::All => {}
-        Data::AllButLastSecond => drop(broker.database.replace(earlier)),
-        Data::Nothing => {
-            world
-                .deleted_dead_letters
-                .borrow_mut()
-                .extend(dead_letters_on(broker));
-            broker.database.take();
-        }
-    }
-    sleep(downtime).await;
-    world.launch(host, broker.start());
 }

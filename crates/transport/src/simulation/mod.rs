@@ -15,21 +15,22 @@
 //! | --- | --- |
 //! | `scenario.rs` | what a seed chooses, and which setting promises what under which fault |
 //! | `regressions.rs` | fixed scenarios, for faults that we once had |
-//! | `world.rs` | the hosts, and the course of a run |
+//! | `run.rs`, `world.rs` | the course of a run, and what its hosts share |
 //! | `faults.rs`, `drain.rs` | how each fault happens, and how long it may delay a call |
-//! | `process/`, `discovery.rs` | stand-ins for `lib/` with rpc, and for the listener of heartbeats |
+//! | `process/`, `packet.rs` | stand-ins for `lib/` with rpc, and for the listener of heartbeats |
 //! | `redis/` | the model of Redis, and its comparison with a real one |
 //! | `history.rs`, `checks.rs` | what has happened, and what must hold |
 
 mod checks;
-mod discovery;
 mod drain;
 mod faults;
 mod history;
+mod packet;
 mod pausable;
 mod process;
 mod redis;
 mod regressions;
+mod run;
 mod scenario;
 mod world;
 
@@ -79,7 +80,7 @@ fn random_seeds_keep_the_promise() {
         while let seed = next_seed.fetch_add(1, Ordering::Relaxed)
             && seed <= last
         {
-            let report = world::run(Scenario::random(seed));
+            let report = run::run(Scenario::random(seed));
             reports.lock().unwrap().push(report);
         }
     };
@@ -117,7 +118,7 @@ fn random_seeds_keep_the_promise() {
 
 #[test]
 fn a_seed_repeats_exactly() {
-    let digest = |seed| world::run(Scenario::random(seed)).digest;
+    let digest = |seed| run::run(Scenario::random(seed)).digest;
     for seed in 1..=8 {
         assert_eq!(digest(seed), digest(seed), "seed {seed}");
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::scenario::{BROKERS, Data, Death, Fault, SERVICES, Scenario, Work};
-use super::{ms, seconds, world};
+use super::{ms, run, seconds};
 
 /// `expected_log` has codes that some process has to log, and `forbidden_log` those that none may log.
 #[derive(Default)]
@@ -27,7 +27,7 @@ impl Case {
                 ..Scenario::recommended(seed)
             };
             self.adjust.inspect(|adjust| adjust(&mut scenario));
-            let report = world::run(scenario);
+            let report = run::run(scenario);
             if let Some(failure) = report.failure {
                 panic!("{failure}");
             }

@@ -2,7 +2,9 @@
 //!
 //! Each process has a reply queue. A service also reads the queue `Work`, and subscribes to `News`.
 //! This file has the start and the end of a process, and `event_loop.rs` has what happens between them.
+//! `discovery.rs` tells the process which brokers exist.
 
+mod discovery;
 mod event_loop;
 
 use std::cell::{Cell, RefCell};
@@ -17,13 +19,13 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
-use super::faults::TAKEOVER_TIME;
 use super::history::{Disturbance, Job, JobId, Kind};
+use super::packet::Packet;
 use super::pausable::Pausable;
 use super::scenario::{CLIENT, Death, Host};
-use super::world::{DESTROY_LIMIT, World};
-use super::{Time, discovery, ms, now, seconds};
-use crate::system::{CLOCK_SKEW, random};
+use super::world::World;
+use super::{Time, ms, now, seconds};
+use crate::system::CLOCK_SKEW;
 use crate::{
     Command, Config, ConsumerKind, Outgoing, Publication, QueueOptions, Request, Settings,
     Transport,
@@ -45,41 +47,59 @@ const EXIT_TIMEOUT: Duration = seconds(1);
 /// A process that has crashed is replaced after this time.
 const RESTART_DELAY: Duration = ms(300);
 
-/// A packet has core's id, so that duplicates are recognised. The rest is simpler than JSON.
-pub(super) struct Packet {
-    pub(super) job: JobId,
-    /// The process that waits for the reply.
-    caller: u32,
+/// Five missed heartbeats, the second in which the first one was due, and the round trips.
+pub(super) const TAKEOVER_TIME: Duration = seconds(7);
+
+/// `destroy()` has to end within this time, whatever the brokers do.
+const DESTROY_LIMIT: Duration = seconds(10);
+
+/// The processes of a run.
+pub(super) struct Processes {
+    pub(super) world: Rc<World>,
+    /// All that ever ran, oldest first.
+    pub(super) all: RefCell<Vec<Rc<Process>>>,
 }
 
-impl Packet {
-    fn encode(&self, padding: usize) -> String {
-        let id = uuid::Uuid::from_u64_pair(random(), random());
-        format!(
-            r#"{{"id":"{id}" {} {} {}"#,
-            self.job,
-            self.caller,
-            "x".repeat(padding)
+impl Processes {
+    pub(super) fn new(world: &Rc<World>) -> Rc<Self> {
+        Rc::new(Self {
+            world: Rc::clone(world),
+            all: RefCell::default(),
+        })
+    }
+
+    pub(super) fn start(self: &Rc<Self>, host: Host) {
+        Process::start(self, host);
+    }
+
+    pub(super) fn newest(&self, host: Host) -> Rc<Process> {
+        Rc::clone(
+            self.all
+                .borrow()
+                .iter()
+                .rfind(|process| process.host == host)
+                .unwrap(),
         )
     }
 
-    pub(super) fn decode(packet: &[u8]) -> Self {
-        let mut fields = packet.splitn(4, |byte| *byte == b' ').skip(1);
-        let mut number = || {
-            str::from_utf8(fields.next().unwrap())
-                .unwrap()
-                .parse::<usize>()
-                .unwrap()
-        };
-        Self {
-            job: number(),
-            caller: number() as u32,
-        }
+    pub(super) fn living(&self) -> Vec<Rc<Process>> {
+        self.all
+            .borrow()
+            .iter()
+            .filter(|process| process.program.is_alive())
+            .cloned()
+            .collect()
+    }
+
+    /// The client sends a message.
+    pub(super) fn send(&self, job: Job) -> JobId {
+        self.newest(CLIENT).send_job(job)
     }
 }
 
 pub(super) struct Process {
-    pub(super) world: Rc<World>,
+    world: Rc<World>,
+    processes: Rc<Processes>,
     pub(super) host: Host,
     pub(super) program: Pausable,
     pub(super) reply_queue: String,
@@ -104,11 +124,13 @@ fn reply_queue(pid: u32) -> String {
 }
 
 impl Process {
-    pub(super) fn start(world: &Rc<World>, host: Host) {
-        let pid = world.processes.borrow().len() as u32;
+    fn start(processes: &Rc<Processes>, host: Host) {
+        let world = &processes.world;
+        let pid = processes.all.borrow().len() as u32;
         let (tasks, mut receiver) = mpsc::unbounded_channel();
         let process = Rc::new(Self {
             world: Rc::clone(world),
+            processes: Rc::clone(processes),
             host,
             program: Pausable::default(),
             reply_queue: reply_queue(pid),
@@ -123,7 +145,7 @@ impl Process {
             requests: RefCell::default(),
             inner_calls: RefCell::default(),
         });
-        world.processes.borrow_mut().push(Rc::clone(&process));
+        processes.all.borrow_mut().push(Rc::clone(&process));
         let main = async move {
             let program = async {
                 process.open();
@@ -346,10 +368,11 @@ impl Process {
         if !self.is_exiting.replace(true) {
             self.note(&format!("crashes: {death:?}"));
             self.note_disturbance(true);
-            let (world, host) = (Rc::clone(&self.world), self.host);
+            let processes = Rc::clone(&self.processes);
+            let host = self.host;
             self.world.launch(host, async move {
                 sleep(RESTART_DELAY).await;
-                Self::start(&world, host);
+                processes.start(host);
             });
             match death {
                 Death::Killed => self.program.kill(),

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::process::Process;
-use super::redis::Server;
-use super::{Time, now, seconds};
+use super::Process;
+use crate::simulation::redis::Server;
+use crate::simulation::{Time, now, seconds};
 use crate::{BrokerAddress, Command, HeartbeatAge, Presence};
 
 const HEARTBEAT_INTERVAL: Duration = seconds(1);

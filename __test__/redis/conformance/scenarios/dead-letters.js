@@ -1,0 +1,110 @@
+'use strict';
+
+// Messages that crash their consumer, or that cannot be handled at all.
+
+const { SAFE, crashCounts, scenario } = require('./lease-helpers.js');
+
+/** A condition for `world.expect`, which first makes each retry due. A backoff can take 80 s. */
+const withoutBackoff = (world, condition) => async () => {
+    const makeDue = `for _, packet in ipairs(redis.call('ZRANGE', KEYS[1], 0, -1)) do redis.call('ZADD', KEYS[1], 1, packet) end`;
+
+    await Promise.all(
+        world.fleet.brokers.map(broker => broker.call('EVAL', makeDue, 1, 'imq:Work:delayed')),
+    );
+    return condition();
+};
+
+const CRASHES = {
+    'process.exit(1)': 'process.exit(1);',
+    'an exception, whose listener shuts down in order': `
+        process.on('uncaughtException', () => queue.destroy().then(() => process.exit(1)));
+        setImmediate(() => { throw new Error('poison'); });`,
+};
+
+for (const [crash, source] of Object.entries(CRASHES)) {
+    exports[`dead letters: a message ends each of its consumers by ${crash}`] = scenario(
+        async (world, broker) => {
+            const packet = JSON.stringify({
+                from: 'Other',
+                id: 'poison',
+                message: { isPoison: true },
+            });
+            const worker = `queue.on('message', message => message.isPoison ? new Promise(() => { ${source} }) : process.send(message));
+            await queue.start();`;
+            let crashes = 0;
+            let child;
+            const start = () => {
+                child = world.process(worker, { name: 'Work', options: SAFE });
+                child.on('message', world.receive).once('exit', () => ++crashes < 8 && start());
+            };
+
+            await broker.call('LPUSH', 'imq:Work', packet);
+            start();
+            await world.expect(
+                'a dead letter',
+                withoutBackoff(world, () => broker.call('EXISTS', 'imq:Work:dead-letters')),
+                30_000,
+            );
+            await world.push(broker, 20);
+            await world.expect('the next worker lives', () => world.lost === 0);
+            child.removeAllListeners('exit');
+            world.check(`five crashes, not ${crashes}`, crashes === 5);
+            world.check(
+                'the packet is unchanged',
+                String(await broker.call('LRANGE', 'imq:Work:dead-letters', 0, -1)) === packet,
+            );
+            world.check('its count is gone', (await crashCounts(world)).length === 0);
+        },
+        { brokers: 1 },
+    );
+}
+
+exports['dead letters: a packet that cannot be decoded is kept, and its list can be read'] =
+    scenario(
+        async (world, broker) => {
+            await world.queue(SAFE);
+            await broker.call('LPUSH', 'imq:Work', 'no packet');
+            await world.expect(
+                'a dead letter',
+                async () =>
+                    String(await broker.call('LRANGE', 'imq:Work:dead-letters', 0, -1)) ===
+                    'no packet',
+            );
+            await world.expect('a line', () =>
+                /1 packet of imq:Work that cannot be decoded/.test(world.warnings),
+            );
+            world.check('a count', world.manager.stats().queues.Work.deadLetters === 1);
+
+            await broker.call(
+                'LSET',
+                'imq:Work:dead-letters',
+                0,
+                JSON.stringify({ id: 'a', message: world.message() }),
+            );
+            await world.queue({ name: 'Work:dead-letters', ...SAFE });
+        },
+        { brokers: 1 },
+    );
+
+exports[
+    'dead letters: a call whose reply always fails becomes one, and can run again from another broker'
+] = scenario(
+    async (world, broker, other) => {
+        const worker = world.createQueue('Work', SAFE).removeAllListeners();
+        let tries = 0;
+
+        await Promise.all([broker, other].map(one => one.call('SET', 'imq:Broken-0:client', '')));
+        await worker
+            .on('message', (_, to) => ++tries && worker.send('Broken-0:client', { to }))
+            .start();
+        await world.push(broker, 1);
+        await world.expect(
+            'a dead letter',
+            withoutBackoff(world, () => broker.call('EXISTS', 'imq:Work:dead-letters')),
+        );
+        world.check(`five tries, not ${tries}`, tries === 5);
+        worker.removeAllListeners().on('message', world.receive);
+        await other.call('LPUSH', 'imq:Work', await broker.call('RPOP', 'imq:Work:dead-letters'));
+    },
+    { manager: { redeliver: true } },
+);

@@ -1,0 +1,266 @@
+//! The course of a run: the start, traffic and faults, a time to settle, and the end.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::rc::Rc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use fastrand::Rng;
+use futures_util::future::join_all;
+use imqueue_redis::keys::{DEAD_LETTER_SUFFIX, is_lease_bookkeeping};
+use tokio::sync::mpsc;
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+
+use super::checks::{self, QUICK_WORK, Report};
+use super::history::{History, Job, Kind};
+use super::process::{Process, Processes};
+use super::redis::Server;
+use super::scenario::{BROKERS, CLIENT, SERVICES, Scenario, Work, between};
+use super::world::{Program, World};
+use super::{faults, ms, now, seconds};
+use crate::system::seed_random;
+
+/// A packet of the network takes one tick. A shorter tick costs time: each one runs each host.
+const TICK: Duration = ms(10);
+
+/// After the last fault, a run has this time beyond its longest handler. That is enough for all backoffs.
+const SETTLE_TIME: Duration = seconds(300);
+
+const LARGE_MESSAGE_BYTES: usize = 200_000;
+
+pub(super) fn run(scenario: Scenario) -> Report {
+    seed_random(scenario.seed);
+    let mut sim = turmoil::Builder::new()
+        .rng_seed(scenario.seed)
+        .epoch(UNIX_EPOCH + seconds(1_790_000_000))
+        .tick_duration(TICK)
+        .min_message_latency(Duration::ZERO)
+        .max_message_latency(Duration::ZERO)
+        .tcp_capacity(4096)
+        .simulation_duration(seconds(10_000))
+        .build();
+
+    let mut launchers = BTreeMap::new();
+    let mut launch_loop = |host| {
+        let (launcher, mut programs) = mpsc::unbounded_channel::<Program>();
+        launchers.insert(host, launcher);
+        async move {
+            while let Some(program) = programs.recv().await {
+                spawn_local(program);
+            }
+            pending().await
+        }
+    };
+    for host in BROKERS.into_iter().chain(SERVICES) {
+        let software = RefCell::new(Some(launch_loop(host)));
+        sim.host(host, move || {
+            software
+                .take()
+                .expect("a host never restarts, only its programs do")
+        });
+    }
+    let client_software = launch_loop(CLIENT);
+
+    let history = Rc::new(RefCell::new(History::new()));
+    let server = |host| {
+        Rc::new(Server::new(
+            host,
+            scenario.has_core_acl,
+            Rc::clone(&history),
+        ))
+    };
+    let world = Rc::new(World {
+        brokers: BROKERS.map(server).into(),
+        random: RefCell::new(Rng::with_seed(!scenario.seed)),
+        clock_skews: SERVICES
+            .into_iter()
+            .chain([CLIENT])
+            .map(|host| (host, Rc::default()))
+            .collect(),
+        cuts: RefCell::default(),
+        deleted_dead_letters: RefCell::default(),
+        launchers,
+        history,
+        scenario,
+    });
+    let processes = Processes::new(&world);
+    let director = Rc::new(Director {
+        world: Rc::clone(&world),
+        processes: Rc::clone(&processes),
+    });
+    sim.client(CLIENT, async move {
+        spawn_local(client_software);
+        director.world.guard(director.direct()).await;
+        Ok(())
+    });
+    if let Err(error) = sim.run() {
+        world.violate(format!("the run does not end: {error}"));
+    }
+    // Each process refers to this list.
+    processes.all.take();
+    checks::report(&world, sim.elapsed())
+}
+
+/// Runs on the host of the client, but outside of its process.
+struct Director {
+    world: Rc<World>,
+    processes: Rc<Processes>,
+}
+
+impl Director {
+    async fn direct(self: &Rc<Self>) {
+        for broker in &self.world.brokers {
+            self.world.launch(broker.host, broker.start());
+        }
+        sleep(ms(50)).await;
+        for host in SERVICES.into_iter().chain([CLIENT]) {
+            self.processes.start(host);
+        }
+        sleep(ms(500)).await;
+        for work in &self.world.scenario.special_calls {
+            self.processes.send(Job::new(Kind::Call, *work));
+            sleep(TICK).await;
+        }
+
+        let pause = Rc::new(Cell::new(ms(150)));
+        let traffic = spawn_local(Rc::clone(self).send_traffic(Rc::clone(&pause)));
+        sleep(seconds(2)).await;
+        for (fault, rest) in &self.world.scenario.faults {
+            faults::inject(&self.processes, *fault).await;
+            sleep(*rest).await;
+        }
+        // A little traffic goes on while messages are unfinished, to show that they hold up no other message.
+        pause.set(seconds(2));
+        let sent_so_far = self.world.history.borrow().jobs.len();
+        let limit = self.longest_work() * 3 + SETTLE_TIME;
+        let is_settled = self
+            .world
+            .wait_until(limit, || self.are_finished(sent_so_far))
+            .await;
+        traffic.abort();
+        let limit = if is_settled { limit } else { seconds(10) };
+        let is_idle = |process: &Rc<Process>| process.busy_until.get() + ms(100) < now();
+        let is_quiet =
+            || self.processes.living().iter().all(is_idle) && self.leftovers(false).is_empty();
+        self.world
+            .wait_until(limit, || self.are_finished(usize::MAX) && is_quiet())
+            .await;
+
+        checks::check_jobs(&self.world, &self.world.dead_letters());
+        self.report_leftovers(false);
+        join_all(self.processes.living().iter().map(Process::terminate)).await;
+        self.report_leftovers(true);
+    }
+
+    /// Sends quick messages of each kind. `longest_pause` lies between two of them.
+    async fn send_traffic(self: Rc<Self>, longest_pause: Rc<Cell<Duration>>) {
+        loop {
+            let pause = between(
+                &mut self.world.random.borrow_mut(),
+                Duration::ZERO,
+                longest_pause.get(),
+            );
+            sleep(pause).await;
+            let is_burst = self.world.random.borrow_mut().u8(..40) == 0;
+            for _ in 0..if is_burst { 12 } else { 1 } {
+                if self.processes.newest(CLIENT).program.is_running() {
+                    self.processes.send(self.random_job());
+                }
+            }
+        }
+    }
+
+    fn random_job(&self) -> Job {
+        let random = &mut *self.world.random.borrow_mut();
+        let longest = if random.bool() { ms(5) } else { QUICK_WORK };
+        let work = Work::Takes(between(random, ms(1), longest));
+        let mut job = match random.u8(..20) {
+            0 => return Job::new(Kind::Event, work),
+            1 => Job::new(Kind::Call, Work::CallsOwnService),
+            2..6 => Job::new(Kind::Plain, work),
+            _ => Job::new(Kind::Call, work),
+        };
+        match random.u8(..100) {
+            0 => job.bytes = LARGE_MESSAGE_BYTES,
+            1..10 => job.delay = between(random, ms(1), seconds(3)),
+            _ => {}
+        }
+        job
+    }
+
+    fn longest_work(&self) -> Duration {
+        let durations = self
+            .world
+            .scenario
+            .special_calls
+            .iter()
+            .map(|work| match work {
+                Work::Takes(time) => *time,
+                Work::NeverEnds => self.world.scenario.handler_timeout * 2,
+                _ => Duration::ZERO,
+            });
+        durations.max().unwrap_or_default()
+    }
+
+    /// Whether the first `count` messages are done or dead letters, as far as that is promised.
+    fn are_finished(&self, count: usize) -> bool {
+        let history = self.world.history.borrow();
+        let dead_letters = self.world.dead_letters();
+        history
+            .jobs
+            .iter()
+            .enumerate()
+            .take(count)
+            .all(|(id, job)| {
+                job.done_at.is_some()
+                    || dead_letters.contains(&id)
+                    || !checks::is_promised(&self.world.scenario, &history, job)
+            })
+    }
+
+    /// The keys that should be gone. The replies for a process that has ended are left to the option `cleanup`.
+    fn leftovers(&self, have_all_ended: bool) -> Vec<String> {
+        let processes = self.processes.all.borrow();
+        let is_for_service = |key: &str| {
+            let ended = processes
+                .iter()
+                .filter(|process| !process.program.is_alive() && process.host != CLIENT);
+            ended
+                .into_iter()
+                .any(|process| key.starts_with(&*process.reply_queue))
+        };
+        let living = processes
+            .iter()
+            .filter(|process| process.program.is_alive() && process.host != CLIENT)
+            .count();
+        let mut leftovers = Vec::new();
+        for broker in &self.world.brokers {
+            let keys = broker.database.borrow().collections();
+            for (key, length) in keys {
+                let is_expected = if is_lease_bookkeeping(&key) {
+                    // An index has the keys of pending pops. Its consumer is found by the heartbeats.
+                    !have_all_ended && (key.contains(":lease-index:") || length <= living)
+                } else {
+                    key.ends_with(DEAD_LETTER_SUFFIX) || is_for_service(&key)
+                };
+                if !is_expected {
+                    leftovers.push(format!("{key} ({length}) on {}", broker.host));
+                }
+            }
+        }
+        leftovers
+    }
+
+    fn report_leftovers(&self, have_all_ended: bool) {
+        let leftovers = self.leftovers(have_all_ended);
+        if !leftovers.is_empty() {
+            self.world.violate(format!(
+                "at {:.1?}, Redis still has {}",
+                now(),
+                leftovers.join(", ")
+            ));
+        }
+    }
+}
