@@ -14,13 +14,14 @@ use crate::resp::Reply;
 use crate::scripts::Script;
 
 static MOVE: Script = Script::new(include_str!("move.lua"));
+static RELIST: Script = Script::new(include_str!("relist.lua"));
 static RENEW: Script = Script::new(include_str!("renew.lua"));
 static RETRY: Script = Script::new(include_str!("retry.lua"));
 static UNLIST: Script = Script::new(include_str!("unlist.lua"));
 
 /// For the comparison of the simulation's Redis with a real one.
 #[cfg(test)]
-pub(crate) static SCRIPTS: [&Script; 4] = [&MOVE, &RENEW, &RETRY, &UNLIST];
+pub(crate) static SCRIPTS: [&Script; 5] = [&MOVE, &RELIST, &RENEW, &RETRY, &UNLIST];
 
 /// The ends of a list. Consumers pop on the right.
 const FRONT: &str = "RIGHT";
@@ -69,9 +70,10 @@ impl Step {
             ),
             Task::Audit | Task::TakeOver(_) => command("ZRANGEBYSCORE", (index, 1, "+inf")),
             Task::Unlist => UNLIST.call((index, heartbeats_key(queue)), &self.consumer),
-            Task::Relist { number, key } => {
-                return register_leases(queue, &self.consumer, &[(*number, key)]);
-            }
+            Task::Relist { number, key } => RELIST.call(
+                (index, heartbeats_key(queue), key),
+                (&self.consumer, number),
+            ),
         };
         vec![only]
     }
@@ -141,6 +143,9 @@ impl Step {
                 commands
             }
             Task::Recover { .. } => move_to(queue, FRONT),
+            Task::Relist { number, key } => {
+                register_leases(queue, &self.consumer, &[(*number, key)])
+            }
             Task::Unlist => vec![
                 command(
                     "ZADD",

@@ -76,6 +76,9 @@ pub(super) enum Protection {
     /// The message has no lease, or its verdict has been executed.
     NotNeeded,
     Held,
+    /// A round that has failed may have acknowledged the message. So a missing key is no loss. But a drain may
+    /// have moved the key, and the table must then still know that the message is done.
+    ProbablyAcknowledged,
     /// The key is gone, or its broker is. A drain may be moving the key.
     Missing {
         since: Time,

@@ -71,11 +71,11 @@ impl LeaseTable {
             .filter_map(|key| key.lease)
         {
             self.schedule(id, now);
-            // If the next try finds no key, this round has probably ended the lease. That is no loss.
             if let Some(lease) = self.leases.get_mut(&id)
                 && lease.verdict() == Some(Verdict::Acknowledge)
+                && lease.protection != Protection::NotNeeded
             {
-                lease.protection = Protection::NotNeeded;
+                lease.protection = Protection::ProbablyAcknowledged;
             }
         }
     }

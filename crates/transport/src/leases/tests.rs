@@ -328,6 +328,26 @@ fn leases_are_resumed_when_their_broker_returns_under_any_address() {
 }
 
 #[test]
+fn a_lease_that_a_drain_has_moved_is_acknowledged_although_the_first_try_has_failed() {
+    let mut world = World::new(None);
+    let id = world.receive(PACKET).unwrap();
+    let moved = std::mem::take(&mut world.index);
+    world.finish(id);
+    let steps = world
+        .table
+        .next_steps(&world.broker, world.date(), world.now);
+    world
+        .table
+        .on_round_failed(&world.broker, &steps, world.now);
+    world.wait(10);
+
+    world.index = moved;
+    world.wait(10);
+    assert_eq!(world.verdicts(), [Verdict::Acknowledge]);
+    assert_eq!(world.notices, []);
+}
+
+#[test]
 fn a_peer_is_dead_after_five_seconds_however_many_rounds_there_are() {
     for (heartbeat, verdict) in [
         (Heartbeat(7), Verdict::Retry),

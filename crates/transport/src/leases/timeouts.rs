@@ -95,7 +95,7 @@ impl LeaseTable {
                 .iter()
                 .any(|key| self.brokers.contains_key(&key.broker));
             lease.protection = match lease.protection {
-                Protection::NotNeeded => continue,
+                Protection::NotNeeded | Protection::ProbablyAcknowledged => continue,
                 _ if has_key => Protection::Held,
                 Protection::Held => Protection::Missing { since: now },
                 Protection::Missing { since } if now - since >= LOST_AFTER => {

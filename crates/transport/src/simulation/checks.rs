@@ -62,7 +62,7 @@ pub(super) fn check_jobs(world: &World, dead_letters: &[JobId]) {
     for (id, job) in history.jobs.iter().enumerate() {
         let problems = [
             check_outcome(scenario, &history, job, dead_letters.contains(&id)),
-            check_runs(scenario, job),
+            check_runs(scenario, &history, job),
             check_time(scenario, &history, job),
         ];
         let describe = |problem| format!("{:?} {id} ({:?}) {problem}", job.kind, job.work);
@@ -111,19 +111,25 @@ fn check_outcome(
 }
 
 /// Safety: a message runs no more often than its setting allows, and not before its time.
-fn check_runs(scenario: &Scenario, job: &Job) -> Option<String> {
+fn check_runs(scenario: &Scenario, history: &History, job: &Job) -> Option<String> {
     let runs = job.runs.len();
     let is_default = !scenario.redeliver && !scenario.safe_delivery;
     let is_special =
         scenario.special_calls.contains(&job.work) && !scenario.exceeds_timeout(job.work);
     let is_spared =
         !scenario.has_fault(|fault| !fault.spares_handlers() || !scenario.is_safe_against(fault));
+    // The lease is deleted within a few ticks of the answer. If Redis forgets that, the message runs again.
+    let is_end_forgotten = job.done_at.is_some_and(|done_at| {
+        let mut periods = history.forgotten_periods.iter();
+        periods
+            .any(|period| *period.start() <= done_at + ms(50) && done_at <= *period.end() + ms(50))
+    });
     let processes = BTreeSet::from_iter(job.runs.iter().map(|(_, process)| process));
     let has_skew = scenario.has_fault(|fault| matches!(fault, Fault::ClockSkew(..)));
 
     if job.kind == Kind::Event {
         (runs > processes.len()).then(|| "has reached a subscriber twice".into())
-    } else if runs > 1 && (is_default || (is_special && is_spared)) {
+    } else if runs > 1 && (is_default || (is_special && is_spared && !is_end_forgotten)) {
         Some(format!("has run {runs} times"))
     } else if matches!(job.work, Work::KillsProcess(_))
         && scenario.safe_delivery

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 use std::{env, fmt};
 
@@ -83,6 +84,8 @@ impl fmt::Display for Line {
 pub(super) struct History {
     pub(super) jobs: Vec<Job>,
     pub(super) disturbances: Vec<Disturbance>,
+    /// The periods whose writes a broker has forgotten in a restart.
+    pub(super) forgotten_periods: Vec<RangeInclusive<Time>>,
     /// The codes of all lines in the logs of the transports.
     pub(super) log_codes: BTreeSet<&'static str>,
     pub(super) lines: Vec<Line>,
@@ -98,6 +101,7 @@ impl History {
         Self {
             jobs: Vec::new(),
             disturbances: Vec::new(),
+            forgotten_periods: Vec::new(),
             log_codes: BTreeSet::new(),
             lines: Vec::new(),
             violations: Vec::new(),

@@ -240,3 +240,13 @@ fn a_message_whose_pop_has_silently_lost_its_reply_does_not_wait_for_its_expiry(
     }
     .check();
 }
+
+/// Seeds that have found a fault in the transport. A change of the simulation can make a seed miss its fault.
+#[test]
+fn seeds_that_once_failed() {
+    // 8151: a failed round made the table forget a lease that a drain had moved.
+    // 8176: a sweep with a wrong clock listed a consumer again that had ended.
+    for seed in [8151, 8176] {
+        assert_eq!(run::run(Scenario::random(seed)).failure, None);
+    }
+}

@@ -18,7 +18,7 @@ use super::history::{History, JobId};
 use super::packet::Packet;
 use super::redis::Server;
 use super::scenario::{Data, Host, Scenario};
-use super::{ms, seconds};
+use super::{ms, now, seconds};
 
 pub(super) type Program = LocalBoxFuture<'static, ()>;
 
@@ -109,7 +109,12 @@ impl World {
         let broker = self.broker(host);
         let earlier = broker.database.borrow().clone();
         if data == Data::AllButLastSecond {
+            let start = now();
             sleep(seconds(1)).await;
+            self.history
+                .borrow_mut()
+                .forgotten_periods
+                .push(start..=now());
         }
         broker.program().kill();
         match data {

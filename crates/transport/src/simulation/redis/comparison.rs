@@ -200,7 +200,7 @@ fn random_command(random: &mut Rng) -> Cmd {
     let condition = pick(&["NX", "XX"]);
     let [small, other_small] = [(); 2].map(|()| random.i32(-3..4));
     let count = random.u8(1..4);
-    let [move_leases, renew, retry, unlist] = SCRIPTS;
+    let [move_leases, relist, renew, retry, unlist] = SCRIPTS;
     match random.u8(..29) {
         0..3 => command("LPUSH", (list, packet, other_packet)),
         3 => command("RPUSH", (list, packet, other_packet)),
@@ -236,7 +236,8 @@ fn random_command(random: &mut Rng) -> Cmd {
         21 => MOVE_DUE.call(("q:delayed", list), small),
         22 => POP_MORE.call(list, (count, 9)),
         23 => POSITIONS.call(list, (packet, other_packet)),
-        24..26 => move_leases.call(
+        24 => relist.call(("q:index", "q:heartbeats", lease), (packet, count)),
+        25 => move_leases.call(
             ("q:index", list, lease, other_lease),
             (end, if random.bool() { "keep" } else { "remove" }),
         ),
