@@ -115,8 +115,13 @@ describe('a fleet that grows to five brokers, and is drained to one', () => {
         await Promise.all(fleet.brokers.slice(0, 2).map(drain));
         await Promise.all(fleet.brokers.slice(2, 4).map(drain));
 
-        const { delayed, duplicates, unanswered } = await workload.finish(2 * MAX_DELAY_MS);
-        expect(duplicates).toBe(0);
+        const { delayed, duplicates, unanswered, undelayedDuplicates } = await workload.finish(
+            2 * MAX_DELAY_MS,
+        );
+
+        // With `redeliver`, docs/guarantees.md allows a second copy of a delayed call that falls due during a drain.
+        expect(undelayedDuplicates).toBe(0);
+        expect(duplicates).toBeLessThanOrEqual(options.redeliver ? DRAINS : 0);
         expect(delayed).toBeGreaterThan(100);
         expect(unanswered.length).toBeLessThanOrEqual(maxLost);
     });
