@@ -218,7 +218,7 @@ class Transport {
 
     /** Tells the transport when this turn of the event loop has sent all its messages. */
     #scheduleEndOfTurn() {
-        // Otherwise the end of a batch ends the turn, so the replies to that batch are written together.
+        // While a batch is dispatched, the end of that batch ends the turn. So its replies are written together.
         if (!this.#isScheduled && this.#dispatcher.isIdle) {
             this.#isScheduled = true;
             ROOT_CONTEXT.runInAsyncScope(setImmediate, undefined, this.#endTurn);

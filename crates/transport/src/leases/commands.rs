@@ -112,8 +112,9 @@ impl Step {
         }
     }
 
-    /// A substitute for a Redis that forbids scripts. Messages still return, but no crash is counted and no
-    /// lease is renewed. It is empty if there is no substitute.
+    /// The step as plain commands, or nothing if the step has no such form. An acknowledgement always uses these.
+    /// Other steps use them only if Redis forbids scripts: messages then still return, but no crash is counted
+    /// and no lease is renewed.
     pub(crate) fn commands_without_scripts(&self) -> Vec<Cmd> {
         let queue = &*self.queue;
         let leases = self.key_names();

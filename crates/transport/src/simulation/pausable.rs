@@ -15,7 +15,7 @@ pub(super) struct Pausable {
 }
 
 impl Pausable {
-    /// Runs a program and the tasks that it spawns, until it is killed. Its sockets then close.
+    /// Runs a program with all its tasks, until [`kill`](Self::kill) is called. The program's sockets then close.
     pub(super) async fn run(&self, program: impl Future<Output = ()>) {
         let tasks = LocalSet::new();
         let mut running = pin!(tasks.run_until(async {

@@ -47,13 +47,13 @@ pub(super) fn on_source(context: &Rc<Context>, place: BrokerAddress, presence: P
         return;
     };
     broker.server_name.replace(place.server_name);
-    // A Redis that is listed by its name may say under its address that it leaves, or is back.
+    // A Redis can be listed by name, and also announce an address. Its `up` or `down` then counts for both brokers.
     let is_shared = broker.is_duplicate.get() && matches!(presence, Presence::Up | Presence::Down);
     let twin = listed::twin(context, broker.run_id.borrow().as_deref()).filter(|_| is_shared);
     for id in twin.map(|twin| twin.id).into_iter().chain([broker.id]) {
         context.route(|router, now| router.transition(id, Input::Source(presence), now));
     }
-    // If its host has rebooted, the writer is half-open. It closes when it is used.
+    // After a reboot of the broker's host, the writer is half-open. A command makes that connection close.
     drop(broker.call(context, &[cmd("PING")]));
     if presence == Presence::Unlisted {
         context.spawn_for(&broker, async |context, broker| {
