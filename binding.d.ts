@@ -71,8 +71,14 @@ export declare class Transport {
   constructor(environment: Environment, options: TransportOptions)
   /** Passes on what the source says about a broker. The listener is the one that hears it, unless it is listed. */
   setBroker(host: string, port: number, serverName: string, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned', listener?: Listener): void
-  /** Returns whether the sender should wait for `onAccepted` or `onFailed`. A delay (in ms) needs the id. */
-  send(sender: number, ticket: number, isTracked: boolean, key: string, packet: string, delay: number, id?: string | undefined | null, answers?: number | undefined | null): boolean
+  /**
+   * Returns whether the sender should wait for `onAccepted` or `onFailed`. Times are in ms.
+   *
+   * Only an rpc request has a `callTimeout`, which is 0 for no limit. Such a request and a delay need the id.
+   */
+  send(sender: number, ticket: number, isTracked: boolean, key: string, packet: string, delay: number, id?: string | undefined | null, answers?: number | undefined | null, callTimeout?: number | undefined | null): boolean
+  /** A reply to this request has arrived. Returns false if it is a second one, which has to be dropped. */
+  claimReply(requestId: string): boolean
   /** This turn of the event loop sends nothing more. */
   endTurn(): void
   /** Whether a message would be written now. */

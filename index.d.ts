@@ -196,6 +196,8 @@ export interface RustUDPClusterManagerOptions {
      * it, and writes it to another broker if its broker crashes, or hangs.
      *
      * @remarks
+     * An rpc request is kept until its reply arrives, or until its `callTimeout` has passed.
+     *
      * A handler can then run twice, so it must be idempotent. Set this in clients and services: a reply is a message,
      * too. Together with {@link discoveryOnly}, it throws a `RangeError`. See docs/guarantees.md.
      *
@@ -205,7 +207,7 @@ export interface RustUDPClusterManagerOptions {
 
     /**
      * The limit of the outbox, for all queues of this manager with the same login: an integer from 1024 to 2^32. A message counts with its
-     * packet and 800 bytes. Above the limit, the oldest are forgotten: they stay on their broker, without a backup.
+     * packet and 800 bytes, and so does the request of each unanswered call. Above the limit, the oldest are forgotten: they stay on their broker, without a backup.
      *
      * @defaultValue 64,000,000
      */
@@ -244,7 +246,7 @@ export interface RustUDPClusterManagerOptions {
 }
 
 /**
- * Each is a number of milliseconds from 100 to 2^31; `skipAfter` starts at 1. docs/guarantees.md has the defaults. Silence is the time in which
+ * Each is a number of milliseconds from 100 to 2^31; `skipAfter` starts at 1. docs/routing.md has the defaults. Silence is the time in which
  * a broker has a request, but takes no byte of it and sends no reply. It is checked 20 times a second.
  */
 export interface RoutingOptions {
@@ -264,6 +266,8 @@ export interface RoutingOptions {
     sendTimeout?: number;
     /** After this silence, a broker counts as hung. With `redeliver`, its messages are written to another one. */
     redeliverAfter?: number;
+    /** With `redeliver`: if a client cannot read from a broker for this time, it sends that broker's unanswered calls again. */
+    resendAfter?: number;
     /** With `redeliver`: how often a sender asks whether its messages were taken. */
     pollInterval?: number;
 }
@@ -437,7 +441,7 @@ export interface ClusterStats {
     queues: Record<string, QueueStats>;
 }
 
-/** What this process does with the messages of one queue. docs/guarantees.md explains leases and retries. */
+/** What this process does with the messages of one queue. docs/leases.md explains leases and retries. */
 export interface QueueStats {
     /** The messages whose handlers run now, without those that have exceeded `handlerTimeout`. */
     running: number;

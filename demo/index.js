@@ -1,7 +1,7 @@
 'use strict';
 
 // `npm run demo`: compares the speed with core alone. Then a client calls a service while real brokers join, leave, crash, fill up and freeze.
-// At last, a process of the service is killed.
+// At last, a host with a broker and a process of the service dies.
 // `npm run demo -- --scale`: the fleet follows the load. Both exit with 1 if a call has failed.
 
 const { parseArgs } = require('node:util');
@@ -32,7 +32,7 @@ async function compareSpeed() {
 }
 
 /** Resolves with whether all calls were answered. */
-async function killService() {
+async function loseHost() {
     const fleet = await startFleet({ brokers: 3 });
     const workload = await startWorkload({
         manager: { port: fleet.port, redeliver: true },
@@ -44,16 +44,21 @@ async function killService() {
     const timeline = new Timeline(fleet, workload);
 
     await Promise.all(fleet.brokers.map(broker => waitForReaders(broker, 3)));
-    console.log('\nWith `redeliver` and `safeDelivery`, a service may die too:');
+    console.log('\nWith `redeliver` and `safeDelivery`, a whole host may die:');
     timeline.print('Two processes of the service share 200 calls a second, of 200 ms each');
     await workload.setRate(200);
     await timeline.watch(1);
-    timeline.print('One is killed in the middle of its calls');
-    await workload.killService();
+    timeline.print('The host of one process and of broker A dies, in the middle of their calls');
+    await Promise.all([workload.killService(), fleet.brokers[0].kill()]);
     await timeline.watch(1);
-    const { answered, sent, slow } = await workload.finish(10_000);
+    timeline.print(
+        'The calls stop. After 12 s without A, the client sends the open calls of A again',
+    );
+    const { answered, sent, slow } = await workload.finish(20_000);
 
-    timeline.print(`The other has taken over ${slow} calls. Answered: ${answered} of ${sent}`);
+    timeline.print(
+        `The other process has taken over ${slow} calls. Answered: ${answered} of ${sent}`,
+    );
     await workload.close();
     await fleet.stop();
     return answered === sent;
@@ -80,7 +85,7 @@ async function main() {
     failed.slice(0, 10).forEach(({ error = 'no answer' }) => console.error(`failed: ${error}`));
     await workload.close();
     await fleet.stop();
-    process.exitCode = failed.length === 0 && (values.scale || (await killService())) ? 0 : 1;
+    process.exitCode = failed.length === 0 && (values.scale || (await loseHost())) ? 0 : 1;
 }
 
 main().catch(error => {

@@ -70,6 +70,7 @@ const ROUTING_CHECKS = {
     writeTimeout: checkTiming,
     sendTimeout: checkTiming,
     redeliverAfter: checkTiming,
+    resendAfter: checkTiming,
     pollInterval: checkTiming,
 };
 

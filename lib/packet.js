@@ -51,4 +51,9 @@ function decompress(/** @type {string} */ packet) {
     }
 }
 
-module.exports = { decode, encode };
+/** Whether an rpc client gets its replies from the queue with this name or key. */
+function isReplyQueue(/** @type {string} */ name) {
+    return /-\d+:client$/.test(name);
+}
+
+module.exports = { decode, encode, isReplyQueue };

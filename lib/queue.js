@@ -5,7 +5,7 @@ const { randomUUID } = require('node:crypto');
 
 const validate = require('./validate.js');
 const { callUser } = require('./logger.js');
-const { encode } = require('./packet.js');
+const { encode, isReplyQueue } = require('./packet.js');
 const { destroyAtSignal } = require('./process-end.js');
 const { Reader } = require('./reader.js');
 const { RunningMessages } = require('./running-messages.js');
@@ -39,6 +39,8 @@ class Queue {
     #closing = new Set();
     #id = ++lastId;
     #imq;
+    /** Whether this is the queue of an rpc client. */
+    #isReplyQueue;
     #key;
     /** From the first start or subscription until `destroy()`. @type {{ at: number, close(): Promise<void>, transport: Transport } | undefined} */
     #open;
@@ -59,6 +61,7 @@ class Queue {
      */
     constructor(imq, pool) {
         this.#imq = imq;
+        this.#isReplyQueue = isReplyQueue(imq.name);
         this.#key = this.#keyOf(imq.name);
         this.#pool = pool;
         this.#watchListeners();
@@ -126,6 +129,7 @@ class Queue {
         const request = this.#running.requestOf(message);
         const outgoing = {
             answers: request?.id,
+            callTimeout: this.#callTimeoutOf(message),
             delay: readDelay(delay),
             id,
             key: this.#keyOf(to),
@@ -214,6 +218,22 @@ class Queue {
 
     #keyOf(/** @type {string} */ name) {
         return `${this.#imq.options.prefix}:${name}`;
+    }
+
+    /**
+     * @param {any} message
+     * @returns {number | undefined} in ms, or 0 for no limit. `undefined` if the transport need not know that
+     *     the message is an rpc request
+     */
+    #callTimeoutOf(message) {
+        const { name, options } = this.#imq;
+
+        if (!this.#isReplyQueue || message?.from !== name || typeof message.method !== 'string') {
+            return undefined;
+        }
+        const timeout = toMs(options.callTimeout, 0);
+
+        return timeout > 0 || this.#pool.redelivers ? timeout : undefined;
     }
 
     #begin() {
@@ -329,6 +349,7 @@ class Queue {
             imq: this.#imq,
             isDestroyed: () => this.#state === 'destroyed',
             isLimited: options.concurrency !== undefined,
+            isReplyQueue: this.#isReplyQueue,
             redelivers: this.#pool.redelivers,
             running: this.#running,
             report: (error, step, problem) => this.#report(error, step, problem),

@@ -13,6 +13,7 @@ const MAX_RUNNING = 256;
  * @typedef {object} Host - the queue of a reader
  * @property {CoreQueue} imq
  * @property {boolean} redelivers
+ * @property {boolean} isReplyQueue - whether it is the queue of an rpc client
  * @property {boolean} isLimited - whether `concurrency` applies
  * @property {import('./running-messages.js').RunningMessages} running
  * @property {() => boolean} isDestroyed
@@ -63,6 +64,10 @@ class Reader {
             this.#reportEnd(id, 'undecodable');
             return;
         }
+        if (this.#isSecondReply(envelope.message)) {
+            this.#reportEnd(id, 'finished');
+            return;
+        }
         const letGo = this.hasLeases ? this.#transport.hold() : undefined;
         // The reply decides about a lease, and about a later copy of the message. Otherwise nobody asks for it.
         const packetId = this.hasLeases || this.#host.redelivers ? envelope.id : undefined;
@@ -87,6 +92,14 @@ class Reader {
         } else {
             end();
         }
+    }
+
+    /** The first reply also tells the transport that it no longer has to keep the request. */
+    #isSecondReply(/** @type {any} */ message) {
+        const { isReplyQueue, redelivers } = this.#host;
+        const isReply = redelivers && isReplyQueue && typeof message?.to === 'string';
+
+        return isReply && !this.#transport.native.claimReply(message.to);
     }
 
     /** @type {(id: number, outcome: import('./native/transport.js').HandlerOutcome) => void} */

@@ -4,6 +4,7 @@
 //
 //   (nothing)       all tests, with 50 seeds of the simulation
 //   1-1000          only the simulation, with these seeds
+//   1-1000 --overlap  the same, but the faults overlap, and only losses are checked
 //   417 --trace     one seed, and print each event and each command of Redis
 
 const { spawnSync } = require('node:child_process');
@@ -13,7 +14,7 @@ const ensureRedis = require('../testing/ensure-redis.js');
 
 const { positionals, values } = parseArgs({
     allowPositionals: true,
-    options: { trace: { type: 'boolean' } },
+    options: { overlap: { type: 'boolean' }, trace: { type: 'boolean' } },
 });
 const [seeds] = positionals;
 
@@ -32,6 +33,7 @@ const onlySeeds = seeds ? ['--', 'random_seeds', '--nocapture'] : [];
 const { error, status } = spawnSync('cargo', [...cargo, ...onlySeeds], {
     env: {
         ...process.env,
+        SIMULATION_OVERLAP: values.overlap ? '1' : undefined,
         SIMULATION_SEEDS: seeds,
         SIMULATION_TRACE: values.trace ? '1' : undefined,
     },

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use imqueue_redis::{Password, TlsPem};
 use imqueue_transport::{
-    self as transport, BrokerAddress, BrokerState, Cause, CircuitState, Command, Config,
-    ConsumerKind, Event, Failure, HandlerEnd, Outgoing, Presence, Publication, QueueOptions,
-    Request, Settings,
+    self as transport, BrokerAddress, BrokerState, CallOptions, Cause, CircuitState, Command,
+    Config, ConsumerKind, Event, Failure, HandlerEnd, Outgoing, Presence, Publication,
+    QueueOptions, Request, Settings,
 };
 use napi::bindgen_prelude::{FnArgs, Function, JsObjectValue, JsValuesTupleIntoVec, Object};
 use napi::{Env, JsString, Result};
@@ -169,7 +169,9 @@ impl Transport {
         Ok(())
     }
 
-    /// Returns whether the sender should wait for `onAccepted` or `onFailed`. A delay (in ms) needs the id.
+    /// Returns whether the sender should wait for `onAccepted` or `onFailed`. Times are in ms.
+    ///
+    /// Only an rpc request has a `callTimeout`, which is 0 for no limit. Such a request and a delay need the id.
     #[napi(catch_unwind)]
     pub fn send(
         &self,
@@ -181,8 +183,9 @@ impl Transport {
         delay: f64,
         id: Option<String>,
         answers: Option<i64>,
+        call_timeout: Option<f64>,
     ) -> bool {
-        let delay = id.map(|id| (duration(delay), id));
+        let unless_zero = |ms: f64| (ms > 0.0).then(|| duration(ms));
         let message = Outgoing {
             sender,
             ticket: ticket as u64,
@@ -190,9 +193,21 @@ impl Transport {
             is_tracked,
             key,
             packet,
-            delay,
+            id,
+            delay: unless_zero(delay),
+            call: call_timeout.map(|ms| CallOptions {
+                timeout: unless_zero(ms),
+            }),
         };
         self.native.with(|it| it.send(message)).unwrap_or_default()
+    }
+
+    /// A reply to this request has arrived. Returns false if it is a second one, which has to be dropped.
+    #[napi(catch_unwind)]
+    pub fn claim_reply(&self, request_id: String) -> bool {
+        self.native
+            .with(|transport| transport.claim_reply(&request_id))
+            .unwrap_or(true)
     }
 
     /// This turn of the event loop sends nothing more.

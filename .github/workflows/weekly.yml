@@ -39,6 +39,7 @@ jobs:
           node-version: 22
       # Each week has 50,000 new seeds.
       - run: npm run test:simulation -- "$((50000 * GITHUB_RUN_NUMBER))-$((50000 * GITHUB_RUN_NUMBER + 49999))"
+      - run: npm run test:simulation -- "$((10000 * GITHUB_RUN_NUMBER))-$((10000 * GITHUB_RUN_NUMBER + 9999))" --overlap
 
   chaos:
     runs-on: ubuntu-24.04

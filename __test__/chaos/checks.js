@@ -3,7 +3,7 @@
 // What must hold after the faults have healed.
 
 const { monotonicNow } = require('../workload/wait.js');
-const { ALL, OUTAGES, TAKEOVER_MS, around, findExcuse } = require('./excuses.js');
+const { ALL, OUTAGES, around, findExcuse } = require('./excuses.js');
 
 /** A process has a reader, a writer, and a connection for its leases. */
 const CONNECTIONS_PER_BROKER = 3;
@@ -11,6 +11,8 @@ const CONNECTIONS_PER_BROKER = 3;
 const PERMANENT_KEY = /:lease-heartbeats$|:(lease-index|crashes):[^:]+$|:watch:lock$/;
 /** A call that meets no fault starts within this time, whatever happens to other calls. */
 const START_WITHIN_MS = 2000;
+/** The calls of a killed service are answered within this time. */
+const TAKEOVER_MS = 10_000;
 /** A pop that is pending when its service is hit can still take a message for this time. */
 const PENDING_POP_MS = 1500;
 /** A stall up to this time is no reason to copy a message that is not due. */

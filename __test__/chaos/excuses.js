@@ -1,20 +1,14 @@
 'use strict';
 
 // The cases in which docs/guarantees.md lets a call be lost. Each needs a fault that hit a member
-// while that member could hold this very call.
+// while that member could hold this very call. With `redeliver` and `safeDelivery`, only a stock service excuses a loss.
 
 /** How long a message travels, or a closed connection stays unnoticed, on a busy machine. */
 const IN_FLIGHT_MS = 500;
 /** A sender has written a message to another broker within this time. */
 const REDELIVERY_MS = 3000;
-/** The calls of a killed service are answered within this time. */
-const TAKEOVER_MS = 10_000;
-/** The longest backoff after the first, second, third and fourth crash of a call. */
-const BACKOFFS_MS = [0, 5000, 20_000, 80_000];
 /** Core uses a broker until its heartbeats have lapsed, and needs time to find it again. */
 const STOCK_LAG_MS = 8000;
-/** A sender takes a delayed message for delivered if it leaves its broker so shortly before its time. */
-const NEARLY_DUE_MS = 1000;
 /** A broker can lapse if its heartbeats stop for this time. */
 const LAPSE_MS = 5000;
 
@@ -67,7 +61,7 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
         const end = call.finished.find(event => event.who === who)?.at;
 
         if (!end) {
-            return hits(who, safeDelivery ? ENDS : ['kill'], { from, to: Infinity });
+            return hits(who, ['kill'], { from, to: Infinity });
         }
         return isHit('broker', [...OUTAGES, 'slow'], around(end))
             ? hits(who, ENDS, { from, to: end + REDELIVERY_MS })
@@ -77,31 +71,12 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
     const consumerFaults = [...inLists.flatMap(faultsAfterPop), ...runs.flatMap(faultsAfterStart)];
     const crashes = stays.flatMap(stay => hits(stay.who, ['kill'], stay));
 
-    /** Whether a broker crashed before its lease had to return. Further faults delay the return. */
-    const crashedAfter = (fault, { at, who }) => {
-        const takeover = { from: fault.to, to: fault.to + TAKEOVER_MS };
-        const ends = [who, 'service'].flatMap(one => hits(one, ALL, takeover)).map(({ to }) => to);
-
-        const backoff = BACKOFFS_MS[call.started.length - 1] ?? 0;
-
-        return isHit(who, ['kill'], {
-            from: at,
-            to: Math.max(fault.to, ...ends) + TAKEOVER_MS + backoff,
-        });
-    };
-    const isLeaseLost = kinds =>
-        consumerFaults
-            .filter(({ kind }) => kinds.includes(kind))
-            .some(fault =>
-                (isReplied ? call.reply : call.request).some(one => crashedAfter(fault, one)),
-            );
     /** On a slow link, a write is on its way until the link has healed. */
     const onItsWay = (at, who) => {
         const slow = ['broker', who].flatMap(one => hits(one, ['slow'], around(at)));
 
         return { ...around(at), to: around(Math.max(at, ...slow.map(({ to }) => to))).to };
     };
-    const dueAt = call.sent[0].at + call.sent[0].delay;
     const stockRuns = call.finished.filter(({ who }) => who.startsWith('stock'));
 
     const excuses = {
@@ -116,22 +91,6 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
 
         'its consumer died or lost its connection': () =>
             !safeDelivery && consumerFaults.length > 0,
-
-        'its service and the broker of its lease ended': () => isLeaseLost(ENDS),
-
-        'its broker crashed while its consumer was cut off': () => isLeaseLost(['cut', 'reset']),
-
-        'its service and the broker of its reply ended': () =>
-            crashes.some(({ to }) =>
-                call.finished.some(({ at, who }) =>
-                    isHit(who, ENDS, { from: at, to: to + REDELIVERY_MS }),
-                ),
-            ),
-
-        'a drain moved it when it was due, to a broker that crashed': () =>
-            stays
-                .filter(({ at, command }) => command !== 'zadd' || at > dueAt - NEARLY_DUE_MS)
-                .some(one => one.writer.startsWith('broker') && isHit(one.who, ['kill'], one)),
 
         'the stock service may have taken it during a fault': () =>
             hasStock &&
@@ -175,4 +134,4 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
     return Object.keys(excuses).find(name => excuses[name]());
 }
 
-module.exports = { ALL, OUTAGES, TAKEOVER_MS, around, findExcuse };
+module.exports = { ALL, OUTAGES, around, findExcuse };

@@ -73,14 +73,7 @@ class Workload {
         const stats = await this.client.call('stats');
         const handled = (await Promise.all(this.services.map(one => one.call('handled')))).flat();
 
-        const countRepeats = numbers => numbers.length - new Set(numbers).size;
-
-        return {
-            ...stats,
-            duplicates: countRepeats(handled),
-            // With `maxDelay`, the calls with these numbers have no delay.
-            undelayedDuplicates: countRepeats(handled.filter(number => number % 10 !== 0)),
-        };
+        return { ...stats, duplicates: handled.length - new Set(handled).size };
     }
 
     /** Stops the calls, and waits up to `timeout` ms for pending ones. Resolves with `stats()`. */

@@ -4,7 +4,7 @@
 // The names that @imqueue/core, our transport and `imq-announcer drain` use in Redis.
 // __test__/fixtures/keys.json has an example of each.
 
-const { decode } = require('../../lib/packet.js');
+const { decode, isReplyQueue } = require('../../lib/packet.js');
 
 /** A drain holds this key while it lives. The keys that it stages begin with it. */
 const DRAIN_LOCK = 'imqueue-broker:drain';
@@ -53,11 +53,6 @@ function parseKey(key, type) {
 function parseConnectionName(/** @type {string} */ name) {
     const [, queue, channel, owner] = CONNECTION.exec(name) ?? [];
     return queue ? { queue, channel, owner } : undefined;
-}
-
-/** Whether a queue holds the replies for one rpc client. */
-function isReplyQueue(/** @type {string} */ key) {
-    return /-\d+:client$/.test(key);
 }
 
 /** Core 2.x returns the lease of a reply to its key without ":client". But a real queue may have such a name. */

@@ -126,13 +126,13 @@ class Transport {
 
     /**
      * @param {number} sender - the id of a queue
-     * @param {{ answers?: number, delay: number, id: string, key: string, packet: string }} message
+     * @param {{ answers?: number, callTimeout?: number, delay: number, id: string, key: string, packet: string }} message
      * @param {(error: SendError) => void} [onError]
      * @returns {Promise<void> | undefined} if the message has to wait: it settles before its first write
      */
-    send(sender, { answers, delay, id, key, packet }, onError) {
+    send(sender, { answers, callTimeout, delay, id, key, packet }, onError) {
         const ticket = nextTicket();
-        const delayedId = delay > 0 ? id : undefined;
+        const needsId = delay > 0 || callTimeout !== undefined;
         const waits = this.native.send(
             sender,
             ticket,
@@ -140,8 +140,9 @@ class Transport {
             key,
             packet,
             delay,
-            delayedId,
+            needsId ? id : undefined,
             answers,
+            callTimeout,
         );
 
         if (onError) {

@@ -42,6 +42,8 @@ export interface Consumer {
 
 /** What we read of the options of a queue. Some exist only in newer cores. */
 export interface QueueOptions {
+    /** Of an rpc client, in ms. */
+    callTimeout?: number;
     cleanup?: boolean;
     cleanupFilter?: string;
     clusterManagers?: unknown[];

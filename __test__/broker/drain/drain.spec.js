@@ -62,7 +62,10 @@ describe('what a drain moves', () => {
             expect(await fleet.drain(from)).toEqual(
                 exit(0, `is empty.*\n.* 5004 messages were moved to ${to.address}$`),
             );
-            expect(await from.call('KEYS', '*')).toEqual(['imqueue-broker:leaving']);
+            expect((await from.call('KEYS', '*')).sort()).toEqual([
+                'imqueue-broker:drained',
+                'imqueue-broker:leaving',
+            ]);
             expect(await ids(to)).toEqual(['old', 'leased', 'leased later', ...numbers(5000)]);
             expect(await to.call('ZRANGE', 'imq:A:delayed', 0, -1, 'WITHSCORES')).toEqual([
                 message('later'),

@@ -91,6 +91,43 @@ describe('a fleet that grows to five brokers, and is drained to one', () => {
         ]);
     });
 
+    it.each(['heartbeats', 'a list'])(
+        'should repeat no waiting call, and lose none in a crash afterwards, with %s',
+        async source => {
+            fleet = await startFleet({
+                brokers: 3,
+                interval: 0.5,
+                sidecar: modulePath('imq-announcer'),
+            });
+            const [drained, crashing, last] = fleet.brokers;
+            const brokers = fleet.brokers.map(({ address }) => address);
+            const discovery = source === 'a list' ? { brokers } : { port: fleet.port };
+            const waiting = async (...some) =>
+                (
+                    await Promise.all(some.map(broker => broker.call('LLEN', 'imq:Calculator')))
+                ).reduce((sum, length) => sum + length);
+
+            workload = await startWorkload({
+                manager: { ...discovery, redeliver: true },
+                queue: { safeDelivery: true },
+            });
+            await Promise.all(fleet.brokers.map(broker => waitForReaders(broker)));
+            await workload.services[0].call('stop');
+            await workload.setRate(300);
+            await waitFor(async () => (await waiting(drained)) >= 100);
+            const { sent } = await workload.finish(0);
+
+            await drain(drained);
+            await drained.start();
+            await waitForReaders(drained, 1);
+            expect(await waiting(drained, crashing, last)).toBe(sent);
+
+            await crashing.kill();
+            await workload.services[0].call('start');
+            expect(await workload.finish(30_000)).toMatchObject({ answered: sent, unanswered: [] });
+        },
+    );
+
     it.each([
         ['nothing with redeliver', false, { redeliver: true }, 0],
         // Core loses a message that is on its way to a queue when it destroys that queue.
@@ -115,13 +152,9 @@ describe('a fleet that grows to five brokers, and is drained to one', () => {
         await Promise.all(fleet.brokers.slice(0, 2).map(drain));
         await Promise.all(fleet.brokers.slice(2, 4).map(drain));
 
-        const { delayed, duplicates, unanswered, undelayedDuplicates } = await workload.finish(
-            2 * MAX_DELAY_MS,
-        );
+        const { delayed, duplicates, unanswered } = await workload.finish(2 * MAX_DELAY_MS);
 
-        // With `redeliver`, docs/guarantees.md allows a second copy of a delayed call that falls due during a drain.
-        expect(undelayedDuplicates).toBe(0);
-        expect(duplicates).toBeLessThanOrEqual(options.redeliver ? DRAINS : 0);
+        expect(duplicates).toBe(0);
         expect(delayed).toBeGreaterThan(100);
         expect(unanswered.length).toBeLessThanOrEqual(maxLost);
     });

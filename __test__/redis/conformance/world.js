@@ -124,10 +124,10 @@ class World {
     }
 
     /** A program whose body has a `queue` with our manager, which is not started, and `messages`. */
-    script(body, { messages = [], name = 'Sender', options }) {
+    script(body, { manager, messages = [], name = 'Sender', options }) {
         return `const { SILENT, createManager } = require(${JSON.stringify(__filename)});
             const { core } = require(${JSON.stringify(require.resolve('../../workload/imqueue.js'))});
-            const manager = createManager('ours', { port: ${this.fleet.port} });
+            const manager = createManager('ours', { ...${JSON.stringify(manager)}, port: ${this.fleet.port} });
             const queue = new core.ClusteredRedisQueue('${name}', { ...${JSON.stringify(options)}, clusterManagers: [manager], logger: SILENT });
             const messages = ${JSON.stringify(messages)};
             (async () => { ${body} })();`;

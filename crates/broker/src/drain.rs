@@ -5,6 +5,10 @@ use std::time::Duration;
 /// While the value of this key is the `run_id` of its Redis, `down` is announced.
 pub const LEAVING_KEY: &str = "imqueue-broker:leaving";
 
+/// A successful drain sets this key, for as long as `down` goes on. An rpc client that sees the key knows that
+/// the end of this Redis loses none of its calls.
+pub const DRAINED_KEY: &str = "imqueue-broker:drained";
+
 /// The lock of the running drain. It expires if that drain is killed.
 pub const LOCK_KEY: &str = "imqueue-broker:drain";
 

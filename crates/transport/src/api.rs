@@ -70,8 +70,19 @@ pub struct Outgoing {
     pub key: String,
     /// As it is written to Redis.
     pub packet: String,
-    /// The delay, and the id inside the packet.
-    pub delay: Option<(Duration, String)>,
+    /// The id inside the packet. Only a delayed message and a call need it.
+    pub id: Option<String>,
+    /// The message is due after this time.
+    pub delay: Option<Duration>,
+    /// Only for the request of an rpc client.
+    pub call: Option<CallOptions>,
+}
+
+/// How an rpc client waits for a reply.
+#[derive(Clone, Copy, Debug)]
+pub struct CallOptions {
+    /// rpc's `callTimeout`. It counts from the moment that the sender stops waiting, and the delay is added.
+    pub timeout: Option<Duration>,
 }
 
 /// An event that is to be published.
@@ -190,7 +201,7 @@ pub enum Event {
     Published(u32, Bytes),
     /// The message with this ticket no longer waits: its first write begins.
     Accepted(u64),
-    /// Brokers have confirmed the tracked messages with these tickets.
+    /// The tracked messages with these tickets can no longer fail: a broker has confirmed them, or their calls are over.
     Confirmed(Vec<u64>),
     /// Messages were not confirmed, or were lost after that.
     Failed {

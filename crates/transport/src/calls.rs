@@ -62,10 +62,7 @@ impl Broker {
         let ask = command("INFO", "server");
         let (connection, info) =
             Box::pin(Connection::open(target, &context.settings, &ask)).await?;
-        let id = info
-            .text()
-            .and_then(|it| it.lines().find_map(|it| it.strip_prefix("run_id:")));
-        Ok((connection, id.map(Into::into)))
+        Ok((connection, info.info_field("run_id").map(Into::into)))
     }
 
     /// Sends commands at once, and waits for their replies. It has no timeout.

@@ -46,6 +46,13 @@ impl Consumer {
                 .any(|it| it.is_reading.get() && is_good(&it.broker))
     }
 
+    /// Whether this is the reader of a reply queue that cannot get replies from this broker now.
+    pub(crate) fn misses_replies_of(&self, broker: &Broker) -> bool {
+        self.is_reply_queue
+            && matches!(self.kind, ConsumerKind::Reader(_))
+            && !self.reads_from(|source| source.id == broker.id)
+    }
+
     /// Waits for some work, unless the consumer or the Redis ends first.
     pub(crate) async fn unless_ended<T>(
         &self,

@@ -295,6 +295,9 @@ impl Context {
         self.mailbox
             .is_available
             .store(self.is_available(), Relaxed);
+        self.mailbox
+            .has_connected
+            .store(self.router.borrow().has_connected, Relaxed);
     }
 }
 

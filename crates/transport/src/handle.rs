@@ -8,6 +8,7 @@ use std::time::Duration;
 use imqueue_udp_net::Waker;
 
 use crate::mailbox::{Mail, Mailbox};
+use crate::routing::CallId;
 use crate::{Command, Event, Outgoing, Request, Settings, Stats, system, worker};
 
 /// Above so many bytes that wait for their first write, senders should wait.
@@ -40,9 +41,14 @@ impl Transport {
     ///
     /// Returns true if no broker is usable, or too much is unsent. The message is still taken, but its
     /// sender should wait for [`Event::Accepted`] or [`Event::Failed`].
+    ///
+    /// A call with a timeout waits only for the very first broker. rpc starts its timer when `send()` resolves,
+    /// so each further wait would be added to the timeout.
     pub fn send(&self, message: Outgoing) -> bool {
         let unsent = self.0.unsent_bytes.fetch_add(message.packet.len(), Relaxed);
-        let is_awaited = unsent > MAX_UNSENT_BYTES || !self.is_available();
+        let is_blocked = unsent > MAX_UNSENT_BYTES || !self.is_available();
+        let has_timeout = message.call.is_some_and(|call| call.timeout.is_some());
+        let is_awaited = is_blocked && !(has_timeout && self.0.has_connected.load(Relaxed));
         self.0.post(
             Mail::Send {
                 message,
@@ -69,6 +75,13 @@ impl Transport {
     /// Returns `None` if the event loop has come too late: the rest of the batch has been requeued.
     pub fn start_next(&self, batch: u64) -> Option<u64> {
         self.0.start_next(batch)
+    }
+
+    /// A reply to the request with this id has arrived, so the outbox no longer needs the request.
+    ///
+    /// Returns false for a second reply to the same request, which the client must not get.
+    pub fn claim_reply(&self, request_id: &str) -> bool {
+        CallId::try_parse(request_id).map_or(true, |call| self.0.claim_reply(call))
     }
 
     /// The user has nothing more to send for now.

@@ -16,7 +16,8 @@
 //! | `leases/` | owns each message that was read: `safeDelivery`, `concurrency`, timeouts and duplicates. Its rules do no I/O |
 //! | `connection.rs`, `resp.rs`, `resolver.rs` | sockets and login, the replies of Redis, and names |
 //! | `api.rs`, `mailbox.rs` | commands and events, and how they cross between the threads |
-//! | `routing/` | decides which broker gets a message, without I/O |
+//! | `routing/` | decides which broker gets a message, and when a message is sent again. It does no I/O |
+//! | `packet.rs`, `recent.rs` | the mark of a repeated request, the error for a dead letter, and a map with a limit |
 //! | `scripts/`, `system/` | Lua scripts, and all that comes from the operating system |
 //!
 //! `simulation/` tests all of this together, under faults and in virtual time.
@@ -31,6 +32,8 @@ mod delay;
 mod handle;
 mod leases;
 mod mailbox;
+mod packet;
+mod recent;
 mod resolver;
 mod resp;
 mod routing;
@@ -41,27 +44,11 @@ mod system;
 mod tasks;
 mod worker;
 
-use std::io::{self, Read};
-
 pub use api::{
-    BrokerAddress, BrokerState, BrokerStats, Command, ConsumerKind, Event, HeartbeatAge, Outgoing,
-    Publication, QueueOptions, Request, Settings, Stats,
+    BrokerAddress, BrokerState, BrokerStats, CallOptions, Command, ConsumerKind, Event,
+    HeartbeatAge, Outgoing, Publication, QueueOptions, Request, Settings, Stats,
 };
 pub use handle::Transport;
 pub use leases::{HandlerEnd, QueueStats};
+pub use packet::decompress_zstd;
 pub use routing::{Cause, CircuitState, Config, Counters, Failure, OutboxStats, Presence};
-
-/// Decompresses a zstd frame (RFC 8878). Node.js can do that only from version 22.15.
-///
-/// # Errors
-///
-/// The frame is malformed, or its content is longer than the 512 MB that Redis allows for a message.
-pub fn decompress_zstd(frame: &[u8]) -> io::Result<Vec<u8>> {
-    let decoder = ruzstd::decoding::StreamingDecoder::new(frame).map_err(io::Error::other)?;
-    let mut content = Vec::new();
-    let limit = resp::MAX_BULK_BYTES as u64;
-    match decoder.take(limit).read_to_end(&mut content)? as u64 {
-        length if length < limit => Ok(content),
-        _ => Err(io::Error::other("the content is too long")),
-    }
-}

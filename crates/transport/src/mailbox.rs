@@ -11,6 +11,8 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::leases::LeaseId;
+use crate::recent::Recent;
+use crate::routing::CallId;
 use crate::{BrokerAddress, Command, Event, Outgoing, Stats};
 
 /// If a turn of the user's event loop takes longer, the thread goes ahead with what it has.
@@ -26,6 +28,8 @@ pub(crate) enum Mail {
     Command(Command),
     /// The event loop has claimed this message.
     Started(LeaseId),
+    /// The event loop has the reply to this call.
+    Answered(CallId),
     Stats(sync_mpsc::Sender<Stats>),
     Obstacle(sync_mpsc::Sender<Option<String>>),
     /// From a task: a name has left this Redis, which has this `run_id`. It is read until it is empty.
@@ -60,9 +64,12 @@ pub(crate) struct Mailbox {
     /// By batch: the messages that the event loop may still start. Either thread can take a message out, but
     /// only one does. So no message is both started and requeued.
     offers: Mutex<HashMap<u64, vec::IntoIter<LeaseId>>>,
+    answered_calls: Mutex<Recent<CallId, ()>>,
     waker: Waker,
     pub(crate) unsent_bytes: AtomicUsize,
     pub(crate) is_available: AtomicBool,
+    /// Whether any broker has ever worked.
+    pub(crate) has_connected: AtomicBool,
 }
 
 impl fmt::Debug for Mailbox {
@@ -78,9 +85,11 @@ impl Mailbox {
             has_mail: Notify::new(),
             outbound: Mutex::default(),
             offers: Mutex::default(),
+            answered_calls: Mutex::default(),
             waker,
             unsent_bytes: AtomicUsize::new(0),
             is_available: AtomicBool::new(false),
+            has_connected: AtomicBool::new(false),
         }
     }
 
@@ -180,6 +189,17 @@ impl Mailbox {
         let message = lock(&self.offers).get_mut(&batch)?.next()?;
         self.post_quietly(Mail::Started(message));
         Some(message)
+    }
+
+    /// Returns whether this is the first reply to the call.
+    pub(crate) fn claim_reply(&self, call: CallId) -> bool {
+        let mut answered = lock(&self.answered_calls);
+        let is_first = answered.get(&call).is_none();
+        if is_first {
+            answered.insert(call, ());
+            self.post_quietly(Mail::Answered(call));
+        }
+        is_first
     }
 
     /// Ends an offer. Returns how many of its messages, counted from the last, were not started.

@@ -58,6 +58,12 @@ impl Reply {
         self.error().is_some_and(|it| it.starts_with("OOM"))
     }
 
+    /// A field in the reply to INFO.
+    pub(crate) fn info_field(&self, name: &str) -> Option<&str> {
+        let mut lines = self.text()?.lines();
+        lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+    }
+
     pub(crate) fn integer(&self) -> Option<i64> {
         if let Self::Integer(number) = self {
             Some(*number)

@@ -5,14 +5,18 @@
 const { SAFE, crashCounts, scenario } = require('./lease-helpers.js');
 
 /** A condition for `world.expect`, which first makes each retry due. A backoff can take 80 s. */
-const withoutBackoff = (world, condition) => async () => {
-    const makeDue = `for _, packet in ipairs(redis.call('ZRANGE', KEYS[1], 0, -1)) do redis.call('ZADD', KEYS[1], 1, packet) end`;
+const withoutBackoff =
+    (world, condition, queue = 'Work') =>
+    async () => {
+        const makeDue = `for _, packet in ipairs(redis.call('ZRANGE', KEYS[1], 0, -1)) do redis.call('ZADD', KEYS[1], 1, packet) end`;
 
-    await Promise.all(
-        world.fleet.brokers.map(broker => broker.call('EVAL', makeDue, 1, 'imq:Work:delayed')),
-    );
-    return condition();
-};
+        await Promise.all(
+            world.fleet.brokers.map(broker =>
+                broker.call('EVAL', makeDue, 1, `imq:${queue}:delayed`),
+            ),
+        );
+        return condition();
+    };
 
 const CRASHES = {
     'process.exit(1)': 'process.exit(1);',
@@ -56,6 +60,47 @@ for (const [crash, source] of Object.entries(CRASHES)) {
             world.check('its count is gone', (await crashCounts(world)).length === 0);
         },
         { brokers: 1 },
+    );
+}
+
+for (const [name, options] of Object.entries({
+    ours: {},
+    'a stock client with gzip': { useGzip: true },
+})) {
+    exports[`dead letters: the caller gets an error, ${name}`] = scenario(
+        async (world, { host, port }) => {
+            const { CalculatorClient } = require('../../../workload/calculator.js');
+            const { logger } = world.options;
+            const client = options.useGzip
+                ? new CalculatorClient({ ...options, host, logger, port })
+                : world.createClient(SAFE);
+            const worker = `await queue.on('message', () => process.exit(1)).start();`;
+            let error;
+            let child;
+            const start = () => {
+                child = world.process(worker, { name: 'Calculator', options: SAFE });
+                child.once('exit', start);
+            };
+
+            world.hasStockQueue = Boolean(options.useGzip);
+            await client.start();
+            client.double(1).catch(cause => (error = cause));
+            start();
+            await world.expect(
+                'an error',
+                withoutBackoff(world, () => error, 'Calculator'),
+                30_000,
+            );
+            world.check(
+                `it says so: ${JSON.stringify(error)}`,
+                error?.code === 'ERR_DEAD_LETTER' &&
+                    error.method === 'double' &&
+                    error.message.includes('imq:Calculator:dead-letters'),
+            );
+            child.removeAllListeners('exit').kill('SIGKILL');
+            world.receive(world.message());
+        },
+        { brokers: 1, manager: { redeliver: true } },
     );
 }
 

@@ -5,6 +5,7 @@
 //! 2. Stage the queues: rename them, since the manager of core 2.x deletes queues on `down`.
 //! 3. Write the key on which the sidecar or the module announces `down`.
 //! 4. In passes of one scan each, stage what has arrived and move batches, until all is quiet.
+//! 5. Write the key that tells rpc clients of the success, and give them a moment to see that key.
 //!
 //! A batch is deleted here only after its target has confirmed it. So a failure can duplicate one batch,
 //! but loses nothing.
@@ -60,6 +61,10 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long `down` goes on after the drain, so that Redis can be stopped.
 const TIME_TO_STOP: Duration = Duration::from_secs(60);
+
+/// A client with open calls asks four times a second whether the drain is done. If Redis stopped before the client
+/// had seen that, the client would send its calls again.
+const REPORT_TIME: Duration = Duration::from_secs(1);
 
 pub(crate) struct DrainOptions {
     pub(crate) source: ConnectionInfo,
@@ -429,7 +434,11 @@ impl Drain {
         } else {
             Duration::ZERO
         };
-        if let Err(error) = with_timeout(SHUTDOWN_TIMEOUT, self.source.release(keep_leaving)).await
+        if let Err(error) = with_timeout(
+            SHUTDOWN_TIMEOUT,
+            self.source.release(keep_leaving, is_drained),
+        )
+        .await
         {
             warn!("cannot clean up: {error}. The sidecar or the module puts staged messages back");
         } else if !is_drained
@@ -451,6 +460,9 @@ impl Drain {
             warn!("this Redis is still {cause}");
         }
         self.peers.check_all().await;
+        if is_drained {
+            sleep(REPORT_TIME.min(self.deadline.saturating_duration_since(Instant::now()))).await;
+        }
     }
 
     /// A new broker may come in the first half of the time.

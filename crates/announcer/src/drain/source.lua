@@ -1,5 +1,5 @@
 -- The steps of a drain that have to run inside its Redis. ARGV[1] names the step; source.rs calls them.
-local lock, leaving, index = KEYS[1], KEYS[2], KEYS[3]
+local lock, leaving, index, drained = unpack(KEYS)
 local steps = {}
 
 -- The error of `redis.call` would not name the command.
@@ -27,17 +27,21 @@ function steps.lock(token, ttl, state)
   end
   allow_writes_when_full()
   call('SET', lock, token, 'PX', ttl)
+  call('DEL', drained)
   -- "RUN_ID?" must not replace the "RUN_ID" of an earlier drain: services would come back for a moment.
   local earlier = call('GET', leaving)
   call('SET', leaving, earlier and earlier .. '?' == state and earlier or state, 'PX', ttl)
   return 1
 end
 
--- The state stays for `ttl` more ms.
-function steps.unlock(token, ttl)
+-- The state stays for `ttl` more ms. So does the report of a success.
+function steps.unlock(token, ttl, is_drained)
   if call('GET', lock) == token then
     call('PEXPIRE', leaving, ttl)
     call('DEL', lock)
+    if is_drained == '1' then
+      call('SET', drained, '', 'PX', ttl)
+    end
   end
 end
 

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use imqueue_broker::drain::{INDEX_KEY, LEAVING_KEY, LOCK_KEY, STAGED_PREFIX, recover_args};
+use imqueue_broker::drain::{
+    DRAINED_KEY, INDEX_KEY, LEAVING_KEY, LOCK_KEY, STAGED_PREFIX, recover_args,
+};
 use imqueue_redis::keys::ClientName;
 use imqueue_redis::{ClientError, Connection, ConnectionInfo, with_timeout};
 use redis::{Cmd, FromRedisValue, InfoDict, ToRedisArgs, cmd};
@@ -253,14 +255,16 @@ impl Source {
         Ok(())
     }
 
-    /// Releases the lock, and puts back what is still staged. `down` goes on for `keep_leaving`.
-    pub(super) async fn release(&mut self, keep_leaving: Duration) -> Result<()> {
+    /// Releases the lock, and puts back what is still staged. `down` goes on for `keep_leaving`. For as long,
+    /// rpc clients can see whether this Redis `is_drained`.
+    pub(super) async fn release(&mut self, keep_leaving: Duration, is_drained: bool) -> Result<()> {
         if self.published.take().is_some() {
             () = self
                 .query(&script((
                     "unlock",
                     &self.token,
                     keep_leaving.as_millis() as u64,
+                    is_drained,
                 )))
                 .await?;
             () = self.query(cmd("EVAL").arg(&recover_args("0"))).await?;
@@ -387,10 +391,11 @@ fn script(args: impl ToRedisArgs) -> Cmd {
     command
         .arg((
             include_str!("source.lua"),
-            3,
+            4,
             LOCK_KEY,
             LEAVING_KEY,
             INDEX_KEY,
+            DRAINED_KEY,
         ))
         .arg(args);
     command

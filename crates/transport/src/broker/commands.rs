@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use imqueue_broker::drain::{DRAINED_KEY, LEAVING_KEY};
 use imqueue_redis::keys::delayed_key;
 use redis::cmd;
 
@@ -9,7 +10,7 @@ use super::{Broker, Purpose};
 use crate::connection::command;
 use crate::delay;
 use crate::resp::Reply;
-use crate::routing::{self, Message, PollResult};
+use crate::routing::{self, DrainState, Message, PollResult};
 use crate::scripts::{FORCE_REPLIES, POSITIONS};
 use crate::system::unix_millis;
 
@@ -49,6 +50,11 @@ impl Broker {
         self.request(&Vec::from_iter(messages.iter().map(ask)), Purpose::Search);
     }
 
+    pub(crate) fn ask_drain_state(&self) {
+        let commands = [LEAVING_KEY, DRAINED_KEY].map(|key| command("EXISTS", key));
+        self.request(&commands, Purpose::DrainState);
+    }
+
     pub(crate) fn poll(&self, poll: &routing::Poll) {
         let routing::Poll {
             key,
@@ -67,6 +73,15 @@ impl Broker {
                 asks_next_due: *asks_next_due,
             },
         );
+    }
+}
+
+pub(crate) fn drain_state(replies: &[Reply]) -> DrainState {
+    match replies {
+        [Reply::Integer(0), _] => DrainState::Idle,
+        [Reply::Integer(_), Reply::Integer(1)] => DrainState::Done,
+        [Reply::Integer(_), _] => DrainState::Moving,
+        _ => DrainState::Unknown,
     }
 }
 

@@ -78,6 +78,7 @@ pub(crate) enum Purpose {
     Poll { asks_next_due: bool },
     Search,
     Ping,
+    DrainState,
     Call(oneshot::Sender<Vec<Reply>>),
 }
 

@@ -10,9 +10,11 @@ use super::outcomes::{KeyOutcome, Outcome};
 use super::peers::Heartbeat;
 use super::steps::{Step, Task};
 use crate::connection::command;
+use crate::packet::ErrorReply;
 use crate::resp::Reply;
 use crate::scripts::Script;
 
+static DEAD_LETTER: Script = Script::new(include_str!("dead_letter.lua"));
 static MOVE: Script = Script::new(include_str!("move.lua"));
 static RELIST: Script = Script::new(include_str!("relist.lua"));
 static RENEW: Script = Script::new(include_str!("renew.lua"));
@@ -21,7 +23,7 @@ static UNLIST: Script = Script::new(include_str!("unlist.lua"));
 
 /// For the comparison of the simulation's Redis with a real one.
 #[cfg(test)]
-pub(crate) static SCRIPTS: [&Script; 5] = [&MOVE, &RELIST, &RENEW, &RETRY, &UNLIST];
+pub(crate) static SCRIPTS: [&Script; 6] = [&DEAD_LETTER, &MOVE, &RELIST, &RENEW, &RETRY, &UNLIST];
 
 /// The ends of a list. Consumers pop on the right.
 const FRONT: &str = "RIGHT";
@@ -49,13 +51,7 @@ impl Step {
                     MOVE.call((index, dead_letter_key(queue), leases), (BACK, "remove"))
                 }
                 Verdict::Retry => RETRY.call(
-                    (
-                        index,
-                        queue,
-                        delayed_key(queue),
-                        dead_letter_key(queue),
-                        leases,
-                    ),
+                    (index, queue, delayed_key(queue), leases),
                     (date, random(), crash_count_ttl.as_millis() as u64),
                 ),
             },
@@ -76,6 +72,35 @@ impl Step {
             ),
         };
         vec![only]
+    }
+
+    /// If these replies to a retry say that the message has crashed too often: the command that makes it a dead
+    /// letter. The reply to that command is then the reply to this step.
+    pub(crate) fn dead_letter_command(&self, replies: &[Reply]) -> Option<Cmd> {
+        let Task::End {
+            verdict: Verdict::Retry,
+            prefix,
+            ..
+        } = &self.task
+        else {
+            return None;
+        };
+        let [Reply::Integer(2), Reply::Text(packet)] = replies.first()?.items() else {
+            return None;
+        };
+        let queue = &*self.queue;
+        let error = prefix
+            .as_ref()
+            .and_then(|prefix| ErrorReply::for_dead_letter(prefix, queue, packet));
+        let (reply_queue, reply) = error.map(|error| (error.key, error.packet)).unzip();
+        let keys = (
+            index_key(queue, &self.consumer),
+            queue,
+            dead_letter_key(queue),
+            self.key_names(),
+            reply_queue,
+        );
+        Some(DEAD_LETTER.call(keys, reply))
     }
 
     /// Reads the replies to [`commands`](Self::commands).

@@ -1,14 +1,12 @@
 //! Recognises a second copy of a message. Copies come from `redeliver`, and from leases that were returned
 //! while their handler still ran.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::mem;
 
 use super::LeaseId;
-
-/// A process remembers at least so many messages that are done, and at most twice as many.
-const REMEMBERED_MESSAGES: usize = 50_000;
+use crate::packet::{Mark, without_mark};
+use crate::recent::Recent;
 
 /// Core begins a plain packet with `{"id":"UUID"`.
 const ID_FIELD: &[u8] = br#"{"id":""#;
@@ -25,8 +23,7 @@ impl Fingerprint {
         let identity = if packet.starts_with(ID_FIELD) && packet.get(ID_END) == Some(&b'"') {
             &packet[..ID_END]
         } else if is_compressed || packet.windows(5).any(|text| text == br#""id":"#) {
-            // Nothing changes a packet on its way, so all copies have the same bytes.
-            packet
+            without_mark(packet)
         } else {
             return None;
         };
@@ -52,15 +49,20 @@ pub(super) enum FirstCopy {
 #[derive(Debug, Default)]
 pub(super) struct Duplicates {
     in_progress: HashMap<Fingerprint, LeaseId>,
-    /// When `recently_done` is full, it replaces `done_earlier`.
-    recently_done: HashSet<Fingerprint>,
-    done_earlier: HashSet<Fingerprint>,
+    /// With the highest mark that the reply has answered.
+    done: Recent<Fingerprint, Mark>,
 }
 
 impl Duplicates {
     /// If there is no first copy, this lease becomes the first copy.
-    pub(super) fn judge(&mut self, message: Fingerprint, lease: LeaseId) -> FirstCopy {
-        if self.recently_done.contains(&message) || self.done_earlier.contains(&message) {
+    ///
+    /// A higher mark means that the client has sent the request again after that reply, which may thus be lost.
+    pub(super) fn judge(&mut self, message: Fingerprint, mark: Mark, lease: LeaseId) -> FirstCopy {
+        if self
+            .done
+            .get(&message)
+            .is_some_and(|answered| mark <= *answered)
+        {
             return FirstCopy::Done;
         }
         match *self.in_progress.entry(message).or_insert(lease) {
@@ -76,16 +78,11 @@ impl Duplicates {
         }
     }
 
-    pub(super) fn remember_done(&mut self, message: Fingerprint) {
-        if self.recently_done.len() >= REMEMBERED_MESSAGES {
-            mem::swap(&mut self.recently_done, &mut self.done_earlier);
-            self.recently_done.clear();
-        }
-        self.recently_done.insert(message);
+    pub(super) fn remember_done(&mut self, message: Fingerprint, mark: Mark) {
+        self.done.insert(message, mark);
     }
 
     pub(super) fn forget_done(&mut self, message: Fingerprint) {
-        self.recently_done.remove(&message);
-        self.done_earlier.remove(&message);
+        self.done.remove(&message);
     }
 }

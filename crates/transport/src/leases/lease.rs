@@ -14,6 +14,7 @@ use std::rc::Rc;
 
 use super::duplicates::Fingerprint;
 use super::{Endpoint, LeaseId, Slot, Time};
+use crate::packet::Mark;
 
 #[derive(Debug)]
 pub(super) enum State {
@@ -96,6 +97,10 @@ pub(super) struct Lease {
     pub(super) protection: Protection,
     /// Only if duplicates of the message are recognised.
     pub(super) fingerprint: Option<Fingerprint>,
+    /// The highest mark among the copies of the message, and the broker of that copy. The client expects its reply there.
+    pub(super) mark: Mark,
+    pub(super) reply_broker: Option<Endpoint>,
+    pub(super) has_replied: bool,
     /// The leases in the state `Duplicate` that wait for this one.
     pub(super) duplicates: Vec<LeaseId>,
     /// The replies that the handler has sent, and that no broker has confirmed.
@@ -113,6 +118,9 @@ impl Lease {
             keys,
             protection: Protection::NotNeeded,
             fingerprint: None,
+            mark: 0,
+            reply_broker: None,
+            has_replied: false,
             duplicates: Vec::new(),
             pending_replies: 0,
             has_failed_reply: false,

@@ -16,7 +16,7 @@
 //! | The packet cannot be decoded | a dead letter | |
 //!
 //! To *requeue* is to put a message at the front of its queue. To *retry* is to count a crash first, which can
-//! mean a backoff or a dead letter: `retry.lua` decides that. Each rule acts on one message, and none pauses
+//! mean a backoff or a dead letter: `retry.lua` decides that. The caller of such a dead letter gets an error. Each rule acts on one message, and none pauses
 //! a queue.
 //!
 //! A message without `safeDelivery` goes through the same states, but has no key in Redis. So `concurrency`,

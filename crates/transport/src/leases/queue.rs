@@ -1,5 +1,6 @@
 //! What the leases of one queue share.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub(crate) struct QueueSettings {
     /// The name for `stats()`: the key without its prefix.
     pub(crate) name: String,
+    pub(crate) prefix: Rc<str>,
     /// Whether an rpc client gets its replies here. Such a queue has no concurrency limit and no dead letters.
     /// It has no heartbeat and no index either, since no other process takes over from its client.
     pub(crate) is_reply_queue: bool,

@@ -6,15 +6,15 @@
 -- KEYS[1]  the index of the consumer
 -- KEYS[2]  the queue
 -- KEYS[3]  its delayed messages
--- KEYS[4]  its dead letters
--- KEYS[5]  the lease
+-- KEYS[4]  the lease
 -- ARGV[1]  the current date, in ms since 1970
 -- ARGV[2]  a random number from 0 to 1
 -- ARGV[3]  for how many ms Redis remembers the count
--- Returns  { 0 } if the lease is gone, { 1 } for a retry, { 2 } for a dead letter
+-- Returns  { 0 } if the lease is gone, { 1 } for a retry, { 2, packet } at the limit. The lease then
+--          stays until `dead_letter.lua` ends it, so a consumer that dies between the two loses nothing
 --
 -- It also writes QUEUE:crashes:HASH, the count, and QUEUE:HASH:ttl, which wakes stock services after a backoff.
-local index, queue, delayed, dead_letters, lease = unpack(KEYS)
+local index, queue, delayed, lease = unpack(KEYS)
 local now, random, count_ttl = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3]
 
 -- The longest backoff after the first, second, third and fourth crash, in ms. The fifth makes a dead letter.
@@ -26,14 +26,12 @@ local function retry(packet)
   -- Core's ACL has neither GET nor INCR.
   local crashes = 1 + (tonumber(redis.call('SET', counter, 1, 'PX', count_ttl, 'GET')) or 0)
 
+  redis.call('SET', counter, crashes, 'PX', count_ttl)
   if not MAX_BACKOFF[crashes] then
-    redis.call('LMOVE', lease, dead_letters, 'LEFT', 'LEFT')
-    redis.call('DEL', counter)
     return 2
   end
   local backoff = math.ceil(random * MAX_BACKOFF[crashes])
 
-  redis.call('SET', counter, crashes, 'PX', count_ttl)
   if backoff == 0 then
     redis.call('LMOVE', lease, queue, 'LEFT', 'RIGHT')
   else
@@ -49,6 +47,9 @@ redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 local packet = redis.call('LMOVE', lease, lease, 'LEFT', 'LEFT')
 local outcome = packet and retry(packet) or 0
 
+if outcome == 2 then
+  return { outcome, packet }
+end
 redis.call('ZADD', index, 'XX', 0, lease)
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 return { outcome }

@@ -46,6 +46,8 @@ pub(crate) enum Task {
         keys: Vec<LeaseKey>,
         is_indexed: bool,
         crash_count_ttl: Duration,
+        /// Of the queue. The reply queue of a caller has the same one.
+        prefix: Option<Rc<str>>,
     },
     /// Requeues what these keys hold, and leaves the keys in the index.
     Recover {
@@ -335,8 +337,23 @@ impl LeaseTable {
                 keys,
                 is_indexed: !is_reply_queue,
                 crash_count_ttl,
+                prefix: self.prefix_of(queue),
             },
         )
+    }
+
+    /// The sweep finds only queues that have the same prefix as one of ours.
+    fn prefix_of(&self, queue: &str) -> Option<Rc<str>> {
+        let has_same_prefix = |other: &&Queue| {
+            queue
+                .strip_prefix(&*other.settings.prefix)
+                .is_some_and(|name| name.starts_with(':'))
+        };
+        let known = self
+            .queues
+            .get(queue)
+            .or_else(|| self.queues.values().find(has_same_prefix))?;
+        Some(Rc::clone(&known.settings.prefix))
     }
 
     fn own_step(&self, queue: &Rc<str>, task: Task) -> Step {

@@ -12,6 +12,7 @@ use super::lease::{HandlerEnd, Lease, Protection, State, StoredKey, Verdict};
 use super::queue::{ConcurrencyLimiter, Queue, QueueSettings, QueueStats, Slot};
 use super::steps::BrokerWork;
 use super::{Action, Endpoint, LeaseId, Notice, Time};
+use crate::packet::{self, Mark};
 
 /// A shorter lease could expire between two renewals.
 const MIN_LEASE_TTL: Duration = Duration::from_secs(3);
@@ -149,6 +150,7 @@ impl LeaseTable {
     pub(crate) fn on_message(
         &mut self,
         queue: &Rc<str>,
+        broker: &Endpoint,
         reserved: Option<LeaseId>,
         packet: &[u8],
         now: Time,
@@ -158,8 +160,9 @@ impl LeaseTable {
         let fingerprint = may_be_duplicate
             .then(|| Fingerprint::of(queue, packet))
             .flatten();
+        let mark = packet::mark(packet);
         let first_copy = fingerprint.map_or(FirstCopy::None, |message| {
-            self.duplicates.judge(message, id)
+            self.judge_copy(message, mark, broker, id)
         });
 
         let lease = self.leases.get_mut(&id)?;
@@ -170,6 +173,8 @@ impl LeaseTable {
             FirstCopy::None => {
                 lease.state = State::Read { slot: None };
                 lease.fingerprint = fingerprint;
+                lease.mark = mark;
+                lease.reply_broker = Some(Endpoint::clone(broker));
                 return Some(id);
             }
             // The first copy may have lost its lease. Then only this lease protects the message.
@@ -180,6 +185,30 @@ impl LeaseTable {
             FirstCopy::InProgress(_) | FirstCopy::Done => self.end(id, Verdict::Acknowledge, now),
         }
         None
+    }
+
+    /// A request with a higher mark needs a reply on its own broker. If the first copy has not replied yet, that
+    /// reply will do. Otherwise the handler has to run again.
+    fn judge_copy(
+        &mut self,
+        message: Fingerprint,
+        mark: Mark,
+        broker: &Endpoint,
+        id: LeaseId,
+    ) -> FirstCopy {
+        let first_copy = self.duplicates.judge(message, mark, id);
+        if let FirstCopy::InProgress(first_id) = first_copy
+            && let Some(first) = self.leases.get_mut(&first_id)
+            && mark > first.mark
+        {
+            if first.has_replied {
+                self.duplicates.release(message, first_id);
+                return self.duplicates.judge(message, mark, id);
+            }
+            first.mark = mark;
+            first.reply_broker = Some(Endpoint::clone(broker));
+        }
+        first_copy
     }
 
     /// The message keeps this slot until its handler ends.
@@ -246,10 +275,13 @@ impl LeaseTable {
     }
 
     /// The handler has sent a reply. The lease lasts until [`on_reply_ended`](Self::on_reply_ended).
-    pub(crate) fn on_reply_sent(&mut self, id: LeaseId) {
-        if let Some(lease) = self.leases.get_mut(&id) {
-            lease.pending_replies += 1;
-        }
+    ///
+    /// Returns the broker on which the client expects the reply.
+    pub(crate) fn on_reply_sent(&mut self, id: LeaseId) -> Option<Endpoint> {
+        let lease = self.leases.get_mut(&id)?;
+        lease.pending_replies += 1;
+        lease.has_replied = true;
+        lease.reply_broker.clone()
     }
 
     /// A broker has confirmed the reply, or the router has given up on the reply.
@@ -340,7 +372,7 @@ impl LeaseTable {
         match lease.fingerprint {
             // An earlier run that had timed out may have ended as done.
             Some(message) if lease.has_failed_reply => self.duplicates.forget_done(message),
-            Some(message) => self.duplicates.remember_done(message),
+            Some(message) => self.duplicates.remember_done(message, lease.mark),
             None => {}
         }
         let verdict = if lease.has_failed_reply {

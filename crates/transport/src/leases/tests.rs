@@ -48,6 +48,7 @@ impl World {
         };
         let settings = QueueSettings {
             name: "Work".into(),
+            prefix: "imq".into(),
             is_reply_queue: false,
             lease_ttl: Some(Duration::from_secs(6)),
             concurrency,
@@ -64,9 +65,13 @@ impl World {
             .table
             .reserve(&self.queue, &self.broker, self.date(), self.now);
         self.index.push(reservation.key);
-        let id = self
-            .table
-            .on_message(&self.queue, Some(reservation.lease), packet, self.now)?;
+        let id = self.table.on_message(
+            &self.queue,
+            &self.broker,
+            Some(reservation.lease),
+            packet,
+            self.now,
+        )?;
         self.table.on_handler_started(id, self.now);
         Some(id)
     }
@@ -240,6 +245,23 @@ fn a_later_copy_is_dropped_only_if_the_first_was_answered() {
     world.finish(second);
     assert_eq!(world.receive(PACKET), None);
     assert_eq!(world.verdicts(), [Verdict::Acknowledge; 2]);
+}
+
+#[test]
+fn a_marked_copy_runs_again_unless_an_unsent_reply_can_answer_it() {
+    let mut world = World::new(None);
+    let marked = |count| [PACKET, &b" ".repeat(count)].concat();
+    let first = world.receive(PACKET).unwrap();
+    world.broker = "b:1".into();
+    assert_eq!(world.receive(&marked(2)), None);
+    world.broker = "c:1".into();
+    assert_eq!(world.receive(&marked(1)), None);
+    assert_eq!(world.table.on_reply_sent(first).as_deref(), Some("b:1"));
+
+    let second = world.receive(&marked(3)).expect("the first reply has left");
+    world.finish(second);
+    assert_eq!(world.receive(&marked(3)), None);
+    assert!(world.receive(&marked(4)).is_some());
 }
 
 #[test]

@@ -20,6 +20,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::outbox::Outbox;
+use super::redelivery::Loss;
 use super::{Config, Message, Time};
 
 /// A question about one queue.
@@ -56,14 +57,16 @@ struct Entry {
 pub(super) struct Backlog {
     /// In the order of the sorted set.
     delayed: VecDeque<Rc<Message>>,
-    /// Oldest first.
+    /// Those that we have not seen leave the list, oldest first.
     entries: VecDeque<Entry>,
     marker: Option<Entry>,
     /// The newest message when the pending poll was sent.
     next_marker: Option<Rc<Message>>,
     polled_length: u64,
-    /// So many entries had left the list at this time.
-    popped: (usize, Option<Time>),
+    /// When the last answered poll was sent.
+    polled_at: Time,
+    /// The messages that may be on their way to a consumer, each with the time at which we saw its pop.
+    popped: VecDeque<(Time, Rc<Message>)>,
     /// `None` while a poll is pending.
     pub(super) poll_at: Option<Time>,
 }
@@ -77,14 +80,27 @@ impl Backlog {
     }
 
     pub(super) fn is_done(&self) -> bool {
-        self.entries.is_empty() && self.delayed.is_empty() && self.poll_at.is_some()
+        self.entries.is_empty()
+            && self.delayed.is_empty()
+            && self.popped.is_empty()
+            && self.poll_at.is_some()
     }
 
-    pub(super) fn into_messages(self) -> impl Iterator<Item = Rc<Message>> {
-        self.entries
-            .into_iter()
-            .map(|it| it.message)
-            .chain(self.delayed)
+    /// The messages to write again, now that the broker is lost.
+    ///
+    /// A request that no poll has seen waiting has probably started. If the broker is only silent, a copy would run
+    /// the call twice. So such a request is left to `open_calls.rs`.
+    pub(super) fn into_lost_messages(self, loss: Loss) -> impl Iterator<Item = Rc<Message>> {
+        let may_have_started = move |message: &Message| {
+            message
+                .location()
+                .is_some_and(|location| location.confirmed_at >= self.polled_at)
+        };
+        let listed = self.entries.into_iter().map(|entry| entry.message);
+        let listed =
+            listed.filter(move |message| loss == Loss::Certain || !may_have_started(message));
+        let popped = self.popped.into_iter().map(|(_, message)| message);
+        popped.chain(listed).chain(self.delayed)
     }
 
     /// Whether we would know the order of the list. Not if a delayed message sorts before one that is due
@@ -117,8 +133,7 @@ impl Backlog {
 
     /// Lets go of the messages that the outbox has forgotten.
     pub(super) fn prune(&mut self) {
-        let popped = self.entries.iter().take(self.popped.0);
-        self.popped.0 = popped.filter(|it| it.message.is_kept()).count();
+        self.popped.retain(|(_, message)| message.is_kept());
         self.delayed.retain(|it| it.is_kept());
         self.entries.retain(|it| it.message.is_kept());
     }
@@ -144,6 +159,7 @@ impl Backlog {
     pub(super) fn on_poll_result(
         &mut self,
         result: &PollResult,
+        sent_at: Time,
         now: Time,
         config: &Config,
     ) -> Vec<Rc<Message>> {
@@ -176,24 +192,41 @@ impl Backlog {
         self.entries
             .extend(due.into_iter().map(|message| Entry { message, position }));
         self.polled_length = length;
+        self.polled_at = sent_at;
         early
     }
 
-    /// A request from `sent_at` has returned this length. Redis may die after a pop, and before it sends the
-    /// message to the consumer. So a message counts as taken only after one more round trip.
-    pub(super) fn release(&mut self, length: u64, sent_at: Time, now: Time, outbox: &mut Outbox) {
-        if Some(sent_at) > self.popped.1 {
-            for entry in self.entries.drain(..self.popped.0) {
-                outbox.remove(&entry.message);
-            }
-            let by_length = self.entries.len().saturating_sub(length as usize);
-            let by_position = self
-                .entries
-                .iter()
-                .take_while(|it| it.position <= 0)
-                .count();
-            self.popped = (by_length.max(by_position), Some(now));
+    /// A command from `sent_at` has returned this length of the list.
+    ///
+    /// Redis may die after a pop, and before the message has reached its consumer. So the outbox discards a
+    /// message only if Redis still replies `poll_interval` after we saw the pop.
+    pub(super) fn release(
+        &mut self,
+        length: u64,
+        sent_at: Time,
+        now: Time,
+        config: &Config,
+        outbox: &mut Outbox,
+    ) {
+        while let Some((seen_at, message)) = self.popped.front()
+            && sent_at >= *seen_at + config.poll_interval
+        {
+            outbox.remove(message);
+            self.popped.pop_front();
         }
+        let by_length = self.entries.len().saturating_sub(length as usize);
+        let by_position = self
+            .entries
+            .iter()
+            .take_while(|entry| entry.position <= 0)
+            .count();
+        let taken = self
+            .entries
+            .drain(..by_length.max(by_position))
+            .map(|entry| entry.message);
+        // A request stays in the outbox until its reply arrives.
+        let plain = taken.filter(|message| message.call.is_none());
+        self.popped.extend(plain.map(|message| (now, message)));
     }
 
     /// Its place in the sorted set.

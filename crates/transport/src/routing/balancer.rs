@@ -59,6 +59,9 @@ impl Balancer {
 
     /// The index of the broker for a batch.
     pub(super) fn pick(&mut self, brokers: &[Broker], batch: &Batch, now: Time) -> Option<usize> {
+        if let Some(index) = self.preferred(brokers, batch) {
+            return Some(index);
+        }
         let Some(first) = self.next_healthy(brokers, batch, now) else {
             return self.least_bad(brokers, batch, now);
         };
@@ -129,6 +132,18 @@ impl Balancer {
         self.silence(broker).saturating_sub(self.newest.1)
     }
 
+    /// The broker of a request gets the reply, unless that broker has failed or leaves. To be slow is not enough:
+    /// the client would not notice if another broker lost the reply.
+    fn preferred(&self, brokers: &[Broker], batch: &Batch) -> Option<usize> {
+        let id = batch.messages.first()?.preferred_broker?;
+        brokers.iter().position(|broker| {
+            broker.id == id
+                && broker.state == State::Connected(Presence::Up)
+                && !self.is_hung(broker)
+                && !batch.refused_by.contains(&id)
+        })
+    }
+
     fn next_healthy(&mut self, brokers: &[Broker], batch: &Batch, now: Time) -> Option<usize> {
         (0..brokers.len()).find_map(|_| {
             let index = self.take_turn(brokers);
@@ -186,6 +201,7 @@ impl Balancer {
             _ if self.is_hung(broker) => Rank::Hung,
             Presence::Down => Rank::Leaving,
             Presence::Silent | Presence::Unlisted => Rank::Silent,
+            _ if broker.is_unreadable => Rank::Silent,
             _ if !broker.circuit_allows_write(now) => Rank::CircuitOpen,
             _ if self.lag(broker) > self.config.skip_after => Rank::Lagging,
             _ if broker.is_window_full(&self.config) => Rank::Lagging,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::backlog::Backlog;
 use super::circuit::{CircuitBreaker, CircuitState};
 use super::message::Batch;
-use super::{BrokerId, Config, Presence, State, Time};
+use super::{BrokerId, Config, Presence, RedisId, State, Time};
 
 /// What a transport has sent to one broker. index.d.ts explains each counter.
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,6 +38,7 @@ pub(super) enum RequestKind {
     Poll(BacklogName),
     /// With its id.
     Search(u64),
+    DrainState,
     Other,
 }
 
@@ -45,6 +46,12 @@ pub(super) enum RequestKind {
 pub(super) struct Broker {
     pub(super) id: BrokerId,
     pub(super) state: State,
+    /// With an outbox: the Redis that its last writer has reached.
+    pub(super) redis: Option<RedisId>,
+    /// Whether each reply queue of this process is read there.
+    pub(super) reads_replies: bool,
+    /// Whether its open calls were sent again, and still no reply can be read from it.
+    pub(super) is_unreadable: bool,
     /// When its presence last changed.
     pub(super) presence_since: Time,
     /// When its Redis joined.
@@ -69,6 +76,9 @@ impl Broker {
         Self {
             id,
             state: State::Connecting(Presence::Up),
+            redis: None,
+            reads_replies: true,
+            is_unreadable: false,
             presence_since: now,
             known_since: now,
             connected_at: now,

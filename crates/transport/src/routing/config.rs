@@ -57,7 +57,11 @@ pub struct Config {
 
     /// The limit of the outbox. `None`: messages are not redelivered, and the rest does not apply.
     pub outbox_bytes: Option<usize>,
-    /// Between two polls of a queue. Duplicates after a crash grow with it.
+    /// If a client could read no reply from a broker for this time, it sends the open calls of that broker again.
+    /// The default outlasts a cut of 10 s, and the 2 s that new connections can take afterwards.
+    pub resend_after: Duration,
+    /// Between two polls of a queue, and from the pop of a message until the outbox discards the message.
+    /// Duplicates after a crash grow with it.
     pub poll_interval: Duration,
     /// Polls slow down to stay below so many bytes for each ms.
     pub poll_byte_rate: u64,
@@ -91,6 +95,7 @@ impl Config {
             "writeTimeout" => &mut self.write_timeout,
             "sendTimeout" => &mut self.send_timeout,
             "redeliverAfter" => &mut self.redeliver_after,
+            "resendAfter" => &mut self.resend_after,
             "pollInterval" => &mut self.poll_interval,
             _ => return None,
         })
@@ -123,6 +128,7 @@ impl Default for Config {
             batch_bytes: 64_000,
             window_bytes: 2_000_000,
             outbox_bytes: None,
+            resend_after: ms(12_000),
             poll_interval: ms(200),
             poll_byte_rate: 2000,
             poll_scan_rate: 50,

@@ -41,6 +41,10 @@ impl Router {
 
     /// Writes a batch, fails it, or keeps it for later.
     fn retry_one(&mut self, mut batch: Batch, now: Time) {
+        self.fail_ended_calls(&mut batch, now);
+        if batch.messages.is_empty() {
+            return;
+        }
         if now >= batch.retry_at {
             if let Some(index) = self.balancer.pick(&self.brokers, &batch, now) {
                 return self.write(index, batch, now);
@@ -92,6 +96,28 @@ impl Router {
         self.fail_unwritten(failed, batch.losses, batch.refusal.clone());
         if !batch.messages.is_empty() {
             self.retries.push(batch);
+        }
+    }
+
+    /// Takes the requests out of an unwritten batch whose callers have their reply, or have given up.
+    pub(super) fn fail_ended_calls(&mut self, batch: &mut Batch, now: Time) {
+        if batch.messages.iter().any(|message| message.has_ended(now)) {
+            let ended = batch.extract(|message| message.has_ended(now));
+            self.fail_unwritten(ended, batch.losses, batch.refusal.clone());
+        }
+    }
+
+    /// The same for all batches that wait for their first write.
+    pub(super) fn drop_ended_calls(&mut self, now: Time) {
+        for mut batch in mem::take(&mut self.waiting) {
+            let bytes = batch.bytes();
+            self.fail_ended_calls(&mut batch, now);
+            if batch.bytes() < bytes {
+                self.actions.push(Action::Dequeued(bytes - batch.bytes()));
+            }
+            if !batch.messages.is_empty() {
+                self.waiting.push_back(batch);
+            }
         }
     }
 
@@ -186,7 +212,7 @@ impl Router {
                     self.on_poll_result(index, &name, &PollResult::default(), sent_at, now);
                 }
                 RequestKind::Search(search) => self.on_search_result(index, search, &[], now),
-                RequestKind::Other => {}
+                RequestKind::DrainState | RequestKind::Other => {}
             }
         }
         for mut batch in unwritten.into_iter().filter(|it| !it.messages.is_empty()) {
@@ -242,6 +268,13 @@ impl Router {
         cause: Option<String>,
         broker: Option<BrokerId>,
     ) {
+        // A reply can overtake the confirmation of its request.
+        let (answered, messages): (Vec<_>, Vec<_>) = messages
+            .into_iter()
+            .partition(|message| message.is_answered());
+        if !answered.is_empty() {
+            self.actions.push(Action::Closed(answered));
+        }
         if !messages.is_empty() {
             messages
                 .iter()

@@ -3,10 +3,15 @@
 use std::cell::Cell;
 use std::mem;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{BrokerId, Time};
+use super::{BrokerId, RedisId, Time};
+use crate::packet;
+
+/// The id in the packet of a request, which its reply names.
+pub(crate) type CallId = uuid::Uuid;
 
 /// A packet for a queue. It is the same on any broker, and so is the id of its call.
 #[derive(Debug, Default)]
@@ -14,6 +19,10 @@ pub(crate) struct Message {
     pub(crate) key: Rc<str>,
     pub(crate) packet: Bytes,
     pub(crate) delay: Option<Box<Delay>>,
+    /// Only for the request of an rpc client.
+    pub(crate) call: Option<Box<Call>>,
+    /// For a reply with `redeliver`: the broker of its request. The client expects the reply there.
+    pub(crate) preferred_broker: Option<BrokerId>,
     /// The id of the queue that sent it.
     pub(crate) sender: u32,
     /// The sender's name for it. A later message has a higher one, and those of the transport itself have 0.
@@ -36,9 +45,93 @@ impl Message {
     pub(super) fn is_due_by(&self, time: Time) -> bool {
         self.delay.as_ref().is_none_or(|it| it.due_at <= time)
     }
+
+    /// Whether this is a request that the outbox keeps until its reply arrives.
+    pub(crate) fn is_open_call(&self) -> bool {
+        self.call.is_some() && self.is_kept()
+    }
+
+    pub(super) fn location(&self) -> Option<Location> {
+        self.call.as_ref()?.location.get()
+    }
+
+    pub(super) fn is_answered(&self) -> bool {
+        self.call
+            .as_ref()
+            .is_some_and(|call| call.is_answered.get())
+    }
+
+    pub(super) fn set_answered(&self) {
+        self.call.iter().for_each(|call| call.is_answered.set(true));
+    }
+
+    /// Whether this is a request whose caller has its reply, or has given up. Such a request is never written.
+    pub(super) fn has_ended(&self, now: Time) -> bool {
+        let deadline = self.call.as_ref().and_then(|call| call.deadline.get());
+        self.is_answered() || deadline.is_some_and(|deadline| now >= deadline)
+    }
+
+    /// The sender no longer waits in `send()`, so rpc starts the timer of its call now.
+    pub(crate) fn start_call_timer(&self, now: Time) {
+        if let Some(call) = &self.call {
+            call.deadline.set(call.timeout.map(|timeout| now + timeout));
+        }
+    }
+
+    /// The next copy of a request. It takes over the place in the outbox, and all that the sender is owed.
+    pub(super) fn hand_over_to_marked_copy(&self, call: &Call) -> Self {
+        let call = Call {
+            location: Cell::new(None),
+            ..call.clone()
+        };
+        Self {
+            key: Rc::clone(&self.key),
+            packet: packet::with_next_mark(&self.packet),
+            delay: self.delay.clone(),
+            call: Some(Box::new(call)),
+            is_tracked: self.is_tracked.take().into(),
+            answers: self.answers.take().into(),
+            is_awaited: self.is_awaited.take().into(),
+            outbox_slot: self.outbox_slot.take().into(),
+            ..*self
+        }
+    }
 }
 
-#[derive(Debug)]
+/// What the router knows about the call of a request.
+#[derive(Clone, Debug)]
+pub(crate) struct Call {
+    pub(super) id: CallId,
+    /// `callTimeout`, plus the delay.
+    timeout: Option<Duration>,
+    deadline: Cell<Option<Time>>,
+    is_answered: Cell<bool>,
+    /// `None` until a broker has confirmed this copy of the request.
+    pub(super) location: Cell<Option<Location>>,
+}
+
+impl Call {
+    pub(crate) fn new(id: CallId, timeout: Option<Duration>) -> Self {
+        Self {
+            id,
+            timeout,
+            deadline: Cell::new(None),
+            is_answered: Cell::new(false),
+            location: Cell::new(None),
+        }
+    }
+}
+
+/// Where a request, its lease and its reply are.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Location {
+    pub(super) redis: RedisId,
+    pub(super) confirmed_at: Time,
+    /// From this time on, a drain may have put them on any other broker.
+    pub(super) may_have_moved_since: Option<Time>,
+}
+
+#[derive(Clone, Debug)]
 pub(crate) struct Delay {
     /// When the message is due, in ms since 1970.
     pub(crate) score: u64,

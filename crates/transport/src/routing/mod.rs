@@ -9,7 +9,9 @@
 //!
 //! `router.rs` is the first row of this table, and `failures.rs` the others.
 //! `balancer.rs` picks brokers, and `state.rs` says whether one is usable.
-//! `redelivery.rs`, `backlog.rs`, `strays.rs` and `outbox.rs` matter only with an outbox.
+//! The rest matters only with `redeliver`, when the sender keeps its messages in an outbox (`outbox.rs`).
+//! `redelivery.rs`, `backlog.rs` and `strays.rs` keep a message until a consumer has taken it. `open_calls.rs` then
+//! keeps an rpc request until its reply has arrived.
 
 mod backlog;
 mod balancer;
@@ -18,6 +20,7 @@ mod circuit;
 mod config;
 mod failures;
 mod message;
+mod open_calls;
 mod outbox;
 mod redelivery;
 mod router;
@@ -27,12 +30,14 @@ mod strays;
 mod tests;
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 pub(crate) use backlog::{Poll, PollResult};
 pub use broker::Counters;
 pub use circuit::{Cause, CircuitState};
 pub use config::Config;
-pub(crate) use message::{Delay, Message};
+pub(crate) use message::{Call, CallId, Delay, Message};
+pub(crate) use open_calls::DrainState;
 pub use outbox::OutboxStats;
 pub(crate) use router::Router;
 pub use state::Presence;
@@ -44,6 +49,9 @@ pub(crate) type Time = std::time::Duration;
 /// It is never used again for another broker.
 pub(crate) type BrokerId = u64;
 
+/// Names one run of a Redis server, under whichever address.
+pub(crate) type RedisId = u64;
+
 /// Why a message was not confirmed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Failure {
@@ -53,7 +61,7 @@ pub enum Failure {
     OutcomeUnknown,
 }
 
-/// What the owner of a router has to do, in this order. Each of the first five is one request.
+/// What the owner of a router has to do, in this order. Each of the first six is one request.
 #[derive(Debug)]
 pub(crate) enum Action {
     Write(BrokerId, Vec<Rc<Message>>),
@@ -63,6 +71,7 @@ pub(crate) enum Action {
     /// Which of these delayed messages does it have?
     Search(BrokerId, Vec<Rc<Message>>),
     Ping(BrokerId),
+    AskDrainState(BrokerId),
     /// These go on waiting, in the outbox. Their senders need not wait with them.
     Kept(Vec<Rc<Message>>),
     /// All brokers refuse these replies, which wait. If the brokers are full, only the end of a lease helps.
@@ -74,6 +83,10 @@ pub(crate) enum Action {
     /// So many bytes no longer wait for their first write.
     Dequeued(usize),
     Confirmed(BrokerId, Vec<Rc<Message>>),
+    /// These calls are over, so their senders need no error any more.
+    Closed(Vec<Rc<Message>>),
+    /// So many open calls are sent again, because the Redis at this endpoint is lost.
+    Resent(Arc<str>, usize),
     Failed {
         messages: Vec<Rc<Message>>,
         failure: Failure,
@@ -99,5 +112,6 @@ pub(crate) enum Outcome {
     Refused(String),
     Polled(PollResult),
     Found(Vec<bool>),
+    Drain(DrainState),
     Other,
 }

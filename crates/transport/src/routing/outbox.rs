@@ -1,9 +1,11 @@
-//! Counts the messages that are kept for redelivery. Above its limit, it forgets the oldest.
+//! Holds the messages that are kept for redelivery. Above its limit, it forgets the oldest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::mem;
 use std::rc::Rc;
 
-use super::Message;
+use super::{CallId, Message};
+use crate::packet::without_mark;
 
 /// What a message needs beside its packet, in bytes.
 const OVERHEAD: usize = 800;
@@ -23,12 +25,16 @@ pub(super) struct Outbox {
     /// By slot, which is their order.
     messages: BTreeMap<u64, Rc<Message>>,
     next_slot: u64,
+    /// The slots of the rpc requests.
+    calls: HashMap<CallId, u64>,
+    /// The confirmed requests that have left since the last tick.
+    closed_calls: Vec<Rc<Message>>,
     pub(super) stats: OutboxStats,
 }
 
 impl Outbox {
     pub(super) fn add(&mut self, message: &Rc<Message>, limit: usize) {
-        let bytes = OVERHEAD + message.packet.len();
+        let bytes = cost(message);
         if bytes > limit {
             self.stats.forgotten += 1;
             return;
@@ -42,15 +48,58 @@ impl Outbox {
         self.next_slot += 1;
         message.outbox_slot.set(Some(self.next_slot));
         self.messages.insert(self.next_slot, Rc::clone(message));
+        if let Some(call) = &message.call {
+            self.calls.insert(call.id, self.next_slot);
+        }
         self.stats.messages += 1;
         self.stats.bytes += bytes;
     }
 
     pub(super) fn remove(&mut self, message: &Message) {
-        if let Some(slot) = message.outbox_slot.take() {
-            self.messages.remove(&slot);
-            self.stats.messages -= 1;
-            self.stats.bytes -= OVERHEAD + message.packet.len();
+        let slot = message.outbox_slot.take();
+        let Some(message) = slot.and_then(|slot| self.messages.remove(&slot)) else {
+            return;
+        };
+        self.stats.messages -= 1;
+        self.stats.bytes -= cost(&message);
+        if let Some(call) = &message.call {
+            self.calls.remove(&call.id);
+            if message.location().is_some() {
+                self.closed_calls.push(message);
+            }
         }
     }
+
+    /// What to write instead of a message that may be lost: a marked copy of a request, or else the message itself.
+    pub(super) fn next_copy(&mut self, message: Rc<Message>) -> Rc<Message> {
+        let (Some(call), Some(slot)) = (&message.call, message.outbox_slot.get()) else {
+            return message;
+        };
+        let copy = Rc::new(message.hand_over_to_marked_copy(call));
+        self.messages.insert(slot, Rc::clone(&copy));
+        copy
+    }
+
+    pub(super) fn request(&self, call: CallId) -> Option<Rc<Message>> {
+        self.messages.get(self.calls.get(&call)?).cloned()
+    }
+
+    /// The requests of the open calls, oldest first.
+    pub(super) fn requests(&self) -> impl Iterator<Item = &Rc<Message>> {
+        let requests = self
+            .messages
+            .values()
+            .filter(|message| message.call.is_some());
+        // A service has many replies here, and should not walk them for nothing.
+        requests.take(self.calls.len())
+    }
+
+    pub(super) fn take_closed_calls(&mut self) -> Vec<Rc<Message>> {
+        mem::take(&mut self.closed_calls)
+    }
+}
+
+/// The same for all copies of a request.
+fn cost(message: &Message) -> usize {
+    OVERHEAD + without_mark(&message.packet).len()
 }

@@ -7,6 +7,8 @@
 //!           │  ▼                          │
 //!          retries ◀──────────────────────┘
 //! ```
+//!
+//! An rpc request is not done when it is taken. `open_calls.rs` keeps the request until its reply arrives.
 
 use std::mem;
 use std::rc::Rc;
@@ -37,6 +39,7 @@ impl Router {
         if !batch.messages.iter().any(|it| it.is_kept()) {
             return;
         }
+        self.locate(index, &batch.messages, now);
         let (first, backlogs) = (&batch.messages[0], &mut self.brokers[index].backlogs);
         let mut name = (Rc::clone(&first.key), u32::from(first.delay.is_some()));
         // Rarely, a delayed message needs a further backlog.
@@ -54,7 +57,7 @@ impl Router {
             backlog.add_delayed(Rc::clone(first));
         } else {
             backlog.add(&batch.messages, length);
-            backlog.release(length, sent_at, now, &mut self.outbox);
+            backlog.release(length, sent_at, now, &self.config, &mut self.outbox);
         }
     }
 
@@ -91,9 +94,9 @@ impl Router {
         if result.is_replica {
             self.lose_backlogs(index, Loss::Certain, now);
         } else if let Some(backlog) = self.brokers[index].backlogs.get_mut(name) {
-            let vanished = backlog.on_poll_result(result, now, &self.config);
+            let vanished = backlog.on_poll_result(result, sent_at, now, &self.config);
             if let Some(length) = result.length {
-                backlog.release(length, sent_at, now, &mut self.outbox);
+                backlog.release(length, sent_at, now, &self.config, &mut self.outbox);
             }
             self.add_strays(vanished, self.brokers[index].id, now);
         }
@@ -112,7 +115,7 @@ impl Router {
         }
         let messages = mem::take(&mut broker.backlogs)
             .into_values()
-            .flat_map(Backlog::into_messages);
+            .flat_map(|backlog| backlog.into_lost_messages(loss));
         let is_urgent = |it: &Rc<Message>| {
             loss == Loss::Certain || it.is_due_by(now + self.config.search_ahead)
         };
@@ -136,8 +139,11 @@ impl Router {
                 self.brokers[index].counters.redelivered += messages.len() as u64;
             }
             self.outbox.stats.redelivered += messages.len() as u64;
+            let copies = messages
+                .into_iter()
+                .map(|message| self.outbox.next_copy(message));
             self.retries.push(Batch {
-                messages,
+                messages: copies.collect(),
                 losses: losses + 1,
                 since: now,
                 ..Batch::default()

@@ -1,20 +1,25 @@
 //! Each message is written once, or its sender gets one error.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::balancer::Balancer;
 use super::broker::{Broker, Request, RequestKind};
 use super::message::Batch;
+use super::open_calls::Redis;
 use super::outbox::Outbox;
 use super::redelivery::Loss;
 use super::strays::{Search, Stray};
 use super::{
     Action, BrokerId, Cause, CircuitState, Config, Counters, Input, Message, OutboxStats, Outcome,
-    State, Time,
+    RedisId, State, Time,
 };
+
+/// Bounds the work of each search for a batch that can be written.
+const MAX_OVERTAKEN_BATCHES: usize = 256;
 
 /// After each call, the owner has to take and execute the [`actions`](Self::actions).
 #[derive(Debug)]
@@ -33,11 +38,16 @@ pub(crate) struct Router {
     /// The senders that are being destroyed, and since when.
     pub(super) closing: HashMap<u32, Time>,
     /// Until a broker has worked, the cause is probably a wrong setting.
-    pub(super) has_connected: bool,
+    pub(crate) has_connected: bool,
     pub(super) outbox: Outbox,
     pub(super) reported_forgotten: u64,
     pub(super) strays: Vec<Stray>,
     pub(super) search: Search,
+    /// With an outbox: the Redis servers that may have open calls.
+    pub(super) servers: BTreeMap<RedisId, Redis>,
+    /// When a Redis was last given up without a successful drain, and its endpoint.
+    pub(super) last_loss: Option<(Time, Arc<str>)>,
+    pub(super) next_call_check_at: Time,
     pub(crate) actions: Vec<Action>,
 }
 
@@ -58,6 +68,9 @@ impl Router {
             has_connected: false,
             strays: Vec::new(),
             search: Search::default(),
+            servers: BTreeMap::new(),
+            last_loss: None,
+            next_call_check_at: Time::ZERO,
             actions: Vec::new(),
         }
     }
@@ -98,7 +111,7 @@ impl Router {
         self.write_waiting(now);
     }
 
-    /// Messages for the same key keep their order, and share a batch.
+    /// Messages for the same key and the same preferred broker keep their order, and share a batch.
     pub(crate) fn send(&mut self, messages: impl IntoIterator<Item = Rc<Message>>, now: Time) {
         let batches = self.batches(messages, now);
         if let Some(limit) = self.config.outbox_bytes {
@@ -167,6 +180,9 @@ impl Router {
             (RequestKind::Search(search), Outcome::Found(found)) => {
                 self.on_search_result(index, search, &found, now);
             }
+            (RequestKind::DrainState, Outcome::Drain(state)) => {
+                self.on_drain_state(index, state, now)
+            }
             _ => {}
         }
         self.write_waiting(now);
@@ -185,6 +201,7 @@ impl Router {
         self.balancer.advance(now);
         if self.config.outbox_bytes.is_some() {
             self.tick_redelivery(now);
+            self.tick_open_calls(now);
         }
         // From the last, since a broker may go.
         for index in (0..self.brokers.len()).rev() {
@@ -192,6 +209,7 @@ impl Router {
         }
         self.retry(now);
         self.write_waiting(now);
+        self.drop_ended_calls(now);
         self.expire_waiting();
         self.balancer.previous_tick = now;
     }
@@ -209,6 +227,7 @@ impl Router {
             self.closing.entry(sender).or_insert(now);
         } else {
             self.closing.remove(&sender);
+            self.close_calls(is_its);
         }
         !is_busy
     }
@@ -255,8 +274,8 @@ impl Router {
 
     /// Whether it may have messages of the outbox, or no other broker works.
     pub(crate) fn is_needed(&self, id: BrokerId, now: Time) -> bool {
-        self.index(id)
-            .is_some_and(|index| !self.brokers[index].backlogs.is_empty())
+        let broker = self.index(id).map(|index| &self.brokers[index]);
+        broker.is_some_and(|broker| !broker.backlogs.is_empty() || self.has_open_calls(broker))
             || !self.balancer.has_alternative(&self.brokers, id, now)
     }
 
@@ -305,11 +324,12 @@ impl Router {
         now: Time,
     ) -> Vec<Batch> {
         let mut batches: Vec<Batch> = Vec::new();
-        // For each key: the index and the bytes of its newest batch.
-        let mut newest = HashMap::<Rc<str>, (usize, usize)>::new();
+        // For each destination: the index and the bytes of its newest batch.
+        let mut newest = HashMap::<_, (usize, usize)>::new();
         for message in messages {
             let size = message.packet.len();
-            match newest.get_mut(&message.key) {
+            let destination = (Rc::clone(&message.key), message.preferred_broker);
+            match newest.get_mut(&destination) {
                 Some((index, bytes))
                     if message.delay.is_none()
                         && batches[*index].messages.len() < self.config.batch_len
@@ -320,7 +340,7 @@ impl Router {
                 }
                 _ => {
                     if message.delay.is_none() {
-                        newest.insert(Rc::clone(&message.key), (batches.len(), size));
+                        newest.insert(destination, (batches.len(), size));
                     }
                     batches.push(Batch::of(vec![message], now));
                 }
@@ -330,17 +350,32 @@ impl Router {
     }
 
     fn write_waiting(&mut self, now: Time) {
-        while let Some(batch) = self.waiting.front()
+        let mut position = 0;
+        while let Some(batch) = self.waiting.get(position)
             && let Some(index) = self.balancer.pick(&self.brokers, batch, now)
-            && !self.brokers[index].is_window_full(&self.config)
-            && let Some(batch) = self.waiting.pop_front()
         {
-            self.actions.push(Action::Dequeued(batch.bytes()));
-            self.write(index, batch, now);
+            let broker = &self.brokers[index];
+            if !broker.is_window_full(&self.config) {
+                if let Some(batch) = self.waiting.remove(position) {
+                    self.actions.push(Action::Dequeued(batch.bytes()));
+                    self.write(index, batch, now);
+                }
+            } else if batch.messages[0].preferred_broker == Some(broker.id)
+                && position < MAX_OVERTAKEN_BATCHES
+            {
+                // These replies wait for their own broker, and must not hold up the other brokers.
+                position += 1;
+            } else {
+                return;
+            }
         }
     }
 
-    pub(super) fn write(&mut self, index: usize, batch: Batch, now: Time) {
+    pub(super) fn write(&mut self, index: usize, mut batch: Batch, now: Time) {
+        self.fail_ended_calls(&mut batch, now);
+        if batch.messages.is_empty() {
+            return;
+        }
         let (broker, bytes) = (&mut self.brokers[index], batch.bytes());
         let action = if batch.is_forced {
             Action::Force

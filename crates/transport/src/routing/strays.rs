@@ -81,6 +81,11 @@ impl Router {
             let not_before = stray.since + self.config.down_within;
             match self.steady_origin(&stray) {
                 _ if !stray.message.is_kept() => {}
+                // A drain may have moved this request into a list. `open_calls.rs` acts if the request is really lost.
+                _ if stray
+                    .message
+                    .location()
+                    .is_some_and(|location| location.may_have_moved_since.is_some()) => {}
                 None => self.redeliver(None, vec![stray.message], 0, now),
                 // It may be a drain whose `down` is still to come.
                 Some(_) if now < not_before => self.strays.push(Stray {
@@ -91,7 +96,8 @@ impl Router {
                 Some(index) if stray.message.is_due_by(now + self.config.search_ahead) => {
                     self.keep(index, &Batch::of(vec![stray.message], now), 0, now, now);
                 }
-                // That was `clear()`.
+                // That was `clear()`, or a clock that is far ahead. A request stays until its reply arrives.
+                Some(_) if stray.message.call.is_some() => {}
                 Some(_) => self.outbox.remove(&stray.message),
             }
         }

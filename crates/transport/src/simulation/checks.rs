@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::time::Duration;
 
-use super::history::{Disturbance, History, Job, JobId, Kind};
+use super::history::{Disturbance, History, Job, JobId, Kind, Outage, Run};
 use super::scenario::{Fault, Scenario, Work};
 use super::world::World;
 use super::{Time, ms, seconds};
@@ -25,6 +25,9 @@ const IN_FLIGHT_TIME: Duration = ms(1200);
 const BACKOFFS: [Duration; 4] = [Duration::ZERO, seconds(5), seconds(20), seconds(80)];
 const MAX_CRASHES: usize = 5;
 
+/// The client may take this time to see that a request has left a backlog. Until then, the request counts as waiting.
+const POLL_TIME: Duration = ms(600);
+
 const MAX_SHOWN_VIOLATIONS: usize = 5;
 const MAX_SHOWN_LINES: usize = 70;
 
@@ -36,6 +39,8 @@ pub(super) struct Report {
     pub(super) duration: Duration,
     pub(super) digest: u64,
     pub(super) log_codes: BTreeSet<&'static str>,
+    /// The kind of each message that is lost, whether or not the setting allows that.
+    pub(super) losses: Vec<Kind>,
     /// The scenario, the violations, and the trace that belongs to the first of them.
     pub(super) failure: Option<String>,
 }
@@ -44,7 +49,9 @@ pub(super) struct Report {
 pub(super) fn is_promised(scenario: &Scenario, history: &History, job: &Job) -> bool {
     let is_exposed = |fault: &Disturbance| {
         // No setting protects an event.
-        let may_lose = fault.may_lose || job.kind == Kind::Event;
+        let may_lose = fault.may_lose
+            || job.kind == Kind::Event
+            || (fault.may_lose_plain && job.kind == Kind::Plain);
         let longest_life = job.delay + QUICK + total_delay(history);
         let is_over = is_quick(job) && job.sent_at + longest_life < fault.from;
         may_lose && job.sent_at <= fault.until && !is_over
@@ -60,11 +67,17 @@ pub(super) fn check_jobs(world: &World, dead_letters: &[JobId]) {
     let mut history = world.history.borrow_mut();
     let mut violations = Vec::new();
     for (id, job) in history.jobs.iter().enumerate() {
-        let problems = [
-            check_outcome(scenario, &history, job, dead_letters.contains(&id)),
-            check_runs(scenario, &history, job),
-            check_time(scenario, &history, job),
-        ];
+        let outcome = check_outcome(scenario, &history, job, dead_letters.contains(&id));
+        let problems = match scenario.faults_overlap {
+            // Their losses are counted instead.
+            true if job.kind != Kind::Call => continue,
+            true => vec![outcome],
+            false => vec![
+                outcome,
+                check_runs(scenario, &history, id),
+                check_time(scenario, &history, job),
+            ],
+        };
         let describe = |problem| format!("{:?} {id} ({:?}) {problem}", job.kind, job.work);
         violations.extend(
             problems
@@ -83,7 +96,11 @@ pub(super) fn check_jobs(world: &World, dead_letters: &[JobId]) {
         .iter()
         .map(|broker| broker.database.borrow().count_keys("*:crashes:*"))
         .sum();
-    if crashes > 0 && !scenario.has_fault(may_count) && !scenario.has_timeouts() {
+    if crashes > 0
+        && !scenario.faults_overlap
+        && !scenario.has_fault(may_count)
+        && !scenario.has_timeouts()
+    {
         history.violate(
             None,
             format!("{crashes} messages have a count of crashes, but nothing has crashed"),
@@ -103,19 +120,28 @@ fn check_outcome(
             .filter(|fault| fault.is_crash)
             .count();
         let is_at_fault = !can_finish(job.work) || scenario.exceeds_timeout(job.work);
-        return (!is_at_fault && crashes < MAX_CRASHES)
-            .then(|| format!("is a dead letter after {crashes} crashes"));
+        if !is_at_fault && crashes < MAX_CRASHES {
+            return Some(format!("is a dead letter after {crashes} crashes"));
+        }
     }
-    (job.done_at.is_none() && is_promised(scenario, history, job))
-        .then(|| "is lost, or is never answered".into())
+    let is_settled = job.done_at.is_some() || (is_dead_letter && job.kind != Kind::Call);
+    if job.has_error_reply && !is_dead_letter {
+        Some("has got the error of a dead letter, but is none".into())
+    } else if job.replies > 1 && scenario.redeliver {
+        Some(format!("has got {} replies", job.replies))
+    } else {
+        (!is_settled && is_promised(scenario, history, job))
+            .then(|| "is lost, or is never answered".into())
+    }
 }
 
 /// Safety: a message runs no more often than its setting allows, and not before its time.
-fn check_runs(scenario: &Scenario, history: &History, job: &Job) -> Option<String> {
+fn check_runs(scenario: &Scenario, history: &History, id: JobId) -> Option<String> {
+    let job = &history.jobs[id];
     let runs = job.runs.len();
     let is_default = !scenario.redeliver && !scenario.safe_delivery;
-    let is_special =
-        scenario.special_calls.contains(&job.work) && !scenario.exceeds_timeout(job.work);
+    let is_long = job.is_in_backlog || scenario.special_calls.contains(&job.work);
+    let is_special = is_long && !scenario.exceeds_timeout(job.work);
     let is_spared =
         !scenario.has_fault(|fault| !fault.spares_handlers() || !scenario.is_safe_against(fault));
     // The lease is deleted within a few ticks of the answer. If Redis forgets that, the message runs again.
@@ -124,12 +150,18 @@ fn check_runs(scenario: &Scenario, history: &History, job: &Job) -> Option<Strin
         periods
             .any(|period| *period.start() <= done_at + ms(50) && done_at <= *period.end() + ms(50))
     });
-    let processes = BTreeSet::from_iter(job.runs.iter().map(|(_, process)| process));
+    let processes = BTreeSet::from_iter(job.runs.iter().map(|run| run.pid));
     let has_skew = scenario.has_fault(|fault| matches!(fault, Fault::ClockSkew(..)));
 
     if job.kind == Kind::Event {
         (runs > processes.len()).then(|| "has reached a subscriber twice".into())
-    } else if runs > 1 && (is_default || (is_special && is_spared && !is_end_forgotten)) {
+    } else if runs > 1
+        && (is_default
+            || (is_special
+                && is_spared
+                && !is_end_forgotten
+                && !may_be_resent(scenario, history, id)))
+    {
         Some(format!("has run {runs} times"))
     } else if matches!(job.work, Work::KillsProcess(_))
         && scenario.safe_delivery
@@ -141,9 +173,27 @@ fn check_runs(scenario: &Scenario, history: &History, job: &Job) -> Option<Strin
         let is_early = job
             .runs
             .iter()
-            .any(|(at, _)| *at + ms(2) < job.sent_at + job.delay);
+            .any(|run| run.at + ms(2) < job.sent_at + job.delay);
         (is_early && !has_skew).then(|| "has run before its delay was over".into())
     }
+}
+
+/// Whether the client had a reason to send this call again. Only the loss of its own broker is one, and after a drain
+/// the loss of any broker. A short outage may repeat only a request that was still waiting.
+fn may_be_resent(scenario: &Scenario, history: &History, id: JobId) -> bool {
+    let job = &history.jobs[id];
+    let may_have_moved =
+        scenario.has_fault(|fault| matches!(fault, Fault::Drain(_) | Fault::FailedDrain(..)));
+    let affects = |outage: &Outage, run: &Run| {
+        let is_its_broker =
+            may_have_moved || run.broker.starts_with(outage.broker) || outage.waiting.contains(&id);
+        is_its_broker && (outage.is_loss || run.at + POLL_TIME > outage.from)
+    };
+    scenario.redeliver
+        && history
+            .outages
+            .iter()
+            .any(|outage| job.runs.iter().any(|run| affects(outage, run)))
 }
 
 /// Liveness: a quick message is done in time.
@@ -159,14 +209,16 @@ fn check_time(scenario: &Scenario, history: &History, job: &Job) -> Option<Strin
         if fault.until < job.sent_at || fault.from > job.sent_at + job.delay + allowed {
             continue;
         }
-        let has_started = job.runs.iter().any(|(at, _)| *at <= fault.from + ms(50));
+        let has_started = job.runs.iter().any(|run| run.at <= fault.from + ms(50));
         let is_chain = job.work == Work::CallsOwnService;
         let is_in_flight = job.sent_at <= fault.from + IN_FLIGHT_TIME;
         allowed += if is_chain {
             // The outer and the inner call can both be hit.
-            fault.delay_of_started + fault.delay_of_new
+            fault.delay_of_started.max(fault.delay_of_confirmed) + fault.delay_of_new
         } else if has_started {
             fault.delay_of_started
+        } else if job.kind == Kind::Call && job.sent_at <= fault.from + ms(50) {
+            fault.delay_of_confirmed.max(fault.delay_in_flight)
         } else if is_in_flight {
             fault.delay_in_flight
         } else {
@@ -208,7 +260,18 @@ fn total_delay(history: &History) -> Duration {
 
 pub(super) fn report(world: &World, duration: Time) -> Report {
     let history = world.history.borrow();
+    let dead_letters = world.dead_letters();
+    let is_lost = |(id, job): &(JobId, &Job)| {
+        job.done_at.is_none() && (job.kind == Kind::Call || !dead_letters.contains(id))
+    };
     Report {
+        losses: history
+            .jobs
+            .iter()
+            .enumerate()
+            .filter(is_lost)
+            .map(|(_, job)| job.kind)
+            .collect(),
         seed: world.scenario.seed,
         faults: world.scenario.faults.len(),
         messages: history.jobs.len(),

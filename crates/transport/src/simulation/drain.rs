@@ -5,9 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use imqueue_broker::drain::{DRAINED_KEY, LEAVING_KEY};
 use imqueue_redis::keys::{Lease, is_lease_bookkeeping, register_leases};
 use redis::Cmd;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::redis::{Server, Value};
 use super::scenario::{Data, Host};
@@ -21,30 +22,57 @@ const QUIET_PERIOD: Duration = seconds(6);
 /// In each pass, keys leave the source. They reach their target at the end of the pass.
 const PASS_TIME: Duration = ms(200);
 
-pub(super) async fn drain(world: &Rc<World>, host: Host) {
+/// From the report of its success until the drain exits.
+const REPORT_TIME: Duration = seconds(1);
+
+/// Drains a broker, and restarts it. After `limit`, the broker stops in the middle of a pass, and its data is lost.
+pub(super) async fn drain(world: &Rc<World>, host: Host, limit: Duration) {
     let source = world.broker(host);
-    let targets = Vec::from_iter(world.brokers.iter().filter(|broker| broker.host != host));
-    let mut last_arrival = now();
+    let announce = |key| source.execute_for_tool(&command("SET", (key, "", "PX", 600_000)));
     source.is_leaving.set(true);
+    announce(LEAVING_KEY);
+    if timeout(limit, move_messages(world, source)).await.is_ok() {
+        announce(DRAINED_KEY);
+        sleep(REPORT_TIME).await;
+    }
+    world.restart_broker(host, Data::Nothing, ms(500)).await;
+}
+
+async fn move_messages(world: &World, source: &Server) {
+    let mut last_arrival = now();
     loop {
         let is_quiet = now() - last_arrival >= QUIET_PERIOD;
         let pushes = source.pushes.get();
         let staged = stage(source, is_quiet);
         if is_quiet && staged.is_empty() {
-            break;
+            return;
         }
         sleep(PASS_TIME).await;
         if source.pushes.get() > pushes {
             last_arrival = now();
         }
         for (key, value) in staged {
-            let target = targets[world.random.borrow_mut().usize(..targets.len())];
+            let target = find_target(world).await;
             writes(&key, value)
                 .iter()
                 .for_each(|write| target.execute_for_tool(write));
         }
     }
-    world.restart_broker(host, Data::Nothing, ms(500)).await;
+}
+
+async fn find_target(world: &World) -> &Server {
+    loop {
+        let works = |broker: &&Rc<Server>| {
+            broker.program().is_running()
+                && !broker.is_leaving.get()
+                && !broker.database.borrow().is_full
+        };
+        let targets = Vec::from_iter(world.brokers.iter().filter(works));
+        if let Some(target) = world.random.borrow_mut().choice(targets) {
+            return target;
+        }
+        sleep(PASS_TIME).await;
+    }
 }
 
 /// Takes the keys with messages out of the source.

@@ -6,14 +6,18 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::drain::drain;
-use super::history::{Disturbance, Job, Kind};
-use super::process::{Processes, TAKEOVER_TIME};
-use super::scenario::{CLIENT, Death, Fault, Host, SERVICES, Scenario, Work};
+use super::history::{Disturbance, Job, Kind, Outage};
+use super::packet::Packet;
+use super::process::{BACKLOG_QUEUE, Processes, TAKEOVER_TIME};
+use super::scenario::{CLIENT, Data, Death, Fault, Host, SERVICES, Scenario, Work};
 use super::world::World;
 use super::{ms, now, seconds};
 
 /// A sender notices a silent broker, and writes its messages to another one.
 const REDELIVERY_TIME: Duration = seconds(3);
+
+/// A client gives a silent broker up, and sends the open calls of that broker again.
+const RESEND_TIME: Duration = seconds(14);
 
 /// After an outage: the next heartbeat of the broker, or the backoff of a connection.
 const RECONNECT_TIME: Duration = seconds(4);
@@ -28,6 +32,8 @@ const REQUEUE_TIME: Duration = ms(2500);
 const POISON_TIME: Duration = seconds(160);
 
 const UNSENT_TIME: Duration = ms(500);
+/// Before a power loss, the replies to pops are in transit for this time, as large messages on a slow link are.
+const TRANSIT_TIME: Duration = ms(150);
 const RESET_TIME: Duration = ms(400);
 
 /// Resolves when the fault has healed.
@@ -36,13 +42,29 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
     world.note(format!("FAULT {fault:?}"));
     let scenario = &world.scenario;
     let disturbance = Disturbance {
-        from: now(),
+        // The second that the broker forgets has to pass first.
+        from: now() + seconds(fault.forgets_last_second().into()),
         until: Duration::MAX,
         may_lose: !scenario.is_safe_against(fault),
+        may_lose_plain: matches!(fault, Fault::LoseHost(..) | Fault::FailedDrain(..)),
         ..allowed_delays(scenario, fault)
     };
     let index = world.history.borrow().disturbances.len();
     world.history.borrow_mut().disturbances.push(disturbance);
+    if let Some((broker, is_loss)) = fault.outage() {
+        let backlog = world.broker(broker).lists_ending_with(BACKLOG_QUEUE);
+        let waiting = backlog
+            .iter()
+            .map(|packet| Packet::decode(packet).job())
+            .collect();
+        let outage = Outage {
+            broker,
+            from: now(),
+            is_loss,
+            waiting,
+        };
+        world.history.borrow_mut().outages.push(outage);
+    }
 
     match fault {
         Fault::Crash(host, death) => processes.newest(host).crash(death).await,
@@ -139,10 +161,34 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
         Fault::RestartBroker(host, data, duration) => {
             world.restart_broker(host, data, duration).await
         }
-        Fault::Drain(host) => drain(world, host).await,
+        Fault::PowerLoss(broker, data, duration) => {
+            lose_power(processes, None, broker, data, duration).await
+        }
+        Fault::LoseHost(service, broker, data, duration) => {
+            lose_power(processes, Some(service), broker, data, duration).await
+        }
+        Fault::RefuseClient(host, duration) => {
+            world
+                .broker(host)
+                .close_connections(&format!(":host:{CLIENT}"));
+            // Without a pause, the client would not learn that its connections are closed.
+            world.broker(host).refuses_connections.set(true);
+            sleep(ms(30)).await;
+            world.broker(host).refuses_connections.set(false);
+            turmoil::partition(CLIENT, host);
+            sleep(duration).await;
+            turmoil::repair(CLIENT, host);
+        }
+        Fault::RefuseReplyReader(host, duration) => {
+            let broker = world.broker(host);
+            broker.close_connections(&format!(":reader:{}", processes.newest(CLIENT).owner()));
+            during(duration, |is_on| broker.refuses_connections.set(is_on)).await;
+        }
+        Fault::Drain(host) => drain(world, host, seconds(600)).await,
+        Fault::FailedDrain(host, limit) => drain(world, host, limit).await,
     }
     world.note(format!("HEALED {fault:?}"));
-    let recovery = if fault.ends_process() {
+    let recovery = if fault.ends_process() && fault.outage().is_none() {
         Duration::ZERO
     } else {
         RECONNECT_TIME
@@ -150,14 +196,49 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
     world.history.borrow_mut().disturbances[index].until = now() + recovery;
 }
 
+/// A host without power closes no connection. Its peers see only silence, until the host is back.
+async fn lose_power(
+    processes: &Rc<Processes>,
+    service: Option<Host>,
+    host: Host,
+    data: Data,
+    downtime: Duration,
+) {
+    let world = &processes.world;
+    let broker = world.broker(host);
+    let outage = async {
+        broker.mute_connections(":reader:");
+        sleep(TRANSIT_TIME).await;
+        broker.program().set_frozen(true);
+        let process = service.map(|service| processes.newest(service));
+        if let Some(process) = &process {
+            process.program.set_frozen(true);
+            // Redis goes on serving the pops that the process has sent.
+            process.note_disturbance(true, seconds(1));
+        }
+        sleep(downtime).await;
+        process.inspect(|process| process.program.kill());
+    };
+    world.end_broker(host, data, outage).await;
+    sleep(ms(50)).await;
+    world.launch(host, broker.start());
+    service.inspect(|service| processes.start(service));
+}
+
 /// The liveness that we promise. `Process` adds a disturbance of its own when it vanishes.
 fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
     let none = Duration::ZERO;
     let delays = |delay_of_started, delay_in_flight, delay_of_new| Disturbance {
         delay_of_started,
+        delay_of_confirmed: delay_in_flight,
         delay_in_flight,
         delay_of_new,
         ..Disturbance::default()
+    };
+    // A call that the client cannot tell from a running one waits until its broker is back, or is given up.
+    let wait_for_broker = |duration: Duration| match scenario.redeliver {
+        true => RESEND_TIME.min(duration + RECONNECT_TIME),
+        false => duration + RECONNECT_TIME,
     };
     match fault {
         Fault::Crash(..)
@@ -180,9 +261,17 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
                 ..delays(wait, wait, none)
             }
         }
-        // Services go on writing replies to a broker that their client cannot reach.
-        Fault::CutLink(CLIENT, _, duration) => {
-            let wait = duration + RECONNECT_TIME;
+        // Services go on replying to the requests of this broker there.
+        Fault::CutLink(CLIENT, _, duration) | Fault::RefuseClient(_, duration) => {
+            let wait = wait_for_broker(duration);
+            Disturbance {
+                delay_of_confirmed: wait,
+                ..delays(wait, REDELIVERY_TIME, REDELIVERY_TIME)
+            }
+        }
+        // The client goes on writing there, until it gives the broker up.
+        Fault::RefuseReplyReader(_, duration) => {
+            let wait = wait_for_broker(duration);
             delays(wait, wait, wait)
         }
         // The same holds for a service that is the client of an inner call.
@@ -197,12 +286,23 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
         // The broker seems healthy, so it goes on getting messages that wait for a new reader.
         Fault::SwallowReplies(..) => delays(REPLACEMENT_TIME, REPLACEMENT_TIME, REPLACEMENT_TIME),
         Fault::BlockEventLoop(duration) => delays(duration, REQUEUE_TIME, REQUEUE_TIME),
-        Fault::CutBroker(..)
-        | Fault::FreezeBroker(..)
-        | Fault::RestartBroker(..)
-        | Fault::SlowBroker(..)
-        | Fault::ResetConnections(_)
-        | Fault::Drain(_) => delays(REDELIVERY_TIME, REDELIVERY_TIME, REDELIVERY_TIME),
+        Fault::CutBroker(_, duration)
+        | Fault::FreezeBroker(_, duration)
+        | Fault::RestartBroker(_, _, duration) => Disturbance {
+            delay_of_confirmed: wait_for_broker(duration),
+            ..delays(REDELIVERY_TIME, REDELIVERY_TIME, REDELIVERY_TIME)
+        },
+        Fault::PowerLoss(.., duration) | Fault::LoseHost(.., duration) => {
+            let wait = wait_for_broker(duration);
+            delays(wait, wait, REDELIVERY_TIME)
+        }
+        Fault::FailedDrain(_, limit) => {
+            let wait = limit + RECONNECT_TIME;
+            delays(wait, wait, wait)
+        }
+        Fault::SlowBroker(..) | Fault::ResetConnections(_) | Fault::Drain(_) => {
+            delays(REDELIVERY_TIME, REDELIVERY_TIME, REDELIVERY_TIME)
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 use std::{env, fmt};
 
-use super::scenario::Work;
+use super::scenario::{Host, Work};
 use super::{Time, now};
 
 /// The index of a job in the history. Its packet has this number.
@@ -32,10 +32,35 @@ pub(super) struct Job {
     pub(super) delay: Duration,
     /// Of padding, in its packet and in that of its reply.
     pub(super) bytes: usize,
+    /// Whether it goes to the queue that has a backlog.
+    pub(super) is_in_backlog: bool,
     pub(super) sent_at: Time,
-    /// When a handler began, and in which process.
-    pub(super) runs: Vec<(Time, u32)>,
+    pub(super) runs: Vec<Run>,
     pub(super) done_at: Option<Time>,
+    /// How many replies its caller has got.
+    pub(super) replies: usize,
+    /// Whether one of them says that the request is a dead letter.
+    pub(super) has_error_reply: bool,
+}
+
+/// A handler has begun.
+#[derive(Clone, Debug)]
+pub(super) struct Run {
+    pub(super) at: Time,
+    pub(super) pid: u32,
+    /// The endpoint that the message was read from.
+    pub(super) broker: String,
+}
+
+/// The client has lost a broker, for a moment or for good.
+#[derive(Clone, Debug)]
+pub(super) struct Outage {
+    pub(super) broker: Host,
+    pub(super) from: Time,
+    /// Whether the broker has restarted, or was away for 10 s or more. Only that may repeat a call that has started.
+    pub(super) is_loss: bool,
+    /// The backlog that the broker had then.
+    pub(super) waiting: Vec<JobId>,
 }
 
 impl Job {
@@ -45,9 +70,12 @@ impl Job {
             work,
             delay: Duration::ZERO,
             bytes: 0,
+            is_in_backlog: false,
             sent_at: now(),
             runs: Vec::new(),
             done_at: None,
+            replies: 0,
+            has_error_reply: false,
         }
     }
 }
@@ -59,7 +87,9 @@ pub(super) struct Disturbance {
     pub(super) until: Time,
     /// For a message whose handler had started when the fault began.
     pub(super) delay_of_started: Duration,
-    /// For a message that was on its way then.
+    /// For a call that a broker had confirmed then, and that had not started.
+    pub(super) delay_of_confirmed: Duration,
+    /// For any other message that was on its way then.
     pub(super) delay_in_flight: Duration,
     /// For a message that was sent later, while the fault lasted.
     pub(super) delay_of_new: Duration,
@@ -67,6 +97,8 @@ pub(super) struct Disturbance {
     pub(super) is_crash: bool,
     /// Whether the setting of the run leaves these messages unprotected.
     pub(super) may_lose: bool,
+    /// Whether even the safest setting protects only calls. A plain message has no reply that would prove its end.
+    pub(super) may_lose_plain: bool,
 }
 
 pub(super) struct Line {
@@ -84,6 +116,7 @@ impl fmt::Display for Line {
 pub(super) struct History {
     pub(super) jobs: Vec<Job>,
     pub(super) disturbances: Vec<Disturbance>,
+    pub(super) outages: Vec<Outage>,
     /// The periods whose writes a broker has forgotten in a restart.
     pub(super) forgotten_periods: Vec<RangeInclusive<Time>>,
     /// The codes of all lines in the logs of the transports.
@@ -101,6 +134,7 @@ impl History {
         Self {
             jobs: Vec::new(),
             disturbances: Vec::new(),
+            outages: Vec::new(),
             forgotten_periods: Vec::new(),
             log_codes: BTreeSet::new(),
             lines: Vec::new(),

@@ -6,6 +6,7 @@
 //!
 //! ```sh
 //! npm run test:simulation -- 1-1000       # these seeds
+//! npm run test:simulation -- 1-1000 --overlap  # faults that overlap: no call may be lost
 //! npm run test:simulation -- 417 --trace  # one seed, with each command of Redis
 //! ```
 //!
@@ -40,6 +41,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use std::{env, thread};
 
+use self::history::Kind;
 use self::scenario::Scenario;
 
 /// The time since the run began.
@@ -74,13 +76,17 @@ fn random_seeds_keep_the_promise() {
         panic!("the seeds must be a number or a range such as 1-1000, but are {text:?}");
     };
 
+    let (scenario, flag): (fn(u64) -> Scenario, _) = match env::var_os("SIMULATION_OVERLAP") {
+        Some(_) => (Scenario::random_with_overlaps, " --overlap"),
+        None => (Scenario::random, ""),
+    };
     let next_seed = AtomicU64::new(first);
     let reports = Mutex::new(Vec::new());
     let run_seeds = || {
         while let seed = next_seed.fetch_add(1, Ordering::Relaxed)
             && seed <= last
         {
-            let report = run::run(Scenario::random(seed));
+            let report = run::run(scenario(seed));
             reports.lock().unwrap().push(report);
         }
     };
@@ -100,13 +106,29 @@ fn random_seeds_keep_the_promise() {
         total(|report| report.messages),
         total(|report| report.duration.as_secs() as usize) / 60,
     );
+    if !flag.is_empty() {
+        for kind in [Kind::Call, Kind::Plain, Kind::Event] {
+            let losses = reports
+                .iter()
+                .flat_map(|report| &report.losses)
+                .filter(|lost| **lost == kind);
+            let seeds = reports
+                .iter()
+                .filter(|report| report.losses.contains(&kind));
+            println!(
+                "{kind:?}: {} lost, in {} seeds",
+                losses.count(),
+                seeds.count()
+            );
+        }
+    }
     let failed = Vec::from_iter(
         reports
             .iter()
             .filter_map(|report| Some((report.seed, report.failure.as_ref()?))),
     );
     for (seed, failure) in failed.iter().take(MAX_SHOWN_FAILURES) {
-        println!("\n{failure}\nTo repeat it: npm run test:simulation -- {seed} --trace");
+        println!("\n{failure}\nTo repeat it: npm run test:simulation -- {seed}{flag} --trace");
     }
     let seeds = Vec::from_iter(failed.iter().map(|(seed, _)| seed));
     assert!(

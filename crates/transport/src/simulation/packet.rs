@@ -1,37 +1,66 @@
-//! A message of the simulation, as Redis has it.
+//! The messages of the simulation, in the format of core and rpc. The name of the method is the number of the job.
+
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::history::JobId;
 use crate::system::random;
 
-/// A packet has core's id, so that duplicates are recognised. The rest is simpler than JSON.
+/// A packet as it was read.
+#[derive(Deserialize)]
 pub(super) struct Packet {
-    pub(super) job: JobId,
-    /// The process that waits for the reply.
-    pub(super) caller: u32,
+    pub(super) id: String,
+    /// The queue of the sender, without its prefix.
+    pub(super) from: String,
+    message: Body,
+}
+
+/// A request or a reply.
+#[derive(Deserialize)]
+struct Body {
+    method: Option<String>,
+    to: Option<String>,
+    request: Option<Box<Body>>,
+    error: Option<IgnoredAny>,
+}
+
+pub(super) fn new_id() -> String {
+    uuid::Uuid::from_u64_pair(random(), random()).to_string()
 }
 
 impl Packet {
-    pub(super) fn encode(&self, padding: usize) -> String {
-        let id = uuid::Uuid::from_u64_pair(random(), random());
+    /// Only an rpc request names its sender inside the message.
+    pub(super) fn request(id: &str, job: JobId, from: &str, is_call: bool, bytes: usize) -> String {
+        let caller = if is_call { from } else { "" };
+        let padding = "x".repeat(bytes);
         format!(
-            r#"{{"id":"{id}" {} {} {}"#,
-            self.job,
-            self.caller,
-            "x".repeat(padding)
+            r#"{{"id":"{id}","message":{{"from":"{caller}","method":"{job}","args":["{padding}"]}},"from":"{from}"}}"#
+        )
+    }
+
+    pub(super) fn reply(&self, bytes: usize) -> String {
+        let (id, to, job) = (new_id(), &self.id, self.job());
+        let padding = "x".repeat(bytes);
+        format!(
+            r#"{{"id":"{id}","message":{{"to":"{to}","data":"{padding}","request":{{"method":"{job}"}}}},"from":"Work"}}"#
         )
     }
 
     pub(super) fn decode(packet: &[u8]) -> Self {
-        let mut fields = packet.splitn(4, |byte| *byte == b' ').skip(1);
-        let mut number = || {
-            str::from_utf8(fields.next().unwrap())
-                .unwrap()
-                .parse::<usize>()
-                .unwrap()
-        };
-        Self {
-            job: number(),
-            caller: number() as u32,
-        }
+        serde_json::from_slice(packet).unwrap()
+    }
+
+    pub(super) fn job(&self) -> JobId {
+        let request = self.message.request.as_deref().unwrap_or(&self.message);
+        request.method.as_ref().unwrap().parse().unwrap()
+    }
+
+    /// For a reply: the id of its request.
+    pub(super) fn request_id(&self) -> &str {
+        self.message.to.as_ref().unwrap()
+    }
+
+    pub(super) fn is_error(&self) -> bool {
+        self.message.error.is_some()
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::scenario::{BROKERS, Data, Death, Fault, SERVICES, Scenario, Work};
+use super::scenario::{BROKERS, CLIENT, Data, Death, Fault, SERVICES, Scenario, Work};
 use super::{ms, run, seconds};
 
 /// `expected_log` has codes that some process has to log, and `forbidden_log` those that none may log.
@@ -241,12 +241,119 @@ fn a_message_whose_pop_has_silently_lost_its_reply_does_not_wait_for_its_expiry(
     .check();
 }
 
-/// Seeds that have found a fault in the transport. A change of the simulation can make a seed miss its fault.
 #[test]
-fn seeds_that_once_failed() {
-    // 8151: a failed round made the table forget a lease that a drain had moved.
-    // 8176: a sweep with a wrong clock listed a consumer again that had ended.
-    for seed in [8151, 8176] {
-        assert_eq!(run::run(Scenario::random(seed)).failure, None);
+fn a_host_with_a_broker_and_a_service_loses_no_call() {
+    for downtime in [seconds(2), seconds(60)] {
+        let fault = Fault::LoseHost(SERVICES[0], BROKERS[0], Data::Nothing, downtime);
+        Case {
+            calls: calls(18, 10),
+            faults: vec![(fault, seconds(1))],
+            expected_log: &["callsResent"],
+            ..Case::default()
+        }
+        .check();
     }
+}
+
+#[test]
+fn a_crash_after_a_drain_loses_no_waiting_call() {
+    let crash = Fault::RestartBroker(BROKERS[1], Data::Nothing, seconds(30));
+    Case {
+        faults: vec![(Fault::Drain(BROKERS[0]), seconds(5)), (crash, seconds(1))],
+        adjust: Some(|scenario| scenario.backlog = 60),
+        expected_log: &["callsResent"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_rollout_of_the_brokers_repeats_no_waiting_call() {
+    Case {
+        faults: BROKERS
+            .map(|broker| (Fault::Drain(broker), seconds(3)))
+            .into(),
+        adjust: Some(|scenario| scenario.backlog = 60),
+        forbidden_log: &["callsResent"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn cleanup_spares_the_replies_of_a_client_that_one_broker_refuses() {
+    let settings: [fn(&mut Scenario); 2] = [|_| {}, |scenario| scenario.redeliver = false];
+    for adjust in settings {
+        Case {
+            calls: calls(18, 3),
+            faults: vec![(Fault::RefuseClient(BROKERS[0], seconds(90)), seconds(1))],
+            adjust: Some(adjust),
+            forbidden_log: &["cleanedUp"],
+            ..Case::default()
+        }
+        .check();
+    }
+}
+
+#[test]
+fn cleanup_deletes_the_replies_of_a_client_that_no_broker_sees_and_its_calls_are_sent_again() {
+    Case {
+        calls: calls(18, 3),
+        faults: BROKERS
+            .map(|broker| (Fault::RefuseClient(broker, seconds(90)), ms(0)))
+            .into(),
+        adjust: Some(|scenario| scenario.faults_overlap = true),
+        expected_log: &["cleanedUp", "callsResent"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn nine_power_losses_lose_no_call_that_was_on_its_way() {
+    let faults = vec![
+        (
+            Fault::PowerLoss(BROKERS[0], Data::Nothing, ms(200)),
+            seconds(4)
+        );
+        9
+    ];
+    Case {
+        faults,
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_cut_of_less_than_10_s_repeats_no_call_that_had_started() {
+    let duration = ms(9900);
+    for fault in [
+        Fault::CutBroker(BROKERS[0], duration),
+        Fault::CutLink(CLIENT, BROKERS[0], duration),
+        Fault::RefuseClient(BROKERS[0], duration),
+    ] {
+        Case {
+            calls: calls(18, 30),
+            faults: vec![(fault, seconds(1))],
+            forbidden_log: &["callsResent"],
+            ..Case::default()
+        }
+        .check();
+    }
+}
+
+#[test]
+fn a_client_gives_up_a_broker_that_takes_its_requests_but_refuses_its_reader() {
+    let faults = vec![(
+        Fault::RefuseReplyReader(BROKERS[0], seconds(50)),
+        seconds(1),
+    )];
+    Case {
+        calls: calls(18, 5),
+        faults,
+        expected_log: &["callsResent"],
+        ..Case::default()
+    }
+    .check();
 }

@@ -1,7 +1,7 @@
 //! The course of a run: the start, traffic and faults, a time to settle, and the end.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -17,7 +17,7 @@ use super::checks::{self, QUICK_WORK, Report};
 use super::history::{History, Job, Kind};
 use super::process::{Process, Processes};
 use super::redis::Server;
-use super::scenario::{BROKERS, CLIENT, SERVICES, Scenario, Work, between};
+use super::scenario::{BROKERS, CLIENT, Fault, SERVICES, Scenario, Work, between};
 use super::world::{Program, World};
 use super::{faults, ms, now, seconds};
 use crate::system::seed_random;
@@ -27,6 +27,9 @@ const TICK: Duration = ms(10);
 
 /// After the last fault, a run has this time beyond its longest handler. That is enough for all backoffs.
 const SETTLE_TIME: Duration = seconds(300);
+
+/// The handler of each call of the backlog takes this time.
+const BACKLOG_WORK: Duration = seconds(2);
 
 const LARGE_MESSAGE_BYTES: usize = 200_000;
 
@@ -120,21 +123,40 @@ impl Director {
         }
         sleep(ms(500)).await;
         for work in &self.world.scenario.special_calls {
-            self.processes.send(Job::new(Kind::Call, *work));
+            // Nobody can tell the caller of a packet that cannot be decoded.
+            let kind = if *work == Work::Undecodable {
+                Kind::Plain
+            } else {
+                Kind::Call
+            };
+            self.processes.send(Job::new(kind, *work));
+            sleep(TICK).await;
+        }
+        for _ in 0..self.world.scenario.backlog {
+            self.processes.send(Job {
+                is_in_backlog: true,
+                ..Job::new(Kind::Call, Work::Takes(BACKLOG_WORK))
+            });
             sleep(TICK).await;
         }
 
         let pause = Rc::new(Cell::new(ms(150)));
         let traffic = spawn_local(Rc::clone(self).send_traffic(Rc::clone(&pause)));
         sleep(seconds(2)).await;
-        for (fault, rest) in &self.world.scenario.faults {
-            faults::inject(&self.processes, *fault).await;
-            sleep(*rest).await;
+        if self.world.scenario.faults_overlap {
+            self.inject_overlapping_faults().await;
+        } else {
+            for (fault, rest) in &self.world.scenario.faults {
+                faults::inject(&self.processes, *fault).await;
+                sleep(*rest).await;
+            }
         }
         // A little traffic goes on while messages are unfinished, to show that they hold up no other message.
         pause.set(seconds(2));
         let sent_so_far = self.world.history.borrow().jobs.len();
-        let limit = self.longest_work() * 3 + SETTLE_TIME;
+        let limit = self.longest_work() * 3
+            + BACKLOG_WORK * self.world.scenario.backlog as u32
+            + SETTLE_TIME;
         let is_settled = self
             .world
             .wait_until(limit, || self.are_finished(sent_so_far))
@@ -152,6 +174,30 @@ impl Director {
         self.report_leftovers(false);
         join_all(self.processes.living().iter().map(Process::terminate)).await;
         self.report_leftovers(true);
+    }
+
+    /// A fault waits only for an earlier one that changes the same host.
+    async fn inject_overlapping_faults(&self) {
+        let busy_hosts = RefCell::new(BTreeSet::new());
+        let inject = async |fault: Fault, start: Duration| {
+            sleep(start).await;
+            let hosts = BTreeSet::from_iter(fault.hosts());
+            while !busy_hosts.borrow().is_disjoint(&hosts) {
+                sleep(ms(100)).await;
+            }
+            busy_hosts.borrow_mut().extend(&hosts);
+            faults::inject(&self.processes, fault).await;
+            // The supervisor of a process that has crashed needs this time.
+            sleep(ms(400)).await;
+            busy_hosts.borrow_mut().retain(|host| !hosts.contains(host));
+        };
+        let mut start = Duration::ZERO;
+        let injections = self.world.scenario.faults.iter().map(|(fault, pause)| {
+            start += *pause;
+            inject(*fault, start - *pause)
+        });
+        join_all(injections).await;
+        sleep(seconds(3)).await;
     }
 
     /// Sends quick messages of each kind. `longest_pause` lies between two of them.
@@ -214,8 +260,9 @@ impl Director {
             .enumerate()
             .take(count)
             .all(|(id, job)| {
+                let is_dead_letter = dead_letters.contains(&id);
                 job.done_at.is_some()
-                    || dead_letters.contains(&id)
+                    || (is_dead_letter && job.kind != Kind::Call)
                     || !checks::is_promised(&self.world.scenario, &history, job)
             })
     }

@@ -28,8 +28,12 @@ pub(super) struct Scenario {
     pub(super) handler_timeout: Duration,
     /// These calls start before the first fault. Ordinary traffic flows beside them, from the start to the end.
     pub(super) special_calls: Vec<Work>,
+    /// So many calls are sent at the start to a second queue, where they have to wait for their turn.
+    pub(super) backlog: usize,
     /// Each begins when the one before has healed, and its pause is over.
     pub(super) faults: Vec<(Fault, Duration)>,
+    /// Then the pause counts from the beginning of the fault before. Only losses are checked, and no times.
+    pub(super) faults_overlap: bool,
 }
 
 /// What the handler of a message does.
@@ -95,8 +99,18 @@ pub(super) enum Fault {
     /// The broker closes the connections for leases, and accepts no new connection.
     MaxClients(Host, Duration),
     RestartBroker(Host, Data, Duration),
+    /// As a restart, but no connection is closed until the host is back, and the last pops reach no consumer.
+    PowerLoss(Host, Data, Duration),
+    /// One host has this service and this broker, and loses power.
+    LoseHost(Host, Host, Data, Duration),
+    /// A firewall rejects the connections between the client and this broker. Heartbeats still arrive.
+    RefuseClient(Host, Duration),
+    /// The broker closes the connection on which the client reads replies, and accepts no new one.
+    RefuseReplyReader(Host, Duration),
     /// The broker is drained, stops, and starts again.
     Drain(Host),
+    /// The broker stops after this time, before its drain is done.
+    FailedDrain(Host, Duration),
 }
 
 impl Fault {
@@ -113,6 +127,7 @@ impl Fault {
             Self::Crash(..)
                 | Self::CrashWithUnsentReplies(_)
                 | Self::Poison(_)
+                | Self::LoseHost(..)
                 | Self::Rollout(_)
                 | Self::RolloutWithKill(_)
         )
@@ -122,8 +137,59 @@ impl Fault {
         matches!(self, Self::Rollout(_) | Self::RolloutWithKill(_))
     }
 
-    fn loses_data(self) -> bool {
-        matches!(self, Self::RestartBroker(_, data, _) if data != Data::All)
+    /// If the client loses a broker: which one, and whether that counts as its loss.
+    pub(super) fn outage(self) -> Option<(Host, bool)> {
+        match self {
+            Self::RestartBroker(broker, ..)
+            | Self::PowerLoss(broker, ..)
+            | Self::LoseHost(_, broker, ..)
+            | Self::FailedDrain(broker, _) => Some((broker, true)),
+            Self::CutLink(CLIENT, broker, duration)
+            | Self::CutBroker(broker, duration)
+            | Self::FreezeBroker(broker, duration)
+            | Self::RefuseClient(broker, duration)
+            | Self::RefuseReplyReader(broker, duration) => Some((broker, duration >= seconds(10))),
+            Self::SwallowReplies(broker, _) | Self::ResetConnections(broker) => {
+                Some((broker, false))
+            }
+            _ => None,
+        }
+    }
+
+    /// The hosts that it changes. Two faults that overlap never share one.
+    pub(super) fn hosts(self) -> Vec<Host> {
+        match self {
+            Self::Poison(_) | Self::Rollout(_) | Self::RolloutWithKill(_) => SERVICES.into(),
+            Self::BlockEventLoop(_) | Self::ClockSkew(..) => Vec::new(),
+            Self::LoseHost(service, broker, ..) => vec![service, broker],
+            Self::Crash(host, _)
+            | Self::CrashWithUnsentReplies(host)
+            | Self::FreezeProcess(host, _)
+            | Self::CutLink(_, host, _)
+            | Self::CutBroker(host, _)
+            | Self::FreezeBroker(host, _)
+            | Self::SlowBroker(host, _)
+            | Self::FullBroker(host, _)
+            | Self::ResetConnections(host)
+            | Self::SwallowReplies(host, _)
+            | Self::MaxClients(host, _)
+            | Self::RestartBroker(host, ..)
+            | Self::PowerLoss(host, ..)
+            | Self::RefuseClient(host, _)
+            | Self::RefuseReplyReader(host, _)
+            | Self::Drain(host)
+            | Self::FailedDrain(host, _) => vec![host],
+        }
+    }
+
+    /// Redis itself then repeats what was popped in that second.
+    pub(super) fn forgets_last_second(self) -> bool {
+        matches!(
+            self,
+            Self::RestartBroker(_, Data::AllButLastSecond, _)
+                | Self::PowerLoss(_, Data::AllButLastSecond, _)
+                | Self::LoseHost(_, _, Data::AllButLastSecond, _)
+        )
     }
 
     fn random(random: &mut Rng) -> Self {
@@ -143,7 +209,8 @@ impl Fault {
             true => between(random, ms(100), seconds(3)),
             false => between(random, seconds(3), seconds(15)),
         };
-        match random.u8(..42) {
+        let data = pick(random, [Data::All, Data::AllButLastSecond, Data::Nothing]);
+        match random.u8(..56) {
             0..3 => Self::Crash(service, death),
             3..5 => Self::CrashWithUnsentReplies(service),
             5 => Self::Poison(death),
@@ -160,10 +227,14 @@ impl Fault {
             31..33 => Self::ResetConnections(broker),
             33 => Self::SwallowReplies(broker, pick(random, [":reader:", ":leases:", ":writer:"])),
             34 => Self::MaxClients(broker, duration),
-            35..39 => {
-                let data = pick(random, [Data::All, Data::AllButLastSecond, Data::Nothing]);
-                Self::RestartBroker(broker, data, duration)
-            }
+            35..39 => Self::RestartBroker(broker, data, duration),
+            39..42 => Self::PowerLoss(broker, data, duration),
+            42..48 => Self::LoseHost(service, broker, data, duration),
+            // Rarely, that lasts for longer than `cleanup` waits.
+            48 if random.u8(..5) == 0 => Self::RefuseClient(broker, seconds(75)),
+            48 => Self::RefuseClient(broker, duration),
+            49 => Self::RefuseReplyReader(broker, 2 * duration),
+            50 => Self::FailedDrain(broker, between(random, ms(100), seconds(6))),
             _ => Self::Drain(broker),
         }
     }
@@ -183,7 +254,9 @@ impl Scenario {
             lease_ttl: seconds(300),
             handler_timeout: seconds(1800),
             special_calls: Vec::new(),
+            backlog: 0,
             faults: Vec::new(),
+            faults_overlap: false,
         }
     }
 
@@ -202,13 +275,14 @@ impl Scenario {
             refuses_late_replies: random.bool(),
             concurrency: pick(random, [None, None, Some(20), Some(50)]),
             lease_ttl: pick(random, [seconds(5), seconds(300)]),
+            backlog: pick(random, [0, 0, 10, 30]),
             ..Self::recommended(seed)
         };
         scenario.add_special_calls(random);
         let fault_count = pick(random, [1, 1, 2, 3]);
         while scenario.faults.len() < fault_count {
             let fault = Fault::random(random);
-            if scenario.is_documented_with(fault) {
+            if redeliver || !fault.forgets_last_second() {
                 // A process that has vanished counts as a fault until its leases are taken over. An earlier
                 // fault of their broker would be an overlap, and would delay them for as long as it lasts.
                 let shortest_pause = seconds(if fault.ends_process() { 7 } else { 3 });
@@ -220,7 +294,22 @@ impl Scenario {
         scenario
     }
 
-    /// Whether this setting promises that the fault loses nothing. docs/guarantees.md is the source.
+    /// The recommended setting, with two to five faults that begin within seconds of each other.
+    pub(super) fn random_with_overlaps(seed: u64) -> Self {
+        let random = &mut Rng::with_seed(seed.rotate_left(32));
+        let count = random.u8(2..=5);
+        let faults =
+            (0..count).map(|_| (Fault::random(random), between(random, ms(0), seconds(3))));
+        Self {
+            redeliver: true,
+            safe_delivery: true,
+            faults: faults.collect(),
+            faults_overlap: true,
+            ..Self::random(seed)
+        }
+    }
+
+    /// Whether this setting promises that the fault loses no call. docs/guarantees.md is the source.
     pub(super) fn is_safe_against(&self, fault: Fault) -> bool {
         match fault {
             Fault::FreezeProcess(..)
@@ -235,12 +324,17 @@ impl Scenario {
             | Fault::Poison(_)
             | Fault::Rollout(_)
             | Fault::RolloutWithKill(_) => self.safe_delivery,
-            Fault::CutBroker(..) | Fault::FreezeBroker(..) | Fault::RestartBroker(..) => {
-                self.redeliver
-            }
-            Fault::CutLink(..) | Fault::ResetConnections(_) | Fault::SwallowReplies(..) => {
-                self.redeliver && self.safe_delivery
-            }
+            Fault::CutBroker(..)
+            | Fault::FreezeBroker(..)
+            | Fault::RestartBroker(..)
+            | Fault::PowerLoss(..)
+            | Fault::FailedDrain(..) => self.redeliver,
+            Fault::CutLink(..)
+            | Fault::ResetConnections(_)
+            | Fault::SwallowReplies(..)
+            | Fault::LoseHost(..)
+            | Fault::RefuseClient(..)
+            | Fault::RefuseReplyReader(..) => self.redeliver && self.safe_delivery,
         }
     }
 
@@ -274,16 +368,6 @@ impl Scenario {
             5..15 => self.special_calls.push(Work::Undecodable),
             _ => {}
         }
-    }
-
-    /// Leaves out the combinations that docs/guarantees.md does not cover.
-    fn is_documented_with(&self, fault: Fault) -> bool {
-        let has = |matches: fn(Fault) -> bool| matches(fault) || self.has_fault(matches);
-        // A lease that is lost with its broker no longer protects its handler.
-        let needs_leases = has(Fault::ends_process) || self.has_timeouts();
-        // Redis itself repeats what was popped in the lost second.
-        let repeats_pops = matches!(fault, Fault::RestartBroker(_, Data::AllButLastSecond, _));
-        !(needs_leases && has(Fault::loses_data)) && (self.redeliver || !repeats_pops)
     }
 }
 

@@ -41,7 +41,7 @@ fn dead_letters_on(broker: &Server) -> Vec<JobId> {
     let packets = broker.lists_ending_with(DEAD_LETTER_SUFFIX);
     packets
         .iter()
-        .map(|packet| Packet::decode(packet).job)
+        .map(|packet| Packet::decode(packet).job())
         .collect()
 }
 
@@ -106,28 +106,36 @@ impl World {
         data: Data,
         downtime: Duration,
     ) {
+        self.end_broker(host, data, async {}).await;
+        sleep(downtime).await;
+        self.launch(host, self.broker(host).start());
+    }
+
+    /// Kills a Redis, and leaves it with the data that it will have at its next start. `agony` runs just before.
+    pub(super) async fn end_broker(&self, host: Host, data: Data, agony: impl Future<Output = ()>) {
         let broker = self.broker(host);
         let earlier = broker.database.borrow().clone();
+        let start = now();
         if data == Data::AllButLastSecond {
-            let start = now();
             sleep(seconds(1)).await;
-            self.history
-                .borrow_mut()
-                .forgotten_periods
-                .push(start..=now());
         }
+        agony.await;
         broker.program().kill();
+        if data != Data::All {
+            self.deleted_dead_letters
+                .borrow_mut()
+                .extend(dead_letters_on(broker));
+        }
         match data {
             Data::All => {}
-            Data::AllButLastSecond => drop(broker.database.replace(earlier)),
-            Data::Nothing => {
-                self.deleted_dead_letters
+            Data::AllButLastSecond => {
+                self.history
                     .borrow_mut()
-                    .extend(dead_letters_on(broker));
-                broker.database.take();
+                    .forgotten_periods
+                    .push(start..=now());
+                broker.database.replace(earlier);
             }
+            Data::Nothing => drop(broker.database.take()),
         }
-        sleep(downtime).await;
-        self.launch(host, broker.start());
     }
 }

@@ -105,7 +105,13 @@ impl Deliverer {
     fn without_duplicates(&self, taken: Vec<Taken>) -> Vec<Accepted> {
         self.context.leases(|table, now| {
             let accept = |Taken { packet, lease }| {
-                let id = table.on_message(&self.consumer.queue, lease, &packet, now)?;
+                let id = table.on_message(
+                    &self.consumer.queue,
+                    &self.link.broker.endpoint,
+                    lease,
+                    &packet,
+                    now,
+                )?;
                 Some(Accepted { id, packet })
             };
             taken.into_iter().filter_map(accept).collect()

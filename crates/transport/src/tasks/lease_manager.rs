@@ -122,7 +122,12 @@ impl LeaseManager<'_> {
         let commands = steps
             .iter()
             .map(|step| step.commands(unix_millis(), fraction));
-        let replies = self.call_groups(commands.collect()).await?;
+        let mut replies = self.call_groups(commands.collect()).await?;
+        for (step, replies) in steps.iter().zip(&mut replies) {
+            if let Some(command) = step.dead_letter_command(replies) {
+                *replies = self.call_even_if_full(&[command]).await?;
+            }
+        }
         let mut outcomes = Vec::from_iter(
             steps
                 .iter()

@@ -8,10 +8,12 @@
 //! | `lease_manager.rs` | does in Redis what the lease table decides |
 //! | `timer.rs` | moves delayed messages when they are due |
 //! | `sweep.rs` | looks after what other processes have left |
+//! | `eviction.rs` | warns if Redis evicts keys |
 //! | `listed.rs` | follows the name of a broker in the DNS |
 //! | `readiness.rs` | finds out whether a service can work |
 
 mod delivery;
+mod eviction;
 pub(crate) mod lease_manager;
 mod link;
 pub(crate) mod listed;
@@ -42,6 +44,9 @@ pub(crate) fn start(context: &Rc<Context>, broker: &Rc<Broker>) {
         lease_manager::run(context, broker).await
     });
     context.spawn_for(broker, sweep::run);
+    context.spawn_for(broker, async |context, broker| {
+        eviction::watch(context, broker).await
+    });
     context.spawn_for(broker, async |context, broker| {
         readiness::keep_probing(context, broker).await
     });

@@ -104,7 +104,7 @@ impl Sweep<'_> {
         if self.call(command("EXISTS", keys)).await? == Reply::Integer(0) {
             return Some(());
         }
-        let clients = self.clients().await;
+        let clients = self.clients(self.broker).await;
         let is_gone = |owner| {
             let clients = clients.as_ref();
             clients.is_some_and(|all| all.iter().all(|client| client.owner != printable(owner)))
@@ -129,26 +129,22 @@ impl Sweep<'_> {
             }
         }
         if !self.orphans.is_empty() {
-            let own = self
+            let own_queues = self
                 .context
                 .consumers()
                 .into_iter()
-                .map(|it| printable(&it.queue));
-            let owned = BTreeSet::from_iter(
-                self.clients()
-                    .await?
-                    .into_iter()
-                    .map(|it| it.queue)
-                    .chain(own),
-            );
-            // The keys of a queue begin with its own key.
-            self.orphans.retain(|key, _| {
-                let key = printable(key);
-                let mut ends = key.match_indices(':').map(|(at, _)| at).chain([key.len()]);
-                !ends.any(|end| owned.contains(&key[..end]))
-            });
+                .map(|consumer| printable(&consumer.queue));
+            let connected = self
+                .clients(self.broker)
+                .await?
+                .into_iter()
+                .map(|client| client.queue);
+            self.spare_keys_of(&connected.chain(own_queues).collect());
         }
         let is_old = |since: &Instant| since.elapsed() >= CLEANUP_GRACE;
+        if self.orphans.values().any(is_old) {
+            self.spare_keys_of(&self.queues_on_other_brokers().await?);
+        }
         let old = self.orphans.iter().filter(|(_, since)| is_old(since));
         let old = Vec::from_iter(old.map(|(key, _)| key.clone()));
         self.orphans
@@ -162,6 +158,31 @@ impl Sweep<'_> {
                 .log_about(self.broker, Level::Info, "cleanedUp", line);
         }
         Some(())
+    }
+
+    /// The keys of a queue begin with its own key.
+    fn spare_keys_of(&mut self, queues: &BTreeSet<String>) {
+        self.orphans.retain(|key, _| {
+            let key = printable(key);
+            let mut ends = key.match_indices(':').map(|(at, _)| at).chain([key.len()]);
+            !ends.any(|end| queues.contains(&key[..end]))
+        });
+    }
+
+    /// The queues that have a connection to another broker. Their owners are alive, and only cut off from this one.
+    async fn queues_on_other_brokers(&self) -> Option<BTreeSet<String>> {
+        let context = self.context;
+        let mut queues = BTreeSet::new();
+        for other in context.brokers() {
+            if other.id != self.broker.id && context.state(&other).is_connected() {
+                let limit = context.settings.routing.ping_timeout;
+                let clients = other
+                    .unless_silent(context, limit, self.clients(&other))
+                    .await??;
+                queues.extend(clients.into_iter().map(|client| client.queue));
+            }
+        }
+        Some(queues)
     }
 
     /// The next part of the keys that match.
@@ -194,8 +215,8 @@ impl Sweep<'_> {
     }
 
     /// `None` also if our own connection has no name there: then nobody may have one.
-    async fn clients(&self) -> Option<Vec<ClientName>> {
-        let list = self.call(command("CLIENT", "LIST")).await?;
+    async fn clients(&self, broker: &Broker) -> Option<Vec<ClientName>> {
+        let list = self.call_on(broker, command("CLIENT", "LIST")).await?;
         let clients = ClientName::parse_list(&String::from_utf8_lossy(list.bytes()?));
         clients
             .iter()
@@ -204,11 +225,15 @@ impl Sweep<'_> {
     }
 
     async fn call(&self, command: Cmd) -> Option<Reply> {
-        let reply = self.broker.call_one(self.context, &command).await.ok()?;
+        self.call_on(self.broker, command).await
+    }
+
+    async fn call_on(&self, broker: &Broker, command: Cmd) -> Option<Reply> {
+        let reply = broker.call_one(self.context, &command).await.ok()?;
         if let Some(error) = reply.error() {
             let problem = format!("it refuses what \"cleanup\" or \"safeDelivery\" needs: {error}");
             self.context
-                .log_about(self.broker, Level::Warn, "sweepRefused", problem);
+                .log_about(broker, Level::Warn, "sweepRefused", problem);
             return None;
         }
         Some(reply)

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, ErrorKind};
 use std::mem;
 use std::task::{Poll, Waker};
@@ -11,13 +12,14 @@ use tokio::select;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::listed;
-use crate::broker::commands::poll_result;
+use crate::broker::commands::{drain_state, poll_result};
 use crate::broker::{Broker, Purpose, Writer};
 use crate::calls::{REPLACEMENT_GRACE, STABLE_AFTER, backoff, probe};
 use crate::connection::{Connection, describe};
 use crate::context::Context;
 use crate::resp::Reply;
-use crate::routing::{Input, Outcome, Presence};
+use crate::routing::{Input, Outcome, Presence, RedisId};
+use crate::system::random;
 
 impl Broker {
     /// Keeps a writer open until the Redis is lost.
@@ -113,7 +115,11 @@ impl Broker {
             replies: Vec::new(),
             waker: Waker::noop().clone(),
         }));
-        context.route(|router, now| router.transition(self.id, Input::Connected, now));
+        let redis = self.redis_id();
+        context.route(|router, now| {
+            router.identify(self.id, &self.endpoint, redis, now);
+            router.transition(self.id, Input::Connected, now);
+        });
         let (cause, spare) = select! {
             biased;
             error = self.take_replies(context) => (describe(&error), None),
@@ -123,6 +129,15 @@ impl Broker {
         self.note_error(&cause);
         self.close_writer(context, &cause);
         spare
+    }
+
+    /// If Redis does not tell its `run_id`, each connection counts as a new Redis.
+    fn redis_id(&self) -> RedisId {
+        let hasher = BuildHasherDefault::<DefaultHasher>::new();
+        self.run_id
+            .borrow()
+            .as_ref()
+            .map_or_else(random, |run_id| hasher.hash_one(run_id))
     }
 
     fn close_writer(&self, context: &Context, cause: &str) {
@@ -159,6 +174,7 @@ impl Broker {
                 (Purpose::Search, _) => {
                     Outcome::Found(replies.iter().map(|it| it.bytes().is_some()).collect())
                 }
+                (Purpose::DrainState, _) => Outcome::Drain(drain_state(&replies)),
                 (Purpose::Ping, _) => Outcome::Other,
                 (Purpose::Call(caller), _) => {
                     caller.send(replies).ok();

@@ -35,13 +35,23 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
             }
             Action::Poll(id, poll) => with(id, &|broker| broker.poll(&poll)),
             Action::Ping(id) => with(id, &|broker| broker.request(&[cmd("PING")], Purpose::Ping)),
+            Action::AskDrainState(id) => with(id, &|broker| broker.ask_drain_state()),
             Action::Dequeued(bytes) => drop(context.mailbox.unsent_bytes.fetch_sub(bytes, Relaxed)),
             Action::Confirmed(id, messages) => {
-                context.mailbox.confirm(tracked_tickets(&messages));
+                // An open call may be sent again, and that can still fail.
+                let finished = messages.iter().filter(|message| !message.is_open_call());
+                context.mailbox.confirm(tracked_tickets(finished));
                 end_replies(context, &messages, true);
                 if let Message { key, delay: Some(delay), .. } = &*messages[0] {
                     with(id, &|broker| timer::schedule(context, broker, key, delay.score));
                 }
+            }
+            Action::Closed(requests) => context.mailbox.confirm(tracked_tickets(&requests)),
+            Action::Resent(endpoint, count) => {
+                let message = format!(
+                    "{endpoint} has restarted or cannot be read, so {count} unanswered calls are sent again. They may run twice"
+                );
+                context.emit(Event::Log { level: Level::Warn, code: "callsResent", subject: endpoint, message });
             }
             Action::Failed { messages, failure, cause, broker } => {
                 let at = broker.and_then(|id| context.broker(id)).map(|it| format!(" at {}", it.endpoint));
@@ -75,14 +85,16 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
             Action::Forgotten(count) => context.log(
                 Level::Warn,
                 "outboxFull",
-                format!("the outbox is full (option \"maxOutboxBytes\"): {count} messages are not redelivered if their broker crashes"),
+                format!("the outbox is full (option \"maxOutboxBytes\"): {count} messages are not sent again if their broker is lost"),
             ),
         }
 }
 
 fn accept(context: &Context, messages: &[Rc<Message>]) {
-    let awaited = messages.iter().filter(|it| it.is_awaited.take());
-    awaited.for_each(|it| context.emit(Event::Accepted(it.ticket)));
+    for message in messages.iter().filter(|message| message.is_awaited.take()) {
+        message.start_call_timer(context.started_at.elapsed());
+        context.emit(Event::Accepted(message.ticket));
+    }
 }
 
 /// Tells the lease table of those messages that are replies.
@@ -119,9 +131,11 @@ fn on_state_changed(context: &Rc<Context>, broker: &Rc<Broker>, state: State) {
 }
 
 /// A sender learns only one outcome of a message.
-fn tracked_tickets(messages: &[Rc<Message>]) -> impl Iterator<Item = u64> {
+fn tracked_tickets<'a>(
+    messages: impl IntoIterator<Item = &'a Rc<Message>>,
+) -> impl Iterator<Item = u64> {
     messages
-        .iter()
+        .into_iter()
         .filter(|it| it.is_tracked.take())
         .map(|it| it.ticket)
 }

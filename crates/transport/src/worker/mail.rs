@@ -10,7 +10,7 @@ use super::requests::{begin, wind_down};
 use super::sources::{empty_out, on_source};
 use crate::context::Context;
 use crate::mailbox::Mail;
-use crate::routing::{Delay, Message};
+use crate::routing::{Call, CallId, Delay, Message};
 use crate::system::unix_millis;
 use crate::tasks::readiness;
 use crate::{BrokerStats, Command, Outgoing, Stats};
@@ -28,6 +28,7 @@ pub(super) fn take_mail(context: &Rc<Context>, mail: Vec<Mail>) {
             Mail::Started(message) => {
                 context.leases(|table, now| table.on_handler_started(message, now))
             }
+            Mail::Answered(call) => context.route(|router, _| router.on_answered(call)),
             Mail::Command(Command::Dispatched { batch, is_fast }) => context.answer(batch, is_fast),
             Mail::Command(Command::HandlerEnded { message, how, .. }) => {
                 context.leases(|table, now| table.on_handler_ended(message, how, now));
@@ -62,27 +63,46 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
         is_tracked,
         key,
         packet,
+        id,
         delay,
+        call,
     } = outgoing;
-    let delay = delay.map(|(time, id)| Delay {
+    let now = context.started_at.elapsed();
+    let id = id.unwrap_or_default();
+    let call = call.and_then(|options| {
+        let timeout = options
+            .timeout
+            .map(|timeout| timeout + delay.unwrap_or_default());
+        Some(Call::new(CallId::try_parse(&id).ok()?, timeout))
+    });
+    let delay = delay.map(|time| Delay {
         score: unix_millis().saturating_add(time.as_millis() as u64),
-        due_at: context.started_at.elapsed() + time,
+        due_at: now + time,
         timer_key: timer_key(&key, id),
     });
-    if let Some(request) = answers {
-        context.leases(|table, _| table.on_reply_sent(request));
-    }
-    Message {
+    let broker_of_request =
+        answers.and_then(|request| context.leases(|table, _| table.on_reply_sent(request)));
+    // Without an outbox, a reply is safest on the healthiest broker.
+    let preferred_broker = broker_of_request
+        .filter(|_| context.settings.routing.outbox_bytes.is_some())
+        .and_then(|endpoint| context.broker_at(&endpoint));
+    let message = Message {
         key: key.into(),
         packet: packet.into(),
         delay: delay.map(Box::new),
+        call: call.map(Box::new),
+        preferred_broker: preferred_broker.map(|broker| broker.id),
         sender,
         ticket,
         is_tracked: Cell::new(is_tracked || is_awaited),
         answers: Cell::new(answers),
         is_awaited: Cell::new(is_awaited),
         outbox_slot: Cell::new(None),
+    };
+    if !is_awaited {
+        message.start_call_timer(now);
     }
+    message
 }
 
 fn stats(context: &Context) -> Stats {

@@ -6,6 +6,7 @@ mod requests;
 mod sources;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::task::LocalSet;
 use tokio::time::sleep;
@@ -14,6 +15,9 @@ use crate::Settings;
 use crate::context::Context;
 use crate::leases::LeaseTable;
 use crate::mailbox::{Mail, Mailbox};
+
+/// A process may have thousands of reply queues, so they are not looked at in each tick.
+const READER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs a transport until it is dropped. Its tasks and connections end with it.
 pub(crate) async fn run(settings: Settings, mailbox: Arc<Mailbox>) {
@@ -41,10 +45,29 @@ pub(crate) async fn run(settings: Settings, mailbox: Arc<Mailbox>) {
                 tick(context);
             }
         });
+        if context.settings.routing.outbox_bytes.is_some() {
+            context.spawn(async |context| {
+                loop {
+                    sleep(READER_CHECK_INTERVAL).await;
+                    report_reply_readers(context);
+                }
+            });
+        }
         context.ended.cancelled().await;
     };
     LocalSet::new().run_until(main).await;
     context.mailbox.close();
+}
+
+/// A broker can take requests, and still refuse the connection that would read their replies.
+fn report_reply_readers(context: &Context) {
+    let consumers = context.consumers();
+    for broker in context.brokers() {
+        let is_missed = consumers
+            .iter()
+            .any(|consumer| consumer.misses_replies_of(&broker));
+        context.route(|router, _| router.set_reads_replies(broker.id, !is_missed));
+    }
 }
 
 fn tick(context: &Context) {

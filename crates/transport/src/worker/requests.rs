@@ -148,6 +148,7 @@ fn new_consumer(context: &Context, id: u32, queue: Rc<str>, kind: ConsumerKind) 
         let name = consumer.queue.strip_prefix(&format!("{}:", options.prefix));
         let settings = QueueSettings {
             name: name.unwrap_or(&consumer.queue).to_owned(),
+            prefix: options.prefix.as_str().into(),
             is_reply_queue: consumer.is_reply_queue,
             lease_ttl: options.lease_ttl,
             concurrency: options.concurrency,

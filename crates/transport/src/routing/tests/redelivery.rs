@@ -22,6 +22,20 @@ fn a_crash_under_a_shared_backlog_repeats_less_than_its_last_second() {
 }
 
 #[test]
+fn a_busy_sender_keeps_each_message_for_a_poll_interval_after_its_pop() {
+    let mut world = world(1);
+    world.load(2000);
+    world.restart(0);
+    world.run(100);
+    // 200 ms are 40 messages.
+    assert!(
+        (40..=45).contains(&world.consumed(2)),
+        "{}",
+        world.consumed(2)
+    );
+}
+
+#[test]
 fn a_long_round_trip_to_all_brokers_is_no_hang() {
     for latency in [1300, 4000] {
         let mut world = world(2);

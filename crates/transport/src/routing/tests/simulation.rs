@@ -33,6 +33,8 @@ pub(super) struct Redis {
     pub(super) shows_progress: bool,
     /// How many messages its consumers take in a step.
     pub(super) pops: usize,
+    /// `None` counts as idle.
+    pub(super) drain_state: Option<DrainState>,
 }
 
 pub(super) struct World {
@@ -66,9 +68,16 @@ impl World {
         };
         for index in 0..count {
             world.route(Router::add_broker);
+            world.identify(index);
             world.tell(index, Input::Connected);
         }
         world
+    }
+
+    /// A new Redis runs at the address of this broker.
+    fn identify(&mut self, index: usize) {
+        let (endpoint, redis) = (index.to_string().into(), self.now * 1000 + index as u64);
+        self.route(|router, now| router.identify(index as u64, &endpoint, redis, now));
     }
 
     pub(super) fn route<T>(&mut self, call: impl FnOnce(&mut Router, Time) -> T) -> T {
@@ -79,6 +88,7 @@ impl World {
                 | Action::Force(id, _)
                 | Action::Poll(id, _)
                 | Action::Search(id, _)
+                | Action::AskDrainState(id)
                 | Action::Ping(id) => {
                     self.brokers[id as usize]
                         .commands
@@ -122,17 +132,41 @@ impl World {
         let messages = (self.fates.len()..).take(count).map(|number| Message {
             key: queue.into(),
             packet: number.to_string().into(),
-            delay: score.map(|score| {
-                Box::new(Delay {
-                    score,
-                    due_at: Duration::from_millis(score),
-                    timer_key: String::new(),
-                })
-            }),
+            delay: score.map(delay_until),
             ..Message::default()
         });
         self.fates.extend((0..count).map(|_| Fate::default()));
         self.route(|router, now| router.send(messages.map(Rc::new), now));
+    }
+
+    /// Sends the request of an rpc client.
+    pub(super) fn call(&mut self, timeout: Option<u64>) {
+        self.call_at(None, timeout);
+    }
+
+    /// The same, for a request that is due at this time.
+    pub(super) fn call_at(&mut self, due_at: Option<u64>, timeout: Option<u64>) {
+        let number = self.fates.len();
+        let call = Call::new(
+            CallId::from_u128(number as u128),
+            timeout.map(Duration::from_millis),
+        );
+        let request = Message {
+            key: self.queue.into(),
+            packet: number.to_string().into(),
+            call: Some(Box::new(call)),
+            delay: due_at.map(delay_until),
+            ..Message::default()
+        };
+        self.fates.push(Fate::default());
+        self.route(|router, now| {
+            request.start_call_timer(now);
+            router.send([Rc::new(request)], now);
+        });
+    }
+
+    pub(super) fn answer(&mut self, number: usize) {
+        self.route(|router, _| router.on_answered(CallId::from_u128(number as u128)));
     }
 
     /// Their writes arrive right after our last one.
@@ -217,14 +251,17 @@ impl World {
         self.disconnect(index, 0, 0);
         self.brokers[index].list.clear();
         self.brokers[index].delayed.clear();
-        for input in [Input::Dead, Input::Source(Presence::Up), Input::Connected] {
-            self.tell(index, input);
-        }
+        self.brokers[index].drain_state = None;
+        self.tell(index, Input::Dead);
+        self.tell(index, Input::Source(Presence::Up));
+        self.identify(index);
+        self.tell(index, Input::Connected);
     }
 
     fn fate(&mut self, message: &Message) -> &mut Fate {
         &mut self.fates[str::from_utf8(&message.packet)
             .unwrap()
+            .trim_end()
             .parse::<usize>()
             .unwrap()]
     }
@@ -264,6 +301,9 @@ impl World {
             (Ok(Action::Write(..)), Some(error)) => Outcome::Refused(error.into()),
             (Ok(Action::Force(..)), Some(error)) if broker.list.len() >= 64 => {
                 Outcome::Refused(error.into())
+            }
+            (Ok(Action::AskDrainState(_)), _) => {
+                Outcome::Drain(broker.drain_state.unwrap_or(DrainState::Idle))
             }
             (Ok(Action::Search(_, messages)), _) => {
                 let has = |message| broker.delayed.iter().any(|it| Rc::ptr_eq(it, message));
@@ -310,6 +350,14 @@ impl World {
             _ => Outcome::Other,
         })
     }
+}
+
+fn delay_until(score: u64) -> Box<Delay> {
+    Box::new(Delay {
+        score,
+        due_at: Duration::from_millis(score),
+        timer_key: String::new(),
+    })
 }
 
 fn score(message: &Message) -> u64 {

@@ -2,17 +2,18 @@
 
 use std::future::pending;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::{Packet, Process, REPLY_READER, reply_queue};
-use crate::simulation::history::{Job, JobId, Kind};
+use super::{Packet, Process, REPLY_READER};
+use crate::simulation::history::{Job, JobId, Kind, Run};
 use crate::simulation::scenario::Work;
 use crate::simulation::{ms, now, seconds};
-use crate::{Command, Event, HandlerEnd};
+use crate::{Command, Event, HandlerEnd, Outgoing};
 
 /// Of an inner call, which a weak setting may lose. No fault may delay a call for so long.
 const CALL_TIMEOUT: Duration = seconds(90);
@@ -23,12 +24,12 @@ impl Process {
             Event::Messages {
                 consumer,
                 batch,
+                endpoint,
                 packets,
-                ..
-            } => self.spawn(Rc::clone(self).dispatch(consumer, batch, packets)),
+            } => self.spawn(Rc::clone(self).dispatch(consumer, batch, endpoint, packets)),
             Event::Published(_, payload) => {
-                let job = Packet::decode(&payload).job;
-                self.note_start(job);
+                let job = Packet::decode(&payload).job();
+                self.note_start(job, "");
                 self.note_done(job);
             }
             Event::Done(request, _) => drop(self.requests.borrow_mut().remove(&request)),
@@ -54,7 +55,13 @@ impl Process {
     }
 
     /// As `lib/native/dispatcher.js` does.
-    async fn dispatch(self: Rc<Self>, consumer: u32, batch: u64, packets: Vec<Bytes>) {
+    async fn dispatch(
+        self: Rc<Self>,
+        consumer: u32,
+        batch: u64,
+        broker: Arc<str>,
+        packets: Vec<Bytes>,
+    ) {
         self.turn().await;
         let began_at = now();
         for packet in packets {
@@ -67,11 +74,10 @@ impl Process {
             };
             let packet = Packet::decode(&packet);
             if consumer == REPLY_READER {
-                self.inner_calls.borrow_mut().remove(&packet.job);
-                self.note_done(packet.job);
+                self.take_reply(&packet);
                 self.end_handler(message, HandlerEnd::Finished);
             } else {
-                self.start_handler(message, packet);
+                self.start_handler(message, packet, &broker);
             }
             self.turn().await;
         }
@@ -80,12 +86,24 @@ impl Process {
             .command(Command::Dispatched { batch, is_fast });
     }
 
-    fn start_handler(self: &Rc<Self>, message: u64, request: Packet) {
-        let work = self.world.history.borrow().jobs[request.job].work;
+    /// As `lib/reader.js` and rpc's client do.
+    fn take_reply(&self, reply: &Packet) {
+        if self.world.scenario.redeliver && !self.transport().claim_reply(reply.request_id()) {
+            return;
+        }
+        self.inner_calls.borrow_mut().remove(&reply.job());
+        self.note_done(reply.job());
+        let job = &mut self.world.history.borrow_mut().jobs[reply.job()];
+        job.replies += 1;
+        job.has_error_reply |= reply.is_error();
+    }
+
+    fn start_handler(self: &Rc<Self>, message: u64, request: Packet, broker: &str) {
+        let work = self.world.history.borrow().jobs[request.job()].work;
         if work == Work::Undecodable {
             return self.end_handler(message, HandlerEnd::Undecodable);
         }
-        self.note_start(request.job);
+        self.note_start(request.job(), broker);
         if let Work::Blocks(duration) = work {
             self.blocked_until.set(now() + duration);
         }
@@ -116,23 +134,21 @@ impl Process {
     }
 
     fn finish_handler(&self, message: u64, request: &Packet) {
-        let Job { kind, bytes, .. } = self.world.history.borrow().jobs[request.job];
+        let Job { kind, bytes, .. } = self.world.history.borrow().jobs[request.job()];
         let is_refused = self.is_destroyed.get() && self.world.scenario.refuses_late_replies;
         let replies = kind != Kind::Plain && !is_refused;
         if kind == Kind::Plain {
-            self.note_done(request.job);
+            self.note_done(request.job());
         }
         if replies {
             self.world.history.borrow_mut().note(
-                Some(request.job),
-                format!("{} replies to {}", self.name(), request.job),
+                Some(request.job()),
+                format!("{} replies to {}", self.name(), request.job()),
             );
-            self.send(
-                reply_queue(request.caller),
-                request.encode(bytes),
-                Duration::ZERO,
-                Some(message),
-            );
+            self.send(Outgoing {
+                answers: Some(message),
+                ..self.outgoing(format!("imq:{}", request.from), request.reply(bytes))
+            });
         }
         // As in `lib/reader.js`.
         let how = if self.is_destroyed.get() && !replies && self.world.scenario.safe_delivery {
@@ -145,7 +161,8 @@ impl Process {
 
     fn end_handler(&self, message: u64, how: HandlerEnd) {
         let scenario = &self.world.scenario;
-        let is_urgent = scenario.safe_delivery || scenario.concurrency.is_some();
+        let is_urgent =
+            scenario.safe_delivery || scenario.concurrency.is_some() || scenario.backlog > 0;
         self.transport().command(Command::HandlerEnded {
             message,
             how,
@@ -162,10 +179,17 @@ impl Process {
         }
     }
 
-    fn note_start(&self, job: JobId) {
+    fn note_start(&self, job: JobId, broker: &str) {
         let mut history = self.world.history.borrow_mut();
-        history.jobs[job].runs.push((now(), self.pid));
-        history.note(Some(job), format!("{} starts {job}", self.name()));
+        history.jobs[job].runs.push(Run {
+            at: now(),
+            pid: self.pid,
+            broker: broker.into(),
+        });
+        history.note(
+            Some(job),
+            format!("{} starts {job} from {broker}", self.name()),
+        );
     }
 
     fn note_done(&self, job: JobId) {

@@ -1,6 +1,6 @@
 //! A Node.js process with a real transport. This module stands in for `lib/`, and for rpc's service and client.
 //!
-//! Each process has a reply queue. A service also reads the queue `Work`, and subscribes to `News`.
+//! Each process has a reply queue. A service also reads the queues `Work` and `Backlog`, and subscribes to `News`.
 //! This file has the start and the end of a process, and `event_loop.rs` has what happens between them.
 //! `discovery.rs` tells the process which brokers exist.
 
@@ -20,24 +20,27 @@ use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
 use super::history::{Disturbance, Job, JobId, Kind};
-use super::packet::Packet;
+use super::packet::{self, Packet};
 use super::pausable::Pausable;
 use super::scenario::{CLIENT, Death, Host};
 use super::world::World;
 use super::{Time, ms, now, seconds};
 use crate::system::CLOCK_SKEW;
 use crate::{
-    Command, Config, ConsumerKind, Outgoing, Publication, QueueOptions, Request, Settings,
-    Transport,
+    CallOptions, Command, Config, ConsumerKind, Outgoing, Publication, QueueOptions, Request,
+    Settings, Transport,
 };
 
 const WORK_QUEUE: &str = "imq:Work";
+/// Each service runs one of its messages at a time.
+pub(super) const BACKLOG_QUEUE: &str = "imq:Backlog";
 const CHANNEL: &str = "imq:News";
 
 /// The ids of the consumers.
 const REPLY_READER: u32 = 1;
 const WORK_READER: u32 = 2;
 const SUBSCRIBER: u32 = 3;
+const BACKLOG_READER: u32 = 4;
 const SENDER: u32 = 1;
 
 /// After SIGTERM, rpc exits after this time.
@@ -49,6 +52,9 @@ const RESTART_DELAY: Duration = ms(300);
 
 /// Five missed heartbeats, the second in which the first one was due, and the round trips.
 pub(super) const TAKEOVER_TIME: Duration = seconds(7);
+
+/// After this time, the brokers know that the connections of a dead process are closed.
+const CLOSE_TIME: Duration = ms(100);
 
 /// `destroy()` has to end within this time, whatever the brokers do.
 const DESTROY_LIMIT: Duration = seconds(10);
@@ -119,10 +125,6 @@ pub(super) struct Process {
     inner_calls: RefCell<BTreeMap<JobId, oneshot::Sender<()>>>,
 }
 
-fn reply_queue(pid: u32) -> String {
-    format!("imq:WorkClient-{pid}:client")
-}
-
 impl Process {
     fn start(processes: &Rc<Processes>, host: Host) {
         let world = &processes.world;
@@ -133,7 +135,7 @@ impl Process {
             processes: Rc::clone(processes),
             host,
             program: Pausable::default(),
-            reply_queue: reply_queue(pid),
+            reply_queue: format!("imq:WorkClient-{pid}:client"),
             pid,
             transport: RefCell::default(),
             tasks,
@@ -189,11 +191,10 @@ impl Process {
                 job.bytes
             ),
         );
-        let packet = Packet {
-            job: id,
-            caller: self.pid,
-        }
-        .encode(job.bytes);
+        let packet_id = packet::new_id();
+        let is_call = matches!(job.kind, Kind::Call | Kind::InnerCall);
+        let sender = &self.reply_queue["imq:".len()..];
+        let packet = Packet::request(&packet_id, id, sender, is_call, job.bytes);
         if job.kind == Kind::Event {
             let event = Publication {
                 channel: CHANNEL.into(),
@@ -203,7 +204,17 @@ impl Process {
             };
             drop(self.request(Request::Publish(event)));
         } else {
-            self.send(WORK_QUEUE.into(), packet, job.delay, None);
+            let queue = if job.is_in_backlog {
+                BACKLOG_QUEUE
+            } else {
+                WORK_QUEUE
+            };
+            self.send(Outgoing {
+                id: Some(packet_id),
+                delay: Some(job.delay).filter(|delay| !delay.is_zero()),
+                call: is_call.then_some(CallOptions { timeout: None }),
+                ..self.outgoing(queue.into(), packet)
+            });
         }
         history.jobs.push(job);
         id
@@ -227,7 +238,7 @@ impl Process {
             process.destroy().await;
             sleep(SHUTDOWN_TIMEOUT).await;
             process.note("gets SIGKILL");
-            process.note_disturbance(false);
+            process.note_disturbance(false, CLOSE_TIME);
             process.program.kill();
         })
         .await;
@@ -272,23 +283,34 @@ impl Process {
         for broker in &self.world.brokers {
             self.spawn(discovery::follow(Rc::clone(self), Rc::clone(broker)));
         }
-        let reader = || {
+        let reader = |concurrency| {
             ConsumerKind::Reader(QueueOptions {
                 prefix: "imq".into(),
                 lease_ttl: scenario.safe_delivery.then_some(scenario.lease_ttl),
-                concurrency: scenario.concurrency,
+                concurrency,
                 handler_timeout: scenario.handler_timeout,
-                cleanup_filter: None,
+                cleanup_filter: Some("*:client".into()),
                 sweep_interval: seconds(5),
             })
         };
         drop(self.request(Request::Open(
             REPLY_READER,
             self.reply_queue.clone(),
-            reader(),
+            reader(None),
         )));
         if self.host != CLIENT {
-            drop(self.request(Request::Open(WORK_READER, WORK_QUEUE.into(), reader())));
+            drop(self.request(Request::Open(
+                WORK_READER,
+                WORK_QUEUE.into(),
+                reader(scenario.concurrency),
+            )));
+            if scenario.backlog > 0 {
+                drop(self.request(Request::Open(
+                    BACKLOG_READER,
+                    BACKLOG_QUEUE.into(),
+                    reader(Some(1)),
+                )));
+            }
             drop(self.request(Request::Open(
                 SUBSCRIBER,
                 WORK_QUEUE.into(),
@@ -309,18 +331,22 @@ impl Process {
         });
     }
 
-    fn send(&self, key: String, packet: String, delay: Duration, answers: Option<u64>) {
-        let ticket = self.next_ticket();
-        let delay = (!delay.is_zero()).then(|| (delay, format!("{}-{ticket}", self.pid)));
-        self.transport().send(Outgoing {
+    fn outgoing(&self, key: String, packet: String) -> Outgoing {
+        Outgoing {
             sender: SENDER,
-            ticket,
-            answers,
+            ticket: self.next_ticket(),
+            answers: None,
             is_tracked: false,
             key,
             packet,
-            delay,
-        });
+            id: None,
+            delay: None,
+            call: None,
+        }
+    }
+
+    fn send(&self, message: Outgoing) {
+        self.transport().send(message);
         self.transport().end_turn();
     }
 
@@ -337,7 +363,8 @@ impl Process {
         self.is_destroyed.set(true);
         let destroyed = async {
             join_all(
-                [REPLY_READER, WORK_READER, SUBSCRIBER].map(|id| self.request(Request::Close(id))),
+                [REPLY_READER, WORK_READER, BACKLOG_READER, SUBSCRIBER]
+                    .map(|id| self.request(Request::Close(id))),
             )
             .await;
             self.request(Request::CloseSender(SENDER)).await.ok();
@@ -367,7 +394,7 @@ impl Process {
     async fn die(self: &Rc<Self>, death: Death) {
         if !self.is_exiting.replace(true) {
             self.note(&format!("crashes: {death:?}"));
-            self.note_disturbance(true);
+            self.note_disturbance(true, CLOSE_TIME);
             let processes = Rc::clone(&self.processes);
             let host = self.host;
             self.world.launch(host, async move {
@@ -388,19 +415,21 @@ impl Process {
     }
 
     /// The messages that this process has now may have to wait until another consumer takes over.
-    fn note_disturbance(&self, is_crash: bool) {
+    pub(super) fn note_disturbance(&self, is_crash: bool, pops_end_after: Duration) {
         self.world
             .history
             .borrow_mut()
             .disturbances
             .push(Disturbance {
                 from: now(),
-                until: now() + ms(100),
+                until: now() + pops_end_after,
                 delay_of_started: TAKEOVER_TIME,
+                delay_of_confirmed: TAKEOVER_TIME,
                 delay_in_flight: TAKEOVER_TIME,
                 delay_of_new: Duration::ZERO,
                 is_crash,
                 may_lose: !self.world.scenario.safe_delivery,
+                may_lose_plain: false,
             });
     }
 

@@ -200,8 +200,8 @@ fn random_command(random: &mut Rng) -> Cmd {
     let condition = pick(&["NX", "XX"]);
     let [small, other_small] = [(); 2].map(|()| random.i32(-3..4));
     let count = random.u8(1..4);
-    let [move_leases, relist, renew, retry, unlist] = SCRIPTS;
-    match random.u8(..29) {
+    let [dead_letter, move_leases, relist, renew, retry, unlist] = SCRIPTS;
+    match random.u8(..30) {
         0..3 => command("LPUSH", (list, packet, other_packet)),
         3 => command("RPUSH", (list, packet, other_packet)),
         4 => command("LPUSHX", (list, packet)),
@@ -242,9 +242,16 @@ fn random_command(random: &mut Rng) -> Cmd {
             (end, if random.bool() { "keep" } else { "remove" }),
         ),
         26 => renew.call(("q:index", lease, other_lease), count),
-        27 => retry.call(
-            ("q:index", "q", "q:delayed", "q:dead-letters", lease),
-            (1, 0.5, 3_600_000),
+        27 => retry.call(("q:index", "q", "q:delayed", lease), (1, 0.5, 3_600_000)),
+        28 => dead_letter.call(
+            (
+                "q:index",
+                "q",
+                "q:dead-letters",
+                lease,
+                random.bool().then_some(list),
+            ),
+            packet,
         ),
         _ => unlist.call(("q:index", "q:heartbeats"), packet),
     }

@@ -1,0 +1,212 @@
+//! The few things that the transport reads or writes inside a packet. JavaScript does the rest, in `lib/packet.js`.
+//! The source is "Messages in Redis" in docs/protocol.md.
+
+use std::io::{self, BufReader, Read, Write};
+
+use base64ct::{Base64, Encoding};
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+use imqueue_redis::keys::{dead_letter_key, is_reply_queue};
+use ruzstd::decoding::StreamingDecoder;
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::resp::MAX_BULK_BYTES;
+use crate::system::random;
+
+/// How often a client has sent a request again. 0 for the first copy, and for all other messages.
+///
+/// A stock service must still be able to decode a marked packet. So the mark is a number of spaces behind the
+/// packet. Nothing may follow gzip, so there the mark is the first byte of the unused date in the header.
+pub(crate) type Mark = u8;
+
+/// Further copies keep this mark. It has to be a character of ASCII.
+const MAX_MARK: Mark = 127;
+
+const GZIP_START: &[u8] = b"\x1f";
+const ZSTD_START: &[u8] = b"Z";
+
+/// The date is the fifth byte of gzip, but the second byte needs two bytes of UTF-8.
+const GZIP_MARK_INDEX: usize = 5;
+
+pub(crate) fn mark(packet: &[u8]) -> Mark {
+    if packet.starts_with(GZIP_START) {
+        return packet.get(GZIP_MARK_INDEX).copied().unwrap_or_default();
+    }
+    let last_bytes = packet.iter().rev().take(MAX_MARK.into());
+    last_bytes.take_while(|byte| **byte == b' ').count() as Mark
+}
+
+/// The part of a packet that is the same in all of its copies.
+pub(crate) fn without_mark(packet: &[u8]) -> &[u8] {
+    if packet.starts_with(GZIP_START) {
+        return packet.get(GZIP_MARK_INDEX + 1..).unwrap_or(packet);
+    }
+    &packet[..packet.len() - usize::from(mark(packet))]
+}
+
+/// The next copy of a request.
+pub(crate) fn with_next_mark(packet: &Bytes) -> Bytes {
+    if mark(packet) >= MAX_MARK {
+        return packet.clone();
+    }
+    if !packet.starts_with(GZIP_START) {
+        return [packet, &b" "[..]].concat().into();
+    }
+    let mut copy = packet.to_vec();
+    if let Some(mark) = copy.get_mut(GZIP_MARK_INDEX) {
+        *mark += 1;
+    }
+    copy.into()
+}
+
+/// The reply that tells an rpc client that its request has become a dead letter.
+#[derive(Debug)]
+pub(crate) struct ErrorReply {
+    /// The key of the client's reply queue.
+    pub(crate) key: String,
+    pub(crate) packet: Vec<u8>,
+}
+
+impl ErrorReply {
+    /// Returns `None` if the packet is no request of an rpc client.
+    pub(crate) fn for_dead_letter(prefix: &str, queue: &str, packet: &[u8]) -> Option<Self> {
+        let Envelope { id, message } = decode_request(packet)?;
+        let key = format!("{prefix}:{}", message.from);
+        if !is_reply_queue(&key) {
+            return None;
+        }
+        let text = format!(
+            "The request has become a dead letter in {}, after five crashes or timeouts of its handler",
+            dead_letter_key(queue)
+        );
+        // The fields of rpc's own errors. The arguments are left out, since their size may be the cause.
+        let error = json!({
+            "code": "ERR_DEAD_LETTER", "message": text, "stack": "", "method": message.method, "args": "",
+        });
+        let request = json!({ "from": message.from, "method": message.method, "args": [] });
+        let reply = json!({ "to": id, "data": null, "error": error, "request": request });
+
+        let bytes = (u128::from(random()) << 64 | u128::from(random())).to_be_bytes();
+        let reply_id = uuid::Builder::from_random_bytes(bytes).into_uuid();
+        let service = json!(queue.strip_prefix(prefix)?.strip_prefix(':')?);
+        // The id has to come first, or a drain would not recognise the packet.
+        let json = format!(r#"{{"id":"{reply_id}","message":{reply},"from":{service}}}"#);
+        // A stock client with `useGzip` can read nothing else.
+        let packet = match packet.starts_with(GZIP_START) {
+            true => gzip(&json).ok()?,
+            false => json.into_bytes(),
+        };
+        Some(Self { key, packet })
+    }
+}
+
+#[derive(Deserialize)]
+struct Envelope {
+    id: String,
+    message: Request,
+}
+
+#[derive(Deserialize)]
+struct Request {
+    from: String,
+    method: String,
+}
+
+/// It reads a stream, so the arguments of the request are never in memory.
+fn decode_request(packet: &[u8]) -> Option<Envelope> {
+    let parse = |json: &mut dyn Read| {
+        serde_json::from_reader(BufReader::new(json.take(MAX_BULK_BYTES as u64))).ok()
+    };
+    let text = str::from_utf8(packet).ok()?;
+    if packet.starts_with(GZIP_START) {
+        let bytes = Vec::from_iter(text.chars().map(|character| character as u8));
+        parse(&mut GzDecoder::new(&*bytes))
+    } else if packet.starts_with(ZSTD_START) {
+        let frame = Base64::decode_vec(text[ZSTD_START.len()..].trim_end()).ok()?;
+        parse(&mut StreamingDecoder::new(&*frame).ok()?)
+    } else {
+        serde_json::from_str(text).ok()
+    }
+}
+
+/// As core does, this writes each byte as one character.
+fn gzip(json: &str) -> io::Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(json.as_bytes())?;
+    let characters = encoder.finish()?.into_iter().map(char::from);
+    Ok(String::from_iter(characters).into_bytes())
+}
+
+/// Decompresses a zstd frame (RFC 8878). Node.js can do that only from version 22.15.
+///
+/// # Errors
+///
+/// The frame is malformed, or its content is longer than the 512 MB that Redis allows for a message.
+pub fn decompress_zstd(frame: &[u8]) -> io::Result<Vec<u8>> {
+    let decoder = StreamingDecoder::new(frame).map_err(io::Error::other)?;
+    let mut content = Vec::new();
+    let limit = MAX_BULK_BYTES as u64;
+    match decoder.take(limit).read_to_end(&mut content)? as u64 {
+        length if length < limit => Ok(content),
+        _ => Err(io::Error::other("the content is too long")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ruzstd::encoding::{CompressionLevel, compress_to_vec};
+    use serde_json::Value;
+
+    use super::*;
+
+    const REQUEST: &str = r#"{"id":"7","message":{"from":"A-0:client","method":"run","args":["\ud800"]},"from":"A-0:client"}"#;
+
+    fn encodings(json: &str) -> [Bytes; 3] {
+        let frame = compress_to_vec(json.as_bytes(), CompressionLevel::Uncompressed);
+        let zstd = format!("Z{}", Base64::encode_string(&frame));
+        [
+            json.to_owned().into(),
+            gzip(json).unwrap().into(),
+            zstd.into(),
+        ]
+    }
+
+    #[test]
+    fn each_copy_has_a_higher_mark_and_is_still_the_same_request() {
+        for first in encodings(REQUEST) {
+            let mut copy = first.clone();
+            for count in 0..200 {
+                assert_eq!(mark(&copy), count.min(MAX_MARK));
+                assert_eq!(without_mark(&copy), without_mark(&first));
+                assert_eq!(decode_request(&copy).unwrap().message.method, "run");
+                copy = with_next_mark(&copy);
+            }
+        }
+    }
+
+    #[test]
+    fn the_error_reply_goes_to_the_caller_in_an_encoding_that_the_caller_reads() {
+        let replies = encodings(REQUEST)
+            .map(|request| ErrorReply::for_dead_letter("a:b", "a:b:Work", &request).unwrap());
+        let [plain, gzipped, for_zstd] = &replies;
+        let reply: Value = serde_json::from_slice(&plain.packet).unwrap();
+
+        assert!(replies.iter().all(|reply| reply.key == "a:b:A-0:client"));
+        assert_eq!((gzipped.packet[0], for_zstd.packet[0]), (0x1f, b'{'));
+        assert_eq!(reply["from"], "Work");
+        assert_eq!(reply["message"]["to"], "7");
+        assert_eq!(reply["message"]["error"]["code"], "ERR_DEAD_LETTER");
+    }
+
+    #[test]
+    fn nobody_is_told_about_other_dead_letters() {
+        let plain = r#"{"id":"7","message":{"from":"Shop","method":"card"},"from":"Shop"}"#;
+        for packet in [plain, r#"{"id":"7","message":1}"#, "", "\x1f", "Z", "Z!"] {
+            let reply = ErrorReply::for_dead_letter("imq", "imq:Work", packet.as_bytes());
+            assert!(reply.is_none(), "{packet}");
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! A map that remembers only its newest entries.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::mem;
+
+/// A map remembers at least so many entries, and at most twice as many.
+const CAPACITY: usize = 50_000;
+
+#[derive(Debug)]
+pub(crate) struct Recent<Key, Value> {
+    /// When `newer` is full, it replaces `older`.
+    newer: HashMap<Key, Value>,
+    older: HashMap<Key, Value>,
+}
+
+impl<Key, Value> Default for Recent<Key, Value> {
+    fn default() -> Self {
+        Self {
+            newer: HashMap::new(),
+            older: HashMap::new(),
+        }
+    }
+}
+
+impl<Key: Eq + Hash, Value> Recent<Key, Value> {
+    pub(crate) fn get(&self, key: &Key) -> Option<&Value> {
+        self.newer.get(key).or_else(|| self.older.get(key))
+    }
+
+    pub(crate) fn insert(&mut self, key: Key, value: Value) {
+        if self.newer.len() >= CAPACITY {
+            mem::swap(&mut self.newer, &mut self.older);
+            self.newer.clear();
+        }
+        self.newer.insert(key, value);
+    }
+
+    pub(crate) fn remove(&mut self, key: &Key) {
+        self.newer.remove(key);
+        self.older.remove(key);
+    }
+}

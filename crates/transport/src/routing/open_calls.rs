@@ -1,0 +1,288 @@
+//! Keeps an rpc call safe until its reply has arrived, even if a broker and a service die together.
+//!
+//! A request stays in the outbox until it is answered, or until its `callTimeout` has passed. A service replies
+//! on the broker of the request. So the request, its lease and its reply share one Redis, and the loss of that
+//! Redis affects only the calls that were written there.
+//!
+//! | event | the calls of that Redis | the calls that a drain may have moved |
+//! | --- | --- | --- |
+//! | Another Redis replies at its address | are sent again | are sent again |
+//! | No reply could be read from it for `resend_after` | are sent again | are sent again |
+//! | A drain runs on it | may have moved | |
+//! | It ends after a successful drain | are left alone | are left alone |
+//!
+//! A request that still waits in its queue is also covered by `redelivery.rs`, which acts sooner.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::broker::{Broker, RequestKind};
+use super::message::{CallId, Location};
+use super::{Action, BrokerId, Message, Presence, RedisId, Router, Time};
+
+/// How often the open calls are looked at, and brokers are asked about drains. A drain waits several times as long
+/// before it lets its Redis stop.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A drain reports its success a moment after it has seen its Redis empty. A request from that moment is not saved.
+/// The requests that are saved are older than this, since a drain waits for 6 s of quiet.
+const DRAIN_REPORT_TIME: Duration = Duration::from_secs(3);
+
+/// What the keys of `imq-announcer drain` say about a Redis.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum DrainState {
+    Idle,
+    /// A drain runs, or has failed a moment ago.
+    Moving,
+    /// A drain has moved all messages.
+    Done,
+    /// An ACL hides those keys.
+    Unknown,
+}
+
+/// One run of a Redis server. The router forgets a broker that is cut off, but must recognise its Redis afterwards.
+#[derive(Debug, Default)]
+pub(super) struct Redis {
+    endpoint: Arc<str>,
+    unreadable_since: Option<Time>,
+    /// Whether its outage has already had its effect on the calls.
+    is_given_up: bool,
+    /// When it last confirmed a request.
+    written_at: Time,
+    /// When it was last seen without a drain.
+    idle_at: Time,
+    /// When it was last seen without a successful drain.
+    undrained_at: Time,
+    is_drained: bool,
+}
+
+impl Redis {
+    /// Whether a drain has moved all of our calls away, so that the end of this Redis loses nothing.
+    fn is_emptied(&self) -> bool {
+        self.is_drained && self.written_at + DRAIN_REPORT_TIME < self.undrained_at
+    }
+}
+
+impl Router {
+    /// The writer of a broker has reached this Redis. Call this before the broker counts as connected.
+    pub(crate) fn identify(
+        &mut self,
+        id: BrokerId,
+        endpoint: &Arc<str>,
+        redis: RedisId,
+        now: Time,
+    ) {
+        let Some(index) = self.index(id) else { return };
+        if self.config.outbox_bytes.is_none() {
+            return;
+        }
+        self.brokers[index].redis = Some(redis);
+        let earlier_runs = self
+            .servers
+            .iter()
+            .filter(|(other, server)| **other != redis && server.endpoint == *endpoint);
+        for earlier in Vec::from_iter(earlier_runs.map(|(earlier, _)| *earlier)) {
+            self.give_up(earlier, now);
+            self.servers.remove(&earlier);
+        }
+        self.servers.entry(redis).or_default().endpoint = Arc::clone(endpoint);
+    }
+
+    /// Tells the router whether each reply queue of this process is read on a broker.
+    pub(crate) fn set_reads_replies(&mut self, id: BrokerId, reads_replies: bool) {
+        if let Some(index) = self.index(id) {
+            self.brokers[index].reads_replies = reads_replies;
+        }
+    }
+
+    /// The reply to a call has arrived.
+    pub(crate) fn on_answered(&mut self, call: CallId) {
+        if let Some(request) = self.outbox.request(call) {
+            request.set_answered();
+            self.outbox.remove(&request);
+        }
+    }
+
+    /// This broker has the requests among these messages.
+    pub(super) fn locate(&mut self, index: usize, messages: &[Rc<Message>], now: Time) {
+        let Some(redis) = self.brokers[index].redis else {
+            return;
+        };
+        for call in messages.iter().filter_map(|message| message.call.as_ref()) {
+            call.location.set(Some(Location {
+                redis,
+                confirmed_at: now,
+                may_have_moved_since: None,
+            }));
+        }
+        if messages.iter().any(|message| message.call.is_some())
+            && let Some(server) = self.servers.get_mut(&redis)
+        {
+            server.written_at = now;
+            if std::mem::take(&mut server.is_given_up) {
+                server.unreadable_since = None;
+            }
+        }
+    }
+
+    pub(super) fn on_drain_state(&mut self, index: usize, state: DrainState, now: Time) {
+        let broker = &self.brokers[index];
+        let Some((redis, server)) = broker
+            .redis
+            .and_then(|redis| Some((redis, self.servers.get_mut(&redis)?)))
+        else {
+            return;
+        };
+        server.is_drained = state == DrainState::Done;
+        if !server.is_drained {
+            server.undrained_at = now;
+        }
+        let is_in_fleet = broker.state.presence() == Some(Presence::Up);
+        if state == DrainState::Idle || (state == DrainState::Unknown && is_in_fleet) {
+            server.idle_at = now;
+            return;
+        }
+        for call in self
+            .outbox
+            .requests()
+            .filter_map(|request| request.call.as_ref())
+        {
+            if let Some(mut location) = call.location.get().filter(|place| place.redis == redis) {
+                let earliest_move = location.confirmed_at.max(server.idle_at);
+                location.may_have_moved_since.get_or_insert(earliest_move);
+                call.location.set(Some(location));
+            }
+        }
+        // A target of the drain may have been lost before we knew of the drain.
+        self.resend(None, now);
+    }
+
+    /// Whether this broker has confirmed a call that is still open.
+    pub(super) fn has_open_calls(&self, broker: &Broker) -> bool {
+        let mut locations = self
+            .outbox
+            .requests()
+            .filter_map(|request| request.location());
+        locations.any(|location| Some(location.redis) == broker.redis)
+    }
+
+    /// Nobody waits for the replies to these calls any more.
+    pub(super) fn close_calls(&mut self, matches: impl Fn(&Message) -> bool) {
+        let closed = self.outbox.requests().filter(|request| matches(request));
+        for request in Vec::from_iter(closed.cloned()) {
+            self.outbox.remove(&request);
+        }
+    }
+
+    pub(super) fn tick_open_calls(&mut self, now: Time) {
+        if now >= self.next_call_check_at {
+            self.next_call_check_at = now + CHECK_INTERVAL;
+            self.close_calls(|request| request.has_ended(now));
+            self.watch_outages(now);
+            self.ask_about_drains(now);
+        }
+        let closed = self.outbox.take_closed_calls();
+        if !closed.is_empty() {
+            self.actions.push(Action::Closed(closed));
+        }
+    }
+
+    fn watch_outages(&mut self, now: Time) {
+        // If the readers fail on all brokers, a copy would fare no better than the first request.
+        let is_any_read = self
+            .brokers
+            .iter()
+            .any(|broker| broker.reads_replies && broker.state.is_connected());
+        let mut lost = Vec::new();
+        for (redis, server) in &mut self.servers {
+            let mut brokers = self.brokers.iter();
+            let broker =
+                brokers.find(|broker| broker.redis == Some(*redis) && broker.state.is_connected());
+            let silence = broker.map(|broker| self.balancer.silence(broker));
+            let is_answering =
+                silence.is_some_and(|silence| silence <= self.config.redeliver_after);
+            if is_answering && broker.is_some_and(|broker| broker.reads_replies || !is_any_read) {
+                server.unreadable_since = None;
+                server.is_given_up = false;
+                continue;
+            }
+            let began_at = now.saturating_sub(silence.unwrap_or_default());
+            let since = *server.unreadable_since.get_or_insert(began_at);
+            if self.balancer.previous_tick > since + self.config.resend_after {
+                lost.push(*redis);
+            }
+        }
+        for broker in &mut self.brokers {
+            broker.is_unreadable = broker.redis.is_some_and(|redis| lost.contains(&redis));
+        }
+        for redis in lost {
+            self.give_up(redis, now);
+            if self
+                .brokers
+                .iter()
+                .all(|broker| broker.redis != Some(redis))
+            {
+                self.servers.remove(&redis);
+            }
+        }
+    }
+
+    fn give_up(&mut self, redis: RedisId, now: Time) {
+        if let Some(server) = self.servers.get_mut(&redis)
+            && !std::mem::replace(&mut server.is_given_up, true)
+            && !server.is_emptied()
+        {
+            self.last_loss = Some((now, Arc::clone(&server.endpoint)));
+            self.resend(Some(redis), now);
+        }
+    }
+
+    /// Sends the calls again that were written to the `lost` Redis, or that the last loss may have hit after a drain.
+    fn resend(&mut self, lost: Option<RedisId>, now: Time) {
+        let Some((lost_at, endpoint)) = self.last_loss.clone() else {
+            return;
+        };
+        let is_affected = |location: Location| {
+            let may_have_moved = location
+                .may_have_moved_since
+                .is_some_and(|since| since < lost_at);
+            Some(location.redis) == lost || may_have_moved
+        };
+        let affected = self.outbox.requests().filter(|request| {
+            !request.has_ended(now) && request.location().is_some_and(is_affected)
+        });
+        let affected = Vec::from_iter(affected.cloned());
+        if affected.is_empty() {
+            return;
+        }
+        self.actions.push(Action::Resent(endpoint, affected.len()));
+        let index = self
+            .brokers
+            .iter()
+            .position(|broker| lost.is_some() && broker.redis == lost);
+        for batch in self.batches(affected, now) {
+            self.redeliver(index, batch.messages, 0, now);
+        }
+    }
+
+    /// A client whose calls are all quick asks nothing.
+    fn ask_about_drains(&mut self, now: Time) {
+        let is_old = |location: Location| now >= location.confirmed_at + CHECK_INTERVAL;
+        if !self
+            .outbox
+            .requests()
+            .any(|request| request.location().is_some_and(is_old))
+        {
+            return;
+        }
+        for broker in &mut self.brokers {
+            let mut requests = broker.requests.iter();
+            let is_asked = requests.any(|request| matches!(request.kind, RequestKind::DrainState));
+            if broker.state.is_connected() && !is_asked {
+                broker.begin(RequestKind::DrainState, 0, now);
+                self.actions.push(Action::AskDrainState(broker.id));
+            }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Warns if a Redis evicts keys. To a sender, an evicted queue looks as if its messages were taken, so nothing
+//! else would tell of the loss.
+
+use std::time::Duration;
+
+use imqueue_udp_net::Level;
+use tokio::time::sleep;
+
+use crate::broker::Broker;
+use crate::connection::command;
+use crate::context::Context;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Runs for as long as the Redis of this broker lives.
+pub(crate) async fn watch(context: &Context, broker: &Broker) {
+    let ask = async |section: &str, field: &str| {
+        let info = broker
+            .call_one(context, &command("INFO", section))
+            .await
+            .ok()?;
+        info.info_field(field).map(String::from)
+    };
+    let mut known_count = "0".to_owned();
+    while broker.connected(context).await {
+        if let Some(count) = ask("stats", "evicted_keys").await
+            && count != known_count
+            && let Some(policy) = ask("memory", "maxmemory_policy").await
+        {
+            // The other policies evict only keys that expire, and no key with messages does.
+            if policy.starts_with("allkeys") && count != "0" {
+                let problem = format!(
+                    "Redis has evicted {count} keys since its start, so messages may be lost. Its maxmemory-policy is {policy}: set it to noeviction"
+                );
+                context.log_about(broker, Level::Warn, "keysEvicted", problem);
+            }
+            known_count = count;
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
