@@ -143,8 +143,8 @@ export interface AnnouncerOptions {
   keyFile?: string
 }
 
-/** The text inside a zstd frame. */
-export declare function decompressZstd(frame: Uint8Array): string
+/** The text inside a zstd frame, unless that has more than `maxBytes`. */
+export declare function decompressZstd(frame: Uint8Array, maxBytes: number): string
 
 /** How the handlers of a message have ended. */
 export declare const enum HandlerOutcome {
@@ -206,6 +206,10 @@ export interface TlsOptions {
   servername?: string
   /** Whether the certificates of brokers are checked. */
   rejectUnauthorized: boolean
+  /** Whether TLS 1.2 may be used. */
+  allowsTls12: boolean
+  /** Whether TLS 1.3 may be used. */
+  allowsTls13: boolean
 }
 
 /** What all queues of a transport share. */
@@ -220,6 +224,8 @@ export interface TransportOptions {
   password?: string
   /** Without it, connections are plain. */
   tls?: TlsOptions
+  /** A larger message is not read into memory. */
+  maxMessageBytes: number
   /** With it, messages are redelivered. */
   outboxBytes?: number
   /** The timings that differ from their defaults, in ms. index.d.ts explains them. */

@@ -206,8 +206,19 @@ export interface RustUDPClusterManagerOptions {
     redeliver: boolean;
 
     /**
+     * The largest message or event that is read, also after decompression: an integer from 1,000,000 to 2^29 bytes.
+     * It protects the memory of a service from a hostile broker and from a compression bomb.
+     *
+     * @remarks
+     * The log names each larger one. With `safeDelivery`, such a message becomes a dead letter. Otherwise it is dropped.
+     *
+     * @defaultValue 33,554,432, which is 32 MiB
+     */
+    maxMessageBytes: number;
+
+    /**
      * The limit of the outbox, for all queues of this manager with the same login: an integer from 1024 to 2^32. A message counts with its
-     * packet and 800 bytes, and so does the request of each unanswered call. Above the limit, the oldest are forgotten: they stay on their broker, without a backup.
+     * packet and 800 bytes, and so does the request of each unanswered call. Above the limit, those above 100 kB and then the oldest are forgotten: they stay on their broker, without a backup.
      *
      * @defaultValue 64,000,000
      */
@@ -430,6 +441,18 @@ export interface ClusterStats {
 
     /** The queues that get discovery only although that option is off: the reason, by the name of the queue. */
     discoveryOnly: Record<string, string>;
+
+    /** What has gone wrong since the start. The log has a line for each. */
+    failures: {
+        /** The messages that no broker has confirmed. Some of them may still have arrived. */
+        messages: number;
+        /** The same for the events of `publish()`. */
+        events: number;
+        /** How often a subscription was cut and opened again. Events of the time between are lost. */
+        cutSubscriptions: number;
+        /** The messages and events that were not read, because they had more than `maxMessageBytes` in Redis. */
+        tooLarge: number;
+    };
 
     /** With `redeliver`: what is kept now, and how many messages were ever forgotten (`maxOutboxBytes`) or redelivered. */
     outbox: { messages: number; bytes: number; forgotten: number; redelivered: number };

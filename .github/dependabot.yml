@@ -6,7 +6,7 @@ updates:
     groups:
       npm: { update-types: [minor, patch] }
     ignore:
-      # Pinned to the oldest versions that we support. newest-core.yml tests the newest.
+      # Pinned to the oldest versions that we support. core-3.yml tests the newest.
       - dependency-name: '@imqueue/*'
 
   - package-ecosystem: cargo

@@ -1,6 +1,6 @@
 'use strict';
 
-// Writes the examples of the tests to fuzz/corpus/datagram, for scripts/fuzz.sh to start with.
+// Writes the examples of the tests to fuzz/corpus, for scripts/fuzz.sh to start with.
 
 const { mkdirSync, writeFileSync } = require('node:fs');
 const { join } = require('node:path');
@@ -13,3 +13,11 @@ mkdirSync(folder, { recursive: true });
 examples.forEach(({ hex }, index) => {
     writeFileSync(join(folder, `example-${index}`), Buffer.from(hex, 'hex'));
 });
+
+const replies = join(__dirname, 'corpus', 'replies');
+
+mkdirSync(replies, { recursive: true });
+writeFileSync(
+    join(replies, 'example'),
+    `\x03+OK\r\n*3\r\n:-7\r\n*2\r\n$-1\r\n$2\r\nab\r\n$30\r\n${'x'.repeat(30)}\r\n-ERR no\r\n*0\r\n`,
+);

@@ -53,7 +53,7 @@ class ClusterSync {
      * @param {Cluster} cluster - what `init` was called with
      * @param {import('./discovery.js').Discovery} fleet
      * @param {import('./logger.js').ThrottledLogger} logger
-     * @param {(name: string) => void} onQueue - the cluster has made a queue of core for a broker
+     * @param {(name: string, hasTls: boolean) => void} onQueue - the cluster has made a queue of core for a broker
      */
     constructor(cluster, fleet, logger, onQueue) {
         this.#cluster = cluster;
@@ -139,7 +139,7 @@ class ClusterSync {
         const queue = Object.values(result ?? {}).find(one => typeof one?.send === 'function');
 
         if (queue) {
-            this.#onQueue(String(queue.name));
+            this.#onQueue(String(queue.name), Boolean(queue.options?.tls));
         }
     }
 

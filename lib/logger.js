@@ -31,7 +31,8 @@ const recentLines = new WeakMap();
 /**
  * @typedef {object} Held - what was held back since the last line with a code
  * @property {string} code
- * @property {number} count
+ * @property {number} count - of the lines
+ * @property {number} messages - how many messages those lines were about
  * @property {Level} level - of the newest one
  * @property {string} message - of the newest one
  * @property {NodeJS.Timeout} timer - ends the minute
@@ -83,17 +84,23 @@ class ThrottledLogger {
      * @param {string} code - from a fixed set, since each one is remembered
      * @param {string} message
      * @param {string} [subject] - lines about different subjects do not hold each other back
+     * @param {number} [messages] - how many messages the line is about. The line for the minute has their sum
      */
-    report(level, code, message, subject = '') {
+    report(level, code, message, subject = '', messages = 0) {
         const key = `${code} ${subject}`;
         const held = this.#held.get(key);
 
         if (held) {
-            Object.assign(held, { count: held.count + 1, level, message });
+            Object.assign(held, {
+                count: held.count + 1,
+                level,
+                message,
+                messages: held.messages + messages,
+            });
             return;
         }
         const timer = setTimeout(() => this.#endMinute(key, subject), THROTTLE_MS).unref();
-        this.#held.set(key, { code, count: 0, level, message, timer });
+        this.#held.set(key, { code, count: 0, level, message, messages: 0, timer });
         this.write(level, code, message);
     }
 
@@ -142,8 +149,12 @@ class ThrottledLogger {
     }
 }
 
-function summary(/** @type {Held} */ { count, message }) {
-    return count > 1 ? `${message} (and ${count - 1} more like it within a minute)` : message;
+function summary(/** @type {Held} */ { count, message, messages }) {
+    const total = messages > 0 ? `: ${messages} messages in all` : '';
+
+    return count > 1
+        ? `${message} (and ${count - 1} more like it within a minute${total})`
+        : message;
 }
 
 /** A text of a broker for one line. Control characters could change the terminal, or forge a line. */

@@ -15,6 +15,7 @@ const { oldCoreAdvice } = require('./old-core.js');
 const { readManagerOptions } = require('./options.js');
 const { takeOver } = require('./placeholder.js');
 const { after, sleep } = require('./time.js');
+const { fallbackError } = require('./tls.js');
 const { TransportPool } = require('./transport-pool.js');
 
 /** @typedef {import('./cluster-sync.js').Cluster} Cluster */
@@ -252,7 +253,8 @@ class ClusterManager extends EventEmitter {
     };
 
     #listen() {
-        const { concurrency, handlerTimeout, maxOutboxBytes, redeliver, routing } = this.#settings;
+        const { concurrency, handlerTimeout, maxMessageBytes, maxOutboxBytes, redeliver, routing } =
+            this.#settings;
         /** @param {(user: ClusterSync | TransportPool) => void} call */
         const tell = call => {
             call(pool);
@@ -271,6 +273,7 @@ class ClusterManager extends EventEmitter {
             concurrency,
             handlerTimeout,
             logger: this.#logger,
+            maxMessageBytes,
             onCircuit: this.#onCircuit,
             onFailed: this.#failures.add,
             outboxBytes: redeliver ? maxOutboxBytes : undefined,
@@ -302,12 +305,17 @@ class ClusterManager extends EventEmitter {
             this.#syncs.set(cluster, undefined);
             return;
         }
-        const sync = new ClusterSync(cluster, discovery, this.#logger, queue => {
-            if (pool && !this.#fallbacks.has(cluster)) {
-                this.#fallBack(cluster, {
-                    queue,
-                    reason: 'this version of @imqueue/core is not recognised',
+        const sync = new ClusterSync(cluster, discovery, this.#logger, (queue, hasTls) => {
+            const reason = 'this version of @imqueue/core is not recognised';
+
+            if (pool && hasTls) {
+                // `init()` has returned, so this becomes an uncaught exception. No connection is open yet.
+                sync.detach();
+                callUser(() => {
+                    throw fallbackError(queue, reason);
                 });
+            } else if (pool && !this.#fallbacks.has(cluster)) {
+                this.#fallBack(cluster, { queue, reason });
             }
         });
 

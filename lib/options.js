@@ -5,6 +5,7 @@ const { randomUUID } = require('node:crypto');
 const { isIPv6 } = require('node:net');
 
 const { checkEntry } = require('./broker-list.js');
+const { MAX_MESSAGE_BYTES } = require('./packet.js');
 const validate = require('./validate.js');
 
 /** @typedef {import('./validate.js').Check} Check */
@@ -31,6 +32,7 @@ const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS = {
     logger: console,
     discoveryOnly: false,
     maxServers: 1024,
+    maxMessageBytes: MAX_MESSAGE_BYTES,
     maxOutboxBytes: 64_000_000,
     passive: false,
     redeliver: false,
@@ -90,6 +92,7 @@ const MANAGER_CHECKS = {
     logger: checkLogger,
     maxServers: validate.integer(1, 1_000_000),
     name: (value, label) => (typeof value === 'string' ? checkName : checkNames)(value, label),
+    maxMessageBytes: validate.integer(1_000_000, 2 ** 29),
     maxOutboxBytes: validate.integer(1024, 2 ** 32),
     passive: validate.boolean,
     redeliver: validate.boolean,
@@ -170,6 +173,7 @@ function readManagerOptions(given) {
             concurrency: options.concurrency,
             discoveryOnly: options.discoveryOnly,
             handlerTimeout: options.handlerTimeout,
+            maxMessageBytes: options.maxMessageBytes,
             maxOutboxBytes: options.maxOutboxBytes,
             redeliver: options.redeliver,
             relay: options.relay,

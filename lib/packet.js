@@ -7,6 +7,9 @@ const zlib = require('node:zlib');
 
 const { loadBinding } = require('./native/load.js');
 
+/** The default of the option `maxMessageBytes`. To decode a message takes up to four times its size. */
+const MAX_MESSAGE_BYTES = 32 * 1024 * 1024;
+
 /** @typedef {{ id: string, message: unknown, from: string }} Envelope */
 
 /**
@@ -28,11 +31,12 @@ function encode(envelope, { compressAbove = 0, useGzip }) {
 
 /**
  * @param {string} packet
+ * @param {number} [maxBytes] - to which a compressed packet may expand
  * @returns {Envelope}
- * @throws {Error} if it is malformed
+ * @throws {Error} if it is malformed, or expands to more
  */
-function decode(packet) {
-    const envelope = JSON.parse(decompress(packet));
+function decode(packet, maxBytes = MAX_MESSAGE_BYTES) {
+    const envelope = JSON.parse(decompress(packet, maxBytes));
 
     if (typeof envelope !== 'object' || envelope === null) {
         throw new TypeError('the packet is no JSON object');
@@ -40,14 +44,26 @@ function decode(packet) {
     return envelope;
 }
 
-function decompress(/** @type {string} */ packet) {
+/** @type {(packet: string, maxBytes: number) => string} */
+function decompress(packet, maxBytes) {
     switch (packet[0]) {
         case '\x1f':
-            return zlib.gunzipSync(Buffer.from(packet, 'latin1')).toString();
+            return gunzip(Buffer.from(packet, 'latin1'), maxBytes);
         case 'Z':
-            return loadBinding().decompressZstd(Buffer.from(packet.slice(1), 'base64'));
+            return loadBinding().decompressZstd(Buffer.from(packet.slice(1), 'base64'), maxBytes);
         default:
             return packet;
+    }
+}
+
+/** @type {(bytes: Buffer, maxBytes: number) => string} */
+function gunzip(bytes, maxBytes) {
+    try {
+        return zlib.gunzipSync(bytes, { maxOutputLength: maxBytes }).toString();
+    } catch (/** @type {any} */ error) {
+        throw error.code === 'ERR_BUFFER_TOO_LARGE'
+            ? new RangeError(`it expands to more than "maxMessageBytes" (${maxBytes})`)
+            : error;
     }
 }
 
@@ -56,4 +72,4 @@ function isReplyQueue(/** @type {string} */ name) {
     return /-\d+:client$/.test(name);
 }
 
-module.exports = { decode, encode, isReplyQueue };
+module.exports = { MAX_MESSAGE_BYTES, decode, encode, isReplyQueue };

@@ -7,7 +7,7 @@
 const { randomUUID } = require('node:crypto');
 
 const { Queue } = require('./queue.js');
-const { unsupportedOption } = require('./tls.js');
+const tls = require('./tls.js');
 
 const METHODS = /** @type {const} */ ([
     'clear',
@@ -27,6 +27,7 @@ const METHODS = /** @type {const} */ ([
  * @param {import('./cluster-sync.js').Cluster} cluster - core has not started anything yet
  * @param {import('./transport-pool.js').TransportPool} pool
  * @returns {{ isCarried: boolean, obstacle?: { queue: string, reason: string } }} an obstacle only for a cluster of core
+ * @throws {TypeError} if the queue has the option `tls`, and the transport cannot honour that
  */
 function takeOver(cluster, pool) {
     if (!isOfCore(cluster)) {
@@ -37,10 +38,14 @@ function takeOver(cluster, pool) {
     const { imq } = /** @type {any} */ (cluster.add(placeholder)) ?? {};
     const reason = findObstacle(imq);
 
+    if (reason && imq?.options?.tls) {
+        throw tls.fallbackError(imq.name, reason);
+    }
     if (reason) {
         cluster.remove(placeholder);
         return { isCarried: false, obstacle: { queue: String(imq?.name ?? id), reason } };
     }
+    tls.checkOptions(imq.options.tls);
     const queue = new Queue(imq, pool);
 
     for (const method of METHODS) {
@@ -75,13 +80,9 @@ function findObstacle(/** @type {any} */ imq) {
     const missing = [...METHODS, 'on', 'rawListeners'].find(
         name => typeof imq[name] !== 'function',
     );
-    const tlsOption = unsupportedOption(imq.options.tls);
 
     if (missing) {
         return `in this version of @imqueue/core, it lacks the method ${missing}()`;
-    }
-    if (tlsOption) {
-        return `the transport cannot honour its option "tls.${tlsOption}"`;
     }
     // Without `available`, core would also send to a manager that has no broker.
     if (imq.options.clusterManagers?.length > 1 && !('available' in imq)) {

@@ -26,7 +26,7 @@ const allHooks = new Set();
 let exitDeadline;
 let isFlushing = false;
 
-/** @type {Set<() => Promise<unknown>>} */
+/** @type {Set<() => Promise<boolean>>} */
 const destroys = new Set();
 
 /** @param {EndHooks} hooks */
@@ -65,7 +65,7 @@ function onExit(code = process.exitCode) {
 /**
  * Destroys a queue at a signal, and then ends the process. Not if somebody else listens for that signal.
  *
- * @param {() => Promise<unknown>} destroy
+ * @param {() => Promise<boolean>} destroy - resolves with false if a message has failed. The exit code is then 1
  * @returns {() => void} cancels this
  */
 function destroyAtSignal(destroy) {
@@ -98,8 +98,9 @@ async function onSignal(/** @type {NodeJS.Signals} */ signal) {
         setImmediate(listen);
         return;
     }
-    await Promise.all([...destroys].map(destroy => destroy()));
-    process.exit();
+    const results = await Promise.all([...destroys].map(destroy => destroy()));
+
+    process.exit(results.includes(false) ? 1 : process.exitCode);
 }
 
 module.exports = { destroyAtSignal, watchProcessEnd };

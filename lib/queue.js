@@ -42,6 +42,8 @@ class Queue {
     /** Whether this is the queue of an rpc client. */
     #isReplyQueue;
     #key;
+    /** The last count of `queueLength()` for which a broker has replied. */
+    #lastLength = 0;
     /** From the first start or subscription until `destroy()`. @type {{ at: number, close(): Promise<void>, transport: Transport } | undefined} */
     #open;
     #pool;
@@ -70,11 +72,9 @@ class Queue {
     /** Core 3.x prefers a server that is available. That matters beside a fixed list or another manager. */
     get available() {
         const open = this.#open;
+        const isConnecting = !open || now() - open.at < CONNECT_MS;
 
-        return (
-            open?.transport.native.isAvailable() ||
-            (this.#pool.hasBrokers && (!open || now() - open.at < CONNECT_MS))
-        );
+        return open?.transport.native.isAvailable() || (isConnecting && this.#pool.hasBrokers);
     }
 
     async start() {
@@ -160,7 +160,10 @@ class Queue {
     async publish(data, to) {
         const { publishFanOut, publishSettleTime } = this.#imq.options;
         const [channel, payload] = [this.#keyOf(to || this.#imq.name), JSON.stringify(data) ?? ''];
-        const settleTime = toMs(publishSettleTime, PUBLISH_SETTLE_MS);
+        const settleTime = toMs(
+            publishSettleTime ?? (process.env.IMQ_PUBLISH_SETTLE_TIME || undefined),
+            PUBLISH_SETTLE_MS,
+        );
 
         try {
             await this.#request((native, id) =>
@@ -169,11 +172,12 @@ class Queue {
         } catch (error) {
             const { code, message } = /** @type {import('../index.js').SendError} */ (error);
 
+            this.#pool.failures.events += 1;
             // Few services guard `publish()`, and in core it does not reject because a broker hangs.
             if (code !== 'ERR_OUTCOME_UNKNOWN') {
                 throw error;
             }
-            this.#pool.logger.report('error', 'publishFailed', `${channel}: ${message}`);
+            this.#pool.logger.report('error', 'publishFailed', `${channel}: ${message}`, '', 1);
             this.#report(error, 'OnPublish');
         }
     }
@@ -211,9 +215,26 @@ class Queue {
         return this.#imq;
     }
 
-    /** Counts what the brokers that reply have. */
+    /**
+     * Counts what the brokers that reply have. If none does, the length is unknown. To say 0 would make an
+     * autoscaler scale in, and to reject would crash the metrics server of rpc.
+     */
     async queueLength() {
-        return this.#request((native, id) => native.queueLength(id, this.#key));
+        try {
+            this.#lastLength = await this.#request((native, id) =>
+                native.queueLength(id, this.#key),
+            );
+            return this.#lastLength;
+        } catch {
+            const guess = Math.max(this.#lastLength, 1);
+
+            this.#pool.logger.report(
+                'warn',
+                'lengthUnknown',
+                `no broker replies, so queueLength() of ${this.#key} says ${guess}: its last result, but at least 1`,
+            );
+            return guess;
+        }
     }
 
     #keyOf(/** @type {string} */ name) {
@@ -300,8 +321,13 @@ class Queue {
         return this.#use(transport => transport.heldRequest(id => call(transport.native, id)));
     }
 
-    /** As core 2.x does, it gives running handlers some time. After `destroy()`, newer cores would refuse their replies. */
+    /**
+     * As core 2.x does, it gives running handlers some time. After `destroy()`, newer cores would refuse their replies.
+     *
+     * @returns {Promise<boolean>} whether all its last messages were confirmed
+     */
     async #endAtSignal() {
+        const failedBefore = this.#pool.failures.messages;
         const deadline = now() + toMs(process.env.IMQ_SHUTDOWN_TIMEOUT || undefined, SHUTDOWN_MS);
         const stopped = this.stop();
 
@@ -309,6 +335,7 @@ class Queue {
             await sleep(SHUTDOWN_POLL_MS, { ref: true });
         }
         await Promise.all([stopped, this.destroy()]);
+        return this.#pool.failures.messages === failedBefore;
     }
 
     /** A queue is read only while it is started and has a listener. */
@@ -350,6 +377,7 @@ class Queue {
             isDestroyed: () => this.#state === 'destroyed',
             isLimited: options.concurrency !== undefined,
             isReplyQueue: this.#isReplyQueue,
+            maxMessageBytes: this.#pool.maxMessageBytes,
             redelivers: this.#pool.redelivers,
             running: this.#running,
             report: (error, step, problem) => this.#report(error, step, problem),

@@ -14,6 +14,7 @@ const MAX_RUNNING = 256;
  * @property {CoreQueue} imq
  * @property {boolean} redelivers
  * @property {boolean} isReplyQueue - whether it is the queue of an rpc client
+ * @property {number} maxMessageBytes
  * @property {boolean} isLimited - whether `concurrency` applies
  * @property {import('./running-messages.js').RunningMessages} running
  * @property {() => boolean} isDestroyed
@@ -109,7 +110,7 @@ class Reader {
 
     #decode(/** @type {string} */ packet, /** @type {string} */ endpoint) {
         try {
-            return decode(packet);
+            return decode(packet, this.#host.maxMessageBytes);
         } catch (error) {
             const consequence = this.hasLeases ? '' : ', and is dropped';
 

@@ -8,19 +8,75 @@ const { readFileSync } = require('node:fs');
 
 /** @typedef {import('node:tls').ConnectionOptions} NodeOptions */
 
-const SUPPORTED = ['ca', 'cert', 'key', 'passphrase', 'rejectUnauthorized', 'servername'];
+/** Oldest first. The transport has the last two. */
+const VERSIONS = ['TLSv1', 'TLSv1.1', 'TLSv1.2', 'TLSv1.3'];
 
-/** The name of an option that the transport cannot honour, if there is one. */
-function unsupportedOption(/** @type {unknown} */ tls) {
-    const isSupported = (/** @type {[string, unknown]} */ [name, value]) =>
-        value === undefined ||
-        (name === 'minVersion' && value === 'TLSv1.2') ||
-        // Several keys are for several algorithms.
-        (SUPPORTED.includes(name) && !(name === 'key' && Array.isArray(value)));
+const SUPPORTED = [
+    'ca',
+    'cert',
+    'key',
+    'maxVersion',
+    'minVersion',
+    'passphrase',
+    'rejectUnauthorized',
+    'servername',
+];
 
-    return Object.entries(typeof tls === 'object' && tls ? tls : {}).find(
-        one => !isSupported(one),
-    )?.[0];
+/**
+ * To ignore an option could give a weaker connection than the user wants.
+ *
+ * @param {unknown} tls - the option of a queue
+ * @throws {TypeError} that names an option which the transport cannot honour
+ */
+function checkOptions(tls) {
+    if (!tls) {
+        return;
+    }
+    const options = typeof tls === 'object' ? /** @type {NodeOptions} */ (tls) : {};
+    const refuse = (/** @type {string} */ name, /** @type {string} */ reason) => {
+        throw new TypeError(
+            `RustUDPClusterManager cannot honour the option "tls.${name}": ${reason}`,
+        );
+    };
+
+    for (const [name, value] of Object.entries(options).filter(
+        ([, given]) => given !== undefined && given !== null,
+    )) {
+        if (!SUPPORTED.includes(name)) {
+            refuse(name, `it supports only ${SUPPORTED.join(', ')}`);
+        } else if (name === 'key' && Array.isArray(value)) {
+            refuse(name, 'it supports only one key');
+        } else if (name.endsWith('Version') && !VERSIONS.includes(value)) {
+            refuse(name, `it must be one of ${VERSIONS.join(', ')}`);
+        }
+    }
+    if (!Object.values(allowedVersions(options)).includes(true)) {
+        refuse(
+            'maxVersion',
+            'it supports only TLSv1.2 and TLSv1.3, and the range includes neither',
+        );
+    }
+}
+
+/** The defaults follow the flags of Node.js, such as `--tls-min-v1.3`. */
+function allowedVersions(/** @type {NodeOptions} */ { maxVersion, minVersion }) {
+    // Not at the top: most services never need this module.
+    const { DEFAULT_MAX_VERSION, DEFAULT_MIN_VERSION } = require('node:tls');
+    const allowed = VERSIONS.slice(
+        VERSIONS.indexOf(minVersion ?? DEFAULT_MIN_VERSION),
+        VERSIONS.indexOf(maxVersion ?? DEFAULT_MAX_VERSION) + 1,
+    );
+
+    return { allowsTls12: allowed.includes('TLSv1.2'), allowsTls13: allowed.includes('TLSv1.3') };
+}
+
+/** The error for a queue with `tls` whose messages core would carry. */
+function fallbackError(/** @type {string} */ queue, /** @type {string} */ reason) {
+    return new TypeError(
+        `RustUDPClusterManager cannot carry the messages of the queue ${queue}: ${reason}.` +
+            ' It does not leave them to core, since core before 3.5 ignores the option "tls" and would send the password in clear text.' +
+            ' If your core honours "tls", set the option "discoveryOnly" of the manager',
+    );
 }
 
 /**
@@ -31,8 +87,8 @@ function unsupportedOption(/** @type {unknown} */ tls) {
  * @returns {import('../binding.js').TlsOptions}
  */
 function nativeOptions(tls, onProblem) {
-    const { ca, cert, key, passphrase, rejectUnauthorized, servername } =
-        tls === true ? /** @type {NodeOptions} */ ({}) : tls;
+    const options = tls === true ? /** @type {NodeOptions} */ ({}) : tls;
+    const { ca, cert, key, passphrase, rejectUnauthorized, servername } = options;
     let plainKey = key && pem(key);
 
     try {
@@ -46,6 +102,7 @@ function nativeOptions(tls, onProblem) {
         onProblem(`cannot read the option "tls.key": ${error}`);
     }
     return {
+        ...allowedVersions(options),
         ca: pem(ca || trustedByNode()),
         cert: cert ? pem(cert) : undefined,
         key: plainKey || undefined,
@@ -58,7 +115,6 @@ function nativeOptions(tls, onProblem) {
 }
 
 function trustedByNode() {
-    // Not at the top: most services never need this module.
     const tls = require('node:tls');
     const { NODE_EXTRA_CA_CERTS } = process.env;
 
@@ -84,4 +140,4 @@ function pem(/** @type {unknown} */ value) {
     return [value].flat().map(text).join('\n');
 }
 
-module.exports = { nativeOptions, unsupportedOption };
+module.exports = { checkOptions, fallbackError, nativeOptions };

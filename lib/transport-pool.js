@@ -18,6 +18,7 @@ const tls = require('./tls.js');
  * @property {import('./native/transport.js').Owner['onFailed']} onFailed
  * @property {number} [concurrency]
  * @property {number} [handlerTimeout] - in ms
+ * @property {number} maxMessageBytes
  * @property {number} [outboxBytes] - with the option `redeliver`
  * @property {Record<string, number>} routing - the timings that are set
  */
@@ -39,6 +40,8 @@ class TransportPool {
     #discovery;
     /** By login. @type {Map<string, Transport>} */
     #transports = new Map();
+    /** Documented in index.d.ts. @type {ClusterStats['failures']} */
+    failures = { cutSubscriptions: 0, events: 0, messages: 0, tooLarge: 0 };
     /** The queues that are started, or have only subscribed. @type {Set<object>} */
     started = new Set();
 
@@ -52,6 +55,7 @@ class TransportPool {
         this.concurrency = options.concurrency;
         this.handlerTimeout = options.handlerTimeout;
         this.logger = options.logger;
+        this.maxMessageBytes = options.maxMessageBytes;
         this.redelivers = options.outboxBytes !== undefined;
     }
 
@@ -125,13 +129,13 @@ class TransportPool {
         }
     }
 
-    /** The sums over all transports. @returns {Pick<ClusterStats, 'brokers' | 'outbox' | 'queues'>} */
+    /** The sums over all transports. @returns {Pick<ClusterStats, 'brokers' | 'failures' | 'outbox' | 'queues'>} */
     stats() {
         const { outbox, queues } = structuredClone(this.#closed);
         const stats = { brokers: {}, outbox: { bytes: 0, messages: 0, ...outbox }, queues };
 
         this.#transports.forEach(transport => addStats(transport, stats));
-        return stats;
+        return { ...stats, failures: { ...this.failures } };
     }
 
     /** @type {(login: string, firstQueue: string, options: QueueOptions) => Transport} */
@@ -139,6 +143,7 @@ class TransportPool {
         const { bridge, logger, onCircuit, onFailed, outboxBytes, routing } = this.#options;
         const options = {
             firstQueue,
+            maxMessageBytes: this.maxMessageBytes,
             outboxBytes,
             owner: `pid:${process.pid}:host:${hostname()}`,
             password: password ? String(password) : undefined,
@@ -152,7 +157,14 @@ class TransportPool {
             discovery: this.#discovery,
             logger,
             onCircuit,
-            onFailed,
+            onFailed: (error, count, firstTicket) => {
+                this.failures.messages += count;
+                onFailed(error, count, firstTicket);
+            },
+            onNotice: code => {
+                this.failures.cutSubscriptions += Number(code === 'subscriptionCut');
+                this.failures.tooLarge += Number(code === 'messageTooLarge');
+            },
             onUnused: () => {
                 this.#keepCounts(transport);
                 this.#transports.delete(login);

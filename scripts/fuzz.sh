@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Feeds random datagrams to the reader and to the fleet, and fails on a finding:
+# Feeds random datagrams to the reader and to the fleet, and random bytes to the parser of Redis' replies. It fails on a finding:
 #
 #     scripts/fuzz.sh [SECONDS]
 #
-# Each of the two runs for SECONDS, 60 by default. It starts with the examples of the tests, and with the useful
+# Each of the three runs for SECONDS, 60 by default. It starts with the examples of the tests, and with the useful
 # inputs of earlier runs (fuzz/corpus, not committed). A finding names the file that caused it. To repeat it,
 # pass this file to the program in target/fuzz.
 set -euo pipefail
@@ -24,7 +24,7 @@ node fuzz/seeds.js
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
 
-for target in datagram fleet; do
+for target in datagram fleet replies; do
     mkdir -p "fuzz/corpus/$target" fuzz/artifacts
     # It first tries its whole corpus. An input that takes longer than 100 s is a finding.
     timeout --kill-after=10 $((seconds + 300)) "target/fuzz/$host/release/$target" \

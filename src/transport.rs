@@ -38,6 +38,8 @@ pub struct TransportOptions {
     pub password: Option<String>,
     /// Without it, connections are plain.
     pub tls: Option<TlsOptions>,
+    /// A larger message is not read into memory.
+    pub max_message_bytes: u32,
     /// With it, messages are redelivered.
     pub outbox_bytes: Option<i64>,
     /// The timings that differ from their defaults, in ms. index.d.ts explains them.
@@ -58,6 +60,10 @@ pub struct TlsOptions {
     pub servername: Option<String>,
     /// Whether the certificates of brokers are checked.
     pub reject_unauthorized: bool,
+    /// Whether TLS 1.2 may be used.
+    pub allows_tls12: bool,
+    /// Whether TLS 1.3 may be used.
+    pub allows_tls13: bool,
 }
 
 /// How a queue is read. Times are in ms.
@@ -113,6 +119,8 @@ impl Transport {
                 .then(|| (tls.cert.unwrap_or_default(), tls.key.unwrap_or_default())),
             name: tls.servername,
             verifies: tls.reject_unauthorized,
+            allows_tls12: tls.allows_tls12,
+            allows_tls13: tls.allows_tls13,
         });
         let mut routing = Config {
             outbox_bytes: options.outbox_bytes.map(|bytes| bytes as usize),
@@ -126,6 +134,7 @@ impl Transport {
             routing,
             owner: options.owner,
             first_queue: options.first_queue,
+            max_message_bytes: options.max_message_bytes as usize,
             user: options.username,
             password: options.password.map(Password::Text),
             tls: tls.map(|tls| tls.load().map_err(|error| error.to_string())),
@@ -478,10 +487,10 @@ impl Transport {
 /// `(group, subject, name, value)`.
 type StatArgs<'a> = (&'a str, String, &'a str, napi::Either<f64, String>);
 
-/// The text inside a zstd frame.
+/// The text inside a zstd frame, unless that has more than `maxBytes`.
 #[napi(catch_unwind)]
-pub fn decompress_zstd(frame: &[u8]) -> Result<String> {
-    let content = transport::decompress_zstd(frame).map_err(failed)?;
+pub fn decompress_zstd(frame: &[u8], max_bytes: u32) -> Result<String> {
+    let content = transport::decompress_zstd(frame, max_bytes as usize).map_err(failed)?;
     String::from_utf8(content).map_err(failed)
 }
 
@@ -560,7 +569,12 @@ fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> {
             code,
             subject,
             message,
-        } => call(sink, "onLog", (level.as_str(), code, &*subject, message)),
+            count,
+        } => call(
+            sink,
+            "onLog",
+            (level.as_str(), code, &*subject, message, count as i64),
+        ),
     }
 }
 

@@ -22,6 +22,7 @@ const { Dispatcher } = require('./dispatcher.js');
  * @property {import('../logger.js').ThrottledLogger} logger
  * @property {(endpoint: string, isOpen: boolean, cause: import('../../index.js').CircuitCause) => void} onCircuit
  * @property {(error: SendError, count: number, firstTicket: number) => void} onFailed
+ * @property {(code: string) => void} onNotice - the transport has a line for the log
  * @property {() => void} onUnused - it is about to close
  */
 
@@ -33,6 +34,9 @@ ROOT_CONTEXT.emitDestroy();
 
 /** Its queues have flushed by then, so this is only for the ends of leases. */
 const CLOSE_TIMEOUT_MS = 5000;
+
+/** A line of the transport may contain any text of a broker. */
+const MAX_LINE_LENGTH = 400;
 
 const PROBLEMS = {
     ERR_NO_BROKER: 'no broker took',
@@ -83,6 +87,8 @@ class Transport {
             flush: (limit, isError) => {
                 this.native.shutDownNow(limit, isError);
                 this.native.takeEvents(this.#sink);
+                // The lines that are held back count the messages that are lost.
+                owner.logger.flush();
             },
             onException: () => this.native.uncaughtException(),
         });
@@ -275,7 +281,7 @@ class Transport {
 
             this.#owner.onFailed(error, count, firstTicket);
             // rpc sends its replies without an error handler.
-            this.#owner.logger.report('error', 'sendFailed', error.message, code);
+            this.#owner.logger.report('error', 'sendFailed', error.message, code, count);
             tickets.forEach(ticket =>
                 this.#fail(ticket, sendError(code, `a message for ${target}`, cause)),
             );
@@ -300,8 +306,16 @@ class Transport {
             this.#owner.logger.report('warn', 'queueFailed', oneLine(message), step);
             this.#consumers.get(consumer)?.onError(new Error(oneLine(message)), step);
         },
-        onLog: (level, code, subject, message) =>
-            this.#owner.logger.report(level, code, oneLine(message), subject),
+        onLog: (level, code, subject, message, count) => {
+            this.#owner.onNotice(code);
+            this.#owner.logger.report(
+                level,
+                code,
+                oneLine(message, MAX_LINE_LENGTH),
+                subject,
+                count,
+            );
+        },
     };
 
     /** Each sender gets one error: by its handler, or else as a rejection. */
@@ -321,9 +335,9 @@ class Transport {
 
 /** @type {(code: SendError['code'], what: string, cause: string) => SendError} */
 function sendError(code, what, cause) {
-    const error = new Error(`${PROBLEMS[code]} ${what}: ${oneLine(cause)}`);
+    const error = new Error(`${PROBLEMS[code]} ${what}: ${oneLine(cause, MAX_LINE_LENGTH)}`);
 
-    return Object.assign(error, { cause: new Error(oneLine(cause)), code });
+    return Object.assign(error, { cause: new Error(oneLine(cause, MAX_LINE_LENGTH)), code });
 }
 
 module.exports = { Transport, nextTicket };

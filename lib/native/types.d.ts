@@ -25,7 +25,13 @@ export interface TransportSink {
         message: string,
     ): void;
     onConsumerFailed(consumer: number, step: string, message: string): void;
-    onLog(level: 'info' | 'warn' | 'error', code: string, subject: string, message: string): void;
+    onLog(
+        level: 'info' | 'warn' | 'error',
+        code: string,
+        subject: string,
+        message: string,
+        count: number,
+    ): void;
 }
 
 /** A queue, as a reader or a subscriber of a transport. None of its functions may throw. */

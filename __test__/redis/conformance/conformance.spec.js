@@ -13,6 +13,25 @@ const { SCENARIOS } = require('./scenarios/index.js');
 
 const TIMEOUT_MS = 120_000;
 
+/** These also run with a user that has only the rights of core: messages, delays, leases and events. */
+const UNDER_CORE_ACL = new RegExp(
+    [
+        '^stock peer: messages.*(plain|gzip|safeDelivery)',
+        '^a sender ends before its delayed',
+        '^leases: (a worker with a colon|a worker is killed while|a backlog|running messages)',
+        '^dead letters: the caller gets an error, ours',
+        '^an event loop hangs',
+        '^workers are replaced',
+        '^limits: (the microtasks|to read large)',
+        '^events: ',
+        '^concurrency',
+        '^calls: a restart',
+    ].join('|'),
+);
+
+const isBefore = version => coreVersion.localeCompare(version, 'en', { numeric: true }) < 0;
+const NAMES = Object.keys(SCENARIOS).filter(name => isBefore(SCENARIOS[name].beforeCore ?? '999'));
+
 async function run(name, kind) {
     // Clients of rpc take their numbers from files in this directory.
     const TMPDIR = mkdtempSync(join(tmpdir(), 'imqueue-conformance-'));
@@ -28,6 +47,13 @@ async function run(name, kind) {
         throw new Error(`the run of "${kind}" ended with ${signal ?? code}:\n${stderr}`);
     }
     return JSON.parse(stdout.trim().split('\n').at(-1));
+}
+
+function expectSuccess(name, result) {
+    expect(result).toMatchObject({ crashes: [], problems: [] });
+    expect(result.duplicated).toBeLessThanOrEqual(result.allowedDuplicates);
+    expect(result.sent).toBeGreaterThan(0);
+    expect(result.lost).toBeLessThanOrEqual(SCENARIOS[name].inFlight ?? 0);
 }
 
 function summary({ crashes, duplicated, lost, problems, sent }) {
@@ -54,7 +80,7 @@ describe(`on core ${coreVersion}`, () => {
         );
     });
 
-    test.concurrent.each(Object.keys(SCENARIOS))(
+    test.concurrent.each(NAMES)(
         '%s',
         async name => {
             const { control: hasControl = true, inFlight = 0 } = SCENARIOS[name];
@@ -64,15 +90,18 @@ describe(`on core ${coreVersion}`, () => {
             ]);
 
             rows.set(name, `| ${name} | ${summary(ours)} | ${control ? summary(control) : ''} |`);
-            expect(ours).toMatchObject({ crashes: [], problems: [] });
-            expect(ours.duplicated).toBeLessThanOrEqual(ours.allowedDuplicates);
-            expect(ours.sent).toBeGreaterThan(0);
-            expect(ours.lost).toBeLessThanOrEqual(inFlight);
+            expectSuccess(name, ours);
             // What is in flight at a fault is chance. Beyond that, we are never worse than the control.
             expect(ours.lost + ours.duplicated).toBeLessThanOrEqual(
                 control ? control.lost + control.duplicated + Math.ceil(inFlight / 2) : Infinity,
             );
         },
+        TIMEOUT_MS + 5000,
+    );
+
+    test.concurrent.each(NAMES.filter(name => UNDER_CORE_ACL.test(name)))(
+        'under the ACL of core: %s',
+        async name => expectSuccess(name, await run(name, 'acl')),
         TIMEOUT_MS + 5000,
     );
 });

@@ -1,15 +1,25 @@
 'use strict';
 
-// Runs one scenario with one manager, and prints the result: `node run.js NAME ours|core`.
+// Runs one scenario with one manager, and prints the result: `node run.js NAME ours|core|acl`.
+// `acl` is ours, with a user that has only the rights of core.
 
 const { startFleet } = require('../../../testing/index.js');
 const { SCENARIOS } = require('./scenarios/index.js');
+const { CORE_ACL } = require('./scenarios/lease-helpers.js');
 const { World } = require('./world.js');
 
+const CORE_USER = ['--user', 'app', 'on', '>secret', '~imq*', '~shop*', '&*', ...CORE_ACL];
+
 async function main(name, kind) {
-    const { args, brokers = 2, manager, settleTimeout = 3000, run } = SCENARIOS[name];
-    const fleet = await startFleet({ args, brokers });
-    const world = new World(fleet, kind, manager);
+    const { args = [], brokers = 2, manager, settleTimeout = 3000, run } = SCENARIOS[name];
+    const fleet = await startFleet({
+        args: kind === 'acl' ? [...args, ...CORE_USER] : args,
+        brokers,
+    });
+    const world =
+        kind === 'acl'
+            ? new World(fleet, 'ours', manager, { password: 'secret', username: 'app' })
+            : new World(fleet, kind, manager);
     /** Errors that would have ended the process. It goes on, so that we can count its messages. */
     const crashes = [];
 

@@ -44,6 +44,7 @@ function hasConnections() {
 class World {
     #cleanups = [];
     #kind;
+    #login;
     #missing = new Set();
     #owned = new Set();
     #sources = [];
@@ -56,10 +57,11 @@ class World {
     /** The warnings and errors of the manager. */
     warnings = [];
 
-    constructor(fleet, kind, managerOptions) {
+    constructor(fleet, kind, managerOptions, login = {}) {
         const warn = line => this.warnings.push(line);
 
         this.#kind = kind;
+        this.#login = login;
         this.fleet = fleet;
         this.isControl = kind !== 'ours';
         this.createManager = options =>
@@ -70,7 +72,7 @@ class World {
                 ...options,
             });
         this.manager = this.createManager();
-        this.options = { clusterManagers: [this.manager], logger: SILENT };
+        this.options = { ...login, clusterManagers: [this.manager], logger: SILENT };
     }
 
     get lost() {
@@ -128,7 +130,7 @@ class World {
         return `const { SILENT, createManager } = require(${JSON.stringify(__filename)});
             const { core } = require(${JSON.stringify(require.resolve('../../workload/imqueue.js'))});
             const manager = createManager('ours', { ...${JSON.stringify(manager)}, port: ${this.fleet.port} });
-            const queue = new core.ClusteredRedisQueue('${name}', { ...${JSON.stringify(options)}, clusterManagers: [manager], logger: SILENT });
+            const queue = new core.ClusteredRedisQueue('${name}', { ...${JSON.stringify({ ...this.#login, ...options })}, clusterManagers: [manager], logger: SILENT });
             const messages = ${JSON.stringify(messages)};
             (async () => { ${body} })();`;
     }

@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::{ConnectionAddr, ConnectionInfo, Tls};
+use crate::{ConnectionAddr, ConnectionInfo, Tls, describe_tls_error};
 
 /// Anybody can announce a server whose reply never ends, and the `redis` crate would buffer all of it.
 const MAX_REPLY_BYTES: usize = 256 * 1024;
@@ -97,7 +97,26 @@ pub async fn secure(
         return Ok(Box::new(socket));
     };
     let (connector, name) = tls.connector(host).map_err(io::Error::other)?;
-    Ok(Box::new(connector.connect(name, socket).await?))
+    let explain = |error: io::Error| describe_tls_error(&error).map_or(error, io::Error::other);
+    Ok(Box::new(
+        connector.connect(name, socket).await.map_err(explain)?,
+    ))
+}
+
+/// The error reply to AUTH, in a form that may be logged. Some servers repeat the arguments of a command.
+pub fn without_password(error: &str, password: &str) -> String {
+    const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair";
+    // A server may shorten the password, or may escape a part of it.
+    let start = String::from_iter(password.chars().take(4));
+    if error.starts_with(WRONG_PASSWORD) {
+        format!("{WRONG_PASSWORD} or user is disabled.")
+    } else if error.to_lowercase().contains("unknown command") {
+        "ERR unknown command 'AUTH'".into()
+    } else if !start.is_empty() && error.contains(&start) {
+        "ERR the login was refused. The reply is not shown, since it may repeat the password".into()
+    } else {
+        error.into()
+    }
 }
 
 /// A connection for one request at a time. It is not reopened.
@@ -131,9 +150,21 @@ impl Connection {
         };
         // The crate's own login would hide the error reply.
         if let Some(password) = &info.password {
-            () = connection
-                .query(cmd("AUTH").arg(&info.user).arg(password.read()?))
-                .await?;
+            let password = password.read()?;
+            let login = connection
+                .query(cmd("AUTH").arg(&info.user).arg(&password))
+                .await;
+            () = login.map_err(|error| match error {
+                ClientError::Reply { .. } => {
+                    let text = without_password(&error.to_string(), &password);
+                    let (code, detail) = text.split_once(' ').unwrap_or((&text, ""));
+                    ClientError::Reply {
+                        code: code.into(),
+                        detail: detail.into(),
+                    }
+                }
+                other => other,
+            })?;
         }
         Ok(connection)
     }

@@ -31,6 +31,11 @@ pub fn dead_letter_key(queue: &str) -> String {
     format!("{queue}{DEAD_LETTER_SUFFIX}")
 }
 
+/// A key that does not exist outside of a script. Writes that must change nothing use it.
+pub fn scratch_key(queue: &str) -> String {
+    format!("{queue}:never-written")
+}
+
 /// The sorted set of our consumers that lease messages of a queue. Each score is a heartbeat.
 pub fn heartbeats_key(queue: &str) -> String {
     format!("{queue}{HEARTBEATS_SUFFIX}")

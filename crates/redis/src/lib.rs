@@ -6,6 +6,8 @@ mod info;
 pub mod keys;
 mod tls;
 
-pub use connection::{ClientError, Connection, Stream, backoff, secure, with_timeout};
+pub use connection::{
+    ClientError, Connection, Stream, backoff, secure, with_timeout, without_password,
+};
 pub use info::{ConnectionAddr, ConnectionInfo, InvalidUrl, Password, REDIS_PORT, RedisUrl};
-pub use tls::{Tls, TlsError, TlsOptions, TlsPem};
+pub use tls::{Tls, TlsError, TlsOptions, TlsPem, describe_tls_error};

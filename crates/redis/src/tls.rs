@@ -1,5 +1,6 @@
 //! TLS to a Redis.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,8 +11,10 @@ use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::version::{TLS12, TLS13};
 use rustls::{
-    ClientConfig, DigitallySignedStruct, InconsistentKeys, RootCertStore, SignatureScheme,
+    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, InconsistentKeys,
+    RootCertStore, SignatureScheme, SupportedProtocolVersion,
 };
 use thiserror::Error;
 use tokio_rustls::TlsConnector;
@@ -41,6 +44,10 @@ pub struct TlsPem {
     pub name: Option<String>,
     /// If false, any certificate of a server is accepted.
     pub verifies: bool,
+    /// Whether TLS 1.2 may be used.
+    pub allows_tls12: bool,
+    /// Whether TLS 1.3 may be used.
+    pub allows_tls13: bool,
 }
 
 /// Why TLS cannot be used.
@@ -91,7 +98,12 @@ impl TlsOptions {
             let key = PrivateKeyDer::from_pem_file(key).map_err(|it| TlsError::Pem(label(key), it));
             identity(&label(certificate), chain, key?)
         });
-        Tls::new(verifier?, client.transpose()?, self.name.clone())
+        Tls::new(
+            verifier?,
+            client.transpose()?,
+            self.name.clone(),
+            rustls::DEFAULT_VERSIONS,
+        )
     }
 }
 
@@ -111,7 +123,12 @@ impl TlsPem {
                 .map_err(|error| TlsError::Pem("tls.key".into(), error));
             identity("tls.cert", read("tls.cert", certificate)?, key?)
         });
-        Tls::new(verifier?, client.transpose()?, self.name.clone())
+        let versions = [
+            self.allows_tls13.then_some(&TLS13),
+            self.allows_tls12.then_some(&TLS12),
+        ];
+        let versions = Vec::from_iter(versions.into_iter().flatten());
+        Tls::new(verifier?, client.transpose()?, self.name.clone(), &versions)
     }
 }
 
@@ -120,9 +137,10 @@ impl Tls {
         verifier: Verifier,
         client: Option<CertifiedKey>,
         name: Option<String>,
+        versions: &[&'static SupportedProtocolVersion],
     ) -> Result<Self, TlsError> {
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()?
+            .with_protocol_versions(versions)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         let config = Arc::new(match client {
@@ -138,6 +156,50 @@ impl Tls {
         let name = ServerName::try_from(name.clone()).or(Err(TlsError::Name(name)))?;
         Ok((Arc::clone(&self.config).into(), name))
     }
+}
+
+/// Says in words why a handshake has failed, and adds the text of rustls. Returns `None` for an error that is not
+/// of TLS, or whose text is clear already.
+pub fn describe_tls_error(error: &io::Error) -> Option<String> {
+    use AlertDescription::{
+        BadCertificate, CertificateExpired, CertificateRequired, HandshakeFailure, ProtocolVersion,
+        UnknownCA,
+    };
+    use rustls::Error::{AlertReceived, InvalidCertificate, PeerIncompatible};
+
+    let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
+    let details = format!("{error:?}");
+    let words = match error {
+        InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
+            "no trusted authority has signed the certificate of Redis"
+        }
+        InvalidCertificate(_) if details.contains("UnsupportedCertVersion") => {
+            "the certificate of Redis is X.509 version 1, but needs version 3 and a subject alternative name"
+        }
+        InvalidCertificate(_) if details.contains("CaUsedAsEndEntity") => {
+            "the certificate of Redis is self-signed or that of an authority, and is not trusted"
+        }
+        InvalidCertificate(_) if details.contains("UnsupportedSignatureAlgorithm") => {
+            "the certificate of Redis has a key or a signature that is not supported, such as P-521 or SHA-1"
+        }
+        InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. })
+            if presented.is_empty() =>
+        {
+            "the certificate of Redis has no subject alternative name. A common name is not enough"
+        }
+        AlertReceived(ProtocolVersion) | PeerIncompatible(_) => {
+            "Redis offers no version of TLS that is allowed here"
+        }
+        AlertReceived(HandshakeFailure) => {
+            "Redis has no cipher in common with us, wants a client certificate, or has a P-521 key"
+        }
+        AlertReceived(CertificateRequired) => "Redis wants a client certificate",
+        AlertReceived(BadCertificate | CertificateExpired | UnknownCA) => {
+            "Redis refuses our client certificate"
+        }
+        _ => return None,
+    };
+    Some(format!("{words}: {error}"))
 }
 
 fn certificates(

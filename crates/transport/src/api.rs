@@ -21,6 +21,8 @@ pub struct Settings {
     pub owner: String,
     /// The key of the queue that the writers are named after.
     pub first_queue: String,
+    /// A larger message is not read into memory.
+    pub max_message_bytes: usize,
     /// The ACL user. `None`: the default user.
     pub user: Option<String>,
     /// Without a user and a password, there is no login.
@@ -218,7 +220,8 @@ pub enum Event {
         /// For people.
         cause: String,
     },
-    /// The request with this id has ended. Only the result of [`Request::Length`] has a meaning.
+    /// The request with this id has ended. Only the result of [`Request::Length`] has a meaning, and is
+    /// [`Failure::NoBroker`] if no broker has replied.
     Done(u64, Result<u64, (Failure, String)>),
     /// The Redis at this endpoint has ended, cannot be reached, or was banned. If the source still has it,
     /// the transport tries it again.
@@ -244,6 +247,8 @@ pub enum Event {
         subject: Arc<str>,
         /// For people. It may contain any text of a broker.
         message: String,
+        /// How many messages the line is about, or 0. If lines are held back, the log adds these up.
+        count: u64,
     },
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use std::{io, slice};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
+use imqueue_redis::keys::scratch_key;
 use redis::Cmd;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -18,6 +19,9 @@ use crate::system::random;
 
 /// A new connection replaces a silent one only if that stays silent for this time after the new one works.
 pub(crate) const REPLACEMENT_GRACE: Duration = Duration::from_millis(500);
+
+/// The writer reads no messages. Its longest reply is that of CLIENT LIST, and this is enough for 20,000 clients.
+const MAX_WRITER_TEXT_BYTES: usize = 8_000_000;
 
 /// Why a call has no replies.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -42,6 +46,8 @@ impl Broker {
             server_name,
             queue,
             channel,
+            max_text_bytes: context.settings.max_message_bytes,
+            large_replies: &self.large_replies,
         };
         // Boxed, so that the task that waits here stays small afterwards.
         Box::pin(Connection::open(target, &context.settings, first)).await
@@ -58,6 +64,8 @@ impl Broker {
             server_name: &server_name,
             queue: &context.settings.first_queue,
             channel: "writer",
+            max_text_bytes: MAX_WRITER_TEXT_BYTES,
+            large_replies: &self.large_replies,
         };
         let ask = command("INFO", "server");
         let (connection, info) =
@@ -169,10 +177,11 @@ pub(crate) fn backoff() -> impl Iterator<Item = Duration> {
         .build()
 }
 
-/// It writes nothing, since its key does not exist. But unlike PING, it waits during `CLIENT PAUSE WRITE`.
+/// A write that changes nothing, since it may only update a member that does not exist. Unlike PING, it waits
+/// during `CLIENT PAUSE WRITE`, and a full Redis refuses it.
 pub(crate) fn probe(context: &Context) -> Cmd {
     command(
-        "LPUSHX",
-        (format!("{}:probe", context.settings.first_queue), ""),
+        "ZADD",
+        (scratch_key(&context.settings.first_queue), "XX", 0, ""),
     )
 }

@@ -6,19 +6,23 @@ use std::io::{self, ErrorKind};
 use std::mem::{self, MaybeUninit};
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::select_ok;
-use imqueue_redis::Stream;
-use imqueue_redis::keys::ClientName;
+use imqueue_redis::keys::{ClientName, scratch_key};
+use imqueue_redis::{Stream, describe_tls_error, without_password};
 use redis::{Cmd, cmd};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::coop;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::PollSemaphore;
 
 use crate::Settings;
-use crate::resp::{Malformed, Reply};
+use crate::resp::{Malformed, Parser, Reply};
 use crate::scripts::EVEN_IF_FULL;
 use crate::system::{SendQueue, TcpStream, into_stream};
 
@@ -28,9 +32,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Anybody can announce a server whose reply never ends. These are the limits before and after the login.
+/// The limit of a text until the login is done.
 const MAX_GREETING_BYTES: usize = 256 * 1024;
-const MAX_REPLY_BYTES: usize = 2_000_000_000;
+
+/// Anybody can announce a server that sends huge replies on each connection. So only `MAX_LARGE_REPLIES`
+/// connections to one broker read a reply above this size at a time. The others wait for their turn.
+const LARGE_REPLY_BYTES: usize = 2_000_000;
+pub(crate) const MAX_LARGE_REPLIES: usize = 2;
 
 /// Where a connection leads, and its name there.
 #[derive(Clone, Copy)]
@@ -40,6 +48,10 @@ pub(crate) struct Target<'a> {
     pub(crate) server_name: &'a str,
     pub(crate) queue: &'a str,
     pub(crate) channel: &'a str,
+    /// A longer text in a reply is skipped.
+    pub(crate) max_text_bytes: usize,
+    /// Has the [`MAX_LARGE_REPLIES`] permits of this broker.
+    pub(crate) large_replies: &'a Arc<Semaphore>,
 }
 
 pub(crate) struct Connection {
@@ -48,7 +60,9 @@ pub(crate) struct Connection {
     send_queue: SendQueue,
     input: BytesMut,
     output: BytesMut,
-    max_reply_bytes: usize,
+    parser: Parser,
+    large_replies: PollSemaphore,
+    large_reply_permit: Option<OwnedSemaphorePermit>,
     /// Whether the next reply is that of [`send_and_ignore`](Self::send_and_ignore).
     skips_reply: bool,
     /// How many bytes the stream has taken.
@@ -75,14 +89,16 @@ impl Connection {
                 stream: into_stream(socket, target.server_name, tls.as_ref()).await?,
                 input: BytesMut::new(),
                 output: BytesMut::new(),
-                max_reply_bytes: MAX_GREETING_BYTES,
+                parser: Parser::new(MAX_GREETING_BYTES),
+                large_replies: PollSemaphore::new(Arc::clone(target.large_replies)),
+                large_reply_permit: None,
                 skips_reply: false,
                 written: 0,
                 received: 0,
             };
             let name = ClientName::format(target.queue, target.channel, &settings.owner);
             let reply = connection.log_in(settings, &name, first).await?;
-            connection.max_reply_bytes = MAX_REPLY_BYTES;
+            connection.parser.max_text_bytes = target.max_text_bytes;
             Ok((connection, reply))
         })
         .await
@@ -90,16 +106,13 @@ impl Connection {
 
     async fn log_in(&mut self, settings: &Settings, name: &str, first: &Cmd) -> io::Result<Reply> {
         let logs_in = settings.user.is_some() || settings.password.is_some();
+        let password = settings
+            .password
+            .as_ref()
+            .map(imqueue_redis::Password::read);
+        let password = password.transpose()?.unwrap_or_default();
         if logs_in {
-            let password = settings
-                .password
-                .as_ref()
-                .map(imqueue_redis::Password::read);
-            self.send(
-                cmd("AUTH")
-                    .arg(&settings.user)
-                    .arg(password.transpose()?.unwrap_or_default()),
-            );
+            self.send(cmd("AUTH").arg(&settings.user).arg(&password));
         }
         self.send(&cmd("PING"));
         self.send(cmd("CLIENT").arg("SETNAME").arg(name));
@@ -110,12 +123,11 @@ impl Connection {
             && let Reply::Error(error) = self.reply().await?
             && !error.contains("without any password configured")
         {
-            return Err(io::Error::other(error));
+            return Err(io::Error::other(without_password(&error, &password)));
         }
         match self.reply().await? {
             Reply::Text(text) if text == "PONG" => {}
-            Reply::Error(error)
-                if error.starts_with("NOPERM") || error.contains("unknown command") => {}
+            reply if reply.is_forbidden() => {}
             Reply::Error(error) => return Err(io::Error::other(error)),
             _ => return Err(no_redis()),
         }
@@ -147,6 +159,23 @@ impl Connection {
         self.written + self.output.len() as u64
     }
 
+    /// Fails if a caller has collected more replies than one reply may have. `collected` is the sum of their sizes.
+    pub(crate) fn check_collected(&self, collected: usize) -> io::Result<()> {
+        match collected > self.parser.max_reply_bytes() {
+            true => Err(no_redis()),
+            false => Ok(()),
+        }
+    }
+
+    /// Fails if commands are still unsent. Call this when all have been answered: a peer that replies without reading
+    /// would let the output grow for ever.
+    pub(crate) fn check_all_sent(&self) -> io::Result<()> {
+        match self.output.is_empty() {
+            true => Ok(()),
+            false => Err(no_redis()),
+        }
+    }
+
     /// About how many bytes the peer has acknowledged. Outside Linux: how many the system has taken.
     pub(crate) fn delivered(&self) -> u64 {
         self.written.saturating_sub(self.send_queue.bytes())
@@ -164,7 +193,15 @@ impl Connection {
             _ => None,
         };
         loop {
-            if let Some(reply) = Reply::take(&mut self.input).map_err(|Malformed| no_redis())? {
+            // All connections share one thread. A flood of replies must leave time for the others.
+            let budget = ready!(coop::poll_proceed(context));
+            if let Some(reply) = self
+                .parser
+                .take(&mut self.input)
+                .map_err(|Malformed| no_redis())?
+            {
+                budget.made_progress();
+                self.large_reply_permit = None;
                 if self.input.is_empty() {
                     // An idle connection keeps no buffer.
                     self.input = BytesMut::new();
@@ -174,8 +211,9 @@ impl Connection {
                 }
                 return Poll::Ready(Ok(reply));
             }
-            if self.input.len() > self.max_reply_bytes {
-                return Poll::Ready(Err(no_redis()));
+            drop(budget);
+            if self.parser.reply_bytes() > LARGE_REPLY_BYTES && self.large_reply_permit.is_none() {
+                self.large_reply_permit = ready!(self.large_replies.poll_acquire(context));
             }
             let mut chunk = [MaybeUninit::uninit(); 128 * 1024];
             let mut chunk = ReadBuf::uninit(&mut chunk);
@@ -224,10 +262,7 @@ pub(crate) fn args(command: &Cmd) -> impl Iterator<Item = &[u8]> {
 
 /// A command in a form that a full Redis accepts. The ACL has to allow the keys of this queue.
 pub(crate) fn even_if_full(queue: &str, refused: &Cmd) -> Cmd {
-    EVEN_IF_FULL.call(
-        format!("{queue}:never-written"),
-        Vec::from_iter(args(refused)),
-    )
+    EVEN_IF_FULL.call(scratch_key(queue), Vec::from_iter(args(refused)))
 }
 
 /// Names an error as users of Node.js know it.
@@ -235,7 +270,7 @@ pub(crate) fn describe(error: &io::Error) -> String {
     match error.kind() {
         ErrorKind::ConnectionRefused => "ECONNREFUSED".into(),
         ErrorKind::ConnectionReset => "ECONNRESET".into(),
-        _ => error.to_string(),
+        _ => describe_tls_error(error).unwrap_or_else(|| error.to_string()),
     }
 }
 

@@ -1,7 +1,7 @@
 //! What the tasks of a transport share.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::rc::{Rc, Weak};
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,7 +14,7 @@ use futures_util::FutureExt;
 use imqueue_redis::keys::consumer_id;
 use imqueue_udp_net::{Level, panic_text};
 use tokio::select;
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -49,6 +49,10 @@ pub(crate) struct Context {
     pub(crate) lease_table: RefCell<LeaseTable>,
     /// The batches that the event loop has not answered. Each answer says whether the batch was fast.
     pub(crate) batches: RefCell<BTreeMap<u64, oneshot::Sender<bool>>>,
+    /// Events wait here for a broker, in their order.
+    pub(crate) event_queue: Mutex<()>,
+    pub(crate) waiting_event_bytes: Cell<usize>,
+    forbidden_commands: RefCell<BTreeSet<&'static str>>,
     pub(crate) last_failure: RefCell<Option<String>>,
     pub(crate) watchers: RefCell<Vec<mpsc::Sender<()>>>,
     pub(crate) ended: CancellationToken,
@@ -72,6 +76,9 @@ impl Context {
             consumers: RefCell::default(),
             lease_table: RefCell::new(lease_table),
             batches: RefCell::default(),
+            event_queue: Mutex::default(),
+            waiting_event_bytes: Cell::new(0),
+            forbidden_commands: RefCell::default(),
             last_failure: RefCell::default(),
             watchers: RefCell::default(),
             ended: CancellationToken::new(),
@@ -117,7 +124,7 @@ impl Context {
                 "a bug in the transport, which goes on: {}",
                 panic_text(&*panic)
             );
-            self.log(Level::Error, "panic", message);
+            self.log(Level::Error, "panic", message, 0);
         };
         result.map_err(report).ok()
     }
@@ -162,6 +169,7 @@ impl Context {
                         code,
                         subject,
                         message,
+                        count: notice.messages(count),
                     });
                 }
             }
@@ -238,13 +246,53 @@ impl Context {
         self.mailbox.emit(event);
     }
 
-    pub(crate) fn log(&self, level: Level, code: &'static str, message: String) {
+    /// `count` is the number of messages that the line is about.
+    pub(crate) fn log(&self, level: Level, code: &'static str, message: String, count: u64) {
         self.emit(Event::Log {
             level,
             code,
             subject: Arc::default(),
             message,
+            count,
         });
+    }
+
+    /// Warns once for each feature, since an ACL is usually the same on all brokers, and stays as it is.
+    pub(crate) fn warn_of_forbidden(
+        &self,
+        broker: &Broker,
+        commands: &'static str,
+        consequence: &str,
+    ) {
+        if self.forbidden_commands.borrow_mut().insert(commands) {
+            let message = format!(
+                "{}: Redis forbids {commands}, so {consequence}. See docs/acl.md",
+                broker.endpoint
+            );
+            self.emit(Event::Log {
+                level: Level::Warn,
+                code: "commandForbidden",
+                subject: commands.into(),
+                message,
+                count: 0,
+            });
+        }
+    }
+
+    /// The parser has skipped a message or an event.
+    pub(crate) fn log_too_large(
+        &self,
+        broker: &Broker,
+        queue: &str,
+        bytes: usize,
+        consequence: &str,
+    ) {
+        let limit = self.settings.max_message_bytes;
+        let message = format!(
+            "{}: {queue} has got {bytes} bytes in one message, but \"maxMessageBytes\" is {limit}. {consequence}",
+            broker.endpoint
+        );
+        self.log(Level::Error, "messageTooLarge", message, 1);
     }
 
     pub(crate) fn log_about(
@@ -260,6 +308,7 @@ impl Context {
             code,
             message: format!("{subject}: {text}"),
             subject,
+            count: 0,
         });
     }
 
@@ -314,6 +363,7 @@ mod tests {
             routing: Config::default(),
             owner: String::new(),
             first_queue: String::new(),
+            max_message_bytes: 0,
             user: None,
             password: None,
             tls: None,

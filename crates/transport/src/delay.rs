@@ -12,13 +12,15 @@ use crate::resp::Reply;
 use crate::scripts::MOVE_DUE;
 use crate::system::unix_millis;
 
-pub(crate) fn ask_next_due(queue: &str) -> Cmd {
+/// The reply has the whole packet. So a caller that asks again soon should give the latest date that matters.
+pub(crate) fn ask_next_due(queue: &str, latest: Option<u64>) -> Cmd {
+    let latest = latest.map_or("+inf".into(), |date| date.to_string());
     command(
         "ZRANGEBYSCORE",
         (
             delayed_key(queue),
             "-inf",
-            "+inf",
+            latest,
             "WITHSCORES",
             "LIMIT",
             0,

@@ -13,7 +13,6 @@ use ruzstd::decoding::StreamingDecoder;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::resp::MAX_BULK_BYTES;
 use crate::system::random;
 
 /// How often a client has sent a request again. 0 for the first copy, and for all other messages.
@@ -24,6 +23,9 @@ pub(crate) type Mark = u8;
 
 /// Further copies keep this mark. It has to be a character of ASCII.
 const MAX_MARK: Mark = 127;
+
+/// Redis' own default limit for a string.
+const MAX_REQUEST_BYTES: u64 = 512 << 20;
 
 const GZIP_START: &[u8] = b"\x1f";
 const ZSTD_START: &[u8] = b"Z";
@@ -118,7 +120,7 @@ struct Request {
 /// It reads a stream, so the arguments of the request are never in memory.
 fn decode_request(packet: &[u8]) -> Option<Envelope> {
     let parse = |json: &mut dyn Read| {
-        serde_json::from_reader(BufReader::new(json.take(MAX_BULK_BYTES as u64))).ok()
+        serde_json::from_reader(BufReader::new(json.take(MAX_REQUEST_BYTES))).ok()
     };
     let text = str::from_utf8(packet).ok()?;
     if packet.starts_with(GZIP_START) {
@@ -144,14 +146,18 @@ fn gzip(json: &str) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 ///
-/// The frame is malformed, or its content is longer than the 512 MB that Redis allows for a message.
-pub fn decompress_zstd(frame: &[u8]) -> io::Result<Vec<u8>> {
+/// The frame is malformed, or its content is longer than `max_bytes`.
+pub fn decompress_zstd(frame: &[u8], max_bytes: usize) -> io::Result<Vec<u8>> {
     let decoder = StreamingDecoder::new(frame).map_err(io::Error::other)?;
     let mut content = Vec::new();
-    let limit = MAX_BULK_BYTES as u64;
-    match decoder.take(limit).read_to_end(&mut content)? as u64 {
-        length if length < limit => Ok(content),
-        _ => Err(io::Error::other("the content is too long")),
+    match decoder
+        .take(max_bytes as u64 + 1)
+        .read_to_end(&mut content)?
+    {
+        length if length <= max_bytes => Ok(content),
+        _ => Err(io::Error::other(format!(
+            "it expands to more than \"maxMessageBytes\" ({max_bytes})"
+        ))),
     }
 }
 

@@ -2,15 +2,21 @@
 //!
 //! The connections of the `redis` crate hide how far a request has got, and its parser for streams is not
 //! public. So that crate only encodes our commands.
+//!
+//! Without keys, anybody can announce a server that sends any bytes. So the parser looks at each byte once, and
+//! limits the memory of a whole reply. `fuzz/fuzz_targets/replies.rs` includes this file, so it uses nothing else of this crate.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 
-/// Redis' own default limit for a string.
-pub(crate) const MAX_BULK_BYTES: usize = 512 * 1024 * 1024;
 const MAX_LINE_BYTES: usize = 4096;
-const MAX_ARRAY_LEN: usize = 1_000_000;
 /// The reply to SCAN has two levels.
-const MAX_DEPTH: u8 = 2;
+const MAX_DEPTH: usize = 2;
+/// What each element of a reply costs beside its text.
+const ELEMENT_BYTES: usize = 128;
+/// What a reply may have beside its largest text, such as the rest of a batch.
+const EXTRA_BYTES: usize = 1_000_000;
+/// The elements before a skipped text can keep a buffer of this size alive.
+const SKIPPED_TEXT_BYTES: usize = 256 * 1024;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Reply {
@@ -18,6 +24,8 @@ pub(crate) enum Reply {
     Integer(i64),
     /// A simple string or a bulk string.
     Text(Bytes),
+    /// A bulk string with so many bytes, which the parser has skipped.
+    TooLarge(usize),
     Error(String),
     Array(Vec<Self>),
 }
@@ -26,24 +34,194 @@ pub(crate) enum Reply {
 #[derive(Debug, Eq, PartialEq)]
 pub(crate) struct Malformed;
 
-enum Unparsed {
-    Incomplete,
-    Malformed,
+/// Reads the replies of one connection. After [`Malformed`], the connection has to be closed.
+#[derive(Debug)]
+pub(crate) struct Parser {
+    /// A longer text is skipped.
+    pub(crate) max_text_bytes: usize,
+    /// The unfinished arrays, outermost first, each with its announced length.
+    arrays: Vec<(Vec<Reply>, usize)>,
+    expected: Expected,
+    reply_bytes: usize,
+}
+
+#[derive(Debug)]
+enum Expected {
+    Line,
+    Text { length: usize },
+    SkippedText { length: usize, bytes_left: usize },
+}
+
+enum Progress {
+    Element(Reply),
+    /// It has read the line that announces an array or a text.
+    Header,
+    NeedsInput,
+}
+
+impl Parser {
+    pub(crate) fn new(max_text_bytes: usize) -> Self {
+        Self {
+            max_text_bytes,
+            arrays: Vec::new(),
+            expected: Expected::Line,
+            reply_bytes: 0,
+        }
+    }
+
+    /// The memory of the unfinished reply, including the text that it has announced.
+    pub(crate) fn reply_bytes(&self) -> usize {
+        self.reply_bytes
+    }
+
+    pub(crate) fn max_reply_bytes(&self) -> usize {
+        self.max_text_bytes + EXTRA_BYTES
+    }
+
+    /// Consumes the input up to the end of the next reply. Returns `None` if that reply is not complete yet.
+    pub(crate) fn take(&mut self, input: &mut BytesMut) -> Result<Option<Reply>, Malformed> {
+        loop {
+            let progress = self.advance(input)?;
+            if self.reply_bytes > self.max_reply_bytes() {
+                return Err(Malformed);
+            }
+            match progress {
+                Progress::NeedsInput => return Ok(None),
+                Progress::Header => {}
+                Progress::Element(element) => {
+                    self.expected = Expected::Line;
+                    if let Some(reply) = self.add_to_arrays(element) {
+                        self.reply_bytes = 0;
+                        return Ok(Some(reply));
+                    }
+                }
+            }
+        }
+    }
+
+    fn advance(&mut self, input: &mut BytesMut) -> Result<Progress, Malformed> {
+        match &mut self.expected {
+            Expected::Line => self.read_line(input),
+            Expected::Text { length } if input.len() < *length + 2 => Ok(Progress::NeedsInput),
+            Expected::Text { length } => {
+                let text = input.split_to(*length).freeze();
+                end_of_text(input, Reply::Text(text))
+            }
+            Expected::SkippedText { length, bytes_left } => {
+                let count = input.len().min(*bytes_left);
+                input.advance(count);
+                *bytes_left -= count;
+                match input.len() {
+                    0 | 1 => Ok(Progress::NeedsInput),
+                    _ => end_of_text(input, Reply::TooLarge(*length)),
+                }
+            }
+        }
+    }
+
+    fn read_line(&mut self, input: &mut BytesMut) -> Result<Progress, Malformed> {
+        let Some((&kind, rest)) = input.split_first() else {
+            return Ok(Progress::NeedsInput);
+        };
+        if !b"+-:$*".contains(&kind) {
+            return Err(Malformed);
+        }
+        let mut pairs = rest.windows(2).take(MAX_LINE_BYTES);
+        let line = match pairs.position(|pair| pair == b"\r\n") {
+            Some(length) => &rest[..length],
+            None if rest.len() > MAX_LINE_BYTES => return Err(Malformed),
+            None => return Ok(Progress::NeedsInput),
+        };
+        self.reply_bytes += ELEMENT_BYTES + line.len();
+        let number = || {
+            str::from_utf8(line)
+                .ok()
+                .and_then(|digits| digits.parse::<i64>().ok())
+                .ok_or(Malformed)
+        };
+        let progress = match kind {
+            b'+' => Progress::Element(Reply::Text(Bytes::copy_from_slice(line))),
+            b'-' => Progress::Element(Reply::Error(String::from_utf8_lossy(line).into_owned())),
+            b':' => Progress::Element(Reply::Integer(number()?)),
+            _ => match usize::try_from(number()?) {
+                Err(_) => Progress::Element(Reply::Nil),
+                Ok(length) if kind == b'$' => self.begin_text(length),
+                Ok(length) => self.begin_array(length)?,
+            },
+        };
+        input.advance(line.len() + 3);
+        Ok(progress)
+    }
+
+    fn begin_text(&mut self, length: usize) -> Progress {
+        if length <= self.max_text_bytes {
+            self.expected = Expected::Text { length };
+            self.reply_bytes += length;
+        } else {
+            self.expected = Expected::SkippedText {
+                length,
+                bytes_left: length,
+            };
+            self.reply_bytes += SKIPPED_TEXT_BYTES;
+        }
+        Progress::Header
+    }
+
+    fn begin_array(&mut self, length: usize) -> Result<Progress, Malformed> {
+        if self.arrays.len() == MAX_DEPTH || length > self.max_reply_bytes() / ELEMENT_BYTES {
+            return Err(Malformed);
+        }
+        if length == 0 {
+            return Ok(Progress::Element(Reply::Array(Vec::new())));
+        }
+        self.arrays.push((Vec::new(), length));
+        Ok(Progress::Header)
+    }
+
+    /// Returns the whole reply if this was its last element.
+    fn add_to_arrays(&mut self, mut element: Reply) -> Option<Reply> {
+        while let Some((items, length)) = self.arrays.last_mut() {
+            items.push(element);
+            if items.len() < *length {
+                return None;
+            }
+            element = Reply::Array(self.arrays.pop()?.0);
+        }
+        Some(element)
+    }
+}
+
+fn end_of_text(input: &mut BytesMut, text: Reply) -> Result<Progress, Malformed> {
+    if !input.starts_with(b"\r\n") {
+        return Err(Malformed);
+    }
+    input.advance(2);
+    Ok(Progress::Element(text))
 }
 
 impl Reply {
-    /// Takes the first reply out of the buffer, if it is complete.
-    pub(crate) fn take(input: &mut BytesMut) -> Result<Option<Self>, Malformed> {
-        // The first pass only finds the end, so that the second can share the bytes.
-        let mut end = 0;
-        match parse(input, &mut end, MAX_DEPTH, &|_| Bytes::new()) {
-            Err(Unparsed::Incomplete) => return Ok(None),
-            Err(Unparsed::Malformed) => return Err(Malformed),
-            Ok(_) => {}
-        }
-        let frame = input.split_to(end).freeze();
-        let reply = parse(&frame, &mut 0, MAX_DEPTH, &|text| frame.slice_ref(text));
-        reply.map(Some).or(Err(Malformed))
+    /// About how much memory it takes.
+    pub(crate) fn size(&self) -> usize {
+        ELEMENT_BYTES
+            + match self {
+                Self::Text(text) => text.len(),
+                Self::Error(error) => error.len(),
+                Self::Array(items) => items.iter().map(Self::size).sum(),
+                Self::Nil | Self::Integer(_) | Self::TooLarge(_) => 0,
+            }
+    }
+
+    /// Whether an ACL or `rename-command` forbids the command, or a command inside its script.
+    pub(crate) fn is_forbidden(&self) -> bool {
+        let signs = [
+            "NOPERM",
+            "unknown command",
+            "Unknown Redis command",
+            "can't run this command",
+            "ACL failure",
+        ];
+        self.error()
+            .is_some_and(|error| signs.iter().any(|sign| error.contains(sign)))
     }
 
     pub(crate) fn error(&self) -> Option<&str> {
@@ -95,61 +273,17 @@ impl Reply {
     }
 }
 
-fn parse(
-    input: &[u8],
-    at: &mut usize,
-    depth: u8,
-    share: &impl Fn(&[u8]) -> Bytes,
-) -> Result<Reply, Unparsed> {
-    let (&kind, rest) = input[*at..].split_first().ok_or(Unparsed::Incomplete)?;
-    if !b"+-:$*".contains(&kind) {
-        return Err(Unparsed::Malformed);
-    }
-    let line = match rest
-        .windows(2)
-        .take(MAX_LINE_BYTES)
-        .position(|it| it == b"\r\n")
-    {
-        Some(length) => &rest[..length],
-        None if rest.len() > MAX_LINE_BYTES => return Err(Unparsed::Malformed),
-        None => return Err(Unparsed::Incomplete),
-    };
-    *at += line.len() + 3;
-    let number = || {
-        str::from_utf8(line)
-            .ok()
-            .and_then(|it| it.parse::<i64>().ok())
-            .ok_or(Unparsed::Malformed)
-    };
-    match kind {
-        b'+' => Ok(Reply::Text(share(line))),
-        b'-' => Ok(Reply::Error(String::from_utf8_lossy(line).into_owned())),
-        b':' => number().map(Reply::Integer),
-        _ => match usize::try_from(number()?) {
-            Err(_) => Ok(Reply::Nil),
-            Ok(length) if kind == b'$' && length <= MAX_BULK_BYTES => {
-                let bulk = input
-                    .get(*at..*at + length + 2)
-                    .ok_or(Unparsed::Incomplete)?;
-                *at += bulk.len();
-                Ok(Reply::Text(share(
-                    bulk.strip_suffix(b"\r\n").ok_or(Unparsed::Malformed)?,
-                )))
-            }
-            Ok(length) if kind == b'*' && length <= MAX_ARRAY_LEN && depth > 0 => {
-                let items = (0..length).map(|_| parse(input, at, depth - 1, share));
-                items.collect::<Result<_, _>>().map(Reply::Array)
-            }
-            Ok(_) => Err(Unparsed::Malformed),
-        },
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    const MAX_TEXT_BYTES: usize = 50;
+
+    fn parse_all(text: &str) -> Result<Option<Reply>, Malformed> {
+        Parser::new(MAX_TEXT_BYTES).take(&mut text.into())
+    }
 
     proptest! {
         #[test]
@@ -157,36 +291,48 @@ mod tests {
             let head = format!("*4\r\n:-7\r\n$-1\r\n*1\r\n-ERR no\r\n${}\r\n", text.len());
             let all = [head.as_bytes(), &text, b"\r\n"].concat();
             let (first, rest) = all.split_at(cut % all.len());
+            let mut parser = Parser::new(MAX_TEXT_BYTES);
             let mut input = BytesMut::from(first);
-            prop_assert_eq!(Reply::take(&mut input), Ok(None));
+            prop_assert_eq!(parser.take(&mut input), Ok(None));
 
             input.extend([rest, b"+OK"].concat());
             let error = Reply::Array(vec![Reply::Error("ERR no".into())]);
-            let items = vec![Reply::Integer(-7), Reply::Nil, error, Reply::Text(text.into())];
-            prop_assert_eq!(Reply::take(&mut input), Ok(Some(Reply::Array(items))));
+            let last = match text.len() {
+                ..=MAX_TEXT_BYTES => Reply::Text(text.into()),
+                length => Reply::TooLarge(length),
+            };
+            let items = vec![Reply::Integer(-7), Reply::Nil, error, last];
+            prop_assert_eq!(parser.take(&mut input), Ok(Some(Reply::Array(items))));
             prop_assert_eq!(&input[..], b"+OK");
-        }
-
-        #[test]
-        fn any_bytes_are_a_reply_or_stay_in_the_buffer(text in "([-+:$*]{1,2}[0-9]{0,2}(\r\n)?)*") {
-            let mut input = BytesMut::from(text.as_bytes());
-            let is_reply = matches!(Reply::take(&mut input), Ok(Some(_)));
-            prop_assert_eq!(input.len() < text.len(), is_reply);
         }
     }
 
     #[test]
     fn refuses_what_no_redis_sends() {
-        let endless = "+".repeat(5000);
+        let endless_line = "+".repeat(5000);
+        let many_elements = format!(
+            "*1000\r\n{}",
+            format!("*1000\r\n{}", ":1\r\n".repeat(1000)).repeat(10)
+        );
         for text in [
             "HTTP",
             "*99999999999\r\n",
-            "$999999999\r\n",
             "*1\r\n*1\r\n*1\r\n",
             "$1\r\nabc",
-            &endless,
+            &endless_line,
+            &many_elements,
         ] {
-            assert_eq!(Reply::take(&mut text.into()), Err(Malformed), "{text}");
+            assert_eq!(parse_all(text), Err(Malformed), "{text:.40}");
+        }
+    }
+
+    #[test]
+    fn a_text_that_is_too_large_takes_no_memory() {
+        let mut parser = Parser::new(MAX_TEXT_BYTES);
+        let mut input = BytesMut::from("$999999999999\r\n");
+        for _ in 0..10 {
+            input.extend([b'x'; 1000]);
+            assert_eq!((parser.take(&mut input), input.len()), (Ok(None), 0));
         }
     }
 }

@@ -9,6 +9,7 @@
  * @property {Record<string, string>} [env] - environment variables
  * @property {number} [inFlight] - how many messages may be lost with a connection; none by default
  * @property {number} [settleTimeout] - how many ms to wait for the last message
+ * @property {string} [beforeCore] - it expects what core refuses from this version on
  * @property {boolean} [control] - false if core's manager has nothing to compare
  */
 
@@ -20,6 +21,8 @@ exports.SCENARIOS = {
     ...require('./open-calls.js'),
     ...require('./dead-letters.js'),
     ...require('./stuck-handlers.js'),
+    ...require('./limits.js'),
+    ...require('./rights.js'),
     ...require('./services.js'),
     ...require('./connections.js'),
     ...require('./membership.js'),

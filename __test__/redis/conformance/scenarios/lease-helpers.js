@@ -5,6 +5,13 @@
 /** With this lifetime, which is the default of newer cores, no lease expires during a scenario. */
 const SAFE = { safeDelivery: true, safeDeliveryTtl: 300_000 };
 
+/** The commands of the ACL that @imqueue publishes for core. */
+const CORE_ACL =
+    `lpush brpop blmove lmove llen del exists set setnx zadd zrangebyscore zremrangebyscore evalsha eval
+    script|exists script|load publish subscribe unsubscribe psubscribe scan client|setname client|list config|get info quit`
+        .split(/\s+/)
+        .map(command => `+${command}`);
+
 const scenario = (run, more) => ({ control: false, run, ...more });
 const times = (count, action) => Array.from({ length: count }, action);
 const keys = async (world, pattern) =>
@@ -13,4 +20,4 @@ const keys = async (world, pattern) =>
 const leases = world => keys(world, '*:worker:*');
 const crashCounts = world => keys(world, '*:crashes:*');
 
-module.exports = { SAFE, crashCounts, keys, leases, scenario, times };
+module.exports = { CORE_ACL, SAFE, crashCounts, keys, leases, scenario, times };

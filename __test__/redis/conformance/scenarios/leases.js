@@ -5,14 +5,15 @@
 const { once } = require('node:events');
 const { Redis } = require('ioredis');
 
-const { SAFE, crashCounts, keys, leases, scenario, times } = require('./lease-helpers.js');
-
-/** The commands of the ACL that @imqueue publishes for core. */
-const CORE_ACL =
-    `lpush brpop blmove lmove llen del exists set setnx zadd zrangebyscore zremrangebyscore evalsha eval
-    script|exists script|load publish subscribe unsubscribe psubscribe scan client|setname client|list config|get info quit`
-        .split(/\s+/)
-        .map(command => `+${command}`);
+const {
+    CORE_ACL,
+    SAFE,
+    crashCounts,
+    keys,
+    leases,
+    scenario,
+    times,
+} = require('./lease-helpers.js');
 
 /** A worker that takes these messages, and never ends one. */
 async function stuckWorker(

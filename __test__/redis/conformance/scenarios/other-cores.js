@@ -69,38 +69,26 @@ exports['discoveryOnly leaves the messages to core'] = {
     },
 };
 
-const OBSTACLES = {
-    'core lacks a method': [
-        /queueLength/,
-        () => delete imqueue.core.RedisQueue.prototype.queueLength && {},
-    ],
-    // The installed cores ignore `tls`, so they can use a plain broker.
-    'a queue has a TLS option that we lack': [
-        /tls\.checkServerIdentity/,
-        () => ({ tls: { checkServerIdentity() {} } }),
-    ],
+exports['core lacks a method'] = {
+    control: false,
+    async run(world, broker) {
+        delete imqueue.core.RedisQueue.prototype.queueLength;
+        let error;
+
+        try {
+            world.createQueue('Secure', { tls: true });
+        } catch (cause) {
+            error = cause;
+        }
+        world.check('a queue with TLS throws', /queueLength.*clear text/.test(error?.message));
+        await expectCoreToCarry(world, broker);
+        world.check(
+            'one warning with the reason',
+            world.warnings.length === 1 && /queueLength/.test(world.warnings),
+        );
+        world.check('stats() has it', /queueLength/.test(world.manager.stats().discoveryOnly.Work));
+    },
 };
-
-for (const [what, [reason, prepare]] of Object.entries(OBSTACLES)) {
-    exports[what] = {
-        control: false,
-        async run(world, broker) {
-            const options = prepare();
-
-            if (options.tls && !/^(2\.|3\.[0-4]\.)/.test(imqueue.coreVersion)) {
-                world.createQueue('Work', options);
-                await world.send(await world.queue({ name: 'Work' }));
-            } else {
-                await expectCoreToCarry(world, broker, options);
-            }
-            world.check(
-                'one warning with the reason',
-                world.warnings.length === 1 && reason.test(world.warnings),
-            );
-            world.check('stats() has it', reason.test(world.manager.stats().discoveryOnly.Work));
-        },
-    };
-}
 
 exports['a queue has a second manager, which finds no broker'] = {
     control: false,

@@ -155,7 +155,7 @@ exports['redeliver: a host reboots, and leaves a half-open reader'] = scenario(
 exports['redeliver: an ACL forbids the script of a poll'] = scenario(async (world, broker) => {
     await broker.call('ACL', 'SETUSER', 'default', '-eval');
     await sendBacklog(world);
-    await world.expect('a warning', () => /refuses a poll.*NOPERM/.test(world.warnings));
+    await world.expect('a warning', () => /forbids .*LPOS.*redeliver/.test(world.warnings));
     await consume(world);
 });
 

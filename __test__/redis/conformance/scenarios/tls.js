@@ -8,10 +8,11 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { freeTcpPort } = require('../../../../testing/ports.js');
+const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
 const { makeCertificates } = require('../../../workload/kubernetes/certificates.js');
 
 /** Announces a broker that wants a client certificate. Returns the options that work. */
-async function addTlsBroker(world) {
+async function addTlsBroker(world, args = []) {
     const { authority: ca, cert, key } = makeCertificates(['127.0.0.1']);
     const [directory, port] = [mkdtempSync(join(tmpdir(), 'tls-')), await freeTcpPort()];
     const files = Object.entries({ 'ca-cert': ca, cert, key }).flatMap(([name, text]) => {
@@ -19,7 +20,10 @@ async function addTlsBroker(world) {
         return [`--tls-${name}-file`, join(directory, name)];
     });
 
-    await world.fleet.add({ announce: false, args: ['--tls-port', String(port), ...files] });
+    await world.fleet.add({
+        announce: false,
+        args: ['--tls-port', String(port), ...files, ...args],
+    });
     await world.announce(port);
     return { ca, cert, key };
 }
@@ -53,6 +57,66 @@ exports['TLS: good options carry messages and events'] = {
     },
 };
 
+for (const [has, other] of [
+    ['TLSv1.2', 'TLSv1.3'],
+    ['TLSv1.3', 'TLSv1.2'],
+]) {
+    exports[`TLS: minVersion and maxVersion hold against a broker with ${has}`] = {
+        brokers: 0,
+        control: false,
+        env: { IMQ_SEND_INIT_TIMEOUT: '1500' },
+        async run(world) {
+            const good = await addTlsBroker(world, ['--tls-protocols', has]);
+            const only = version => ({ ...good, maxVersion: version, minVersion: version });
+            const error = await world
+                .createQueue('Bad', { tls: only(other) })
+                .send('Work', {})
+                .catch(reason => reason);
+
+            world.check(`the cause, not ${error}`, /no version of TLS/.test(error.message));
+            await world.send(await world.queue({ brokers: [], tls: only(has) }));
+        },
+    };
+}
+
+// Core alone has no TLS up to 3.4, so the control shows the password.
+exports['TLS: no option lets the password out in clear text'] = {
+    brokers: 0,
+    async run(world) {
+        const greetings = [];
+        const server = await startFakeTcpServer(socket =>
+            socket.once('data', data => greetings.push(data)),
+        );
+        const password = 'hunter2';
+
+        world.defer(() => server.close());
+        await world.announce(server.port);
+        for (const tls of [
+            { checkServerIdentity() {} },
+            { ciphers: 'AES128-SHA' },
+            { maxVersion: 'TLSv1.1' },
+            { minVersion: '1.3' },
+        ]) {
+            try {
+                world.createQueue('Bad', { password, tls });
+                world.check('it throws', false);
+            } catch (error) {
+                world.check(
+                    `the option is named: ${error}`,
+                    error.message.includes(`"tls.${Object.keys(tls)}"`),
+                );
+            }
+        }
+        world
+            .createQueue('Work', { password, tls: { minVersion: 'TLSv1.3' } })
+            .start()
+            .catch(() => {});
+        await world.expect('a connection', () => greetings.length > 0);
+        world.check('no password', !greetings.some(greeting => greeting.includes(password)));
+        world.receive(world.message());
+    },
+};
+
 exports['TLS: each bad option is named'] = {
     brokers: 0,
     control: false,
@@ -60,11 +124,11 @@ exports['TLS: each bad option is named'] = {
     async run(world) {
         const good = await addTlsBroker(world);
         const variants = [
-            [true, /certificate: UnknownIssuer/],
+            [true, /no trusted authority has signed the certificate/],
             [{ ...good, servername: 'other' }, /not valid for name "other"/],
             [{ ...good, ca: 'junk' }, /tls\.ca/],
             [{ ...good, key: encrypt(good.key, 'secret'), passphrase: 'wrong' }, /tls\.key/],
-            [{ ca: good.ca }, /CertificateRequired|ECONNRESET/],
+            [{ ca: good.ca }, /wants a client certificate|ECONNRESET/],
             [undefined, /ECONNRESET|closed|TLS/],
         ];
 

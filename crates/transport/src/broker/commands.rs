@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use imqueue_broker::drain::{DRAINED_KEY, LEAVING_KEY};
-use imqueue_redis::keys::delayed_key;
+use imqueue_redis::keys::{delayed_key, scratch_key};
 use redis::cmd;
 
 use super::{Broker, Purpose};
@@ -40,7 +40,7 @@ impl Broker {
     pub(crate) fn force(&self, replies: &[Rc<Message>]) {
         let packets = Vec::from_iter(replies.iter().map(|it| &it.packet[..]));
         self.request(
-            &[FORCE_REPLIES.call(&*replies[0].key, packets)],
+            &[FORCE_REPLIES.call((&*replies[0].key, scratch_key(&replies[0].key)), packets)],
             Purpose::Write,
         );
     }
@@ -61,7 +61,7 @@ impl Broker {
             packets,
             asks_next_due,
         } = poll;
-        let mut commands = Vec::from_iter(asks_next_due.then(|| delay::ask_next_due(key)));
+        let mut commands = Vec::from_iter(asks_next_due.then(|| delay::ask_next_due(key, None)));
         if !packets.is_empty() {
             let packets = Vec::from_iter(packets.iter().map(|it| &it[..]));
             commands.push(POSITIONS.call(&**key, packets));
@@ -97,6 +97,7 @@ pub(crate) fn poll_result(replies: &[Reply], asks_next_due: bool) -> PollResult 
             .filter_map(Reply::integer)
             .collect(),
         next_due: next_due.first().and_then(delay::next_due),
+        received_bytes: next_due.iter().map(Reply::size).sum(),
         length: length.integer().map(|it| it as u64),
         is_replica: replication
             .text()

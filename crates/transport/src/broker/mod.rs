@@ -9,19 +9,24 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Waker;
+use std::time::Duration;
 
 use imqueue_redis::ConnectionAddr;
 use redis::Cmd;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::BrokerAddress;
-use crate::connection::Connection;
+use crate::connection::{Connection, MAX_LARGE_REPLIES};
 use crate::delay::Timer;
 use crate::resolver::Resolver;
 use crate::resp::Reply;
 use crate::routing::BrokerId;
+
+/// After this time, further bytes of one reply count as silence. Otherwise a peer whose reply never ends would hold
+/// our writes for ever.
+const MAX_REPLY_TIME: Duration = Duration::from_secs(30);
 
 /// One broker. Its state is in the router.
 pub(crate) struct Broker {
@@ -47,6 +52,8 @@ pub(crate) struct Broker {
     /// Whether the last attempt to open a writer has failed.
     pub(crate) has_failed: Cell<bool>,
     pub(crate) writer: RefCell<Option<Writer>>,
+    /// Its connections share these permits to read a large reply.
+    pub(crate) large_replies: Arc<Semaphore>,
     /// For the delayed messages that we have sent, by queue.
     pub(crate) timers: RefCell<HashMap<Rc<str>, Rc<Timer>>>,
     /// Wakes its lease manager.
@@ -61,6 +68,10 @@ pub(crate) struct Writer {
     pub(crate) pending: VecDeque<Pending>,
     /// Those of the oldest request, so far.
     pub(crate) replies: Vec<Reply>,
+    /// The sum of their sizes.
+    pub(crate) reply_bytes: usize,
+    /// When the first bytes of those replies were seen.
+    pub(crate) replying_since: Option<Instant>,
     /// At the last check for progress: the bytes that were delivered, and received.
     pub(crate) seen: (u64, u64),
     pub(crate) waker: Waker,
@@ -69,7 +80,7 @@ pub(crate) struct Writer {
 pub(crate) struct Pending {
     pub(crate) commands: usize,
     /// Where its bytes begin and end in the stream.
-    span: (u64, u64),
+    pub(crate) span: (u64, u64),
     pub(crate) purpose: Purpose,
 }
 
@@ -99,6 +110,7 @@ impl Broker {
             state_changed: Notify::new(),
             has_failed: Cell::new(false),
             writer: RefCell::new(None),
+            large_replies: Arc::new(Semaphore::new(MAX_LARGE_REPLIES)),
             timers: RefCell::default(),
             has_lease_work: Notify::new(),
             lease_waiters: RefCell::default(),
@@ -132,6 +144,7 @@ impl Broker {
             connection,
             pending,
             seen,
+            replying_since,
             ..
         }) = &mut *writer
         else {
@@ -141,7 +154,9 @@ impl Broker {
             return false;
         };
         let before = mem::replace(seen, (connection.delivered(), connection.received));
-        seen.0.min(oldest.span.1) > before.0.max(oldest.span.0) || seen.1 > before.1
+        let is_replying = seen.1 > before.1
+            && replying_since.get_or_insert_with(Instant::now).elapsed() < MAX_REPLY_TIME;
+        seen.0.min(oldest.span.1) > before.0.max(oldest.span.0) || is_replying
     }
 
     /// Closes the writer. Returns how many of its requests have surely not reached Redis.

@@ -1,5 +1,6 @@
 //! The steps of the table as commands of Redis. They use only commands that core's own ACL allows.
 
+use bytes::Bytes;
 use imqueue_redis::keys::{
     Lease, dead_letter_key, delayed_key, heartbeats_key, index_key, register_leases,
 };
@@ -74,24 +75,32 @@ impl Step {
         vec![only]
     }
 
-    /// If these replies to a retry say that the message has crashed too often: the command that makes it a dead
-    /// letter. The reply to that command is then the reply to this step.
-    pub(crate) fn dead_letter_command(&self, replies: &[Reply]) -> Option<Cmd> {
-        let Task::End {
-            verdict: Verdict::Retry,
-            prefix,
-            ..
-        } = &self.task
-        else {
-            return None;
-        };
-        let [Reply::Integer(2), Reply::Text(packet)] = replies.first()?.items() else {
-            return None;
+    /// If these replies to a retry say that the message has crashed too often: the command that reads its packet.
+    /// [`dead_letter_command`](Self::dead_letter_command) has to follow.
+    pub(crate) fn read_of_dead_letter(&self, replies: &[Reply]) -> Option<Cmd> {
+        let is_retry = matches!(
+            self.task,
+            Task::End {
+                verdict: Verdict::Retry,
+                ..
+            }
+        );
+        let lease = &self.keys().first()?.name;
+        // This leaves the lease as it is. Core's ACL has no LINDEX.
+        (is_retry && replies.first()?.items() == [Reply::Integer(2)])
+            .then(|| command("LMOVE", (lease, lease, BACK, BACK)))
+    }
+
+    /// Makes a dead letter, and tells its caller. The reply to this command is then the reply to this step.
+    pub(crate) fn dead_letter_command(&self, packet: Option<&Bytes>) -> Cmd {
+        let prefix = match &self.task {
+            Task::End { prefix, .. } => prefix.as_ref(),
+            _ => None,
         };
         let queue = &*self.queue;
         let error = prefix
-            .as_ref()
-            .and_then(|prefix| ErrorReply::for_dead_letter(prefix, queue, packet));
+            .zip(packet)
+            .and_then(|(prefix, packet)| ErrorReply::for_dead_letter(prefix, queue, packet));
         let (reply_queue, reply) = error.map(|error| (error.key, error.packet)).unzip();
         let keys = (
             index_key(queue, &self.consumer),
@@ -100,7 +109,7 @@ impl Step {
             self.key_names(),
             reply_queue,
         );
-        Some(DEAD_LETTER.call(keys, reply))
+        DEAD_LETTER.call(keys, reply)
     }
 
     /// Reads the replies to [`commands`](Self::commands).

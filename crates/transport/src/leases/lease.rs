@@ -28,7 +28,7 @@ pub(super) enum State {
     Running { since: Time, _slot: Option<Slot> },
     /// The handler has exceeded `handlerTimeout`, so the message is retried. The handler may still end.
     TimedOut { since: Time },
-    /// The handler has ended, and no broker has confirmed its reply yet.
+    /// The handler has ended, and its reply is still pending.
     Replying,
     /// This process already has the same message under another lease. This lease ends when that one does.
     Duplicate,
@@ -106,6 +106,8 @@ pub(super) struct Lease {
     /// The replies that the handler has sent, and that no broker has confirmed.
     pub(super) pending_replies: u32,
     pub(super) has_failed_reply: bool,
+    /// When another broker than `reply_broker` has confirmed the reply. That reply is pending until its client takes it.
+    pub(super) diverted_at: Option<Time>,
     /// Whether the process had an uncaught exception while the handler ran.
     pub(super) has_seen_exception: bool,
 }
@@ -124,6 +126,7 @@ impl Lease {
             duplicates: Vec::new(),
             pending_replies: 0,
             has_failed_reply: false,
+            diverted_at: None,
             has_seen_exception: false,
         }
     }

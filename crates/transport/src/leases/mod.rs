@@ -6,7 +6,7 @@
 //!
 //! | event | the message is | counts as a crash |
 //! | --- | --- | --- |
-//! | The handler has ended, and its reply is confirmed | acknowledged | no |
+//! | The handler has ended, and its reply is confirmed. A diverted reply has to be taken by its client | acknowledged | no |
 //! | The process ends in order before the handler does | requeued | no |
 //! | The handler ends after `destroy()`, without a reply | requeued | no |
 //! | The event loop does not start the handler in time | requeued | no |

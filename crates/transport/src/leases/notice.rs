@@ -23,6 +23,15 @@ pub(crate) enum Notice {
 }
 
 impl Notice {
+    /// How many messages a line with this count is about.
+    pub(crate) fn messages(self, count: usize) -> u64 {
+        if self == Self::AllSlotsBusy {
+            0
+        } else {
+            count as u64
+        }
+    }
+
     /// The level, the code and the text of the line.
     pub(crate) fn describe(self, queue: &str, count: usize) -> (Level, &'static str, String) {
         let some = |noun: &str| match count {

@@ -10,7 +10,7 @@
 -- ARGV[1]  the current date, in ms since 1970
 -- ARGV[2]  a random number from 0 to 1
 -- ARGV[3]  for how many ms Redis remembers the count
--- Returns  { 0 } if the lease is gone, { 1 } for a retry, { 2, packet } at the limit. The lease then
+-- Returns  { 0 } if the lease is gone, { 1 } for a retry, { 2 } at the limit. The lease then
 --          stays until `dead_letter.lua` ends it, so a consumer that dies between the two loses nothing
 --
 -- It also writes QUEUE:crashes:HASH, the count, and QUEUE:HASH:ttl, which wakes stock services after a backoff.
@@ -48,7 +48,7 @@ local packet = redis.call('LMOVE', lease, lease, 'LEFT', 'LEFT')
 local outcome = packet and retry(packet) or 0
 
 if outcome == 2 then
-  return { outcome, packet }
+  return { outcome }
 end
 redis.call('ZADD', index, 'XX', 0, lease)
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)

@@ -284,10 +284,29 @@ impl LeaseTable {
         lease.reply_broker.clone()
     }
 
-    /// A broker has confirmed the reply, or the router has given up on the reply.
+    /// A broker has confirmed the reply, but the client would not notice the loss of that broker. If this process
+    /// died with that broker, only the lease could save the call.
+    pub(crate) fn on_reply_diverted(&mut self, id: LeaseId, now: Time) {
+        if let Some(lease) = self.leases.get_mut(&id) {
+            lease.diverted_at.get_or_insert(now);
+        }
+    }
+
+    /// Stops waiting for the client to take a diverted reply. That client has probably ended.
+    pub(super) fn end_diverted_replies(&mut self, diverted_by: Time, now: Time) {
+        let is_due = |lease: &Lease| {
+            matches!(lease.state, State::Replying)
+                && lease.diverted_at.is_some_and(|at| at <= diverted_by)
+        };
+        for id in self.ids_where(is_due) {
+            self.on_reply_ended(id, true, now);
+        }
+    }
+
+    /// The reply is safe, or the router has given up on the reply.
     pub(crate) fn on_reply_ended(&mut self, id: LeaseId, is_confirmed: bool, now: Time) {
         if let Some(lease) = self.leases.get_mut(&id) {
-            lease.pending_replies -= 1;
+            lease.pending_replies = lease.pending_replies.saturating_sub(1);
             lease.has_failed_reply |= !is_confirmed;
             self.end_if_answered(id, now);
         }
@@ -324,6 +343,7 @@ impl LeaseTable {
     /// The transport ends, and waits for no more replies.
     pub(crate) fn close(&mut self, now: Time) {
         self.is_closing = true;
+        self.end_diverted_replies(now, now);
         for id in self.ids_where(|lease| matches!(lease.state, State::Replying)) {
             self.end(id, Verdict::Requeue, now);
         }

@@ -17,6 +17,9 @@ const DOUBT_TIME: Duration = Duration::from_secs(60);
 /// By this time, a pop that had reached Redis has stopped blocking. A transport that ends cannot wait longer.
 const SHORTEST_DOUBT_TIME: Duration = Duration::from_secs(2);
 
+/// The longest time for which a diverted reply holds its lease.
+const DIVERTED_REPLY_TIME: Duration = Duration::from_secs(60);
+
 /// A lease that stays missing for this time is lost. A drain moves a lease much faster.
 const LOST_AFTER: Duration = Duration::from_secs(5);
 
@@ -43,6 +46,7 @@ impl LeaseTable {
         }
         self.next_scan_at = now + SCAN_INTERVAL;
         self.time_out_handlers(now);
+        self.end_diverted_replies(now.saturating_sub(DIVERTED_REPLY_TIME), now);
         self.resolve_doubts(now);
         self.notice_lost_leases(now);
         self.forget_old_leases(now);

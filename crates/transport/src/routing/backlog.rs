@@ -40,6 +40,8 @@ pub(crate) struct PollResult {
     pub(crate) positions: Vec<i64>,
     /// The lowest score. `u64::MAX` if there is no delayed message.
     pub(crate) next_due: Option<u64>,
+    /// Redis tells that score only together with its packet, which may be large.
+    pub(crate) received_bytes: usize,
     /// Asked last.
     pub(crate) length: Option<u64>,
     /// Nobody can read from a replica, and its first sync deletes all that it has.
@@ -169,7 +171,8 @@ impl Backlog {
             (Some(length), Some(position @ 1..)) => length.saturating_sub(*position as u64),
             _ => 0,
         };
-        let bytes = newest.as_ref().map_or(0, |it| it.packet.len() as u64);
+        let sent_bytes = newest.as_ref().map_or(0, |message| message.packet.len());
+        let bytes = (sent_bytes + result.received_bytes) as u64;
         let cost = (scanned / config.poll_scan_rate).max(bytes / config.poll_byte_rate);
         self.poll_at = Some(now + config.poll_interval.max(Duration::from_millis(cost)));
 

@@ -4,11 +4,13 @@
 //! Lag is relative. If a request sent at 100 ms has its reply, a broker that still owes one from 70 ms
 //! lags by 30 ms. So a slow network counts against no broker.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use super::broker::Broker;
 use super::message::Batch;
 use super::{BrokerId, Config, Presence, State, Time};
+use crate::Publication;
 
 /// How good a broker is for the next batch, best first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -81,32 +83,38 @@ impl Balancer {
         best
     }
 
-    /// The broker for an event. Subscribers have found a broker that is known for `settle_time`. The
-    /// oldest one wins, so that events keep their order. A full broker still takes events.
+    /// The broker for an event. Among equally good brokers, a hash of the channel decides (rendezvous hashing). So the
+    /// events of a channel keep their order, and different channels spread over the fleet. A full broker still takes events.
     pub(super) fn pick_for_event(
         &self,
         brokers: &[Broker],
-        refused_by: &[BrokerId],
-        settle_time: Duration,
+        event: &Publication,
+        tried: &[BrokerId],
         now: Time,
     ) -> Option<BrokerId> {
+        let hasher = BuildHasherDefault::<DefaultHasher>::new();
+        // Subscribers may not have found a new broker yet. Those that we have found at our own start are probably old.
+        let is_new = |broker: &Broker| {
+            broker.known_since > self.config.discovery_time
+                && now < broker.known_since + event.settle_time
+        };
         let usable = brokers
             .iter()
-            .filter(|it| it.state.is_connected() && !refused_by.contains(&it.id));
-        let best = usable.min_by_key(|it| {
+            .filter(|broker| broker.state.is_connected() && !tried.contains(&broker.id));
+        let best = usable.min_by_key(|broker| {
             (
-                self.is_hung(it),
-                it.state.presence() != Some(Presence::Up),
-                now < it.known_since + settle_time,
-                self.lag(it) > self.config.skip_after,
-                it.known_since,
+                self.is_hung(broker),
+                broker.state.presence() != Some(Presence::Up),
+                is_new(broker).then_some(broker.known_since),
+                self.lag(broker) > self.config.skip_after,
+                hasher.hash_one((&event.channel, broker.id)),
             )
         });
-        best.map(|it| it.id)
+        best.map(|broker| broker.id)
     }
 
     pub(super) fn is_usable(&self, broker: &Broker, now: Time) -> bool {
-        self.rank(broker, now) != Rank::Unusable
+        self.rank(broker, now) < Rank::Hung
     }
 
     /// Whether another broker would take the messages of this one.

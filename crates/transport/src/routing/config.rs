@@ -23,6 +23,8 @@ pub struct Config {
     pub write_timeout: Duration,
     /// How long a message waits while no broker takes any.
     pub send_timeout: Duration,
+    /// If no write has made progress for `write_timeout`, the messages beyond so many bytes fail without waiting.
+    pub max_waiting_bytes: usize,
     /// A proxy may still hold bytes that have left this host. Silence starts when they would have passed
     /// at this many bytes a second.
     pub proxy_rate: usize,
@@ -114,6 +116,7 @@ impl Default for Config {
             ping_timeout: ms(2000),
             write_timeout: ms(5000),
             send_timeout: ms(30_000),
+            max_waiting_bytes: 64_000_000,
             proxy_rate: 1_000_000,
             proxy_bytes: 8_000_000,
             leaving_grace: ms(3000),

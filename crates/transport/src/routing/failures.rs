@@ -121,15 +121,20 @@ impl Router {
         }
     }
 
-    /// Waiting messages fail only while no write at all makes progress.
+    /// Waiting messages fail only while no write at all makes progress: after `send_timeout`, or at once beyond
+    /// `max_waiting_bytes`.
     pub(super) fn expire_waiting(&mut self) {
         let time = self.balancer.previous_tick;
         let timeout = self.config.send_timeout;
         if time <= self.progress_at + timeout.min(self.config.write_timeout) {
             return;
         }
+        let mut waiting_bytes = 0;
         for mut batch in mem::take(&mut self.waiting) {
-            let is_over = time > batch.since.max(self.progress_at) + timeout;
+            waiting_bytes += batch.bytes();
+            let is_beyond_limit =
+                self.has_connected && waiting_bytes > self.config.max_waiting_bytes;
+            let is_over = is_beyond_limit || time > batch.since.max(self.progress_at) + timeout;
             if is_over || !self.closing.is_empty() {
                 let failed = batch
                     .extract(|it| (is_over && !self.may_wait(it)) || self.is_closing_overdue(it));
@@ -147,9 +152,11 @@ impl Router {
         }
     }
 
-    /// A message waits for as long as its place in the outbox lasts.
+    /// A message waits for as long as its place in the outbox lasts. So does a message whose sender could not be told
+    /// of a failure: its `send()` has resolved, and it has no error handler. There are at most 16 MB of those, since
+    /// further senders wait.
     fn may_wait(&self, message: &Message) -> bool {
-        message.is_kept() && self.has_connected
+        self.has_connected && (message.is_kept() || message.is_unobserved)
     }
 
     fn is_closing_overdue(&self, message: &Message) -> bool {
@@ -290,7 +297,7 @@ impl Router {
 }
 
 /// Whether an error reply is about this key or this packet, so that the broker may take all others.
-fn is_fault_of_request(error: &str) -> bool {
+pub(crate) fn is_fault_of_request(error: &str) -> bool {
     error.starts_with("WRONGTYPE")
         || error.starts_with("ERR Protocol error")
         || (error.starts_with("NOPERM") && error.contains("to access"))

@@ -29,8 +29,12 @@ pub(crate) struct Message {
     pub(crate) ticket: u64,
     /// Whether the sender still wants to learn its outcome.
     pub(crate) is_tracked: Cell<bool>,
+    /// Whether the sender, from the start, has neither waited nor given an error handler, and there is no outbox.
+    pub(crate) is_unobserved: bool,
     /// The id of the message whose lease waits for this reply.
     pub(crate) answers: Cell<Option<u64>>,
+    /// Whether this is a reply that another broker than that of its request has confirmed.
+    pub(crate) is_diverted: Cell<bool>,
     /// Whether the sender waits until it is first written.
     pub(crate) is_awaited: Cell<bool>,
     /// Its place in the outbox, while it has one.
@@ -38,7 +42,7 @@ pub(crate) struct Message {
 }
 
 impl Message {
-    pub(super) fn is_kept(&self) -> bool {
+    pub(crate) fn is_kept(&self) -> bool {
         self.outbox_slot.get().is_some()
     }
 
@@ -91,6 +95,7 @@ impl Message {
             call: Some(Box::new(call)),
             is_tracked: self.is_tracked.take().into(),
             answers: self.answers.take().into(),
+            is_diverted: Cell::new(false),
             is_awaited: self.is_awaited.take().into(),
             outbox_slot: self.outbox_slot.take().into(),
             ..*self

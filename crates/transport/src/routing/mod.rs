@@ -36,6 +36,7 @@ pub(crate) use backlog::{Poll, PollResult};
 pub use broker::Counters;
 pub use circuit::{Cause, CircuitState};
 pub use config::Config;
+pub(crate) use failures::is_fault_of_request;
 pub(crate) use message::{Call, CallId, Delay, Message};
 pub(crate) use open_calls::DrainState;
 pub use outbox::OutboxStats;
@@ -83,7 +84,7 @@ pub(crate) enum Action {
     /// So many bytes no longer wait for their first write.
     Dequeued(usize),
     Confirmed(BrokerId, Vec<Rc<Message>>),
-    /// These calls are over, so their senders need no error any more.
+    /// Calls that are over, so their senders need no error any more. And diverted replies that their clients have taken.
     Closed(Vec<Rc<Message>>),
     /// So many open calls are sent again, because the Redis at this endpoint is lost.
     Resent(Arc<str>, usize),

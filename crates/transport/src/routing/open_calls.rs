@@ -11,6 +11,9 @@
 //! | A drain runs on it | may have moved | |
 //! | It ends after a successful drain | are left alone | are left alone |
 //!
+//! If the broker of a request does not work, the service *diverts* the reply to another broker. The client cannot
+//! know that. So the service then keeps the lease of the request until the client has taken the reply.
+//!
 //! A request that still waits in its queue is also covered by `redelivery.rs`, which acts sooner.
 
 use std::rc::Rc;
@@ -104,8 +107,15 @@ impl Router {
         }
     }
 
-    /// This broker has the requests among these messages.
+    /// This broker has the requests and the replies among these messages.
     pub(super) fn locate(&mut self, index: usize, messages: &[Rc<Message>], now: Time) {
+        for reply in messages
+            .iter()
+            .filter(|message| message.answers.get().is_some())
+        {
+            let is_elsewhere = reply.preferred_broker != Some(self.brokers[index].id);
+            reply.is_diverted.set(is_elsewhere && reply.is_kept());
+        }
         let Some(redis) = self.brokers[index].redis else {
             return;
         };
@@ -182,7 +192,7 @@ impl Router {
             self.watch_outages(now);
             self.ask_about_drains(now);
         }
-        let closed = self.outbox.take_closed_calls();
+        let closed = self.outbox.take_closed();
         if !closed.is_empty() {
             self.actions.push(Action::Closed(closed));
         }

@@ -1,6 +1,7 @@
-//! Holds the messages that are kept for redelivery. Above its limit, it forgets the oldest.
+//! Holds the messages that are kept for redelivery. Above its limit, it forgets the oldest, and the
+//! large ones first: a few of those must not cost thousands of small calls their protection.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;
 use std::rc::Rc;
 
@@ -9,6 +10,9 @@ use crate::packet::without_mark;
 
 /// What a message needs beside its packet, in bytes.
 const OVERHEAD: usize = 800;
+
+/// A message that needs more counts as large.
+const LARGE_BYTES: usize = 100_000;
 
 /// The counters of an outbox. index.d.ts explains them.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,26 +29,17 @@ pub(super) struct Outbox {
     /// By slot, which is their order.
     messages: BTreeMap<u64, Rc<Message>>,
     next_slot: u64,
+    large_slots: BTreeSet<u64>,
     /// The slots of the rpc requests.
     calls: HashMap<CallId, u64>,
-    /// The confirmed requests that have left since the last tick.
-    closed_calls: Vec<Rc<Message>>,
+    /// The confirmed requests and replies that have left since the last tick, and whose end somebody waits for.
+    closed: Vec<Rc<Message>>,
     pub(super) stats: OutboxStats,
 }
 
 impl Outbox {
     pub(super) fn add(&mut self, message: &Rc<Message>, limit: usize) {
         let bytes = cost(message);
-        if bytes > limit {
-            self.stats.forgotten += 1;
-            return;
-        }
-        while self.stats.bytes + bytes > limit
-            && let Some(oldest) = self.messages.values().next().cloned()
-        {
-            self.remove(&oldest);
-            self.stats.forgotten += 1;
-        }
         self.next_slot += 1;
         message.outbox_slot.set(Some(self.next_slot));
         self.messages.insert(self.next_slot, Rc::clone(message));
@@ -53,20 +48,36 @@ impl Outbox {
         }
         self.stats.messages += 1;
         self.stats.bytes += bytes;
+        if bytes > LARGE_BYTES {
+            self.large_slots.insert(self.next_slot);
+        }
+        while self.stats.bytes > limit {
+            let slot = match self.large_slots.first() {
+                _ if bytes > limit => Some(&self.next_slot),
+                Some(oldest_large) => Some(oldest_large),
+                None => self.messages.keys().next(),
+            };
+            let Some(victim) = slot.and_then(|slot| self.messages.get(slot)).cloned() else {
+                return;
+            };
+            self.remove(&victim);
+            self.stats.forgotten += 1;
+        }
     }
 
     pub(super) fn remove(&mut self, message: &Message) {
         let slot = message.outbox_slot.take();
-        let Some(message) = slot.and_then(|slot| self.messages.remove(&slot)) else {
+        let Some((slot, message)) = slot.and_then(|slot| self.messages.remove_entry(&slot)) else {
             return;
         };
         self.stats.messages -= 1;
         self.stats.bytes -= cost(&message);
+        self.large_slots.remove(&slot);
         if let Some(call) = &message.call {
             self.calls.remove(&call.id);
-            if message.location().is_some() {
-                self.closed_calls.push(message);
-            }
+        }
+        if message.location().is_some() || message.is_diverted.get() {
+            self.closed.push(message);
         }
     }
 
@@ -94,8 +105,8 @@ impl Outbox {
         requests.take(self.calls.len())
     }
 
-    pub(super) fn take_closed_calls(&mut self) -> Vec<Rc<Message>> {
-        mem::take(&mut self.closed_calls)
+    pub(super) fn take_closed(&mut self) -> Vec<Rc<Message>> {
+        mem::take(&mut self.closed)
     }
 }
 

@@ -17,6 +17,7 @@ use super::{
     Action, BrokerId, Cause, CircuitState, Config, Counters, Input, Message, OutboxStats, Outcome,
     RedisId, State, Time,
 };
+use crate::Publication;
 
 /// Bounds the work of each search for a batch that can be written.
 const MAX_OVERTAKEN_BATCHES: usize = 256;
@@ -265,7 +266,7 @@ impl Router {
         }
     }
 
-    /// Whether a message would be written now.
+    /// Whether a message would be written now, to a broker that does not hang.
     pub(crate) fn has_usable_broker(&self, now: Time) -> bool {
         self.brokers
             .iter()
@@ -281,12 +282,18 @@ impl Router {
 
     pub(crate) fn pick_for_event(
         &self,
-        refused_by: &[BrokerId],
-        settle_time: Duration,
+        event: &Publication,
+        tried: &[BrokerId],
         now: Time,
     ) -> Option<BrokerId> {
         self.balancer
-            .pick_for_event(&self.brokers, refused_by, settle_time, now)
+            .pick_for_event(&self.brokers, event, tried, now)
+    }
+
+    /// Whether a broker may get more bytes, although it has not confirmed the earlier ones.
+    pub(crate) fn has_room(&self, id: BrokerId) -> bool {
+        self.index(id)
+            .is_some_and(|index| !self.brokers[index].is_window_full(&self.config))
     }
 
     pub(crate) fn state(&self, id: BrokerId) -> State {

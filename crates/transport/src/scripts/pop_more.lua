@@ -1,20 +1,21 @@
--- Pops several messages, up to a limit of bytes. A plain RPOP could exceed the limit for the output of a
--- client. Redis would then close the connection, and the messages would be lost.
+-- Pops several messages, and stops after the first one that exceeds a limit of bytes. A plain RPOP of many large
+-- messages would need their size once more in Redis, and could exceed the limit for the output of a client.
 --
 -- KEYS[1]  the queue
+-- KEYS[2]  a key that does not exist. Core's ACL has no RPOP, so the messages are moved there and then deleted
 -- ARGV[1]  the most messages
--- ARGV[2]  the most bytes
+-- ARGV[2]  the limit of bytes
 -- Returns  the packets, oldest first
-local candidates = redis.call('LRANGE', KEYS[1], -ARGV[1], -1)
-local room = tonumber(ARGV[2])
+local queue, bin = KEYS[1], KEYS[2]
+local count, room = tonumber(ARGV[1]), tonumber(ARGV[2])
 local taken = {}
 
-for index = #candidates, 1, -1 do
-  room = room - #candidates[index]
-  if room < 0 then break end
-  taken[#taken + 1] = candidates[index]
+redis.call('DEL', bin)
+while #taken < count and room > 0 do
+  local packet = redis.call('LMOVE', queue, bin, 'RIGHT', 'LEFT')
+  if not packet then break end
+  taken[#taken + 1] = packet
+  room = room - #packet
 end
-if #taken > 0 then
-  redis.call('LTRIM', KEYS[1], 0, -#taken - 1)
-end
+redis.call('DEL', bin)
 return taken

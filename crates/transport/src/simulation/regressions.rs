@@ -256,6 +256,27 @@ fn a_host_with_a_broker_and_a_service_loses_no_call() {
 }
 
 #[test]
+fn a_reply_that_avoids_a_stalled_broker_survives_the_loss_of_its_new_host() {
+    for service in SERVICES {
+        let faults = vec![
+            (Fault::FreezeProcess(CLIENT, seconds(7)), ms(0)),
+            (Fault::FreezeBroker(BROKERS[0], ms(3500)), seconds(4)),
+            (
+                Fault::LoseHost(service, BROKERS[1], Data::Nothing, seconds(20)),
+                ms(0),
+            ),
+        ];
+        Case {
+            calls: calls(36, 4),
+            faults,
+            adjust: Some(|scenario| scenario.faults_overlap = true),
+            ..Case::default()
+        }
+        .check();
+    }
+}
+
+#[test]
 fn a_crash_after_a_drain_loses_no_waiting_call() {
     let crash = Fault::RestartBroker(BROKERS[1], Data::Nothing, seconds(30));
     Case {

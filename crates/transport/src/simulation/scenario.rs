@@ -272,6 +272,7 @@ impl Scenario {
             redeliver,
             safe_delivery,
             has_heartbeats: random.bool(),
+            has_core_acl: random.u8(..10) == 0,
             refuses_late_replies: random.bool(),
             concurrency: pick(random, [None, None, Some(20), Some(50)]),
             lease_ttl: pick(random, [seconds(5), seconds(300)]),

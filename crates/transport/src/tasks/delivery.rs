@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use imqueue_redis::keys::scratch_key;
 use imqueue_udp_net::Level;
 use tokio::select;
 use tokio::time::sleep;
@@ -17,6 +18,7 @@ use crate::context::Context;
 use crate::leases::{LeaseId, Slot};
 use crate::resp::Reply;
 use crate::routing::Message;
+use crate::scripts::PUSH_FRONT;
 use crate::system::random;
 
 /// A message that the event loop has not started within this time is requeued, so that another process can take it.
@@ -195,13 +197,16 @@ impl Deliverer {
     async fn push_back(&self, messages: &[Accepted]) -> Option<bool> {
         let queue = &*self.consumer.queue;
         let newest_first = messages.iter().rev().map(|message| &message.packet[..]);
-        let push = command("RPUSH", (queue, Vec::from_iter(newest_first)));
-        match self
-            .link
-            .broker
-            .move_data(&self.context, queue, &push)
-            .await
-        {
+        let packets = Vec::from_iter(newest_first);
+        let broker = &self.link.broker;
+        let mut reply = broker
+            .move_data(&self.context, queue, &command("RPUSH", (queue, &packets)))
+            .await;
+        if reply.as_ref().is_ok_and(Reply::is_forbidden) {
+            let script = PUSH_FRONT.call((queue, scratch_key(queue)), &packets);
+            reply = broker.call_one(&self.context, &script).await;
+        }
+        match reply {
             Err(CallError::Unknown) => None,
             reply => Some(matches!(reply, Ok(Reply::Integer(_)))),
         }

@@ -124,7 +124,10 @@ impl LeaseManager<'_> {
             .map(|step| step.commands(unix_millis(), fraction));
         let mut replies = self.call_groups(commands.collect()).await?;
         for (step, replies) in steps.iter().zip(&mut replies) {
-            if let Some(command) = step.dead_letter_command(replies) {
+            // One at a time, since each packet may be large.
+            if let Some(read) = step.read_of_dead_letter(replies) {
+                let packet = self.call_even_if_full(&[read]).await?.pop()?;
+                let command = step.dead_letter_command(packet.bytes());
                 *replies = self.call_even_if_full(&[command]).await?;
             }
         }
@@ -135,9 +138,8 @@ impl LeaseManager<'_> {
                 .map(|(step, replies)| step.outcome(replies)),
         );
 
-        let is_forbidden = |reply: &Reply| reply.error().is_some_and(is_forbidden_command);
         let forbidden = Vec::from_iter(
-            (0..steps.len()).filter(|index| replies[*index].iter().any(is_forbidden)),
+            (0..steps.len()).filter(|index| replies[*index].iter().any(Reply::is_forbidden)),
         );
         let substitutes = forbidden
             .iter()
@@ -171,7 +173,15 @@ impl LeaseManager<'_> {
         for (index, reply) in refused.into_iter().zip(forced) {
             replies[index] = reply;
         }
-        if let Some(error) = replies.iter().find_map(Reply::error) {
+        if replies.iter().any(Reply::is_forbidden) {
+            let consequence =
+                "\"safeDelivery\" may count no crashes, and may renew or return no leases";
+            self.context.warn_of_forbidden(
+                self.broker,
+                "EVAL, or another command for leases",
+                consequence,
+            );
+        } else if let Some(error) = replies.iter().find_map(Reply::error) {
             let problem = format!("it refuses what \"safeDelivery\" needs: {error}");
             self.context
                 .log_about(self.broker, Level::Warn, "leaseFailed", problem);
@@ -199,14 +209,21 @@ impl LeaseManager<'_> {
         commands.iter().for_each(|command| connection.send(command));
         let progress = |connection: &Connection| (connection.delivered(), connection.received);
         let mut replies = Vec::new();
+        let mut reply_bytes = 0;
         while replies.len() < commands.len() {
             let before = progress(&connection);
             match timeout(self.silence_limit.get(), connection.reply()).await {
-                Ok(reply) => replies.push(reply.ok()?),
+                Ok(reply) => {
+                    let reply = reply.ok()?;
+                    reply_bytes += reply.size();
+                    connection.check_collected(reply_bytes).ok()?;
+                    replies.push(reply);
+                }
                 Err(_) if progress(&connection) == before => return None,
                 Err(_) => {}
             }
         }
+        connection.check_all_sent().ok()?;
         self.connection.replace(Some(connection));
         Some(replies)
     }
@@ -222,9 +239,4 @@ impl LeaseManager<'_> {
         }
         None
     }
-}
-
-/// Whether an ACL or `rename-command` forbids the command.
-fn is_forbidden_command(error: &str) -> bool {
-    error.starts_with("NOPERM") || error.contains("unknown command")
 }

@@ -1,9 +1,11 @@
 //! Keeps the connection of a reader or a subscriber to one broker.
 
 use std::cell::Cell;
+use std::mem;
 use std::rc::Rc;
 
 use futures_util::future::join_all;
+use imqueue_udp_net::Level;
 use redis::cmd;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -66,6 +68,7 @@ impl Consumer {
             ConsumerKind::Subscriber(name) => ("subscription", cmd("SUBSCRIBE").arg(name).clone()),
         };
         self.unless_ended(link, broker.connected(context)).await?;
+        let mut has_subscribed = false;
         loop {
             let opened = broker.connect(context, &self.queue, channel, &first);
             let opened = self.unless_ended(link, opened).await?;
@@ -79,6 +82,13 @@ impl Consumer {
                     link.is_reading.set(false);
                 }
                 (Ok((connection, reply)), ConsumerKind::Subscriber(_)) => {
+                    if reply.error().is_none() && mem::replace(&mut has_subscribed, true) {
+                        let problem = format!(
+                            "the subscription of {} was cut, and is open again. Events of the time between are lost",
+                            self.queue
+                        );
+                        context.log_about(broker, Level::Warn, "subscriptionCut", problem);
+                    }
                     pubsub::listen(context, self, link, connection, &reply).await;
                 }
             }

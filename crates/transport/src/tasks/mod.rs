@@ -3,7 +3,7 @@
 //! | file | what it does |
 //! | --- | --- |
 //! | `writer.rs` | keeps the one connection that all queues write to |
-//! | `link.rs` | keeps the connection of one consumer, for `reader.rs` (messages) or `pubsub.rs` (events) |
+//! | `link.rs` | keeps the connection of one consumer, for `reader/` (messages) or `pubsub.rs` (events) |
 //! | `delivery.rs` | hands what was read to the event loop, or requeues it |
 //! | `lease_manager.rs` | does in Redis what the lease table decides |
 //! | `timer.rs` | moves delayed messages when they are due |

@@ -3,9 +3,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use redis::{Cmd, cmd};
+use imqueue_udp_net::Level;
+use redis::cmd;
 use tokio::select;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -15,6 +17,7 @@ use crate::connection::{Connection, command};
 use crate::consumer::{Consumer, Link};
 use crate::context::Context;
 use crate::resp::Reply;
+use crate::routing::BrokerId;
 use crate::{Event, Failure, Publication};
 
 /// An idle subscription gets a PING after this time.
@@ -23,58 +26,121 @@ const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// At the end of a subscription, the events that are on their way have this time.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(250);
 
+/// How often an event looks whether its broker has confirmed enough of the earlier bytes.
+const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
 /// While the user has not taken so many bytes of events, the rest waits in Redis.
 const MAX_UNTAKEN_BYTES: usize = 32_000_000;
 
+/// While so many bytes of events wait, and no broker replies, a further event fails at once.
+const MAX_WAITING_BYTES: usize = 16_000_000;
+
+/// What a waiting event needs beside its payload, in bytes.
+const EVENT_OVERHEAD: usize = 2000;
+
+/// With the number of subscribers that have got the event.
 type Published = Result<u64, (Failure, String)>;
 
 pub(crate) async fn publish(context: &Context, event: &Publication) -> Published {
-    let (config, publish) = (
-        &context.settings.routing,
-        command("PUBLISH", (&event.channel, &event.payload)),
-    );
-    let (mut refused_by, mut refusal) = (Vec::new(), None);
-    // A new process may not have heard of a broker yet.
-    let deadline = Instant::now() + config.ping_timeout;
-    loop {
-        let picked =
-            context.route(|router, now| router.pick_for_event(&refused_by, event.settle_time, now));
-        let Some(broker) = picked.and_then(|id| context.broker(id)) else {
-            match refusal {
-                Some(refusal) => return Err(refusal),
-                None if Instant::now() > deadline => {
-                    return Err((Failure::OutcomeUnknown, context.last_failure()));
-                }
-                None => sleep(config.tick_interval).await,
-            }
-            continue;
+    let mut tried = Vec::new();
+    let mut refusal = None;
+    let receivers = loop {
+        let Some(broker) = wait_for_broker(context, event, &tried).await? else {
+            return Err(refusal.unwrap_or_else(|| (Failure::NoBroker, context.last_failure())));
         };
         if event.fans_out {
-            return publish_to_all(context, &publish).await;
+            break publish_to_all(context, event).await?;
         }
-        refused_by.push(broker.id);
-        match publish_to(context, broker, &publish).await {
+        tried.push(broker.id);
+        match publish_to(context, broker, event).await {
             Err(failure @ (Failure::NoBroker, _)) => refusal = Some(failure),
-            Ok(0) => break,
-            result => return result,
+            Ok(0) => match publish_once_more(context, event, &tried).await {
+                Some(receivers) => break receivers,
+                None => return Ok(0),
+            },
+            result => break result?,
         }
+    };
+    if receivers == 0 && !event.fans_out {
+        let line = format!("an event of {} had no subscriber", event.channel);
+        context.log(Level::Warn, "noSubscriber", line, 0);
     }
-    // Nobody has got it. The subscribers may be unable to reach that broker.
-    let second =
-        context.route(|router, now| router.pick_for_event(&refused_by, event.settle_time, now));
-    if let Some(broker) = second.and_then(|id| context.broker(id)) {
-        timeout(config.slow_after, publish_to(context, broker, &publish))
-            .await
-            .ok();
+    Ok(receivers)
+}
+
+/// Waits until a broker has room for an event. Events pass here in their order, so none overtakes a waiting one.
+/// Returns `None` if all brokers were tried.
+async fn wait_for_broker(
+    context: &Context,
+    event: &Publication,
+    tried: &[BrokerId],
+) -> Result<Option<Rc<Broker>>, (Failure, String)> {
+    let config = &context.settings.routing;
+    let unsent = |cause: &str| Err((Failure::OutcomeUnknown, format!("it was not sent: {cause}")));
+    let waiting_bytes = &context.waiting_event_bytes;
+    let is_stalled = || {
+        context
+            .brokers()
+            .iter()
+            .all(|broker| context.silence(broker) > config.redeliver_after)
+    };
+    if waiting_bytes.get() > MAX_WAITING_BYTES && is_stalled() {
+        return unsent("no broker replies, and 16 MB of events wait already");
     }
-    Ok(0)
+    let began_at = Instant::now();
+    let bytes = EVENT_OVERHEAD + event.payload.len();
+    waiting_bytes.update(|sum| sum + bytes);
+    let _turn = context.event_queue.lock().await;
+    let result = loop {
+        let picked = context.route(|router, now| router.pick_for_event(event, tried, now));
+        match picked.and_then(|id| context.broker(id)) {
+            Some(broker) if context.router.borrow().has_room(broker.id) => break Ok(Some(broker)),
+            Some(broker)
+                if began_at.elapsed().min(context.silence(&broker)) > config.send_timeout =>
+            {
+                break unsent("no broker replies");
+            }
+            Some(_) => sleep(ROOM_POLL_INTERVAL).await,
+            None if !tried.is_empty() => break Ok(None),
+            // A new process may not have heard of a broker yet.
+            None if began_at.elapsed() > config.ping_timeout => {
+                break unsent(&context.last_failure());
+            }
+            None => sleep(config.tick_interval).await,
+        }
+    };
+    waiting_bytes.update(|sum| sum - bytes);
+    result
+}
+
+/// Nobody has got the event, but the subscribers may only be unable to reach that broker. Returns `None` if the
+/// second broker has not replied in time.
+async fn publish_once_more(
+    context: &Context,
+    event: &Publication,
+    tried: &[BrokerId],
+) -> Option<u64> {
+    let second = context.route(|router, now| {
+        router
+            .pick_for_event(event, tried, now)
+            .filter(|id| router.has_room(*id))
+    });
+    let Some(broker) = second.and_then(|id| context.broker(id)) else {
+        return Some(0);
+    };
+    let limit = context.settings.routing.slow_after;
+    timeout(limit, publish_to(context, broker, event))
+        .await
+        .ok()?
+        .ok()
 }
 
 /// One confirmation is enough, since a subscriber listens to all brokers.
-async fn publish_to_all(context: &Context, publish: &Cmd) -> Published {
-    let brokers = context.brokers().into_iter();
+async fn publish_to_all(context: &Context, event: &Publication) -> Published {
+    let has_room = |broker: &Rc<Broker>| context.router.borrow().has_room(broker.id);
+    let brokers = context.brokers().into_iter().filter(has_room);
     let mut results =
-        FuturesUnordered::from_iter(brokers.map(|it| publish_to(context, it, publish)));
+        FuturesUnordered::from_iter(brokers.map(|broker| publish_to(context, broker, event)));
     let mut failure = (Failure::NoBroker, context.last_failure());
     while let Some(result) = results.next().await {
         match result {
@@ -86,20 +152,30 @@ async fn publish_to_all(context: &Context, publish: &Cmd) -> Published {
     Err(failure)
 }
 
-async fn publish_to(context: &Context, broker: Rc<Broker>, publish: &Cmd) -> Published {
-    let limit = context.settings.routing.write_timeout;
-    let failed = |failure, cause: &str| Err((failure, format!("{}: {cause}", broker.endpoint)));
-    match broker
-        .unless_silent(context, limit, broker.call_one(context, publish))
-        .await
-    {
-        Some(Ok(Reply::Error(error))) => failed(Failure::NoBroker, &error),
-        Some(Ok(receivers)) => Ok(receivers.integer().unwrap_or_default() as u64),
-        Some(Err(CallError::NotSent)) => failed(Failure::NoBroker, "not connected"),
-        Some(Err(CallError::Unknown)) => {
-            failed(Failure::OutcomeUnknown, "the connection was closed")
+/// Writes the event at once. The result waits for the reply.
+fn publish_to(
+    context: &Context,
+    broker: Rc<Broker>,
+    event: &Publication,
+) -> impl Future<Output = Published> {
+    let replies = broker.call(
+        context,
+        &[command("PUBLISH", (&event.channel, &event.payload))],
+    );
+    async move {
+        let limit = context.settings.routing.write_timeout;
+        let failed = |failure, cause: &str| Err((failure, format!("{}: {cause}", broker.endpoint)));
+        match broker.unless_silent(context, limit, replies).await {
+            Some(Ok(replies)) => match &replies[0] {
+                Reply::Error(error) => failed(Failure::NoBroker, error),
+                receivers => Ok(receivers.integer().unwrap_or_default() as u64),
+            },
+            Some(Err(CallError::NotSent)) => failed(Failure::NoBroker, "not connected"),
+            Some(Err(CallError::Unknown)) => {
+                failed(Failure::OutcomeUnknown, "the connection was closed")
+            }
+            None => failed(Failure::OutcomeUnknown, "no reply"),
         }
-        None => failed(Failure::OutcomeUnknown, "no reply"),
     }
 }
 
@@ -125,9 +201,12 @@ pub(crate) async fn listen(
     let listening = async {
         loop {
             let received = connection.received;
-            if timeout(PING_INTERVAL, forward(context, consumer, &mut connection))
-                .await
-                .is_ok()
+            if timeout(
+                PING_INTERVAL,
+                forward(context, consumer, link, &mut connection),
+            )
+            .await
+            .is_ok()
             {
                 return;
             }
@@ -140,9 +219,12 @@ pub(crate) async fn listen(
     };
     if consumer.unless_ended(link, listening).await.is_none() && !link.life.is_cancelled() {
         connection.send(&cmd("QUIT"));
-        timeout(CLOSE_TIMEOUT, forward(context, consumer, &mut connection))
-            .await
-            .ok();
+        timeout(
+            CLOSE_TIMEOUT,
+            forward(context, consumer, link, &mut connection),
+        )
+        .await
+        .ok();
     }
 }
 
@@ -155,7 +237,7 @@ async fn is_alive(
 ) -> bool {
     let (received, limit) = (connection.received, context.settings.routing.ping_timeout);
     connection.send(&cmd("PING"));
-    if timeout(limit, forward(context, consumer, connection))
+    if timeout(limit, forward(context, consumer, link, connection))
         .await
         .is_ok()
     {
@@ -166,18 +248,29 @@ async fn is_alive(
     }
     select! {
         biased;
-        () = forward(context, consumer, connection) => false,
+        () = forward(context, consumer, link, connection) => false,
         () = link.broker.replied_a_while_ago(context) => connection.received > received,
     }
 }
 
 /// Passes events to the user until the connection closes.
-async fn forward(context: &Context, consumer: &Consumer, connection: &mut Connection) {
+async fn forward(context: &Context, consumer: &Consumer, link: &Link, connection: &mut Connection) {
     while let Ok(reply) = connection.reply().await {
-        if let [kind, _, Reply::Text(payload)] = reply.items()
-            && kind.text() == Some("message")
-        {
-            context.emit(Event::Published(consumer.id, payload.clone()));
+        match reply.items() {
+            // A copy, since the payload may share a much larger buffer, which the limit below would not count.
+            [kind, _, Reply::Text(payload)] if kind.text() == Some("message") => {
+                context.emit(Event::Published(
+                    consumer.id,
+                    Bytes::copy_from_slice(payload),
+                ));
+            }
+            [_, _, Reply::TooLarge(bytes)] => context.log_too_large(
+                &link.broker,
+                &consumer.queue,
+                *bytes,
+                "The event is dropped",
+            ),
+            _ => {}
         }
         while context.mailbox.published_bytes() > MAX_UNTAKEN_BYTES {
             sleep(context.settings.routing.tick_interval).await;

@@ -21,11 +21,9 @@ pub(crate) async fn keep_probing(context: &Context, broker: &Broker) {
     while broker.connected(context).await {
         if let Ok(reply) = broker.call_one(context, &probe(context)).await {
             // An ACL may allow all that a queue needs, but not the probe.
-            let refusal = reply.error().filter(|it| {
-                !["NOPERM", "WRONGTYPE", "unknown command"]
-                    .iter()
-                    .any(|text| it.contains(text))
-            });
+            let refusal = reply
+                .error()
+                .filter(|error| !reply.is_forbidden() && !error.starts_with("WRONGTYPE"));
             broker.probe_refusal.replace(refusal.map(Into::into));
             refusal.iter().for_each(|it| broker.note_error(it));
         }

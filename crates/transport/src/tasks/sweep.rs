@@ -32,6 +32,13 @@ const CLEANUP_GRACE: Duration = Duration::from_secs(60);
 /// One sweep looks at so many pages of 1,000 keys, so that a large database costs its Redis little.
 const MAX_PAGES: usize = 10;
 
+/// Redis returns about 1,000 keys for each page. Any more are left out, to bound the memory.
+const MAX_PAGE_KEYS: usize = 5000;
+const MAX_KEY_BYTES: usize = 1024;
+
+/// So many keys without an owner are watched at a time.
+const MAX_ORPHANS: usize = 50_000;
+
 /// Runs for as long as the broker lives.
 pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
     let mut sweep = Sweep {
@@ -123,7 +130,9 @@ impl Sweep<'_> {
         patterns.first()?;
         for pattern in patterns {
             for key in self.scan(pattern).await? {
-                if !key.ends_with(":watch:lock") && !key.ends_with(DEAD_LETTER_SUFFIX) {
+                let is_permanent =
+                    key.ends_with(":watch:lock") || key.ends_with(DEAD_LETTER_SUFFIX);
+                if !is_permanent && self.orphans.len() < MAX_ORPHANS {
                     self.orphans.entry(key).or_insert_with(Instant::now);
                 }
             }
@@ -203,6 +212,8 @@ impl Sweep<'_> {
                 page.items()
                     .iter()
                     .filter_map(Reply::text)
+                    .filter(|key| key.len() <= MAX_KEY_BYTES)
+                    .take(MAX_PAGE_KEYS)
                     .map(String::from),
             );
             next.text()?.clone_into(&mut cursor);
@@ -230,6 +241,15 @@ impl Sweep<'_> {
 
     async fn call_on(&self, broker: &Broker, command: Cmd) -> Option<Reply> {
         let reply = broker.call_one(self.context, &command).await.ok()?;
+        if reply.is_forbidden() {
+            let consequence = "\"cleanup\" deletes nothing, and the leases of dead stock services return late or never";
+            self.context.warn_of_forbidden(
+                broker,
+                "SCAN, CLIENT LIST or another command of the sweep",
+                consequence,
+            );
+            return None;
+        }
         if let Some(error) = reply.error() {
             let problem = format!("it refuses what \"cleanup\" or \"safeDelivery\" needs: {error}");
             self.context

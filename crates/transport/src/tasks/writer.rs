@@ -18,7 +18,7 @@ use crate::calls::{REPLACEMENT_GRACE, STABLE_AFTER, backoff, probe};
 use crate::connection::{Connection, describe};
 use crate::context::Context;
 use crate::resp::Reply;
-use crate::routing::{Input, Outcome, Presence, RedisId};
+use crate::routing::{Input, Outcome, Presence, RedisId, is_fault_of_request};
 use crate::system::random;
 
 impl Broker {
@@ -113,6 +113,8 @@ impl Broker {
             connection,
             pending: VecDeque::new(),
             replies: Vec::new(),
+            reply_bytes: 0,
+            replying_since: None,
             waker: Waker::noop().clone(),
         }));
         let redis = self.redis_id();
@@ -159,19 +161,32 @@ impl Broker {
                 (Purpose::Write, reply) => {
                     let error = reply.error().unwrap_or("an unexpected reply");
                     self.note_error(error);
-                    self.denied_at
-                        .set(error.starts_with("NOPERM").then(Instant::now));
+                    // A forbidden key says nothing about the other queues.
+                    let is_denied = error.starts_with("NOPERM") && !is_fault_of_request(error);
+                    self.denied_at.set(is_denied.then(Instant::now));
                     Outcome::Refused(error.into())
                 }
                 (Purpose::Poll { asks_next_due }, _) => {
-                    if let Some(error) = replies.iter().find_map(Reply::error) {
+                    if replies.iter().any(Reply::is_forbidden) {
+                        let consequence = "\"redeliver\" keeps plain messages longer, and repeats more of them after a crash";
+                        context.warn_of_forbidden(
+                            self,
+                            "EVAL, LPOS or another command of a poll",
+                            consequence,
+                        );
+                    } else if let Some(error) = replies.iter().find_map(Reply::error) {
                         let problem =
                             format!("it refuses a poll, which \"redeliver\" needs: {error}");
                         context.log_about(self, Level::Warn, "pollRefused", problem);
                     }
                     Outcome::Polled(poll_result(&replies, asks_next_due))
                 }
-                (Purpose::Search, _) => {
+                (Purpose::Search, reply) => {
+                    if reply.is_forbidden() {
+                        let consequence =
+                            "\"redeliver\" repeats the delayed messages that a drain has moved";
+                        context.warn_of_forbidden(self, "ZSCORE", consequence);
+                    }
                     Outcome::Found(replies.iter().map(|it| it.bytes().is_some()).collect())
                 }
                 (Purpose::DrainState, _) => Outcome::Drain(drain_state(&replies)),
@@ -198,15 +213,24 @@ impl Broker {
         writer.waker.clone_from(task.waker());
         loop {
             let reply = std::task::ready!(writer.connection.poll_reply(task))?;
-            if writer.pending.is_empty() {
+            let written = writer.connection.written;
+            if writer
+                .pending
+                .front()
+                .is_none_or(|oldest| oldest.span.0 >= written)
+            {
                 return Poll::Ready(Err(io::Error::other(
                     reply.error().unwrap_or("a reply to nothing"),
                 )));
             }
+            writer.reply_bytes += reply.size();
+            writer.connection.check_collected(writer.reply_bytes)?;
             writer.replies.push(reply);
             if writer.pending[0].commands == writer.replies.len()
                 && let Some(oldest) = writer.pending.pop_front()
             {
+                writer.reply_bytes = 0;
+                writer.replying_since = None;
                 return Poll::Ready(Ok((oldest.purpose, mem::take(&mut writer.replies))));
             }
         }

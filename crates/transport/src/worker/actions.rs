@@ -31,7 +31,7 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
                     end_replies(context, &replies, true);
                 }
                 let line = format!("replies for {} wait, since no broker takes them: {cause}", replies[0].key);
-                context.log(Level::Warn, "repliesWait", line);
+                context.log(Level::Warn, "repliesWait", line, replies.len() as u64);
             }
             Action::Poll(id, poll) => with(id, &|broker| broker.poll(&poll)),
             Action::Ping(id) => with(id, &|broker| broker.request(&[cmd("PING")], Purpose::Ping)),
@@ -41,17 +41,20 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
                 // An open call may be sent again, and that can still fail.
                 let finished = messages.iter().filter(|message| !message.is_open_call());
                 context.mailbox.confirm(tracked_tickets(finished));
-                end_replies(context, &messages, true);
+                confirm_replies(context, &messages);
                 if let Message { key, delay: Some(delay), .. } = &*messages[0] {
                     with(id, &|broker| timer::schedule(context, broker, key, delay.score));
                 }
             }
-            Action::Closed(requests) => context.mailbox.confirm(tracked_tickets(&requests)),
+            Action::Closed(messages) => {
+                context.mailbox.confirm(tracked_tickets(&messages));
+                end_replies(context, &messages, true);
+            }
             Action::Resent(endpoint, count) => {
                 let message = format!(
                     "{endpoint} has restarted or cannot be read, so {count} unanswered calls are sent again. They may run twice"
                 );
-                context.emit(Event::Log { level: Level::Warn, code: "callsResent", subject: endpoint, message });
+                context.emit(Event::Log { level: Level::Warn, code: "callsResent", subject: endpoint, message, count: count as u64 });
             }
             Action::Failed { messages, failure, cause, broker } => {
                 let at = broker.and_then(|id| context.broker(id)).map(|it| format!(" at {}", it.endpoint));
@@ -86,6 +89,7 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
                 Level::Warn,
                 "outboxFull",
                 format!("the outbox is full (option \"maxOutboxBytes\"): {count} messages are not sent again if their broker is lost"),
+                count,
             ),
         }
 }
@@ -95,6 +99,23 @@ fn accept(context: &Context, messages: &[Rc<Message>]) {
         message.start_call_timer(context.started_at.elapsed());
         context.emit(Event::Accepted(message.ticket));
     }
+}
+
+/// A diverted reply holds its lease until [`Action::Closed`].
+fn confirm_replies(context: &Context, messages: &[Rc<Message>]) {
+    context.leases(|table, now| {
+        for message in messages {
+            if let Some(request) = message
+                .answers
+                .get()
+                .filter(|_| message.is_diverted.get() && message.is_kept())
+            {
+                table.on_reply_diverted(request, now);
+            } else if let Some(request) = message.answers.take() {
+                table.on_reply_ended(request, true, now);
+            }
+        }
+    });
 }
 
 /// Tells the lease table of those messages that are replies.

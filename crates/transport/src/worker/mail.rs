@@ -94,8 +94,12 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
         preferred_broker: preferred_broker.map(|broker| broker.id),
         sender,
         ticket,
+        is_unobserved: !is_tracked
+            && !is_awaited
+            && context.settings.routing.outbox_bytes.is_none(),
         is_tracked: Cell::new(is_tracked || is_awaited),
         answers: Cell::new(answers),
+        is_diverted: Cell::new(false),
         is_awaited: Cell::new(is_awaited),
         outbox_slot: Cell::new(None),
     };

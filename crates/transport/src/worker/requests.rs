@@ -73,7 +73,9 @@ async fn serve(
         Request::Close(id) => {
             let consumer = context.consumers.borrow().get(&id).cloned();
             if let Some(consumer) = consumer {
-                close(context, &consumer).await;
+                // A message that is still arriving after this time is put back in the background.
+                let limit = context.settings.routing.write_timeout;
+                timeout(limit, close(context, &consumer)).await.ok();
                 context.consumers.borrow_mut().remove(&id);
             }
         }
@@ -86,7 +88,8 @@ async fn serve(
         }
         Request::Publish(event) => return pubsub::publish(context, &event).await,
         Request::Length(key) => {
-            return Ok(sum(context, command("LLEN", key), LENGTH_TIMEOUT).await);
+            let length = sum(context, command("LLEN", key), LENGTH_TIMEOUT).await;
+            return length.ok_or_else(|| (Failure::NoBroker, context.last_failure()));
         }
         Request::Clear(key) => {
             sum(context, command("DEL", (&key, delayed_key(&key))), patience).await;
@@ -107,20 +110,21 @@ async fn flush(context: &Context, is_done: impl Fn(&mut Router, Time) -> bool) {
 }
 
 /// Runs a command on all brokers, and adds up the replies. The log names a broker that has none.
-async fn sum(context: &Context, command: Cmd, limit: Duration) -> u64 {
+/// Returns `None` if no broker has replied.
+async fn sum(context: &Context, command: Cmd, limit: Duration) -> Option<u64> {
     let ask = async |broker: Rc<Broker>| {
         let call = async {
             broker.connected(context).await;
             broker.call_one(context, &command).await
         };
         let cause = match broker.unless_silent(context, limit, call).await {
-            Some(Ok(Reply::Integer(count))) => return count as u64,
+            Some(Ok(Reply::Integer(count))) => return Some(count as u64),
             Some(Ok(Reply::Error(error))) => error,
             _ => "no reply".to_owned(),
         };
         let problem = format!("queueLength() or clear() leaves this broker out: {cause}");
         context.log_about(&broker, Level::Warn, "brokerSkipped", problem);
-        0
+        None
     };
     join_all(
         context
@@ -131,7 +135,8 @@ async fn sum(context: &Context, command: Cmd, limit: Duration) -> u64 {
     )
     .await
     .into_iter()
-    .sum()
+    .flatten()
+    .reduce(u64::saturating_add)
 }
 
 fn new_consumer(context: &Context, id: u32, queue: Rc<str>, kind: ConsumerKind) -> Consumer {

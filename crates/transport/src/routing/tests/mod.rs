@@ -223,11 +223,69 @@ fn without_a_broker_a_message_waits_for_30_s_or_5_s_after_its_sender_has_ended()
 }
 
 #[test]
+fn a_message_whose_sender_cannot_be_told_waits_until_a_broker_is_back() {
+    let mut world = World::new(1, None);
+    world.disconnect(0, 0, 0);
+    world.send();
+    world.is_unobserved = true;
+    world.send();
+    world.run(120_000);
+    world.tell(0, Input::Connected);
+    world.run(20);
+    let fates = Vec::from_iter(
+        world
+            .fates
+            .iter()
+            .map(|fate| (fate.errors.len(), fate.written)),
+    );
+    assert_eq!(fates, [(1, 0), (0, 1)]);
+}
+
+#[test]
+fn while_no_write_makes_progress_only_so_many_bytes_wait() {
+    let config = Config {
+        max_waiting_bytes: 10,
+        ..Config::default()
+    };
+    let mut world = World::with(1, None, config);
+    world.disconnect(0, 0, 0);
+    (0..20).for_each(|_| world.send());
+    world.run(5200);
+    assert_eq!(
+        world.fates.iter().position(|fate| !fate.errors.is_empty()),
+        Some(10)
+    );
+}
+
+fn broker_for_event(world: &mut World, channel: &str) -> Option<BrokerId> {
+    let event = crate::Publication {
+        channel: channel.into(),
+        payload: String::new(),
+        fans_out: false,
+        settle_time: Duration::from_secs(7),
+    };
+    world.route(|router, now| router.pick_for_event(&event, &[], now))
+}
+
+#[test]
+fn each_channel_keeps_its_broker_and_the_channels_spread() {
+    let mut world = World::new(3, None);
+    let pick_all = |world: &mut World| {
+        Vec::from_iter((0..300).map(|channel| broker_for_event(world, &channel.to_string())))
+    };
+    let picked = pick_all(&mut world);
+    world.load(10_000);
+    world.run(100);
+    assert_eq!(pick_all(&mut world), picked);
+    for id in 0..3 {
+        assert!(picked.iter().filter(|broker| **broker == Some(id)).count() > 70);
+    }
+}
+
+#[test]
 fn events_stay_with_a_settled_broker_until_it_hangs() {
     let mut world = World::new(2, None);
-    let pick = |world: &mut World| {
-        world.route(|router, now| router.pick_for_event(&[], Duration::from_secs(7), now))
-    };
+    let pick = |world: &mut World| broker_for_event(world, "News");
     world.run(8000);
     world.restart(0);
     world.brokers[1].refusal = Some("OOM");

@@ -170,6 +170,21 @@ fn a_delayed_request_that_a_wrong_clock_has_moved_early_is_still_kept() {
 }
 
 #[test]
+fn large_messages_that_overflow_the_outbox_cost_no_small_call_its_copy() {
+    let mut world = World::new(1, Some(1_000_000));
+    world.call(None);
+    world.padding = 200_000;
+    world.send_many(10, None);
+    world.run(1000);
+    world.restart(0);
+    world.run(100);
+    assert_eq!(
+        (runs(&world)[0], world.router.outbox_stats().forgotten),
+        (2, 6)
+    );
+}
+
+#[test]
 fn a_client_that_ends_gives_up_its_calls() {
     let mut world = three_running_calls();
     assert!(world.route(|router, now| router.close_sender(0, 0, now)));

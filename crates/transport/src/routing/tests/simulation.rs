@@ -46,6 +46,9 @@ pub(super) struct World {
     pub(super) now: u64,
     /// Where the next messages go.
     pub(super) queue: &'static str,
+    pub(super) is_unobserved: bool,
+    /// So many bytes are added to each plain message.
+    pub(super) padding: usize,
 }
 
 impl World {
@@ -65,6 +68,8 @@ impl World {
             circuit_changes: Vec::new(),
             now: 0,
             queue: "Work",
+            is_unobserved: false,
+            padding: 0,
         };
         for index in 0..count {
             world.route(Router::add_broker);
@@ -128,11 +133,14 @@ impl World {
     /// In one turn of the event loop.
     pub(super) fn send_many(&mut self, count: usize, delay: Option<i64>) {
         let queue = self.queue;
+        let is_unobserved = self.is_unobserved;
+        let padding = "\t".repeat(self.padding);
         let score = delay.map(|delay| self.now.saturating_add_signed(delay));
         let messages = (self.fates.len()..).take(count).map(|number| Message {
             key: queue.into(),
-            packet: number.to_string().into(),
+            packet: format!("{number}{padding}").into(),
             delay: score.map(delay_until),
+            is_unobserved,
             ..Message::default()
         });
         self.fates.extend((0..count).map(|_| Fate::default()));
@@ -344,7 +352,7 @@ impl World {
                             .unwrap_or(u64::MAX)
                     }),
                     length: Some(list.len() as u64),
-                    is_replica: false,
+                    ..PollResult::default()
                 })
             }
             _ => Outcome::Other,

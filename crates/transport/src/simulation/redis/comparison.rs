@@ -18,8 +18,8 @@ use tokio::sync::mpsc;
 use super::{ClientId, Server};
 use crate::connection::{args, command, even_if_full};
 use crate::leases::SCRIPTS;
-use crate::resp::Reply;
-use crate::scripts::{FORCE_REPLIES, MOVE_DUE, POP_MORE, POSITIONS};
+use crate::resp::{Parser, Reply};
+use crate::scripts::{FORCE_REPLIES, LEASE_MORE, MOVE_DUE, POP_MORE, POSITIONS, PUSH_FRONT};
 use crate::simulation::history::History;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,6 +45,7 @@ struct Pair<'a> {
     model_id: ClientId,
     model_pushes: mpsc::UnboundedReceiver<Reply>,
     socket: TcpStream,
+    parser: Parser,
     input: BytesMut,
 }
 
@@ -90,6 +91,7 @@ impl Fixture {
             model_id,
             model_pushes,
             socket,
+            parser: Parser::new(usize::from(u16::MAX)),
             input: BytesMut::new(),
         }
     }
@@ -158,7 +160,7 @@ impl Pair<'_> {
 
     fn read_real(&mut self) -> Reply {
         loop {
-            if let Some(reply) = Reply::take(&mut self.input).unwrap() {
+            if let Some(reply) = self.parser.take(&mut self.input).unwrap() {
                 return reply;
             }
             let mut chunk = [0; 4096];
@@ -204,13 +206,13 @@ fn random_command(random: &mut Rng) -> Cmd {
     match random.u8(..30) {
         0..3 => command("LPUSH", (list, packet, other_packet)),
         3 => command("RPUSH", (list, packet, other_packet)),
-        4 => command("LPUSHX", (list, packet)),
+        4 => PUSH_FRONT.call((list, "q:never-written"), (packet, other_packet)),
         5 => command("RPOP", (list, random.bool().then_some(count))),
         6 => command("LMOVE", (list, lease, end, other_end)),
         7 => command("LLEN", list),
         8 => command("LPOS", (list, packet)),
         9 => command("LRANGE", (list, small, other_small)),
-        10 => command("LTRIM", (list, small, other_small)),
+        10 => LEASE_MORE.call(("q", lease, other_lease), count),
         11 => command("DEL", (list, lease)),
         12 => command("EXISTS", (list, set, lease)),
         13 => command(
@@ -232,9 +234,9 @@ fn random_command(random: &mut Rng) -> Cmd {
         ),
         18 => command("ZREMRANGEBYSCORE", (set, small, other_small)),
         19 => even_if_full("q", &command("LMOVE", (list, lease, end, other_end))),
-        20 => FORCE_REPLIES.call(list, (packet, other_packet)),
+        20 => FORCE_REPLIES.call((list, "q:never-written"), (packet, other_packet)),
         21 => MOVE_DUE.call(("q:delayed", list), small),
-        22 => POP_MORE.call(list, (count, 9)),
+        22 => POP_MORE.call((list, "q:never-written"), (count, 9)),
         23 => POSITIONS.call(list, (packet, other_packet)),
         24 => relist.call(("q:index", "q:heartbeats", lease), (packet, count)),
         25 => move_leases.call(

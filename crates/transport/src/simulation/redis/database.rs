@@ -110,8 +110,7 @@ impl Database {
             }
             b"SET" => self.set(key, &args[1], &args[2..])?,
             b"LLEN" => count(self.list(key)?.len()),
-            b"LPUSHX" if self.list(key)?.is_empty() => count(0),
-            b"LPUSH" | b"LPUSHX" | b"RPUSH" => {
+            b"LPUSH" | b"RPUSH" => {
                 let list = self.list(key)?;
                 args[1..]
                     .iter()
@@ -149,11 +148,6 @@ impl Database {
                 .position(|element| *element == args[1])
                 .map_or(Reply::Nil, count),
             b"LRANGE" => texts(range(self.list(key)?, &args[1], &args[2])),
-            b"LTRIM" => {
-                let list = self.list(key)?;
-                *list = range(list, &args[1], &args[2]);
-                ok()
-            }
             b"ZADD" => count(add_members(self.sorted_set(key)?, &args[1..])),
             b"ZSCORE" => self
                 .sorted_set(key)?
@@ -228,16 +222,12 @@ pub(super) fn is_in_core_acl(request: &[Bytes]) -> bool {
 pub(super) fn may_add_data(name: &[u8]) -> bool {
     matches!(
         name,
-        b"LPUSH" | b"LPUSHX" | b"RPUSH" | b"LMOVE" | b"BLMOVE" | b"SET" | b"ZADD"
+        b"LPUSH" | b"RPUSH" | b"LMOVE" | b"BLMOVE" | b"SET" | b"ZADD"
     )
 }
 
 pub(super) fn is_write(name: &[u8]) -> bool {
-    may_add_data(name)
-        || matches!(
-            name,
-            b"DEL" | b"LTRIM" | b"RPOP" | b"BRPOP" | b"ZREMRANGEBYSCORE"
-        )
+    may_add_data(name) || matches!(name, b"DEL" | b"RPOP" | b"BRPOP" | b"ZREMRANGEBYSCORE")
 }
 
 pub(super) fn ok() -> Reply {

@@ -27,7 +27,7 @@ impl Scripts {
             let mut database = database.borrow_mut();
             let reply = match shared.get() {
                 _ if has_core_acl && !is_in_core_acl(&request) => {
-                    Reply::Error("ERR the ACL forbids this command".into())
+                    Reply::Error("ERR the user can't run this command".into())
                 }
                 true => database.execute_even_if_full(&request),
                 false => database.execute(&request),
@@ -96,6 +96,7 @@ fn to_lua(lua: &Lua, reply: Reply) -> mlua::Result<Value> {
             let values = items.into_iter().map(|item| to_lua(lua, item));
             Value::Table(lua.create_sequence_from(values.collect::<mlua::Result<Vec<_>>>()?)?)
         }
+        Reply::TooLarge(_) => unreachable!("only the parser makes this"),
         Reply::Error(error) => return Err(mlua::Error::external(error)),
     })
 }

@@ -31,12 +31,14 @@ use super::pausable::Pausable;
 use super::scenario::Host;
 use super::{ms, now};
 use crate::connection::args;
-use crate::resp::Reply;
+use crate::resp::{Parser, Reply};
 use crate::system::random;
 
 /// On a slow link, each direction adds this latency, and carries this many bytes in each ms.
 const SLOW_LATENCY: Duration = ms(100);
 const SLOW_BYTES_PER_MS: usize = 1000;
+
+const MAX_COMMAND_BYTES: usize = 512 << 20;
 
 type ClientId = i64;
 
@@ -190,6 +192,7 @@ impl Server {
         mut pushes: mpsc::UnboundedReceiver<Reply>,
     ) -> Option<()> {
         let mut input = BytesMut::new();
+        let mut parser = Parser::new(MAX_COMMAND_BYTES);
         let mut output = Vec::new();
         let mut blocked_until = None;
         let mut has_quit = false;
@@ -198,7 +201,7 @@ impl Server {
                 input.clear();
             }
             while blocked_until.is_none()
-                && let Some(request) = Reply::take(&mut input).unwrap()
+                && let Some(request) = parser.take(&mut input).unwrap()
             {
                 let request =
                     Vec::from_iter(request.items().iter().filter_map(Reply::bytes).cloned());
@@ -239,7 +242,7 @@ impl Server {
                     let count = count.ok().filter(|count| *count > 0)?;
                     if self.is_slow.get() {
                         // What else has arrived meanwhile has had the same latency.
-                        let is_first_part = input.len() == count;
+                        let is_first_part = input.len() == count && parser.reply_bytes() == 0;
                         sleep(SLOW_LATENCY * u32::from(is_first_part) + ms((count / SLOW_BYTES_PER_MS) as u64)).await;
                     }
                 }
@@ -409,6 +412,7 @@ fn encode(reply: &Reply, output: &mut Vec<u8>) {
     match reply {
         Reply::Nil => output.extend(b"$-1\r\n"),
         Reply::Integer(number) => write!(output, ":{number}\r\n").unwrap(),
+        Reply::TooLarge(_) => unreachable!("only the parser makes this"),
         Reply::Error(error) => write!(output, "-{error}\r\n").unwrap(),
         Reply::Text(text) => {
             write!(output, "${}\r\n", text.len()).unwrap();

@@ -5,6 +5,10 @@
 //!
 //! With `concurrency`, a reader that has just found messages first waits for free slots, and its pop does not
 //! block. So the rest stays in Redis, and an empty broker takes no slot from a busy one.
+//!
+//! This file decides when to read, and how much. `pops.rs` has the commands.
+
+mod pops;
 
 use std::cell::Cell;
 use std::future::{pending, poll_fn};
@@ -13,24 +17,22 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use imqueue_redis::keys::register_leases;
 use redis::Cmd;
 use tokio::select;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::delivery::{Deliverer, START_TIMEOUT, Taken};
-use crate::connection::{Connection, command, even_if_full};
+use crate::connection::{Connection, command};
 use crate::consumer::{Consumer, Link};
 use crate::context::Context;
-use crate::leases::{ConcurrencyLimiter, Reservation, Slot};
+use crate::leases::{ConcurrencyLimiter, Slot};
 use crate::resp::Reply;
-use crate::scripts::POP_MORE;
 use crate::system::unix_millis;
+use crate::tasks::delivery::{Deliverer, START_TIMEOUT, Taken};
 use crate::{ConsumerKind, Event, delay};
 
 const MAX_COUNT: usize = 32;
-/// Beyond its first message.
+/// A batch ends with the message that exceeds this size. Its first message does not count.
 const MAX_BATCH_BYTES: usize = 128_000;
 /// A large count must not wait for the next burst, which may be of slow messages.
 const BURST_TIMEOUT: Duration = Duration::from_millis(50);
@@ -47,6 +49,9 @@ const SIGN_OF_LIFE_INTERVAL: Duration = Duration::from_secs(1);
 const BLOCK_TIME: Duration = Duration::from_secs(1);
 /// A process may have thousands of reply queues, and they have no delayed messages.
 const REPLY_QUEUE_BLOCK_TIME: Duration = Duration::from_secs(5);
+
+/// If we cannot unblock a pop, `stop()` has to wait for its end.
+const SHORT_BLOCK_TIME: Duration = Duration::from_millis(250);
 
 /// After an error reply.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -91,6 +96,9 @@ pub(crate) async fn read(
         connection,
         block_time,
         has_leases: options.lease_ttl.is_some(),
+        can_unblock: client_id.is_some(),
+        allows_rpop: true,
+        allows_scripts: true,
         slot_hold_time: SLOT_HOLD_TIME,
         count: 1,
         has_found: false,
@@ -128,7 +136,7 @@ async fn overdue(context: &Context, link: &Link, watch: &Watch, block_time: Dura
 }
 
 /// To close the connection would lose a message that is on its way. If Redis refuses to unblock it, the pop
-/// ends by its own timeout. This never resolves.
+/// ends by its own timeout. That is long for a reply queue, so this then resolves, and the pop ends in the background.
 async fn unblock_when_closed(
     context: &Context,
     consumer: &Consumer,
@@ -138,14 +146,21 @@ async fn unblock_when_closed(
 ) {
     consumer.closed.cancelled().await;
     // The pop may not have reached Redis yet.
-    while let Some(id) = client_id
-        && watch.deadline.get().is_some()
-        && let Ok(Reply::Integer(0)) = link
-            .broker
-            .call_one(context, &command("CLIENT", ("UNBLOCK", id)))
-            .await
-    {
-        sleep(Duration::from_millis(10)).await;
+    while watch.deadline.get().is_some() {
+        let reply = match client_id {
+            Some(id) => link
+                .broker
+                .call_one(context, &command("CLIENT", ("UNBLOCK", id)))
+                .await
+                .ok(),
+            None => None,
+        };
+        match reply {
+            Some(Reply::Integer(0)) => sleep(Duration::from_millis(10)).await,
+            Some(Reply::Integer(_)) => break,
+            _ if consumer.is_reply_queue => return,
+            _ => break,
+        }
     }
     pending().await
 }
@@ -157,6 +172,10 @@ struct Reader {
     block_time: Duration,
     /// With `safeDelivery`.
     has_leases: bool,
+    /// What the ACL allows, as far as we know.
+    can_unblock: bool,
+    allows_rpop: bool,
+    allows_scripts: bool,
     /// For how long the next pop may keep its slots.
     slot_hold_time: Duration,
     /// The most messages that the next read takes.
@@ -211,7 +230,7 @@ impl Reader {
             let fast_count = self.deliverer.deliver(taken, slots).await;
             self.count = (2 * fast_count)
                 .min(MAX_BATCH_BYTES / largest)
-                .clamp(1, MAX_COUNT);
+                .clamp(1, if self.allows_scripts { MAX_COUNT } else { 2 });
         } else {
             drop(slots);
         }
@@ -289,7 +308,10 @@ impl Reader {
                 reply => reply,
             }
         } else if self.due_check_at <= Instant::now() {
-            self.ask(&delay::ask_next_due(&queue)).await?
+            // The next check may be one pop late.
+            let horizon = unix_millis() + 2 * self.block_time.as_millis() as u64;
+            self.ask(&delay::ask_next_due(&queue, Some(horizon)))
+                .await?
         } else {
             return Ok(());
         };
@@ -315,8 +337,10 @@ impl Reader {
             // After a refusal, a short pop soon shows whether that has passed.
             let longest = if self.count > 1 || !self.deliverer.link.is_reading.get() {
                 BURST_TIMEOUT
-            } else {
+            } else if self.can_unblock || self.deliverer.consumer.is_reply_queue {
                 self.block_time
+            } else {
+                SHORT_BLOCK_TIME
             };
             // For Redis, 0 means for ever, and old versions round down.
             let until_due =
@@ -342,145 +366,8 @@ impl Reader {
             false => self.pop_plain(block_time, taken).await?,
             true => self.pop_leased(block_time, taken).await?,
         };
+        self.connection.check_all_sent()?;
         Ok(first.error().map(Into::into))
-    }
-
-    /// Returns the reply to the first pop.
-    async fn pop_plain(
-        &mut self,
-        block_time: Duration,
-        taken: &mut Vec<Taken>,
-    ) -> io::Result<Reply> {
-        let (queue, more) = (&*self.deliverer.consumer.queue, self.count - 1);
-        let mut keep = |reply: &Reply| {
-            taken.extend(reply.bytes().map(|it| Taken {
-                packet: it.clone(),
-                lease: None,
-            }))
-        };
-        self.connection.send(&match block_time {
-            Duration::ZERO => command("RPOP", queue),
-            _ => command("BRPOP", (queue, block_time.as_secs_f64())),
-        });
-        match more {
-            0 => {}
-            // Each lone call comes here, and a script would slow it down.
-            1 => self.connection.send(&command("RPOP", (queue, 1))),
-            _ => self
-                .connection
-                .send(&POP_MORE.call(queue, (more, MAX_BATCH_BYTES))),
-        }
-        let first = self.reply(block_time).await?;
-        keep(first.items().get(1).unwrap_or(&first));
-        // If an ACL refuses this one, the batches stay small.
-        if more > 0 {
-            self.reply(Duration::ZERO)
-                .await?
-                .items()
-                .iter()
-                .for_each(keep);
-        }
-        Ok(first)
-    }
-
-    /// Each message gets a key of its own, since stock sweepers expect that. Returns the reply to the first pop.
-    async fn pop_leased(
-        &mut self,
-        block_time: Duration,
-        taken: &mut Vec<Taken>,
-    ) -> io::Result<Reply> {
-        let context = Rc::clone(&self.deliverer.context);
-        let queue = Rc::clone(&self.deliverer.consumer.queue);
-        let last_date = unix_millis() + block_time.as_millis() as u64;
-        let reservations = context.leases(|table, now| {
-            let broker = &self.deliverer.link.broker.endpoint;
-            Vec::from_iter((0..self.count).map(|_| table.reserve(&queue, broker, last_date, now)))
-        });
-
-        let mut replies = Vec::new();
-        let watch = Rc::clone(&self.watch);
-        // Unlike a plain pop, this need not wait for a connection that is given up: Redis keeps the messages.
-        let moved = self.move_into(&reservations, block_time, &mut replies);
-        let result = watch.retired.run_until_cancelled(moved).await;
-
-        context.leases(|table, now| {
-            for (index, Reservation { lease, .. }) in reservations.into_iter().enumerate() {
-                match replies.get(index) {
-                    Some(Reply::Text(packet)) => taken.push(Taken {
-                        packet: packet.clone(),
-                        lease: Some(lease),
-                    }),
-                    Some(_) => table.on_pop_empty(lease, now),
-                    None => table.on_pop_unanswered(lease, now),
-                }
-            }
-        });
-        result.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;
-        Ok(replies.swap_remove(0))
-    }
-
-    /// Pops a message into each key. `replies` gets the replies to these pops, as far as they arrive.
-    async fn move_into(
-        &mut self,
-        reservations: &[Reservation],
-        block_time: Duration,
-        replies: &mut Vec<Reply>,
-    ) -> io::Result<()> {
-        let queue = Rc::clone(&self.deliverer.consumer.queue);
-        let keys = Vec::from_iter(reservations.iter().map(|reservation| &*reservation.key));
-        let registration = if self.deliverer.consumer.is_reply_queue {
-            Vec::new()
-        } else {
-            let table = self.deliverer.context.lease_table.borrow();
-            let numbers = reservations.iter().map(|reservation| reservation.lease);
-            let leases = Vec::from_iter(numbers.zip(keys.iter().copied()));
-            register_leases(&queue, table.consumer_id(), &leases)
-        };
-        let pop = |key: &&str| command("LMOVE", (&*queue, key, "RIGHT", "LEFT"));
-        let first_pop = match block_time {
-            Duration::ZERO => pop(&keys[0]),
-            _ => command(
-                "BLMOVE",
-                (&*queue, keys[0], "RIGHT", "LEFT", block_time.as_secs_f64()),
-            ),
-        };
-        registration
-            .iter()
-            .for_each(|command| self.connection.send(command));
-        self.connection.send(&first_pop);
-        keys[1..]
-            .iter()
-            .for_each(|key| self.connection.send(&pop(key)));
-        self.replies(registration.len(), block_time, &mut Vec::new())
-            .await?;
-        self.replies(keys.len(), block_time, replies).await?;
-
-        // Only reading makes room on a full broker. A script cannot block, so an empty queue is polled.
-        if replies[0].is_out_of_memory() && replies.iter().all(|reply| reply.bytes().is_none()) {
-            replies.clear();
-            for command in registration.iter().cloned().chain(keys.iter().map(pop)) {
-                self.connection.send(&even_if_full(&queue, &command));
-            }
-            self.replies(registration.len(), block_time, &mut Vec::new())
-                .await?;
-            self.replies(keys.len(), block_time, replies).await?;
-            if replies[0] == Reply::Nil {
-                sleep(block_time.min(BURST_TIMEOUT)).await;
-            }
-        }
-        Ok(())
-    }
-
-    async fn replies(
-        &mut self,
-        count: usize,
-        block_time: Duration,
-        replies: &mut Vec<Reply>,
-    ) -> io::Result<()> {
-        while replies.len() < count {
-            replies.push(self.reply(block_time).await?);
-        }
-        Ok(())
     }
 
     fn report(&self, step: &'static str, action: &str, error: &str) {

@@ -1,6 +1,6 @@
-# Runs the tests with real Redis on the newest @imqueue/core and @imqueue/rpc. Also weekly, since a
-# release of these can break this package without any change here.
-name: Newest core
+# Runs the tests with real Redis on core 3.4.2, which the README names as tested, and on the newest @imqueue/core
+# and @imqueue/rpc. Also weekly, since a release of these can break this package without any change here.
+name: Core 3
 
 on:
   push:
@@ -15,10 +15,17 @@ permissions:
 
 jobs:
   redis:
+    name: core ${{ matrix.core }}
     runs-on: ubuntu-24.04
     timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { core: 3.4.2, rpc: 3.7.2 }
+          - { core: latest, rpc: latest }
     env:
-      IMQ_CORE_DIR: /tmp/newest-core
+      IMQ_CORE_DIR: /tmp/other-core
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
@@ -26,6 +33,6 @@ jobs:
           node-version: 24
       - run: npm ci
       - run: npm run build
-      - run: npm install --prefix "$IMQ_CORE_DIR" @imqueue/core@latest @imqueue/rpc@latest
+      - run: npm install --prefix "$IMQ_CORE_DIR" @imqueue/core@${{ matrix.core }} @imqueue/rpc@${{ matrix.rpc }}
       - run: npm ls --prefix "$IMQ_CORE_DIR" @imqueue/core @imqueue/rpc
       - run: npx jest --runInBand --selectProjects redis

@@ -1,0 +1,317 @@
+'use strict';
+
+// Each buffer and each wait has a limit, and we are no worse than core at those limits.
+
+const { once } = require('node:events');
+const { gzipSync } = require('node:zlib');
+
+const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
+const { sleep } = require('../../../workload/wait.js');
+const { SAFE, scenario, times } = require('./lease-helpers.js');
+
+const MB = 1_000_000;
+
+const packetOf = (message, id = `id-${message.number}`) => JSON.stringify({ id, message });
+
+/** Returns a function that tells by how many MB this process has grown at most. */
+function watchMemory() {
+    const before = process.memoryUsage.rss();
+
+    return () => Math.round((1024 * process.resourceUsage().maxRSS - before) / MB);
+}
+
+async function peakMb(broker) {
+    return Number(/used_memory_peak:(\d+)/.exec(await broker.call('INFO', 'memory'))[1]) / MB;
+}
+
+exports['limits: the microtasks of a handler end before the next handler starts'] = {
+    async run(world, ...brokers) {
+        const store = { get: async () => store.value, value: 0 };
+        const queue = await world.queue();
+
+        queue.on('message', async () => (store.value = (await store.get()) + 1));
+        await Promise.all(brokers.map(broker => world.push(broker, 500)));
+        await world.expect('all have arrived', () => world.lost === 0);
+        world.check(`a count of 1000, not ${store.value}`, store.value === 1000);
+    },
+};
+
+for (const [name, { isDelayed, options }] of Object.entries({
+    'waiting ones': {},
+    'waiting ones, with safeDelivery': { options: SAFE },
+    'delayed ones': { isDelayed: true },
+})) {
+    exports[`limits: to read large messages takes little memory in Redis: ${name}`] = {
+        brokers: 1,
+        // Core's own script loads all due messages at once.
+        control: !isDelayed && !options,
+        async run(world, broker) {
+            await world.push(broker, 200);
+            for (let count = 0; count < 20; count += 1) {
+                const packet = packetOf({ ...world.message(), text: 'x'.repeat(4 * MB) });
+
+                await (isDelayed
+                    ? broker.call('ZADD', 'imq:Work:delayed', 1, packet)
+                    : broker.call('LPUSH', 'imq:Work', packet));
+            }
+            const before = await peakMb(broker);
+
+            await world.queue(options);
+            await world.expect('all have arrived', () => world.lost === 0, 30_000);
+            const growth = Math.round((await peakMb(broker)) - before);
+
+            world.check(`less than 25 MB more, not ${growth}`, growth < 25);
+        },
+    };
+}
+
+exports['limits: all brokers stall for longer than sendTimeout, and each resolved send arrives'] = {
+    brokers: 1,
+    env: { IMQ_SEND_INIT_TIMEOUT: '1000' },
+    async run(world, broker) {
+        const queue = await world.queue();
+        const text = 'x'.repeat(10_000);
+
+        broker.freeze();
+        const sending = (async () => {
+            for (let count = 0; count < 1000; count += 1) {
+                const message = { ...world.message(), text };
+
+                // A sender that is told has lost nothing.
+                await queue.send('Work', message).catch(() => world.receive(message));
+            }
+        })();
+
+        await sleep(7000);
+        broker.resume();
+        await sending;
+    },
+};
+
+exports['limits: the log counts each failed message, also if the process exits'] = scenario(
+    async (world, broker) => {
+        const child = world.process(
+            `const logger = { ...SILENT, error: line => require('node:fs').writeSync(1, line + '\\n') };
+            const own = createManager('ours', { logger, port: ${world.fleet.port} });
+            const sender = await new core.ClusteredRedisQueue('Sender', { clusterManagers: [own], logger: SILENT }).start();
+
+            await own.ready();
+            process.send('ready');
+            await new Promise(resolve => process.once('message', resolve));
+            for (let count = 0; count < 1000; count += 1) {
+                await sender.send('Work', { text: 'x'.repeat(10_000) });
+            }
+            process.exit();`,
+            {},
+        );
+        let log = '';
+
+        child.stdout.on('data', text => (log += text));
+        await once(child, 'message');
+        broker.freeze();
+        child.send('go');
+        await once(child, 'close');
+        broker.resume();
+        const counts = log
+            .trim()
+            .split('\n')
+            .map(line => /(\d+) messages in all/.exec(line) ?? /(\d+) messages/.exec(line))
+            .map(match => Number(match?.[1] ?? 1));
+
+        world.check(`1000 in all: ${log}`, counts.reduce((sum, count) => sum + count) === 1000);
+        world.receive(world.message());
+    },
+    { brokers: 1 },
+);
+
+exports['limits: publish() waits for a broker that hangs'] = {
+    brokers: 1,
+    async run(world, broker) {
+        const queue = await world.queue();
+        const text = 'x'.repeat(100_000);
+        let isFrozen = true;
+
+        await queue.subscribe('News', world.receiveEvent);
+        await world.subscribed(broker);
+        broker.freeze();
+        const loops = times(10, async () => {
+            while (isFrozen) {
+                await queue.publish({ ...world.message(), text }, 'News');
+            }
+        });
+
+        await sleep(8000);
+        world.check(`at most 4 MB of events, not ${world.sent / 10}`, world.sent <= 40);
+        isFrozen = false;
+        broker.resume();
+        await Promise.all(loops);
+    },
+};
+
+const FILLER = Buffer.alloc(MB, 'x');
+
+/** What follows the login: a start, and then parts that repeat for ever. */
+const HOSTILE_REPLIES = {
+    'nested arrays': ['*100000\r\n', `*10000\r\n${':1\r\n'.repeat(10_000)}`],
+    'an endless text': ['$500000000000\r\n', FILLER],
+    'large texts': ['', `$${33 * MB}\r\n`, ...times(33, () => FILLER), '\r\n'],
+    'replies to nothing': ['', '*-1\r\n'.repeat(100_000)],
+};
+
+for (const [what, [start, ...parts]] of Object.entries(HOSTILE_REPLIES)) {
+    exports[`limits: a hostile peer sends ${what}, and other brokers keep working`] = scenario(
+        async (world, broker) => {
+            const hostile = await startFakeTcpServer(async socket => {
+                await once(socket, 'data').catch(() => {});
+                socket.write(`+PONG\r\n+OK\r\n$9\r\nrun_id:ab\r\n${start}`);
+                for (let turn = 0; socket.writable; turn += 1) {
+                    await new Promise(resolve => socket.write(parts[turn % parts.length], resolve));
+                    await new Promise(setImmediate);
+                }
+            });
+            const grownMb = watchMemory();
+            const queue = await world.queue(SAFE);
+
+            world.defer(() => hostile.close());
+            await queue.subscribe('News', () => {});
+            await world.announce(hostile.port);
+            world.traffic(() => world.push(broker, 1));
+            await world.flow(300);
+            world.stopTraffic();
+            await world.expect('all have arrived', () => world.lost === 0, 2000);
+            world.check(`at most 256 MB, not ${grownMb()}`, grownMb() <= 256);
+            world.check('the peer was used', hostile.sockets.length > 1);
+        },
+        { brokers: 1 },
+    );
+}
+
+/** A frame of zstd with `count` blocks, each of which repeats one byte 128 K times. */
+function zstdBomb(count) {
+    const block = isLast => Buffer.from([2 + Number(isLast), 0, 0x10, 0x20]);
+    const header = Buffer.from([0x28, 0xb5, 0x2f, 0xfd, 0, 0x58]);
+
+    return Buffer.concat([header, ...times(count - 1, () => block(false)), block(true)]);
+}
+
+exports['limits: a compression bomb and an oversized message become dead letters'] = scenario(
+    async (world, broker) => {
+        const member = gzipSync(Buffer.alloc(MB, ' '));
+        const errors = [];
+
+        await broker.call(
+            'LPUSH',
+            'imq:Work',
+            Buffer.concat(times(500, () => member)).toString('latin1'),
+        );
+        await broker.call('LPUSH', 'imq:Work', `Z${zstdBomb(4000).toString('base64')}`);
+        await broker.call(
+            'EVAL',
+            `redis.call('LPUSH', KEYS[1], string.rep('x', 34e6))`,
+            1,
+            'imq:Work',
+        );
+        await world.push(broker, 5);
+        const grownMb = watchMemory();
+        const queue = world.createQueue('Work', SAFE);
+
+        await queue.on('error', error => errors.push(error.message)).start();
+        await world.expect(
+            'three',
+            async () => (await broker.call('LLEN', 'imq:Work:dead-letters')) === 3,
+        );
+        world.check(`at most 256 MB, not ${grownMb()}`, grownMb() <= 256);
+        world.check(
+            `the option is named: ${errors}`,
+            errors.filter(error => error.includes('maxMessageBytes')).length === 2,
+        );
+        world.check('a line', /34000000 bytes.*maxMessageBytes.*dead letter/.test(world.warnings));
+        world.check('a count', world.manager.stats().failures.tooLarge === 1);
+    },
+    { brokers: 1 },
+);
+
+exports['limits: queueLength() does not say 0 if no broker replies'] = scenario(
+    async (world, broker) => {
+        const queue = await world.queue();
+        const lengths = [];
+        const askWhileFrozen = async () => {
+            lengths.push(await queue.queueLength());
+            broker.freeze();
+            lengths.push(await queue.queueLength());
+            broker.resume();
+            await world.expect(
+                'it is back',
+                () => world.manager.stats().brokers[broker.address].state === 'ready',
+            );
+        };
+
+        await queue.stop();
+        await askWhileFrozen();
+        await world.push(broker, 7);
+        await askWhileFrozen();
+        world.check(`0, 1, 7 and 7, not ${lengths}`, String(lengths) === '0,1,7,7');
+        world.check('a line', /no broker replies, so queueLength/.test(world.warnings));
+        await queue.start();
+    },
+    { brokers: 1 },
+);
+
+exports['events: channels spread over the brokers, and a cut subscription is logged'] = scenario(
+    async (world, ...brokers) => {
+        const queue = await world.queue();
+
+        for (let channel = 0; channel < 40; channel += 1) {
+            await queue.publish({}, `Nobody${channel}`);
+        }
+        world.check('a line', /imq:Nobody0 had no subscriber/.test(world.warnings));
+        const before = await Promise.all(brokers.map(broker => world.count(broker, 'publish')));
+
+        for (let channel = 0; channel < 20; channel += 1) {
+            const subscriber = world.createQueue(`Subscriber${channel}`);
+
+            await subscriber.subscribe(`News${channel}`, world.receive);
+            await queue.publish(world.message(), `News${channel}`);
+        }
+        for (const [index, broker] of brokers.entries()) {
+            world.check(
+                'each has a share',
+                (await world.count(broker, 'publish')) > before[index] + 2,
+            );
+        }
+        await world.expect('all have arrived', () => world.lost === 0);
+        await brokers[0].call('CLIENT', 'KILL', 'TYPE', 'pubsub');
+        await world.expect('a count', () => world.manager.stats().failures.cutSubscriptions === 20);
+        world.check('a line', /subscription of .* was cut/.test(world.warnings));
+    },
+);
+
+exports['events: those that wait for a connection keep their order'] = scenario(
+    async (world, broker) => {
+        const subscriber = await world.queue({ clusterManagers: [world.createManager()] });
+        const queue = await world.queue({ name: 'Publisher' });
+        const numbers = [];
+
+        await subscriber.subscribe(
+            'News',
+            event => numbers.push(event.number) && world.receive(event),
+        );
+        const [writer] = await world.connections(broker, 'Publisher:writer');
+
+        await broker.call('CLIENT', 'KILL', 'ID', writer);
+        await world.expect(
+            'it is closed',
+            () => world.manager.stats().brokers[broker.address].lastError,
+        );
+        for (let count = 0; count < 200; count += 1) {
+            world.publish(queue);
+            await sleep(1);
+        }
+        await world.expect('all have arrived', () => world.lost === 0);
+        world.check(
+            'their order',
+            numbers.every((number, index) => number === index + 1),
+        );
+    },
+    { brokers: 1 },
+);

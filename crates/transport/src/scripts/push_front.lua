@@ -1,0 +1,12 @@
+-- Puts messages at the front of their queue, as RPUSH does. Core's ACL lacks that command.
+--
+-- KEYS[1]  the queue
+-- KEYS[2]  a key that does not exist
+-- ARGV     the packets. The last one is popped first
+-- Returns  the new length of the queue
+redis.call('DEL', KEYS[2])
+for _, packet in ipairs(ARGV) do
+  redis.call('LPUSH', KEYS[1], packet)
+  redis.call('LMOVE', KEYS[1], KEYS[1], 'LEFT', 'RIGHT')
+end
+return redis.call('LLEN', KEYS[1])

@@ -1,0 +1,221 @@
+//! The commands that take a batch out of a queue, with and without leases.
+//!
+//! A plain command takes the first message, since a script cannot block. A script takes the rest, and stops at a
+//! limit of bytes. Each lone call has a batch of two, and a script would slow it down. So that size uses no script.
+
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use imqueue_redis::keys::{register_leases, scratch_key};
+use redis::Cmd;
+use tokio::time::sleep;
+
+use super::{BURST_TIMEOUT, MAX_BATCH_BYTES, Reader};
+use crate::connection::{command, even_if_full};
+use crate::leases::Reservation;
+use crate::resp::Reply;
+use crate::scripts::{LEASE_MORE, POP_MORE};
+use crate::system::unix_millis;
+use crate::tasks::delivery::Taken;
+
+/// Instead of a pop that does not block. For Redis, 0 means for ever, and old versions round down.
+const SHORTEST_BLOCK_TIME: Duration = Duration::from_millis(2);
+
+/// These pops have no limit of bytes, and a full Redis has no memory for many large replies.
+const MAX_POPS_IF_FULL: usize = 2;
+
+impl Reader {
+    /// Returns the reply to the first pop.
+    pub(super) async fn pop_plain(
+        &mut self,
+        block_time: Duration,
+        taken: &mut Vec<Taken>,
+    ) -> io::Result<Reply> {
+        let queue = Rc::clone(&self.deliverer.consumer.queue);
+        let more = self.count - 1;
+        self.connection.send(&match block_time {
+            Duration::ZERO if self.allows_rpop => command("RPOP", &*queue),
+            _ => command(
+                "BRPOP",
+                (&*queue, block_time.max(SHORTEST_BLOCK_TIME).as_secs_f64()),
+            ),
+        });
+        let uses_rpop = more == 1 && self.allows_rpop;
+        let uses_script = more > 0 && !uses_rpop && self.allows_scripts;
+        if uses_rpop {
+            self.connection.send(&command("RPOP", (&*queue, 1)));
+        } else if uses_script {
+            let keys = (&*queue, scratch_key(&queue));
+            self.connection
+                .send(&POP_MORE.call(keys, (more, MAX_BATCH_BYTES)));
+        }
+
+        let unleased = |packet| Taken {
+            packet,
+            lease: None,
+        };
+        let first = self.reply(block_time).await?;
+        taken.extend(
+            self.packet_in(first.items().get(1).unwrap_or(&first))
+                .map(unleased),
+        );
+        self.allows_rpop &= !(block_time.is_zero() && first.is_forbidden());
+        if uses_rpop || uses_script {
+            let rest = self.reply(Duration::ZERO).await?;
+            let packets = rest
+                .items()
+                .iter()
+                .take(more)
+                .filter_map(|reply| self.packet_in(reply));
+            taken.extend(packets.map(unleased));
+            if uses_rpop {
+                self.allows_rpop &= !rest.is_forbidden();
+            } else if first.error().is_none() {
+                self.check_script(&rest);
+            }
+        }
+        Ok(first)
+    }
+
+    /// Each message gets a key of its own, since stock sweepers expect that. Returns the reply to the first pop.
+    pub(super) async fn pop_leased(
+        &mut self,
+        block_time: Duration,
+        taken: &mut Vec<Taken>,
+    ) -> io::Result<Reply> {
+        let context = Rc::clone(&self.deliverer.context);
+        let queue = Rc::clone(&self.deliverer.consumer.queue);
+        let last_date = unix_millis() + block_time.as_millis() as u64;
+        let reservations = context.leases(|table, now| {
+            let broker = &self.deliverer.link.broker.endpoint;
+            Vec::from_iter((0..self.count).map(|_| table.reserve(&queue, broker, last_date, now)))
+        });
+
+        let mut replies = Vec::new();
+        let watch = Rc::clone(&self.watch);
+        // Unlike a plain pop, this need not wait for a connection that is given up: Redis keeps the messages.
+        let moved = self.move_into(&reservations, block_time, &mut replies);
+        let result = watch.retired.run_until_cancelled(moved).await;
+
+        let mut packets =
+            Vec::from_iter(replies.iter().map(|reply| self.packet_in(reply))).into_iter();
+        context.leases(|table, now| {
+            for Reservation { lease, .. } in reservations {
+                match packets.next() {
+                    Some(Some(packet)) => taken.push(Taken {
+                        packet,
+                        lease: Some(lease),
+                    }),
+                    Some(None) => table.on_pop_empty(lease, now),
+                    None => table.on_pop_unanswered(lease, now),
+                }
+            }
+        });
+        result.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;
+        Ok(replies.swap_remove(0))
+    }
+
+    /// Pops a message into each key. `replies` gets one reply for each key, as far as they arrive.
+    async fn move_into(
+        &mut self,
+        reservations: &[Reservation],
+        block_time: Duration,
+        replies: &mut Vec<Reply>,
+    ) -> io::Result<()> {
+        let queue = Rc::clone(&self.deliverer.consumer.queue);
+        let keys = Vec::from_iter(reservations.iter().map(|reservation| &*reservation.key));
+        let registration = if self.deliverer.consumer.is_reply_queue {
+            Vec::new()
+        } else {
+            let table = self.deliverer.context.lease_table.borrow();
+            let numbers = reservations.iter().map(|reservation| reservation.lease);
+            let leases = Vec::from_iter(numbers.zip(keys.iter().copied()));
+            register_leases(&queue, table.consumer_id(), &leases)
+        };
+        let pop = |key: &str| command("LMOVE", (&*queue, key, "RIGHT", "LEFT"));
+        let first_pop = match block_time {
+            Duration::ZERO => pop(keys[0]),
+            _ => command(
+                "BLMOVE",
+                (&*queue, keys[0], "RIGHT", "LEFT", block_time.as_secs_f64()),
+            ),
+        };
+        let further_pops = match &keys[1..] {
+            [] => None,
+            [key] => Some(pop(key)),
+            further_keys => Some(LEASE_MORE.call((&*queue, further_keys), MAX_BATCH_BYTES)),
+        };
+
+        let commands = registration.iter().chain([&first_pop]).chain(&further_pops);
+        commands.for_each(|command| self.connection.send(command));
+        self.skip_replies(&registration, block_time).await?;
+        replies.push(self.reply(block_time).await?);
+        if further_pops.is_some() {
+            match self.reply(Duration::ZERO).await? {
+                Reply::Array(packets) => replies.extend(packets),
+                reply if keys.len() == 2 => replies.push(reply),
+                refusal => self.check_script(&refusal),
+            }
+        }
+        replies.resize(keys.len(), Reply::Nil);
+
+        // Only reading makes room on a full broker. A script cannot block, so an empty queue is polled.
+        let has_message = |reply: &Reply| matches!(reply, Reply::Text(_) | Reply::TooLarge(_));
+        if replies[0].is_out_of_memory() && !replies.iter().any(has_message) {
+            replies.clear();
+            let pops = Vec::from_iter(keys.iter().take(MAX_POPS_IF_FULL).map(|key| pop(key)));
+            for command in registration.iter().chain(&pops) {
+                self.connection.send(&even_if_full(&queue, command));
+            }
+            self.skip_replies(&registration, block_time).await?;
+            for _ in &pops {
+                replies.push(self.reply(block_time).await?);
+            }
+            replies.resize(keys.len(), Reply::Nil);
+            if replies[0] == Reply::Nil {
+                sleep(block_time.min(BURST_TIMEOUT)).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn skip_replies(&mut self, commands: &[Cmd], block_time: Duration) -> io::Result<()> {
+        for _ in commands {
+            self.reply(block_time).await?;
+        }
+        Ok(())
+    }
+
+    /// A message that is too large counts as an empty packet, which cannot be decoded.
+    fn packet_in(&self, reply: &Reply) -> Option<Bytes> {
+        let Reply::TooLarge(bytes) = reply else {
+            return reply.bytes().cloned();
+        };
+        let consumer = &self.deliverer.consumer;
+        let consequence = match self.has_leases && !consumer.is_reply_queue {
+            true => "The message becomes a dead letter",
+            false => "The message is dropped",
+        };
+        self.deliverer.context.log_too_large(
+            &self.deliverer.link.broker,
+            &consumer.queue,
+            *bytes,
+            consequence,
+        );
+        Some(Bytes::new())
+    }
+
+    fn check_script(&mut self, reply: &Reply) {
+        if reply.is_forbidden() {
+            self.allows_scripts = false;
+            let consequence = "each read takes at most two messages, instead of 32";
+            self.deliverer.context.warn_of_forbidden(
+                &self.deliverer.link.broker,
+                "EVAL, LMOVE or DEL",
+                consequence,
+            );
+        }
+    }
+}

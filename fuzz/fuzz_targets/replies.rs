@@ -1,0 +1,43 @@
+//! Any bytes from a server: the parser does not panic, keeps its limits, and gives the same replies however the
+//! bytes are cut into reads.
+
+#![no_main]
+
+#[allow(dead_code)]
+#[path = "../../crates/transport/src/resp.rs"]
+mod resp;
+
+use bytes::BytesMut;
+use libfuzzer_sys::fuzz_target;
+use resp::{Parser, Reply};
+
+/// So small that short inputs have texts that are skipped.
+const MAX_TEXT_BYTES: usize = 20;
+
+/// Returns the replies, and whether the rest is malformed.
+fn parse(bytes: &[u8], read_size: usize) -> (Vec<Reply>, bool) {
+    let mut parser = Parser::new(MAX_TEXT_BYTES);
+    let mut input = BytesMut::new();
+    let mut replies = Vec::new();
+    for read in bytes.chunks(read_size) {
+        input.extend_from_slice(read);
+        loop {
+            match parser.take(&mut input) {
+                Ok(Some(reply)) => replies.push(reply),
+                Ok(None) => break,
+                Err(_) => return (replies, true),
+            }
+        }
+        assert!(parser.reply_bytes() <= parser.max_reply_bytes());
+    }
+    (replies, false)
+}
+
+fuzz_target!(|data: &[u8]| {
+    if let [read_size, bytes @ ..] = data {
+        assert_eq!(
+            parse(bytes, usize::from(*read_size) + 1),
+            parse(bytes, usize::MAX)
+        );
+    }
+});
