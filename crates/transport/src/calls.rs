@@ -20,9 +20,6 @@ use crate::system::random;
 /// A new connection replaces a silent one only if that stays silent for this time after the new one works.
 pub(crate) const REPLACEMENT_GRACE: Duration = Duration::from_millis(500);
 
-/// The writer reads no messages. Its longest reply is that of CLIENT LIST, and this is enough for 20,000 clients.
-const MAX_WRITER_TEXT_BYTES: usize = 8_000_000;
-
 /// Why a call has no replies.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum CallError {
@@ -46,7 +43,6 @@ impl Broker {
             server_name,
             queue,
             channel,
-            max_text_bytes: context.settings.max_message_bytes,
             large_replies: &self.large_replies,
         };
         // Boxed, so that the task that waits here stays small afterwards.
@@ -64,7 +60,6 @@ impl Broker {
             server_name: &server_name,
             queue: &context.settings.first_queue,
             channel: "writer",
-            max_text_bytes: MAX_WRITER_TEXT_BYTES,
             large_replies: &self.large_replies,
         };
         let ask = command("INFO", "server");

@@ -32,6 +32,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The most bytes in one read from a socket.
+const CHUNK_BYTES: usize = 128 * 1024;
+
+/// The limit of a text on a connection that reads no messages. CLIENT LIST has that for 20,000 clients.
+pub(crate) const MAX_CONTROL_TEXT_BYTES: usize = 8_000_000;
+
 /// The limit of a text until the login is done.
 const MAX_GREETING_BYTES: usize = 256 * 1024;
 
@@ -48,8 +54,6 @@ pub(crate) struct Target<'a> {
     pub(crate) server_name: &'a str,
     pub(crate) queue: &'a str,
     pub(crate) channel: &'a str,
-    /// A longer text in a reply is skipped.
-    pub(crate) max_text_bytes: usize,
     /// Has the [`MAX_LARGE_REPLIES`] permits of this broker.
     pub(crate) large_replies: &'a Arc<Semaphore>,
 }
@@ -98,7 +102,7 @@ impl Connection {
             };
             let name = ClientName::format(target.queue, target.channel, &settings.owner);
             let reply = connection.log_in(settings, &name, first).await?;
-            connection.parser.max_text_bytes = target.max_text_bytes;
+            connection.parser.max_text_bytes = MAX_CONTROL_TEXT_BYTES;
             Ok((connection, reply))
         })
         .await
@@ -134,6 +138,11 @@ impl Connection {
         // An ACL may refuse the name.
         self.reply().await?;
         self.reply().await
+    }
+
+    /// A longer text in a reply is skipped. At first, the limit is [`MAX_CONTROL_TEXT_BYTES`].
+    pub(crate) fn set_max_text_bytes(&mut self, bytes: usize) {
+        self.parser.max_text_bytes = bytes;
     }
 
     /// Buffers a command. It leaves while somebody waits for a reply.
@@ -215,7 +224,12 @@ impl Connection {
             if self.parser.reply_bytes() > LARGE_REPLY_BYTES && self.large_reply_permit.is_none() {
                 self.large_reply_permit = ready!(self.large_replies.poll_acquire(context));
             }
-            let mut chunk = [MaybeUninit::uninit(); 128 * 1024];
+            // A buffer that grows step by step would leave as much garbage again.
+            let wanted = self.parser.wanted_input_bytes();
+            if wanted > self.input.capacity().max(CHUNK_BYTES) {
+                self.input.reserve(wanted + CHUNK_BYTES - self.input.len());
+            }
+            let mut chunk = [MaybeUninit::uninit(); CHUNK_BYTES];
             let mut chunk = ReadBuf::uninit(&mut chunk);
             match (
                 Pin::new(&mut self.stream).poll_read(context, &mut chunk)?,

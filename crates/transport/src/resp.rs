@@ -74,6 +74,14 @@ impl Parser {
         self.reply_bytes
     }
 
+    /// How many bytes the input needs, to complete the text that is being read.
+    pub(crate) fn wanted_input_bytes(&self) -> usize {
+        match self.expected {
+            Expected::Text { length } => length + 2,
+            Expected::Line | Expected::SkippedText { .. } => 0,
+        }
+    }
+
     pub(crate) fn max_reply_bytes(&self) -> usize {
         self.max_text_bytes + EXTRA_BYTES
     }

@@ -154,7 +154,12 @@ const FILLER = Buffer.alloc(MB, 'x');
 const HOSTILE_REPLIES = {
     'nested arrays': ['*100000\r\n', `*10000\r\n${':1\r\n'.repeat(10_000)}`],
     'an endless text': ['$500000000000\r\n', FILLER],
-    'large texts': ['', `$${33 * MB}\r\n`, ...times(33, () => FILLER), '\r\n'],
+    'large texts that never end properly': [
+        '',
+        `$${33 * MB}\r\n`,
+        ...times(33, () => FILLER),
+        'no',
+    ],
     'replies to nothing': ['', '*-1\r\n'.repeat(100_000)],
 };
 
@@ -181,6 +186,8 @@ for (const [what, [start, ...parts]] of Object.entries(HOSTILE_REPLIES)) {
             await world.expect('all have arrived', () => world.lost === 0, 2000);
             world.check(`at most 256 MB, not ${grownMb()}`, grownMb() <= 256);
             world.check('the peer was used', hostile.sockets.length > 1);
+            // The reader waits 5 s for a reply that still arrives, and so does the end of the transport.
+            await world.destroy(queue, 15_000);
         },
         { brokers: 1 },
     );

@@ -267,6 +267,7 @@ exports['short-lived senders send one message each'] = {
 };
 
 exports['handlers reply after destroy(), and a broker is full'] = {
+    beforeCore: '3.5.2',
     async run(world, broker) {
         const queue = await world.queue();
 

@@ -117,6 +117,7 @@ for (const safeDelivery of [false, true]) {
 }
 
 exports['a handler replies after destroy()'] = {
+    beforeCore: '3.5.2',
     async run(world, broker) {
         const queue = await world.queue();
 
@@ -249,6 +250,7 @@ exports['a subscriber with two handlers gets a new broker'] = {
 };
 
 exports['handlers reply for 2 s after destroy()'] = {
+    beforeCore: '3.5.2',
     settleTimeout: 7000,
     async run(world) {
         const queue = await world.queue();

@@ -20,7 +20,7 @@ pub(super) struct Packet {
 struct Body {
     method: Option<String>,
     to: Option<String>,
-    request: Option<Box<Body>>,
+    request: Option<Box<Self>>,
     error: Option<IgnoredAny>,
 }
 

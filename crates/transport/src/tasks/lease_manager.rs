@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::broker::Broker;
 use crate::calls::backoff;
-use crate::connection::{Connection, even_if_full};
+use crate::connection::{Connection, MAX_CONTROL_TEXT_BYTES, even_if_full};
 use crate::context::Context;
 use crate::leases::{Outcome, Step};
 use crate::resp::Reply;
@@ -126,7 +126,7 @@ impl LeaseManager<'_> {
         for (step, replies) in steps.iter().zip(&mut replies) {
             // One at a time, since each packet may be large.
             if let Some(read) = step.read_of_dead_letter(replies) {
-                let packet = self.call_even_if_full(&[read]).await?.pop()?;
+                let packet = self.read_packet(read).await?;
                 let command = step.dead_letter_command(packet.bytes());
                 *replies = self.call_even_if_full(&[command]).await?;
             }
@@ -149,6 +149,19 @@ impl LeaseManager<'_> {
             outcomes[index] = steps[index].outcome_without_scripts(&replies);
         }
         Some(outcomes)
+    }
+
+    /// Only this reply may be as large as a message.
+    async fn read_packet(&self, read: Cmd) -> Option<Reply> {
+        let set_limit = |bytes| {
+            if let Some(connection) = &mut *self.connection.borrow_mut() {
+                connection.set_max_text_bytes(bytes);
+            }
+        };
+        set_limit(self.context.settings.max_message_bytes);
+        let replies = self.call_even_if_full(&[read]).await;
+        set_limit(MAX_CONTROL_TEXT_BYTES);
+        replies?.pop()
     }
 
     /// Runs groups of commands in one round trip, and returns the replies in the same groups.

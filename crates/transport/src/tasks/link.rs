@@ -71,7 +71,10 @@ impl Consumer {
         let mut has_subscribed = false;
         loop {
             let opened = broker.connect(context, &self.queue, channel, &first);
-            let opened = self.unless_ended(link, opened).await?;
+            let mut opened = self.unless_ended(link, opened).await?;
+            if let Ok((connection, _)) = &mut opened {
+                connection.set_max_text_bytes(context.settings.max_message_bytes);
+            }
             let opened_at = Instant::now();
             link.ready.cancel();
             match (opened, &self.kind) {
