@@ -310,6 +310,7 @@ describe('RustUDPClusterManager', () => {
                 brokers: {},
                 queues: {},
                 discoveryOnly: {},
+                failures: { cutSubscriptions: 0, events: 0, messages: 0, tooLarge: 0 },
                 outbox: { bytes: 0, forgotten: 0, messages: 0, redelivered: 0 },
                 ups: 2,
                 rejected: { interval: 1, name: 0 },

@@ -52,6 +52,8 @@ pub(crate) struct Context {
     /// Events wait here for a broker, in their order.
     pub(crate) event_queue: Mutex<()>,
     pub(crate) waiting_event_bytes: Cell<usize>,
+    /// The events that are neither confirmed nor given up.
+    pub(crate) unsettled_events: Cell<u64>,
     forbidden_commands: RefCell<BTreeSet<&'static str>>,
     pub(crate) last_failure: RefCell<Option<String>>,
     pub(crate) watchers: RefCell<Vec<mpsc::Sender<()>>>,
@@ -78,6 +80,7 @@ impl Context {
             batches: RefCell::default(),
             event_queue: Mutex::default(),
             waiting_event_bytes: Cell::new(0),
+            unsettled_events: Cell::new(0),
             forbidden_commands: RefCell::default(),
             last_failure: RefCell::default(),
             watchers: RefCell::default(),

@@ -148,6 +148,22 @@ exports['limits: publish() waits for a broker that hangs'] = {
     },
 };
 
+exports['limits: an exit waits for the events that have found no room yet'] = scenario(
+    async (world, broker) => {
+        await (await world.queue()).subscribe('News', world.receive);
+        await world.subscribed(broker);
+        world.process(
+            `await queue.start();
+            await manager.ready();
+            messages.forEach(message => queue.publish({ ...message, text: 'x'.repeat(10_000) }, 'News'));
+            process.exit();`,
+            { messages: times(500, () => world.message()) },
+        );
+        await world.expect('all have arrived', () => world.lost === 0);
+    },
+    { brokers: 1 },
+);
+
 const FILLER = Buffer.alloc(MB, 'x');
 
 /** What follows the login: a start, and then parts that repeat for ever. */

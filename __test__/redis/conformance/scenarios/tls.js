@@ -3,6 +3,7 @@
 // The option `tls` of core 3.5. We honour it on every core.
 
 const { createPrivateKey } = require('node:crypto');
+const { once } = require('node:events');
 const { mkdtempSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
@@ -114,6 +115,29 @@ exports['TLS: no option lets the password out in clear text'] = {
         await world.expect('a connection', () => greetings.length > 0);
         world.check('no password', !greetings.some(greeting => greeting.includes(password)));
         world.receive(world.message());
+    },
+};
+
+exports['TLS: a core that is not recognised gets no broker for a queue with TLS'] = {
+    brokers: 1,
+    control: false,
+    async run(world, broker) {
+        const child = world.process(
+            `const wrap = ({ add, find, remove }) => ({ add: server => add(server), find, remove });
+            const unknown = { init: cluster => manager.init(wrap(cluster)), remove() {} };
+
+            process.on('uncaughtException', error => require('node:fs').writeSync(1, error.message) && process.exit(1));
+            await new core.ClusteredRedisQueue('Work', { clusterManagers: [unknown], logger: SILENT, password: 'hunter2', tls: true }).start();`,
+            {},
+        );
+        const [[text]] = await Promise.all([once(child.stdout, 'data'), once(child, 'exit')]);
+
+        world.check(`the reason: ${text}`, /not recognised.*clear text/.test(text));
+        world.check(
+            'no login',
+            !(await broker.call('INFO', 'commandstats')).includes('cmdstat_auth'),
+        );
+        await world.send(await world.queue());
     },
 };
 

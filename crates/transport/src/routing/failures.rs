@@ -90,8 +90,12 @@ impl Router {
         // The sender of a refused request is told, so that it can back off.
         let is_rejected =
             batch.losses == 0 && batch.stalled_at.is_none() && !batch.refused_by.is_empty();
-        let failed = batch.extract(|it| {
-            (is_over && (is_rejected || !self.may_wait(it))) || self.is_closing_overdue(it)
+        // Nothing holds back the senders of refused replies, so only the outbox can limit how many of those wait.
+        let is_stalled = batch.stalled_at.is_some();
+        let failed = batch.extract(|message| {
+            let may_wait =
+                !is_rejected && self.may_wait(message) && (message.is_kept() || !is_stalled);
+            (is_over && !may_wait) || self.is_closing_overdue(message)
         });
         self.fail_unwritten(failed, batch.losses, batch.refusal.clone());
         if !batch.messages.is_empty() {

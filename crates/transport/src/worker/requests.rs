@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use imqueue_redis::keys::{delayed_key, is_reply_queue};
 use imqueue_udp_net::Level;
-use redis::{Cmd, cmd};
+use redis::Cmd;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -86,7 +86,12 @@ async fn serve(
             })
             .await
         }
-        Request::Publish(event) => return pubsub::publish(context, &event).await,
+        Request::Publish(event) => {
+            context.unsettled_events.update(|count| count + 1);
+            let result = pubsub::publish(context, &event).await;
+            context.unsettled_events.update(|count| count - 1);
+            return result;
+        }
         Request::Length(key) => {
             let length = sum(context, command("LLEN", key), LENGTH_TIMEOUT).await;
             return length.ok_or_else(|| (Failure::NoBroker, context.last_failure()));
@@ -203,25 +208,23 @@ pub(super) async fn wind_down(context: &Context, limit: Duration, is_error: bool
     let closed = join_all(consumers.iter().map(|consumer| close(context, consumer)));
     let flushed = async {
         closed.await;
-        flush(context, |router, _| router.is_flushed(u64::MAX)).await;
+        flush(context, |router, _| {
+            router.is_flushed(u64::MAX) && context.unsettled_events.get() == 0
+        })
+        .await;
     };
     timeout_at(start + limit * 3 / 4, flushed).await.ok();
 
     context.leases(LeaseTable::close);
     let silence_limit = context.settings.routing.slow_after;
-    let finish = async |broker: Rc<Broker>| {
-        lease_manager::flush(context, &broker, silence_limit).await;
-        // Its reply shows that the events have arrived.
-        let ping = cmd("PING");
-        broker
-            .unless_silent(context, silence_limit, broker.call_one(context, &ping))
-            .await;
-    };
-    timeout_at(
-        start + limit,
-        join_all(context.brokers().into_iter().map(finish)),
-    )
-    .await
-    .ok();
+    let brokers = context.brokers();
+    let finished = brokers
+        .iter()
+        .map(|broker| lease_manager::flush(context, broker, silence_limit));
+    timeout_at(start + limit, join_all(finished)).await.ok();
     context.leases(|table, _| table.report_leftovers());
+    if let count @ 1.. = context.unsettled_events.get() {
+        let line = format!("no broker has confirmed {count} events before the end of this process");
+        context.log(Level::Error, "publishFailed", line, count);
+    }
 }
