@@ -115,8 +115,8 @@ export declare class Transport {
   shutDown(request: number, limit: number): void
   /** Like `shutDown`, but it blocks. For a process that exits, with an error or without. */
   shutDownNow(limit: number, isError: boolean): void
-  /** Calls a method of the sink for each event since the last call. None of them may throw. */
-  takeEvents(sink: import('./lib/native/types.js').TransportSink): void
+  /** Calls a method of the sink for each of the next events. None of them may throw. Returns whether more are left. */
+  takeEvents(sink: import('./lib/native/types.js').TransportSink): boolean
   /** Calls `each` with every counter. The subject is the endpoint of a broker, or the name of a queue. */
   stats(each: (group: 'brokers' | 'outbox' | 'queues', subject: string, name: string, value: number | string) => void): void
   /** Lets go of the transport. If it still runs, it shuts down in the background. */

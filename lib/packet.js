@@ -3,12 +3,19 @@
 
 // A packet is a message as Redis has it: see "Messages in Redis" in docs/protocol.md.
 
+const { isUtf8 } = require('node:buffer');
 const zlib = require('node:zlib');
 
 const { loadBinding } = require('./native/load.js');
 
 /** The default of the option `maxMessageBytes`. To decode a message takes up to four times its size. */
 const MAX_MESSAGE_BYTES = 32 * 1024 * 1024;
+
+/** Real data seldom compresses better. */
+const MAX_HARMLESS_RATIO = 100;
+
+/** An element of JSON, such as `{}`, takes at least this much memory when it is parsed. */
+const BYTES_OF_ELEMENT = 32;
 
 /** @typedef {{ id: string, message: unknown, from: string }} Envelope */
 
@@ -36,7 +43,12 @@ function encode(envelope, { compressAbove = 0, useGzip }) {
  * @throws {Error} if it is malformed, or expands to more
  */
 function decode(packet, maxBytes = MAX_MESSAGE_BYTES) {
-    const envelope = JSON.parse(decompress(packet, maxBytes));
+    const json = decompress(packet, maxBytes);
+
+    if (json.length > MAX_HARMLESS_RATIO * packet.length) {
+        checkElements(json, Math.floor(maxBytes / BYTES_OF_ELEMENT));
+    }
+    const envelope = JSON.parse(json);
 
     if (typeof envelope !== 'object' || envelope === null) {
         throw new TypeError('the packet is no JSON object');
@@ -56,10 +68,32 @@ function decompress(packet, maxBytes) {
     }
 }
 
+/**
+ * A few kB can expand to millions of empty objects, which would take gigabytes.
+ *
+ * @type {(json: string, maxCount: number) => void}
+ */
+function checkElements(json, maxCount) {
+    const separators = /[,[{]/g;
+
+    for (let count = 0; separators.test(json); count += 1) {
+        if (count === maxCount) {
+            throw new RangeError(
+                `it expands to more than the ${maxCount} elements that "maxMessageBytes" allows`,
+            );
+        }
+    }
+}
+
 /** @type {(bytes: Buffer, maxBytes: number) => string} */
 function gunzip(bytes, maxBytes) {
     try {
-        return zlib.gunzipSync(bytes, { maxOutputLength: maxBytes }).toString();
+        const content = zlib.gunzipSync(bytes, { maxOutputLength: maxBytes });
+
+        if (!isUtf8(content)) {
+            throw new TypeError('its content is no text');
+        }
+        return content.toString();
     } catch (/** @type {any} */ error) {
         throw error.code === 'ERR_BUFFER_TOO_LARGE'
             ? new RangeError(`it expands to more than "maxMessageBytes" (${maxBytes})`)

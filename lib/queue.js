@@ -136,6 +136,12 @@ class Queue {
             packet: encode({ id, message, from: this.#imq.name }, this.#imq.options),
         };
 
+        // A stock service, or one with a higher limit, can still read it.
+        if (outgoing.packet.length > this.#pool.maxMessageBytes) {
+            const problem = `a message for ${outgoing.key} has more than "maxMessageBytes". A reader with the same limit cannot read it`;
+
+            this.#pool.logger.report('warn', 'messageTooLarge', problem, 'send', 1);
+        }
         // As in core, the first message starts a queue.
         if (this.#state === 'new') {
             this.#begin();
@@ -335,6 +341,8 @@ class Queue {
             await sleep(SHUTDOWN_POLL_MS, { ref: true });
         }
         await Promise.all([stopped, this.destroy()]);
+        // The transport has closed, so its exit hook no longer writes the lines that are held back.
+        this.#pool.logger.flush();
         return this.#pool.failures.messages === failedBefore;
     }
 

@@ -380,19 +380,20 @@ impl Transport {
             .with(|it| it.shut_down_now(duration(limit), is_error));
     }
 
-    /// Calls a method of the sink for each event since the last call. None of them may throw.
+    /// Calls a method of the sink for each of the next events. None of them may throw. Returns whether more are left.
     #[napi(
         catch_unwind,
         ts_args_type = "sink: import('./lib/native/types.js').TransportSink"
     )]
-    pub fn take_events(&self, env: &Env, sink: Object<'_>) -> Result<()> {
-        let events = self
+    pub fn take_events(&self, env: &Env, sink: Object<'_>) -> Result<bool> {
+        let (events, has_more) = self
             .native
             .with(transport::Transport::take_events)
             .unwrap_or_default();
         events
             .into_iter()
-            .try_for_each(|event| deliver(env, &sink, event))
+            .try_for_each(|event| deliver(env, &sink, event))?;
+        Ok(has_more)
     }
 
     /// Calls `each` with every counter. The subject is the endpoint of a broker, or the name of a queue.

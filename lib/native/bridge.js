@@ -103,7 +103,10 @@ class NativeBridge {
 
     #wake() {
         this.#wakeups += 1;
-        this.#fetchEvents();
+        // Node.js would run a stream of wakeups without a pause for timers and sockets.
+        if (!this.#isContinuing) {
+            this.#fetchEvents();
+        }
     }
 
     /** Each user fetches some events, and more in the next turn. So no user waits for another. */

@@ -86,7 +86,9 @@ class Transport {
         this.#exitHook = watchProcessEnd({
             flush: (limit, isError) => {
                 this.native.shutDownNow(limit, isError);
-                this.native.takeEvents(this.#sink);
+                while (this.#takeEvents()) {
+                    // The transport has ended, so no more are added.
+                }
                 // The lines that are held back count the messages that are lost.
                 owner.logger.flush();
             },
@@ -215,12 +217,12 @@ class Transport {
         this.#consumers.delete(consumer.id);
     }
 
-    /** The bridge calls this. */
+    /** The bridge calls this. Returns whether more events are left. */
     fetchEvents() {
-        ROOT_CONTEXT.runInAsyncScope(this.#takeEvents);
-        return false;
+        return ROOT_CONTEXT.runInAsyncScope(this.#takeEvents);
     }
 
+    /** @type {() => boolean} */
     #takeEvents = () => this.native.takeEvents(this.#sink);
 
     /** Tells the transport when this turn of the event loop has sent all its messages. */

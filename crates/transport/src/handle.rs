@@ -94,8 +94,8 @@ impl Transport {
         self.0.is_available.load(Relaxed)
     }
 
-    /// The events since the last call, oldest first.
-    pub fn take_events(&self) -> Vec<Event> {
+    /// The next events, oldest first, and whether more are left. No wakeup comes for those.
+    pub fn take_events(&self) -> (Vec<Event>, bool) {
         self.0.take_events()
     }
 

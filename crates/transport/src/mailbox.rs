@@ -1,6 +1,6 @@
 //! How commands and events cross between the user's thread and that of the transport.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc as sync_mpsc};
 use std::time::Duration;
@@ -17,6 +17,9 @@ use crate::{BrokerAddress, Command, Event, Outgoing, Stats};
 
 /// If a turn of the user's event loop takes longer, the thread goes ahead with what it has.
 const TURN_TIMEOUT: Duration = Duration::from_millis(1);
+
+/// A flood of events must leave the user's event loop time for other work.
+const MAX_EVENTS_IN_TURN: usize = 500;
 
 /// From the user to the thread.
 #[derive(Debug)]
@@ -51,7 +54,7 @@ struct Incoming {
 
 #[derive(Default)]
 struct Outbound {
-    events: Vec<Event>,
+    events: VecDeque<Event>,
     confirmed: Vec<u64>,
     published_bytes: usize,
 }
@@ -139,24 +142,26 @@ impl Mailbox {
 
     pub(crate) fn emit(&self, event: Event) {
         let mut outbound = lock(&self.outbound);
-        if let Event::Published(_, payload) = &event {
-            outbound.published_bytes += size_of::<Event>() + payload.len();
-        }
-        outbound.events.push(event);
+        outbound.published_bytes += published_bytes(&event);
+        outbound.events.push_back(event);
         drop(outbound);
         (self.waker)();
     }
 
-    pub(crate) fn take_events(&self) -> Vec<Event> {
-        let Outbound {
-            mut events,
-            confirmed,
-            ..
-        } = mem::take(&mut *lock(&self.outbound));
-        if !confirmed.is_empty() {
-            events.insert(0, Event::Confirmed(confirmed));
+    /// The oldest events, and whether more are left.
+    pub(crate) fn take_events(&self) -> (Vec<Event>, bool) {
+        let mut outbound = lock(&self.outbound);
+        let confirmed = mem::take(&mut outbound.confirmed);
+        let mut events =
+            Vec::from_iter((!confirmed.is_empty()).then_some(Event::Confirmed(confirmed)));
+        let count = outbound.events.len().min(MAX_EVENTS_IN_TURN);
+        events.extend(outbound.events.drain(..count));
+        outbound.published_bytes -= events.iter().map(published_bytes).sum::<usize>();
+        let has_more = !outbound.events.is_empty();
+        if !has_more {
+            outbound.events.shrink_to(MAX_EVENTS_IN_TURN);
         }
-        events
+        (events, has_more)
     }
 
     /// Confirmations are not urgent. They go with the next event, or with [`remind`](Self::remind).
@@ -207,6 +212,13 @@ impl Mailbox {
         lock(&self.offers)
             .remove(&batch)
             .map_or(0, |rest| rest.len())
+    }
+}
+
+fn published_bytes(event: &Event) -> usize {
+    match event {
+        Event::Published(_, payload) => size_of::<Event>() + payload.len(),
+        _ => 0,
     }
 }
 

@@ -88,10 +88,60 @@ exports['limits: all brokers stall for longer than sendTimeout, and each resolve
     },
 };
 
-exports['limits: the log counts each failed message, also if the process exits'] = scenario(
+exports['limits: replies outlast a stall of all brokers that is longer than sendTimeout'] = {
+    brokers: 1,
+    env: { IMQ_SEND_INIT_TIMEOUT: '1000' },
+    async run(world, broker) {
+        const service = await world.queue();
+        const text = 'x'.repeat(10_000);
+
+        await world.queue({ name: 'Caller-0:client' });
+        broker.freeze();
+        for (let count = 0; count < 600; count += 1) {
+            service.send('Caller-0:client', { ...world.message(), text });
+            await sleep(2);
+        }
+        await sleep(7000);
+        broker.resume();
+    },
+};
+
+exports['limits: a flood of events leaves time for timers'] = scenario(
     async (world, broker) => {
-        const child = world.process(
-            `const logger = { ...SILENT, error: line => require('node:fs').writeSync(1, line + '\\n') };
+        const queue = await world.queue();
+        const flood = `for _ = 1, 20000 do redis.call('PUBLISH', 'imq:News', '{}') end`;
+        let [count, countAtTurn, mostInTurn] = [0, 0, 0];
+
+        await queue.subscribe('News', () => (count += 1));
+        await world.subscribed(broker);
+        broker.call('EVAL', flood, 0);
+        // All of them arrive while this event loop is blocked.
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000);
+        for (
+            const deadline = Date.now() + 10_000;
+            count < 20_000 && Date.now() < deadline;
+            countAtTurn = count
+        ) {
+            await new Promise(setImmediate);
+            mostInTurn = Math.max(mostInTurn, count - countAtTurn);
+        }
+        world.check(
+            `all, in small parts: ${count}, ${mostInTurn}`,
+            count === 20_000 && mostInTurn <= 2000,
+        );
+        await world.send(queue);
+    },
+    { brokers: 1 },
+);
+
+for (const [end, source] of Object.entries({
+    'process.exit()': 'process.exit();',
+    SIGTERM: `process.kill(process.pid, 'SIGTERM');`,
+}))
+    exports[`limits: the log counts each failed message, also at ${end}`] = scenario(
+        async (world, broker) => {
+            const child = world.process(
+                `const logger = { ...SILENT, error: line => require('node:fs').writeSync(1, line + '\\n') };
             const own = createManager('ours', { logger, port: ${world.fleet.port} });
             const sender = await new core.ClusteredRedisQueue('Sender', { clusterManagers: [own], logger: SILENT }).start();
 
@@ -101,28 +151,28 @@ exports['limits: the log counts each failed message, also if the process exits']
             for (let count = 0; count < 1000; count += 1) {
                 await sender.send('Work', { text: 'x'.repeat(10_000) });
             }
-            process.exit();`,
-            {},
-        );
-        let log = '';
+            ${source}`,
+                {},
+            );
+            let log = '';
 
-        child.stdout.on('data', text => (log += text));
-        await once(child, 'message');
-        broker.freeze();
-        child.send('go');
-        await once(child, 'close');
-        broker.resume();
-        const counts = log
-            .trim()
-            .split('\n')
-            .map(line => /(\d+) messages in all/.exec(line) ?? /(\d+) messages/.exec(line))
-            .map(match => Number(match?.[1] ?? 1));
+            child.stdout.on('data', text => (log += text));
+            await once(child, 'message');
+            broker.freeze();
+            child.send('go');
+            await once(child, 'close');
+            broker.resume();
+            const counts = log
+                .trim()
+                .split('\n')
+                .map(line => /(\d+) messages in all/.exec(line) ?? /(\d+) messages/.exec(line))
+                .map(match => Number(match?.[1] ?? 1));
 
-        world.check(`1000 in all: ${log}`, counts.reduce((sum, count) => sum + count) === 1000);
-        world.receive(world.message());
-    },
-    { brokers: 1 },
-);
+            world.check(`1000 in all: ${log}`, counts.reduce((sum, count) => sum + count) === 1000);
+            world.receive(world.message());
+        },
+        { brokers: 1 },
+    );
 
 exports['limits: publish() waits for a broker that hangs'] = {
     brokers: 1,
@@ -234,19 +284,24 @@ exports['limits: a compression bomb and an oversized message become dead letters
             1,
             'imq:Work',
         );
+        await broker.call(
+            'LPUSH',
+            'imq:Work',
+            gzipSync(`[${'{},'.repeat(5 * MB)}{}]`).toString('latin1'),
+        );
         await world.push(broker, 5);
         const grownMb = watchMemory();
         const queue = world.createQueue('Work', SAFE);
 
         await queue.on('error', error => errors.push(error.message)).start();
         await world.expect(
-            'three',
-            async () => (await broker.call('LLEN', 'imq:Work:dead-letters')) === 3,
+            'four',
+            async () => (await broker.call('LLEN', 'imq:Work:dead-letters')) === 4,
         );
         world.check(`at most 256 MB, not ${grownMb()}`, grownMb() <= 256);
         world.check(
             `the option is named: ${errors}`,
-            errors.filter(error => error.includes('maxMessageBytes')).length === 2,
+            errors.filter(error => error.includes('maxMessageBytes')).length === 3,
         );
         world.check('a line', /34000000 bytes.*maxMessageBytes.*dead letter/.test(world.warnings));
         world.check('a count', world.manager.stats().failures.tooLarge === 1);

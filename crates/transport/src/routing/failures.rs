@@ -140,8 +140,11 @@ impl Router {
                 self.has_connected && waiting_bytes > self.config.max_waiting_bytes;
             let is_over = is_beyond_limit || time > batch.since.max(self.progress_at) + timeout;
             if is_over || !self.closing.is_empty() {
-                let failed = batch
-                    .extract(|it| (is_over && !self.may_wait(it)) || self.is_closing_overdue(it));
+                let failed = batch.extract(|message| {
+                    let may_wait =
+                        self.may_wait(message) && (message.is_kept() || !is_beyond_limit);
+                    (is_over && !may_wait) || self.is_closing_overdue(message)
+                });
                 if is_over && batch.messages.iter().any(|it| it.is_awaited.get()) {
                     self.actions.push(Action::Kept(batch.messages.clone()));
                 }
@@ -157,8 +160,7 @@ impl Router {
     }
 
     /// A message waits for as long as its place in the outbox lasts. So does a message whose sender could not be told
-    /// of a failure: its `send()` has resolved, and it has no error handler. There are at most 16 MB of those, since
-    /// further senders wait.
+    /// of a failure: a reply, or a message without an error handler whose `send()` has resolved.
     fn may_wait(&self, message: &Message) -> bool {
         self.has_connected && (message.is_kept() || message.is_unobserved)
     }

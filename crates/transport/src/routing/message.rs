@@ -29,7 +29,7 @@ pub(crate) struct Message {
     pub(crate) ticket: u64,
     /// Whether the sender still wants to learn its outcome.
     pub(crate) is_tracked: Cell<bool>,
-    /// Whether the sender, from the start, has neither waited nor given an error handler, and there is no outbox.
+    /// Whether nobody could be told of its failure. With an outbox, it is always false.
     pub(crate) is_unobserved: bool,
     /// The id of the message whose lease waits for this reply.
     pub(crate) answers: Cell<Option<u64>>,

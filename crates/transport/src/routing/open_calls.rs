@@ -107,15 +107,22 @@ impl Router {
         }
     }
 
-    /// This broker has the requests and the replies among these messages.
-    pub(super) fn locate(&mut self, index: usize, messages: &[Rc<Message>], now: Time) {
-        for reply in messages
-            .iter()
-            .filter(|message| message.answers.get().is_some())
-        {
-            let is_elsewhere = reply.preferred_broker != Some(self.brokers[index].id);
-            reply.is_diverted.set(is_elsewhere && reply.is_kept());
+    /// This broker has confirmed the replies among these messages.
+    pub(super) fn note_diverted_replies(&self, broker: BrokerId, messages: &[Rc<Message>]) {
+        if self.config.outbox_bytes.is_some() {
+            for reply in messages
+                .iter()
+                .filter(|message| message.answers.get().is_some())
+            {
+                reply
+                    .is_diverted
+                    .set(reply.preferred_broker != Some(broker));
+            }
         }
+    }
+
+    /// This broker has the requests among these messages.
+    pub(super) fn locate(&mut self, index: usize, messages: &[Rc<Message>], now: Time) {
         let Some(redis) = self.brokers[index].redis else {
             return;
         };

@@ -60,6 +60,8 @@ impl Outbox {
             let Some(victim) = slot.and_then(|slot| self.messages.get(slot)).cloned() else {
                 return;
             };
+            // Nobody will see its client take a forgotten reply, so its lease has to last for the longest time.
+            victim.is_diverted.set(false);
             self.remove(&victim);
             self.stats.forgotten += 1;
         }
@@ -113,4 +115,26 @@ impl Outbox {
 /// The same for all copies of a request.
 fn cost(message: &Message) -> usize {
     OVERHEAD + without_mark(&message.packet).len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_diverted_reply_ends_its_lease_when_it_is_taken_but_not_when_it_is_forgotten() {
+        let mut outbox = Outbox::default();
+        let [forgotten, taken] = [1, 2].map(|ticket| {
+            Rc::new(Message {
+                ticket,
+                is_diverted: true.into(),
+                ..Message::default()
+            })
+        });
+        outbox.add(&forgotten, OVERHEAD);
+        outbox.add(&taken, OVERHEAD);
+        outbox.remove(&taken);
+        let closed = Vec::from_iter(outbox.take_closed().iter().map(|reply| reply.ticket));
+        assert_eq!(closed, [2]);
+    }
 }

@@ -101,15 +101,11 @@ fn accept(context: &Context, messages: &[Rc<Message>]) {
     }
 }
 
-/// A diverted reply holds its lease until [`Action::Closed`].
+/// A diverted reply holds its lease until [`Action::Closed`], or until the lease table stops waiting.
 fn confirm_replies(context: &Context, messages: &[Rc<Message>]) {
     context.leases(|table, now| {
         for message in messages {
-            if let Some(request) = message
-                .answers
-                .get()
-                .filter(|_| message.is_diverted.get() && message.is_kept())
-            {
+            if let Some(request) = message.answers.get().filter(|_| message.is_diverted.get()) {
                 table.on_reply_diverted(request, now);
             } else if let Some(request) = message.answers.take() {
                 table.on_reply_ended(request, true, now);

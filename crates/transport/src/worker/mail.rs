@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use imqueue_redis::keys::timer_key;
+use imqueue_redis::keys::{is_reply_queue, timer_key};
 
 use super::requests::{begin, wind_down};
 use super::sources::{empty_out, on_source};
@@ -86,6 +86,9 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
     let preferred_broker = broker_of_request
         .filter(|_| context.settings.routing.outbox_bytes.is_some())
         .and_then(|endpoint| context.broker_at(&endpoint));
+    // The `send()` of a reply never rejects, and its caller cannot be told.
+    let can_be_told = is_tracked || (is_awaited && !is_reply_queue(&key));
+    let is_unobserved = !can_be_told && context.settings.routing.outbox_bytes.is_none();
     let message = Message {
         key: key.into(),
         packet: packet.into(),
@@ -94,9 +97,7 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
         preferred_broker: preferred_broker.map(|broker| broker.id),
         sender,
         ticket,
-        is_unobserved: !is_tracked
-            && !is_awaited
-            && context.settings.routing.outbox_bytes.is_none(),
+        is_unobserved,
         is_tracked: Cell::new(is_tracked || is_awaited),
         answers: Cell::new(answers),
         is_diverted: Cell::new(false),

@@ -323,11 +323,11 @@ impl Process {
             loop {
                 has_events.notified().await;
                 process.unblocked().await;
-                process
-                    .transport()
-                    .take_events()
-                    .into_iter()
-                    .for_each(|event| process.on_event(event));
+                let (events, has_more) = process.transport().take_events();
+                events.into_iter().for_each(|event| process.on_event(event));
+                if has_more {
+                    has_events.notify_one();
+                }
             }
         });
     }
