@@ -80,7 +80,12 @@ async function checkLeftovers(cluster) {
         const sockets = await cluster.exec(member, 'ss', '-Htn', 'state', 'established');
         const count = sockets.split('\n').length - 1;
 
-        if (outbox?.messages > 0 || outbox?.forgotten > 0) {
+        // A client keeps the request of a lost call. `checkCalls` judges that loss.
+        const isOpen = call =>
+            call.client === name && call.answered.length + call.rejected.length === 0;
+        const openCalls = [...cluster.history.calls.values()].filter(isOpen).length;
+
+        if (outbox?.messages > openCalls || outbox?.forgotten > 0) {
             problems.push(`the outbox of ${name} is ${JSON.stringify(outbox)}`);
         }
         if (count > CONNECTIONS_PER_BROKER * brokers.length) {

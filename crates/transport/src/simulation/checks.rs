@@ -39,7 +39,9 @@ pub(super) struct Report {
     pub(super) duration: Duration,
     pub(super) digest: u64,
     pub(super) log_codes: BTreeSet<&'static str>,
-    /// The kind of each message that is lost, whether or not the setting allows that.
+    /// How many calls have got an error from the transport instead of a reply.
+    pub(super) rejected_calls: usize,
+    /// The kind of each message that is lost without an error, whether or not the setting allows that.
     pub(super) losses: Vec<Kind>,
     /// The scenario, the violations, and the trace that belongs to the first of them.
     pub(super) failure: Option<String>,
@@ -56,7 +58,9 @@ pub(super) fn is_promised(scenario: &Scenario, history: &History, job: &Job) -> 
         let is_over = is_quick(job) && job.sent_at + longest_life < fault.from;
         may_lose && job.sent_at <= fault.until && !is_over
     };
-    job.kind != Kind::InnerCall
+    // Only overlapping faults can leave no broker that takes a message. An error then keeps the promise.
+    !(scenario.faults_overlap && job.is_rejected)
+        && job.kind != Kind::InnerCall
         && (scenario.safe_delivery || can_finish(job.work))
         && !history.disturbances.iter().any(is_exposed)
 }
@@ -262,9 +266,14 @@ pub(super) fn report(world: &World, duration: Time) -> Report {
     let history = world.history.borrow();
     let dead_letters = world.dead_letters();
     let is_lost = |(id, job): &(JobId, &Job)| {
-        job.done_at.is_none() && (job.kind == Kind::Call || !dead_letters.contains(id))
+        job.done_at.is_none()
+            && !job.is_rejected
+            && (job.kind == Kind::Call || !dead_letters.contains(id))
     };
+    let is_rejected_call =
+        |job: &&Job| job.kind == Kind::Call && job.is_rejected && job.done_at.is_none();
     Report {
+        rejected_calls: history.jobs.iter().filter(is_rejected_call).count(),
         losses: history
             .jobs
             .iter()

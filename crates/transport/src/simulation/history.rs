@@ -41,6 +41,8 @@ pub(super) struct Job {
     pub(super) replies: usize,
     /// Whether one of them says that the request is a dead letter.
     pub(super) has_error_reply: bool,
+    /// Whether its sender has got an error from the transport, as when all brokers are full or dead.
+    pub(super) is_rejected: bool,
 }
 
 /// A handler has begun.
@@ -76,6 +78,7 @@ impl Job {
             done_at: None,
             replies: 0,
             has_error_reply: false,
+            is_rejected: false,
         }
     }
 }

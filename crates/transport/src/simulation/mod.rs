@@ -107,6 +107,10 @@ fn random_seeds_keep_the_promise() {
         total(|report| report.duration.as_secs() as usize) / 60,
     );
     if !flag.is_empty() {
+        println!(
+            "Call: {} rejected with an error",
+            total(|report| report.rejected_calls)
+        );
         for kind in [Kind::Call, Kind::Plain, Kind::Event] {
             let losses = reports
                 .iter()

@@ -34,13 +34,20 @@ impl Process {
             }
             Event::Done(request, _) => drop(self.requests.borrow_mut().remove(&request)),
             Event::Failed {
+                tickets,
                 count,
                 target,
                 cause,
                 ..
-            } => self.note(&format!(
-                "could not send {count} messages for {target}: {cause}"
-            )),
+            } => {
+                self.note(&format!(
+                    "could not send {count} messages for {target}: {cause}"
+                ));
+                let jobs = self.sent_jobs.borrow();
+                for job in tickets.iter().filter_map(|ticket| jobs.get(ticket)) {
+                    self.world.history.borrow_mut().jobs[*job].is_rejected = true;
+                }
+            }
             Event::Lost(endpoint) => self.note(&format!("has lost {endpoint}")),
             Event::ConsumerFailed { message, .. } => self.note(&message),
             Event::Log { code, message, .. } => {

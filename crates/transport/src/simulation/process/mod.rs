@@ -122,6 +122,8 @@ pub(super) struct Process {
     is_exiting: Cell<bool>,
     last_ticket: Cell<u64>,
     requests: RefCell<BTreeMap<u64, oneshot::Sender<()>>>,
+    /// By ticket: the messages whose sender has an error handler.
+    sent_jobs: RefCell<BTreeMap<u64, JobId>>,
     inner_calls: RefCell<BTreeMap<JobId, oneshot::Sender<()>>>,
 }
 
@@ -145,6 +147,7 @@ impl Process {
             is_exiting: Cell::new(false),
             last_ticket: Cell::new(0),
             requests: RefCell::default(),
+            sent_jobs: RefCell::default(),
             inner_calls: RefCell::default(),
         });
         processes.all.borrow_mut().push(Rc::clone(&process));
@@ -210,11 +213,15 @@ impl Process {
                 WORK_QUEUE
             };
             self.send(Outgoing {
+                is_tracked: true,
                 id: Some(packet_id),
                 delay: Some(job.delay).filter(|delay| !delay.is_zero()),
                 call: is_call.then_some(CallOptions { timeout: None }),
                 ..self.outgoing(queue.into(), packet)
             });
+            self.sent_jobs
+                .borrow_mut()
+                .insert(self.last_ticket.get(), id);
         }
         history.jobs.push(job);
         id
@@ -370,7 +377,12 @@ impl Process {
             .await;
             self.request(Request::CloseSender(SENDER)).await.ok();
         };
-        if timeout(DESTROY_LIMIT, destroyed).await.is_err() {
+        // A blocked event loop cannot see the end.
+        let blocked_time = self.blocked_until.get().saturating_sub(now());
+        if timeout(DESTROY_LIMIT + blocked_time, destroyed)
+            .await
+            .is_err()
+        {
             self.world.violate(format!(
                 "destroy() of {} has not ended in {DESTROY_LIMIT:?}",
                 self.name()
