@@ -9,7 +9,7 @@ const { encode, isReplyQueue } = require('./packet.js');
 const { destroyAtSignal } = require('./process-end.js');
 const { Reader } = require('./reader.js');
 const { RunningMessages } = require('./running-messages.js');
-const { isPromise, now, sleep } = require('./time.js');
+const { isPromise, now, sleep, toMs } = require('./time.js');
 
 /** @import { Consumer, CoreQueue } from './native/types.js' */
 /** @import { Transport } from './native/transport.js' */
@@ -492,13 +492,6 @@ function readDelay(/** @type {unknown} */ delay) {
         );
     }
     return ms;
-}
-
-/** Options often come from environment variables, so a text counts too. */
-function toMs(/** @type {unknown} */ value, /** @type {number} */ otherwise) {
-    const ms = Number(value ?? NaN);
-
-    return ms >= 0 ? Math.min(ms, 2 ** 40) : otherwise;
 }
 
 exports.Queue = Queue;

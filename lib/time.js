@@ -74,4 +74,11 @@ function isPromise(value) {
     return typeof value?.then === 'function';
 }
 
-module.exports = { after, isPromise, now, sleep, withTimeout };
+/** Options often come from environment variables, so a text counts too. */
+function toMs(/** @type {unknown} */ value, /** @type {number} */ otherwise) {
+    const ms = Number(value ?? NaN);
+
+    return ms >= 0 ? Math.min(ms, 2 ** 40) : otherwise;
+}
+
+module.exports = { after, isPromise, now, sleep, withTimeout, toMs };

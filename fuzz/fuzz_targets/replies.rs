@@ -3,7 +3,7 @@
 
 #![no_main]
 
-#[allow(dead_code)]
+#[allow(dead_code, reason = "only the parser is used here")]
 #[path = "../../crates/transport/src/resp.rs"]
 mod resp;
 

@@ -20,8 +20,15 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::outbox::Outbox;
-use super::redelivery::Loss;
 use super::{Config, Message, Time};
+
+/// Whether a broker has lost its messages.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum Loss {
+    Certain,
+    /// It is silent, and may come back.
+    Suspected,
+}
 
 /// A question about one queue.
 #[derive(Debug)]

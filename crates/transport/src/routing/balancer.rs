@@ -10,7 +10,6 @@ use std::time::Duration;
 use super::broker::Broker;
 use super::message::Batch;
 use super::{BrokerId, Config, Presence, State, Time};
-use crate::Publication;
 
 /// How good a broker is for the next batch, best first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -88,7 +87,8 @@ impl Balancer {
     pub(super) fn pick_for_event(
         &self,
         brokers: &[Broker],
-        event: &Publication,
+        channel: &str,
+        settle_time: Duration,
         tried: &[BrokerId],
         now: Time,
     ) -> Option<BrokerId> {
@@ -96,7 +96,7 @@ impl Balancer {
         // Subscribers may not have found a new broker yet. Those that we have found at our own start are probably old.
         let is_new = |broker: &Broker| {
             broker.known_since > self.config.discovery_time
-                && now < broker.known_since + event.settle_time
+                && now < broker.known_since + settle_time
         };
         let usable = brokers
             .iter()
@@ -107,7 +107,7 @@ impl Balancer {
                 broker.state.presence() != Some(Presence::Up),
                 is_new(broker).then_some(broker.known_since),
                 self.lag(broker) > self.config.skip_after,
-                hasher.hash_one((&event.channel, broker.id)),
+                hasher.hash_one((channel, broker.id)),
             )
         });
         best.map(|broker| broker.id)

@@ -5,9 +5,9 @@ use std::rc::Rc;
 
 use imqueue_redis::keys::is_reply_queue;
 
+use super::backlog::Loss;
 use super::broker::{Broker, Request, RequestKind};
 use super::message::Batch;
-use super::redelivery::Loss;
 use super::{
     Action, BrokerId, Cause, Failure, Input, Message, PollResult, Presence, Router, State, Time,
 };

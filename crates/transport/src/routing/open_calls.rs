@@ -28,7 +28,7 @@ use super::{Action, BrokerId, Message, Presence, RedisId, Router, Time};
 /// before it lets its Redis stop.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A drain reports its success a moment after it has seen its Redis empty. A request from that moment is not saved.
+/// A drain reports success a moment after its last scan. A request that arrives in between is not saved.
 /// The requests that are saved are older than this, since a drain waits for 6 s of quiet.
 const DRAIN_REPORT_TIME: Duration = Duration::from_secs(3);
 

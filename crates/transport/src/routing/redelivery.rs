@@ -13,18 +13,10 @@
 use std::mem;
 use std::rc::Rc;
 
-use super::backlog::{Backlog, PollResult};
+use super::backlog::{Backlog, Loss, PollResult};
 use super::broker::{BacklogName, RequestKind};
 use super::message::Batch;
 use super::{Action, BrokerId, Message, Router, State, Time};
-
-/// Whether a broker has lost its messages.
-#[derive(Clone, Copy, Eq, PartialEq)]
-pub(super) enum Loss {
-    Certain,
-    /// It is silent, and may come back.
-    Suspected,
-}
 
 impl Router {
     /// Notes that a broker has these messages. `length` is the reply to LPUSH.

@@ -6,18 +6,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::backlog::Loss;
 use super::balancer::Balancer;
 use super::broker::{Broker, Request, RequestKind};
 use super::message::Batch;
 use super::open_calls::Redis;
 use super::outbox::Outbox;
-use super::redelivery::Loss;
 use super::strays::{Search, Stray};
 use super::{
     Action, BrokerId, Cause, CircuitState, Config, Counters, Input, Message, OutboxStats, Outcome,
     RedisId, State, Time,
 };
-use crate::Publication;
 
 /// Bounds the work of each search for a batch that can be written.
 const MAX_OVERTAKEN_BATCHES: usize = 256;
@@ -283,12 +282,13 @@ impl Router {
 
     pub(crate) fn pick_for_event(
         &self,
-        event: &Publication,
+        channel: &str,
+        settle_time: Duration,
         tried: &[BrokerId],
         now: Time,
     ) -> Option<BrokerId> {
         self.balancer
-            .pick_for_event(&self.brokers, event, tried, now)
+            .pick_for_event(&self.brokers, channel, settle_time, tried, now)
     }
 
     /// Whether a broker may get more bytes, although it has not confirmed the earlier ones.

@@ -92,7 +92,9 @@ async fn wait_for_broker(
     waiting_bytes.update(|sum| sum + bytes);
     let _turn = context.event_queue.lock().await;
     let result = loop {
-        let picked = context.route(|router, now| router.pick_for_event(event, tried, now));
+        let picked = context.route(|router, now| {
+            router.pick_for_event(&event.channel, event.settle_time, tried, now)
+        });
         match picked.and_then(|id| context.broker(id)) {
             Some(broker) if context.router.borrow().has_room(broker.id) => break Ok(Some(broker)),
             Some(broker)
@@ -122,7 +124,7 @@ async fn publish_once_more(
 ) -> Option<u64> {
     let second = context.route(|router, now| {
         router
-            .pick_for_event(event, tried, now)
+            .pick_for_event(&event.channel, event.settle_time, tried, now)
             .filter(|id| router.has_room(*id))
     });
     let Some(broker) = second.and_then(|id| context.broker(id)) else {

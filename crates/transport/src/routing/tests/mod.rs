@@ -258,13 +258,7 @@ fn while_no_write_makes_progress_only_so_many_bytes_wait() {
 }
 
 fn broker_for_event(world: &mut World, channel: &str) -> Option<BrokerId> {
-    let event = crate::Publication {
-        channel: channel.into(),
-        payload: String::new(),
-        fans_out: false,
-        settle_time: Duration::from_secs(7),
-    };
-    world.route(|router, now| router.pick_for_event(&event, &[], now))
+    world.route(|router, now| router.pick_for_event(channel, Duration::from_secs(7), &[], now))
 }
 
 #[test]
