@@ -213,7 +213,9 @@ describe('a sidecar that has to log in', () => {
             const url = await secureRedis();
             const args = ['--tls-ca', paths.clientCa, ...asClient()];
             const sidecar = await fixture.sidecar(url, args);
-            await sidecar.logged(/not announced: it cannot be reached: invalid peer certificate/);
+            await sidecar.logged(
+                /not announced: it cannot be reached: no trusted authority has signed the certificate/,
+            );
         });
 
         it('should accept the server name that --tls-name gives', async () => {
