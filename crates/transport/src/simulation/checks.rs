@@ -145,7 +145,7 @@ fn check_runs(scenario: &Scenario, history: &History, id: JobId) -> Option<Strin
     let runs = job.runs.len();
     let is_default = !scenario.redeliver && !scenario.safe_delivery;
     let is_long = job.is_in_backlog || scenario.special_calls.contains(&job.work);
-    let is_special = is_long && !scenario.exceeds_timeout(job.work);
+    let is_special = is_long && !may_time_out(scenario, job.work);
     let is_spared =
         !scenario.has_fault(|fault| !fault.spares_handlers() || !scenario.is_safe_against(fault));
     // The lease is deleted within a few ticks of the answer. If Redis forgets that, the message runs again.
@@ -182,6 +182,17 @@ fn check_runs(scenario: &Scenario, history: &History, id: JobId) -> Option<Strin
     }
 }
 
+/// A handler cannot end while its event loop is blocked.
+fn may_time_out(scenario: &Scenario, work: Work) -> bool {
+    let is_prolonged = |fault| match (fault, work) {
+        (Fault::BlockEventLoop(blocked), Work::Takes(time)) => {
+            time + blocked >= scenario.handler_timeout
+        }
+        _ => false,
+    };
+    scenario.exceeds_timeout(work) || scenario.has_fault(is_prolonged)
+}
+
 /// Whether the client had a reason to send this call again. Only the loss of its own broker is one, and after a drain
 /// the loss of any broker. A short outage may repeat only a request that was still waiting.
 fn may_be_resent(scenario: &Scenario, history: &History, id: JobId) -> bool {
@@ -191,7 +202,9 @@ fn may_be_resent(scenario: &Scenario, history: &History, id: JobId) -> bool {
     let affects = |outage: &Outage, run: &Run| {
         let is_its_broker =
             may_have_moved || run.broker.starts_with(outage.broker) || outage.waiting.contains(&id);
-        is_its_broker && (outage.is_loss || run.at + POLL_TIME > outage.from)
+        // Without LPOS, a service that has requeued a call cannot see it leave a backlog. docs/acl.md says so.
+        let seems_waiting = scenario.has_core_acl && job.is_in_backlog;
+        is_its_broker && (outage.is_loss || seems_waiting || run.at + POLL_TIME > outage.from)
     };
     scenario.redeliver
         && history
