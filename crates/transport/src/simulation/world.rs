@@ -111,7 +111,7 @@ impl World {
         self.launch(host, self.broker(host).start());
     }
 
-    /// Kills a Redis, and leaves it with the data that it will have at its next start. `agony` runs just before.
+    /// Kills a Redis, and prepares the data for its next start. `agony` runs just before the kill.
     pub(super) async fn end_broker(&self, host: Host, data: Data, agony: impl Future<Output = ()>) {
         let broker = self.broker(host);
         let earlier = broker.database.borrow().clone();
