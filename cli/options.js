@@ -4,7 +4,7 @@
 const { readFileSync } = require('node:fs');
 const { InvalidArgumentError } = require('commander');
 
-const { readBrokerList } = require('../lib/broker-list.js');
+const { readBrokerList } = require('../lib/broker-entry.js');
 const { endpointOf } = require('../lib/server.js');
 const { readEndpoint, readFlag } = require('../lib/validate.js');
 

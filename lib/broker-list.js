@@ -2,54 +2,15 @@
 'use strict';
 
 const dns = require('node:dns');
-const { isIP } = require('node:net');
 
+const { DNS_PREFIX, parseEntry } = require('./broker-entry.js');
 const { errorText } = require('./logger.js');
 const { Server, endpointOf } = require('./server.js');
 const { after } = require('./time.js');
-const validate = require('./validate.js');
 
-/** The prefix of an entry that stands for all addresses of a name, as in Thanos. */
-const DNS = 'dns+';
+/** @typedef {import('./broker-entry.js').Entry} Entry */
+
 const LOOKUP_INTERVAL_MS = 2000;
-
-/** @returns {{ host: string, port: number, isDns: boolean } | undefined} */
-function readEntry(/** @type {string} */ entry) {
-    const isDns = entry.startsWith(DNS);
-    const endpoint = validate.readEndpoint(isDns ? entry.slice(DNS.length) : entry);
-    const isName = /^(?![\d.]+$)[\w-]+(\.[\w-]+)*\.?$/.test(endpoint?.host ?? '');
-
-    return endpoint && (isName || (!isDns && isIP(endpoint.host)))
-        ? { ...endpoint, isDns }
-        : undefined;
-}
-
-const checkText = validate.primitive(
-    'string',
-    "'host:port' (IPv6 in brackets) or 'dns+name:port'",
-    entry => Boolean(readEntry(entry)),
-);
-
-/** A URL is no entry, and the error must not show its password. @type {validate.Check} */
-const checkEntry = (entry, label) =>
-    checkText(typeof entry === 'string' ? entry.replace(/:(?!\/\/).*@/, ':***@') : entry, label);
-
-/**
- * Splits a list with commas into the entries of the option `brokers`.
- *
- * @param {string} text
- * @param {string} label - where it comes from
- * @throws {RangeError} that names a bad entry
- */
-function readBrokerList(text, label) {
-    const entries = text
-        .replace(/[\s,]+$/, '')
-        .split(',')
-        .map(entry => entry.trim());
-
-    entries.forEach(entry => checkEntry(entry, `each entry of ${label}`));
-    return entries;
-}
 
 /** The brokers of the option `brokers`. It looks up its `dns+` entries until `close`, and keeps no process running. */
 class BrokerList {
@@ -73,15 +34,12 @@ class BrokerList {
     constructor(entries, logger, sink) {
         this.#logger = logger;
         this.#sink = sink;
-        for (const entry of new Set(entries)) {
-            const { host, isDns, port } = /** @type {NonNullable<ReturnType<typeof readEntry>>} */ (
-                readEntry(entry)
-            );
-
-            if (isDns) {
-                this.#lookUp(entry, host, port);
-            } else {
-                this.#found.set(entry, [listedServer(entry, host, port, host)]);
+        for (const entry of entries.map(text => parseEntry(text, 'an entry'))) {
+            if (!entry.isDns) {
+                this.#found.set(entry.shown, [listedServer(entry, entry.host)]);
+            } else if (!this.#found.has(entry.shown)) {
+                this.#found.set(entry.shown, []);
+                this.#lookUp(entry);
             }
         }
         // A queue that starts in this turn has to wait for these.
@@ -93,10 +51,10 @@ class BrokerList {
 
     /** As `manager.servers` shows them. */
     servers() {
-        return [...this.known.values()].map(({ host, id, name, port }) => {
-            const source = name.startsWith(DNS) ? 'dns' : 'list';
+        return [...this.known.values()].map(({ host, id, name, port, transport }) => {
+            const source = name.startsWith(DNS_PREFIX) ? 'dns' : 'list';
 
-            return { id, name, host, port, transport: undefined, lastSeen: Date.now(), source };
+            return { id, name, host, port, transport, lastSeen: Date.now(), source };
         });
     }
 
@@ -105,15 +63,16 @@ class BrokerList {
         this.#cancels.forEach(cancel => cancel());
     }
 
-    /** @type {(entry: string, name: string, port: number) => void} */
-    #lookUp(entry, name, port) {
-        dns.lookup(name, { all: true }, (error, found) => {
+    #lookUp(/** @type {Entry} */ parsed) {
+        const entry = parsed.shown;
+
+        dns.lookup(parsed.host, { all: true }, (error, found) => {
             if (!this.#isOpen) {
                 return;
             }
             this.#cancels.set(
                 entry,
-                after(LOOKUP_INTERVAL_MS, () => this.#lookUp(entry, name, port)),
+                after(LOOKUP_INTERVAL_MS, () => this.#lookUp(parsed)),
             );
             if (error) {
                 const problem = `${entry}: the lookup has failed (${errorText(error.message)})`;
@@ -129,15 +88,19 @@ class BrokerList {
                 this.errors.delete(entry);
                 this.#found.set(
                     entry,
-                    found.map(({ address }) => listedServer(entry, address, port, name)),
+                    found.map(({ address }) => listedServer(parsed, address)),
                 );
                 this.#update();
             }
         });
     }
 
+    /** If the DNS gives an address that also has an entry of its own, that entry decides about the login and TLS. */
     #union() {
-        return new Map([...this.#found.values()].flat().map(server => [server.endpoint, server]));
+        const servers = [...this.#found.values()].flat();
+        const ownEntries = servers.filter(({ name }) => !name.startsWith(DNS_PREFIX));
+
+        return new Map([...servers, ...ownEntries].map(server => [server.endpoint, server]));
     }
 
     #update() {
@@ -155,11 +118,12 @@ class BrokerList {
     }
 }
 
-/** @type {(entry: string, host: string, port: number, serverName: string) => Server} */
-function listedServer(entry, host, port, serverName) {
-    return Object.assign(new Server(endpointOf({ host, port }), entry, host, port, 0), {
-        serverName,
-    });
+/** @type {(entry: Entry, host: string) => Server} */
+function listedServer({ host: serverName, login, port, shown, usesTls }, host) {
+    const transport = usesTls ? 'tls' : undefined;
+    const server = new Server(endpointOf({ host, port }), shown, host, port, 0, transport);
+
+    return Object.assign(server, { login, requiresTls: usesTls, serverName });
 }
 
-module.exports = { BrokerList, checkEntry, readBrokerList };
+exports.BrokerList = BrokerList;

@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
 
-const { readBrokerList } = require('./broker-list.js');
+const { readBrokerList } = require('./broker-entry.js');
 const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS } = require('./options.js');
 const { readFlag } = require('./validate.js');
 

@@ -4,7 +4,7 @@
 const { randomUUID } = require('node:crypto');
 const { isIPv6 } = require('node:net');
 
-const { checkEntry } = require('./broker-list.js');
+const { checkEntries } = require('./broker-entry.js');
 const { MAX_MESSAGE_BYTES } = require('./packet.js');
 const validate = require('./validate.js');
 
@@ -82,7 +82,7 @@ const MANAGER_CHECKS = {
     address: checkAddress,
     limitedAddress: checkAddress,
     aliveTimeoutCorrection: validate.number(0, 2 ** 31, 'milliseconds'),
-    brokers: validate.arrayOf('an array of strings', checkEntry),
+    brokers: checkEntries,
     concurrency: validate.integer(1, 1_000_000),
     handlerTimeout: validate.number(100, 2 ** 40, 'milliseconds'),
     useAliveCheck: validate.boolean,

@@ -20,6 +20,10 @@ class Server {
         this.transport = transport;
         /** The name in its certificate. */
         this.serverName = host;
+        /** From its URL in a list. @type {import('./broker-entry.js').Login | undefined} */
+        this.login = undefined;
+        /** Whether its URL in a list has the scheme `rediss`. */
+        this.requiresTls = false;
         /** Identifies the broker through restarts, which change its id. */
         this.endpoint = endpointOf(this);
     }

@@ -127,12 +127,17 @@ function methods(value, label, names) {
 }
 
 /**
+ * Words an error about a value. A URL or the options of a Redis client may be in the wrong place, so this hides
+ * their passwords.
+ *
  * @param {string} label
  * @param {string} expected
  * @param {unknown} value
  */
 function mismatch(label, expected, value) {
-    const shown = inspect(value, { depth: 0, breakLength: Infinity, maxStringLength: 60 });
+    const shown = inspect(value, { depth: 0, breakLength: Infinity, maxStringLength: null })
+        .replace(/:\/\/.*@/s, '://***@')
+        .replace(/(pass(?:word)?'?(?:: |=)).*/is, '$1***');
 
     return `${label} must be ${expected}, got ${shown.split('\n')[0].slice(0, 100)}`;
 }

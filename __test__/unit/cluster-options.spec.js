@@ -117,9 +117,9 @@ describe('clusterOptions', () => {
         ['dns+:1', 'dns+:1'],
         ['dns+10.0.0.1:1', 'dns+10.0.0.1:1'],
         ['dnssrv+a:1', 'dnssrv+a:1'],
-        ['redis://user:secret@a:1', 'redis://user:***@a:1'],
-        ['user@a:1', 'user@a:1'],
-        ['a:1,redis://b:2', 'redis://b:2'],
+        ['redis://user:secret@a:1/3', 'redis://***@a:1/3'],
+        ['user@a:1', '***@a:1'],
+        ['a:1,http://b:2', 'http://b:2'],
     ])('should reject %j, naming the entry', (text, entry) => {
         expect(() => fixed(text)).toThrow(`got '${entry}'`);
         expect(() => fixed(text)).toThrow(expect.objectContaining({ code: 'ERR_REDIS_CLUSTER' }));

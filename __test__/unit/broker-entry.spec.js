@@ -1,0 +1,86 @@
+'use strict';
+
+const { inspect } = require('node:util');
+const fc = require('fast-check');
+
+const { parseEntry, readBrokerList } = require('../../lib/broker-entry.js');
+const { readManagerOptions } = require('../../lib/options.js');
+
+/** All that a user could see of the error. */
+function errorOf(action) {
+    try {
+        action();
+    } catch (error) {
+        return inspect({ ...error, message: error.message }, { maxStringLength: null });
+    }
+    return undefined;
+}
+
+describe('an entry of a list of brokers', () => {
+    it.each([
+        ['redis://cache', { host: 'cache', login: undefined, port: 6379, usesTls: false }],
+        ['REDISS://[::1]:6380/0', { host: '::1', port: 6380, shown: 'rediss://[::1]:6380' }],
+        ['rediss://:a%2Fb%2C@cache/', { login: { password: 'a/b,' }, usesTls: true }],
+        ['redis://a%40b:p:@+=@10.0.0.1', { login: { password: 'p:@+=', username: 'a@b' } }],
+        ['redis://app@cache:1', { login: { username: 'app' }, shown: 'redis://cache:1' }],
+        ['redis://:@cache', { login: undefined }],
+        ['dns+cache:1', { host: 'cache', isDns: true, shown: 'dns+cache:1', usesTls: false }],
+    ])('should read %s', (text, expected) => {
+        expect(parseEntry(text, 'x')).toMatchObject(expected);
+    });
+
+    it('should refuse another database, and advise a prefix', () => {
+        expect(() => parseEntry('redis://:hunter2@cache/3', 'x')).toThrow(
+            /database 0.*got 'redis:\/\/\*\*\*@cache\/3'.*"prefix"/,
+        );
+    });
+
+    it.each([
+        ['redis://app:hunter2@cache:0', 'redis://***@cache:0'],
+        ['redis://app:hun/ter2@cache', 'redis://***@cache'],
+        ['redis://app:hun#ter2@cache', 'redis://***@cache'],
+        ['redis://app:hun%ter2@cache', 'redis://***@cache'],
+        ['redis://app:hunter2', 'redis://app:***'],
+        ['redis://:1234', 'redis://:***'],
+        ['redis://cache:1?auth=hunter2', 'redis://cache:1?***'],
+        ['redis://cache?auth=hun@ter2', 'redis://***'],
+        ['dns+redis://:hunter2@cache', 'dns+redis://***@cache'],
+        ['app:hunter2@cache:1', '***@cache:1'],
+        ['redis://app:123,hunter2,x@cache', '***@cache'],
+        ['cache:6380,password=hunter2,ssl=True', 'password=***'],
+    ])('should name the bad entry %s without its password', (text, shown) => {
+        expect(() => readBrokerList(text, 'x')).toThrow(`got '${shown}`);
+        expect(errorOf(() => readBrokerList(text, 'x'))).not.toMatch(/hun|ter2|1234/);
+    });
+
+    it('should show no part of any password', () => {
+        const pieces = fc.array(fc.constantFrom('QQ', ...',@/?#:%= 1[\n'), { minLength: 1 });
+
+        fc.assert(
+            fc.property(pieces, fc.constantFrom('', '/3', ':0'), (parts, end) => {
+                const url = `rediss://app:${parts.join('')}@cache${end}`;
+
+                expect(errorOf(() => readBrokerList(`a:1,${url}`, 'x')) ?? '').not.toMatch('QQ');
+                expect(errorOf(() => parseEntry(url, 'x')) ?? '').not.toMatch('QQ');
+            }),
+            { numRuns: 3000 },
+        );
+    });
+
+    it.each([
+        'redis://:hunter2@cache',
+        ['redis://:hunter2@cache'],
+        { brokers: `redis://:${'hunter2'.repeat(30)}@cache` },
+        { brokers: [new URL('redis://:hunter2@cache')] },
+        { brokers: [{ host: 'cache', password: 'hunter2' }] },
+    ])('should hide the password in options of the wrong shape: %#', options => {
+        expect(() => readManagerOptions(options)).toThrow(TypeError);
+        expect(errorOf(() => readManagerOptions(options))).not.toMatch('hunter2');
+    });
+
+    it('should refuse two entries that disagree about one address', () => {
+        expect(() => readManagerOptions({ brokers: ['cache:6379', 'rediss://cache'] })).toThrow(
+            'option "brokers" has cache:6379 twice, with different logins or schemes',
+        );
+    });
+});
