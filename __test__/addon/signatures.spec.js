@@ -16,6 +16,9 @@ const KEY = 'the key of these tests';
 const OTHER = 'a key that nobody knows';
 const HOUR = 3_600_000;
 
+/** As a later version will send an attribute: docs/protocol.md, "Later attributes". */
+const WITH_ZONE = { interval: '2;zone=eu-1a' };
+
 const up = (id, more) => datagram({ id, transport: 'plain', ...more });
 
 describe('signed announcements', () => {
@@ -53,6 +56,16 @@ describe('signed announcements', () => {
             () => [sign(up('a'), KEY).replace('10.0.0.1', '10.0.0.2')],
             'badSignature',
         ],
+        [
+            'a changed attribute',
+            () => [sign(up('a', WITH_ZONE), KEY).replace('eu-1a', 'eu-1b')],
+            'badSignature',
+        ],
+        [
+            'a removed attribute',
+            () => [sign(up('a', WITH_ZONE), KEY).replace(';zone=eu-1a', '')],
+            'badSignature',
+        ],
         ['a clock that is an hour off', () => [sign(up('a'), KEY, Date.now() + HOUR)], 'clockSkew'],
         [
             'a replay of an hour ago',
@@ -65,6 +78,18 @@ describe('signed announcements', () => {
         expect(fleet.manager.servers.map(({ id }) => id)).not.toContain('a');
         expect(fleet.notices.codes('warn')).toContain(reason);
         expect(fleet.logger.warn.mock.calls.join()).not.toContain(KEY);
+    });
+
+    it('should accept a signed attribute of a later version', async () => {
+        fleet = await startListener({ keyFile });
+        const added = waitForEvent(
+            fleet.manager,
+            'add',
+            ({ id, timeout }) => id === 'a' && timeout === 2000,
+        );
+
+        expect(await authErrors(sign(up('a', WITH_ZONE), KEY))).toEqual([]);
+        await added;
     });
 
     it('should not be required if `signatures` is "warn", but their lack causes a warning', async () => {
