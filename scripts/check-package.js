@@ -12,8 +12,8 @@ const { join } = require('node:path');
 /** A build on Debian 12 needs this version. For releases, see build-release.js. */
 const NEWEST_GLIBC = [2, 34];
 
-/** Bytes of the package without the binary. */
-const MAX_SIZE = 130_000;
+/** Bytes of the package without the binary. Half of them are the docs with their pictures. */
+const MAX_SIZE = 400_000;
 
 const root = join(__dirname, '..');
 const manifest = require('../package.json');
@@ -65,16 +65,20 @@ function tarballHasTheRightFiles() {
     fs.rmSync(join(directory, binary));
     const files = fs.readdirSync(directory).sort();
     assert.deepEqual(files, [
+        'CHANGELOG.md',
         'LICENSE',
         'README.md',
+        'SECURITY.md',
         'binding.d.ts',
         'binding.js',
         'cli',
+        'docs',
         'examples',
         'index.d.ts',
         'index.js',
         'lib',
         'package.json',
+        'probes',
         'register',
         'testing',
     ]);

@@ -48,6 +48,15 @@ describe('entry points', () => {
         expect(code).toBe(0);
     });
 
+    it('should offer the probes to ES modules by name', async () => {
+        const { stdout, stderr } = await runModule(`
+            import { registerMetrics, serveProbes } from 'imqueue-udp-cluster/probes';
+            console.log(typeof registerMetrics, typeof serveProbes);
+        `);
+
+        expect(stdout + stderr).toBe('function function\n');
+    });
+
     it('should declare in index.d.ts what they export', () => {
         const file = path.join(ROOT, 'index.d.ts');
         const text = readFileSync(file, 'utf8');

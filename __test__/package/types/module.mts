@@ -4,10 +4,13 @@
 import 'imqueue-udp-cluster/register';
 import { RustUDPClusterManager, clusterOptions } from 'imqueue-udp-cluster';
 import udp from 'imqueue-udp-cluster';
+import { serveProbes } from 'imqueue-udp-cluster/probes';
 import type { IMQOptions } from '@imqueue/core';
 
 const named: NonNullable<IMQOptions['clusterManagers']> = [new RustUDPClusterManager()];
 const viaDefault: NonNullable<IMQOptions['clusterManagers']> = [new udp.UDPClusterManager()];
 const options: Partial<IMQOptions> = clusterOptions();
 
-export { named, options, viaDefault };
+const probes = serveProbes(new RustUDPClusterManager());
+
+export { named, options, probes, viaDefault };

@@ -1,0 +1,16 @@
+// Compiled, never run.
+import { RustUDPClusterManager } from 'imqueue-udp-cluster';
+import { registerMetrics, serveProbes } from 'imqueue-udp-cluster/probes';
+import { register } from 'prom-client';
+
+const manager = new RustUDPClusterManager({
+    brokers: ['rediss://cache:6380'],
+    credentials: async ({ host }) => ({ expiresAt: new Date(), password: host, username: 'app' }),
+});
+
+serveProbes(manager).listen(9464).close();
+registerMetrics(manager, register);
+// @ts-expect-error: it needs a registry
+registerMetrics(manager);
+// @ts-expect-error: the result is an object
+export const wrong = new RustUDPClusterManager({ credentials: () => 'token' });
