@@ -70,7 +70,9 @@ export declare class Transport {
   /** Starts without any broker. */
   constructor(environment: Environment, options: TransportOptions)
   /** Passes on what the source says about a broker. The listener is the one that hears it, unless it is listed. */
-  setBroker(host: string, port: number, serverName: string, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned', listener?: Listener): void
+  setBroker(broker: BrokerOptions, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned', listener?: Listener): void
+  /** Answers `onCredentialsWanted`, with a login or with the reason why there is none. */
+  provideCredentials(id: number, result: string | LoginOptions): void
   /**
    * Returns whether the sender should wait for `onAccepted` or `onFailed`. Times are in ms.
    *
@@ -143,6 +145,22 @@ export interface AnnouncerOptions {
   keyFile?: string
 }
 
+/** Where a broker listens, and how to connect to it. */
+export interface BrokerOptions {
+  /** A name, or an address without brackets. */
+  host: string
+  /** The TCP port. */
+  port: number
+  /** The name in its certificate. */
+  serverName: string
+  /** Whether each connection has to use TLS. */
+  usesTls: boolean
+  /** A fixed login. */
+  login?: LoginOptions
+  /** Whether each connection asks by `onCredentialsWanted`, if there is no fixed login. */
+  asksForLogin: boolean
+}
+
 /** The text inside a zstd frame, unless that has more than `maxBytes`. */
 export declare function decompressZstd(frame: Uint8Array, maxBytes: number): string
 
@@ -176,6 +194,16 @@ export interface ListenerOptions {
   keyFile: string | null
   /** `off`, `warn` or `require`. */
   signatures: string
+}
+
+/** A user and a password or token. */
+export interface LoginOptions {
+  /** The ACL user. Without one: the default user. */
+  username?: string
+  /** The password or token. */
+  password?: string
+  /** For how many ms a token is still valid. */
+  lifetime?: number
 }
 
 /** How a queue is read. Times are in ms. */
@@ -218,11 +246,7 @@ export interface TransportOptions {
   owner: string
   /** The key of the queue that the writers are named after. */
   firstQueue: string
-  /** The ACL user. */
-  username?: string
-  /** Its password. */
-  password?: string
-  /** Without it, connections are plain. */
+  /** For the brokers that use TLS. */
   tls?: TlsOptions
   /** A larger message is not read into memory. */
   maxMessageBytes: number

@@ -31,6 +31,31 @@ export interface Logger {
     error(message: string): void;
 }
 
+/** The broker for which {@link CredentialsProvider} is called. */
+export interface CredentialsQuery {
+    /** As its entry in `brokers` or its heartbeat has it. For a `dns+` entry: one of the addresses. IPv6 has no brackets. */
+    host: string;
+    /** Its TCP port. */
+    port: number;
+    /** For a `dns+` entry: the name in that entry. Otherwise the same as `host`. */
+    serverName: string;
+}
+
+/** A login for one broker. */
+export interface BrokerCredentials {
+    /** The ACL user. Without one, the default user logs in. */
+    username?: string;
+    /** A password or a token. It must not be empty. */
+    password: string;
+    /** When the token ends, as a `Date` or in ms since 1970. It must be in the future. Without it, a connection logs in only once. */
+    expiresAt?: Date | number;
+}
+
+/** The type of the option {@link RustUDPClusterManagerOptions.credentials}. */
+export type CredentialsProvider = (
+    broker: CredentialsQuery,
+) => BrokerCredentials | PromiseLike<BrokerCredentials>;
+
 /**
  * Options of {@link RustUDPClusterManager}. It accepts all options of `UDPClusterManager` in `@imqueue/core`, with
  * the same defaults.
@@ -43,8 +68,13 @@ export interface RustUDPClusterManagerOptions {
     /**
      * A fixed list of brokers, such as `['redis-1:6379', '10.0.0.7:6379', '[fd00::7]:6379']`. The entry
      * `'dns+redis.default.svc:6379'` stands for all addresses of that name, and is looked up every 2 s.
+     * An entry can also be a URL with a login of its own: `'rediss://user:password@cache.example.com:6380'`.
      *
      * @remarks
+     * The login of a URL replaces {@link credentials} and the login of the queues, for that broker only. `rediss://` switches
+     * TLS on for that broker, and `redis://` never switches the option `tls` of a queue off. Percent-encode special characters in
+     * the user and the password. A database other than 0 is refused. No log line, error or statistic shows the login.
+     *
      * With a list, no UDP port is opened, unless you also set {@link port}. A bad entry throws a `RangeError` that names it.
      * Two addresses of one Redis are one broker. A broker that is down is tried again for ever, and a failed lookup removes
      * nothing. An address that leaves the DNS is read until it has been empty for a minute.
@@ -52,6 +82,22 @@ export interface RustUDPClusterManagerOptions {
      * @defaultValue none: brokers are found by their heartbeats
      */
     brokers?: readonly string[];
+
+    /**
+     * Provides a login that changes, such as a token of a cloud provider. It replaces `username` and `password` of the queues.
+     *
+     * @remarks
+     * The function is called for each new connection, and a process has several connections to each broker. So cache a token
+     * that is expensive to get. If the result has `expiresAt`, each open connection calls the function again when half of the
+     * remaining time has passed, and logs in again without closing.
+     *
+     * If the function throws or takes more than 5 s, the log has a warning with the code `credentialsFailed`, and the function
+     * is called again later. Meanwhile, new connections use the last result for their broker, until that expires or is refused.
+     * docs/managed-redis.md has examples.
+     *
+     * @defaultValue none
+     */
+    credentials?: CredentialsProvider;
 
     /**
      * The UDP port that brokers announce to: an integer from 1 to 65535.

@@ -3,7 +3,7 @@
 
 const dns = require('node:dns');
 
-const { DNS_PREFIX, parseEntry } = require('./broker-entry.js');
+const { DNS_PREFIX } = require('./broker-entry.js');
 const { errorText } = require('./logger.js');
 const { Server, endpointOf } = require('./server.js');
 const { after } = require('./time.js');
@@ -27,14 +27,14 @@ class BrokerList {
     known = new Map();
 
     /**
-     * @param {readonly string[]} entries - they are valid
+     * @param {readonly Entry[]} entries
      * @param {import('./logger.js').ThrottledLogger} logger
      * @param {{ joined(server: Server): void, left(server: Server): void }} sink - is called only after this turn
      */
     constructor(entries, logger, sink) {
         this.#logger = logger;
         this.#sink = sink;
-        for (const entry of entries.map(text => parseEntry(text, 'an entry'))) {
+        for (const entry of entries) {
             if (!entry.isDns) {
                 this.#found.set(entry.shown, [listedServer(entry, entry.host)]);
             } else if (!this.#found.has(entry.shown)) {

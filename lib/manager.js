@@ -253,8 +253,16 @@ class ClusterManager extends EventEmitter {
     };
 
     #listen() {
-        const { concurrency, handlerTimeout, maxMessageBytes, maxOutboxBytes, redeliver, routing } =
-            this.#settings;
+        const {
+            brokers,
+            concurrency,
+            credentials,
+            handlerTimeout,
+            maxMessageBytes,
+            maxOutboxBytes,
+            redeliver,
+            routing,
+        } = this.#settings;
         /** @param {(user: ClusterSync | TransportPool) => void} call */
         const tell = call => {
             call(pool);
@@ -271,7 +279,9 @@ class ClusterManager extends EventEmitter {
         const pool = new TransportPool(this.#discovery, {
             bridge: this.#bridge,
             concurrency,
+            credentials,
             handlerTimeout,
+            hasTlsUrls: Boolean(brokers?.some(({ usesTls }) => usesTls)),
             logger: this.#logger,
             maxMessageBytes,
             onCircuit: this.#onCircuit,
@@ -293,7 +303,8 @@ class ClusterManager extends EventEmitter {
      */
     #attach(cluster, discovery) {
         const pool = this.#settings.discoveryOnly ? undefined : this.#pool;
-        const { isCarried, obstacle } = pool ? takeOver(cluster, pool) : {};
+        const { ownAccess } = this.#settings;
+        const { isCarried, obstacle } = pool ? takeOver(cluster, pool, ownAccess) : {};
 
         if (this.#syncs.size === 0) {
             this.#reconcileTimer = setInterval(
@@ -308,11 +319,11 @@ class ClusterManager extends EventEmitter {
         const sync = new ClusterSync(cluster, discovery, this.#logger, (queue, hasTls) => {
             const reason = 'this version of @imqueue/core is not recognised';
 
-            if (pool && hasTls) {
+            if (pool && (hasTls || ownAccess)) {
                 // `init()` has returned, so this becomes an uncaught exception. No connection is open yet.
                 sync.detach();
                 callUser(() => {
-                    throw fallbackError(queue, reason);
+                    throw fallbackError(queue, reason, ownAccess);
                 });
             } else if (pool && !this.#fallbacks.has(cluster)) {
                 this.#fallBack(cluster, { queue, reason });

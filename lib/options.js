@@ -4,7 +4,7 @@
 const { randomUUID } = require('node:crypto');
 const { isIPv6 } = require('node:net');
 
-const { checkEntries } = require('./broker-entry.js');
+const { checkEntries, parseEntry } = require('./broker-entry.js');
 const { MAX_MESSAGE_BYTES } = require('./packet.js');
 const validate = require('./validate.js');
 
@@ -55,6 +55,13 @@ const checkSignatures = validate.primitive('string', "'off', 'warn' or 'require'
     return ['off', 'warn', 'require'].includes(value);
 });
 
+/** The error does not show the value, which is probably a password. @type {Check} */
+const checkCredentials = (value, label) => {
+    if (typeof value !== 'function') {
+        throw new TypeError(`${label} must be a function, got a value of type ${typeof value}`);
+    }
+};
+
 /** Most timings are checked only 20 times a second. */
 const checkTiming = validate.number(100, 2 ** 31, 'milliseconds');
 
@@ -84,6 +91,7 @@ const MANAGER_CHECKS = {
     aliveTimeoutCorrection: validate.number(0, 2 ** 31, 'milliseconds'),
     brokers: checkEntries,
     concurrency: validate.integer(1, 1_000_000),
+    credentials: checkCredentials,
     handlerTimeout: validate.number(100, 2 ** 40, 'milliseconds'),
     useAliveCheck: validate.boolean,
     handleSignals: validate.boolean,
@@ -157,6 +165,14 @@ function readManagerOptions(given) {
             );
         }
     }
+    const entries = options.brokers?.map(text => parseEntry(text, 'an entry')) ?? [];
+    const ownAccess = describeOwnAccess(options, entries);
+
+    if (ownAccess && options.discoveryOnly) {
+        throw new RangeError(
+            `${ownAccess} needs the transport, which "discoveryOnly" switches off`,
+        );
+    }
     if (aliveCheck === undefined && given?.useAliveCheck === undefined) {
         warnings.push(
             `IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK=${JSON.stringify(aliveCheckText)} is neither` +
@@ -168,7 +184,9 @@ function readManagerOptions(given) {
         settings: {
             port: options.port,
             address: isEveryInterface ? EVERY_INTERFACE : address,
-            brokers: options.brokers && [...options.brokers],
+            brokers: options.brokers && entries,
+            credentials: options.credentials,
+            ownAccess,
             listens: !options.brokers || given?.port !== undefined,
             concurrency: options.concurrency,
             discoveryOnly: options.discoveryOnly,
@@ -187,6 +205,22 @@ function readManagerOptions(given) {
         },
         warnings,
     };
+}
+
+/**
+ * Core knows only the login and the TLS options of a queue. If the manager has others, core must not carry the messages.
+ *
+ * @param {Partial<ManagerOptions>} options
+ * @param {import('./broker-entry.js').Entry[]} entries
+ * @returns {string | undefined} the first such setting, in words
+ */
+function describeOwnAccess({ credentials }, entries) {
+    const entry = entries.find(({ login, usesTls }) => login || usesTls);
+
+    if (entry) {
+        return entry.usesTls ? `the TLS of ${entry.shown}` : `the login of ${entry.shown}`;
+    }
+    return credentials && 'option "credentials"';
 }
 
 /** The timings that are set. Core 3.x has the same variable. */

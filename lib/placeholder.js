@@ -7,6 +7,7 @@
 const { randomUUID } = require('node:crypto');
 
 const { Queue } = require('./queue.js');
+const { isPromise } = require('./time.js');
 const tls = require('./tls.js');
 
 const METHODS = /** @type {const} */ ([
@@ -26,10 +27,11 @@ const METHODS = /** @type {const} */ ([
  *
  * @param {import('./cluster-sync.js').Cluster} cluster - core has not started anything yet
  * @param {import('./transport-pool.js').TransportPool} pool
+ * @param {string} [ownAccess] - a login or TLS of the manager, which core would ignore
  * @returns {{ isCarried: boolean, obstacle?: { queue: string, reason: string } }} an obstacle only for a cluster of core
- * @throws {TypeError} if the queue has the option `tls`, and the transport cannot honour that
+ * @throws {TypeError} if the transport cannot honour the login or TLS that the user wants
  */
-function takeOver(cluster, pool) {
+function takeOver(cluster, pool, ownAccess) {
     if (!isOfCore(cluster)) {
         return { isCarried: false };
     }
@@ -38,14 +40,14 @@ function takeOver(cluster, pool) {
     const { imq } = /** @type {any} */ (cluster.add(placeholder)) ?? {};
     const reason = findObstacle(imq);
 
-    if (reason && imq?.options?.tls) {
-        throw tls.fallbackError(imq.name, reason);
+    if (reason && (ownAccess || imq?.options?.tls)) {
+        throw tls.fallbackError(imq?.name ?? id, reason, ownAccess);
     }
     if (reason) {
         cluster.remove(placeholder);
         return { isCarried: false, obstacle: { queue: String(imq?.name ?? id), reason } };
     }
-    tls.checkOptions(imq.options.tls);
+    checkQueueOptions(imq, pool.logger);
     const queue = new Queue(imq, pool);
 
     for (const method of METHODS) {
@@ -53,6 +55,30 @@ function takeOver(cluster, pool) {
     }
     Object.defineProperty(imq, 'available', { configurable: true, get: () => queue.available });
     return { isCarried: true };
+}
+
+/**
+ * Catches options that other Redis clients have, and that would do something else here.
+ *
+ * @param {import('./native/types.js').CoreQueue} imq
+ * @param {import('./logger.js').ThrottledLogger} logger
+ */
+function checkQueueOptions({ name, options }, logger) {
+    tls.checkOptions(options.tls);
+    for (const option of /** @type {const} */ (['password', 'username'])) {
+        if (typeof options[option] === 'function' || isPromise(options[option])) {
+            throw new TypeError(
+                `the option "${option}" of the queue ${name} must be a string. For a login that changes, use the option "credentials" of RustUDPClusterManager`,
+            );
+        }
+    }
+    if (Number(options.db ?? 0) !== 0) {
+        logger.once(
+            'warn',
+            'dbIgnored',
+            `the option "db" of the queue ${name} is ignored, as in core: all queues are in database 0. To keep applications apart, use "prefix"`,
+        );
+    }
 }
 
 /**

@@ -70,12 +70,22 @@ function allowedVersions(/** @type {NodeOptions} */ { maxVersion, minVersion }) 
     return { allowsTls12: allowed.includes('TLSv1.2'), allowsTls13: allowed.includes('TLSv1.3') };
 }
 
-/** The error for a queue with `tls` whose messages core would carry. */
-function fallbackError(/** @type {string} */ queue, /** @type {string} */ reason) {
+/**
+ * The error for a queue whose messages core would carry, although core cannot connect as the user wants.
+ *
+ * @param {string} queue
+ * @param {string} reason - why the transport cannot carry them
+ * @param {string} [ownAccess] - a setting of the manager that core does not know. Without one, the queue has `tls`
+ */
+function fallbackError(queue, reason, ownAccess) {
+    const risk = ownAccess
+        ? `core would ignore ${ownAccess}`
+        : 'core before 3.5 ignores the option "tls" and would send the password in clear text.' +
+          ' If your core honours "tls", set the option "discoveryOnly" of the manager';
+
     return new TypeError(
         `RustUDPClusterManager cannot carry the messages of the queue ${queue}: ${reason}.` +
-            ' It does not leave them to core, since core before 3.5 ignores the option "tls" and would send the password in clear text.' +
-            ' If your core honours "tls", set the option "discoveryOnly" of the manager',
+            ` It does not leave them to core, since ${risk}`,
     );
 }
 

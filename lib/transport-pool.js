@@ -3,6 +3,7 @@
 
 const { hostname } = require('node:os');
 
+const { askForCredentials } = require('./credentials.js');
 const { oneLine } = require('./logger.js');
 const { Transport } = require('./native/transport.js');
 const tls = require('./tls.js');
@@ -17,6 +18,8 @@ const tls = require('./tls.js');
  * @property {import('./native/transport.js').Owner['onCircuit']} onCircuit
  * @property {import('./native/transport.js').Owner['onFailed']} onFailed
  * @property {number} [concurrency]
+ * @property {import('../index.js').CredentialsProvider} [credentials]
+ * @property {boolean} hasTlsUrls - whether an entry of the list has the scheme `rediss`
  * @property {number} [handlerTimeout] - in ms
  * @property {number} maxMessageBytes
  * @property {number} [outboxBytes] - with the option `redeliver`
@@ -140,20 +143,48 @@ class TransportPool {
 
     /** @type {(login: string, firstQueue: string, options: QueueOptions) => Transport} */
     #open(login, firstQueue, { password, tls: tlsOptions, username }) {
-        const { bridge, logger, onCircuit, onFailed, outboxBytes, routing } = this.#options;
+        const {
+            bridge,
+            credentials,
+            hasTlsUrls,
+            logger,
+            onCircuit,
+            onFailed,
+            outboxBytes,
+            routing,
+        } = this.#options;
+        const queueLogin =
+            username || password
+                ? {
+                      password: String(password || ''),
+                      username: username ? String(username) : undefined,
+                  }
+                : undefined;
         const options = {
             firstQueue,
             maxMessageBytes: this.maxMessageBytes,
             outboxBytes,
             owner: `pid:${process.pid}:host:${hostname()}`,
-            password: password ? String(password) : undefined,
             routing,
-            tls: tlsOptions
-                ? tls.nativeOptions(tlsOptions, text => logger.report('error', 'tls', text))
-                : undefined,
-            username: username ? String(username) : undefined,
+            tls:
+                tlsOptions || hasTlsUrls
+                    ? tls.nativeOptions(tlsOptions || true, text =>
+                          logger.report('error', 'tls', text),
+                      )
+                    : undefined,
         };
         const transport = new Transport(bridge.fork(), options, {
+            // The most specific login wins as a whole: that of a URL, then `credentials`, then that of the queue.
+            accessTo: server => ({
+                asksForLogin: credentials !== undefined,
+                login: server.login ?? (credentials ? undefined : queueLogin),
+                usesTls: Boolean(tlsOptions) || server.requiresTls,
+            }),
+            askForLogin: broker =>
+                askForCredentials(
+                    /** @type {import('../index.js').CredentialsProvider} */ (credentials),
+                    broker,
+                ),
             discovery: this.#discovery,
             logger,
             onCircuit,

@@ -20,7 +20,10 @@ use napi_derive::napi;
 pub use announcer::Announcer;
 pub use environment::Environment;
 pub use listener::Listener;
-pub use transport::{Transport, decompress_zstd};
+pub use transport::{
+    BrokerOptions, LoginOptions, ReadOptions, TlsOptions, Transport, TransportOptions,
+    decompress_zstd,
+};
 
 /// The version of this binary. `lib/native/load.js` refuses a binary of another version.
 #[napi]

@@ -72,10 +72,21 @@ describe('an entry of a list of brokers', () => {
         ['redis://:hunter2@cache'],
         { brokers: `redis://:${'hunter2'.repeat(30)}@cache` },
         { brokers: [new URL('redis://:hunter2@cache')] },
+        { credentials: 'hunter2' },
         { brokers: [{ host: 'cache', password: 'hunter2' }] },
     ])('should hide the password in options of the wrong shape: %#', options => {
         expect(() => readManagerOptions(options)).toThrow(TypeError);
         expect(errorOf(() => readManagerOptions(options))).not.toMatch('hunter2');
+    });
+
+    it.each([
+        [{ brokers: ['rediss://cache'] }, 'the TLS of rediss://cache:6379'],
+        [{ brokers: ['a:1', 'redis://:hunter2@cache'] }, 'the login of redis://cache:6379'],
+        [{ credentials() {} }, 'option "credentials"'],
+    ])('should not leave to core what core would ignore: %j', (options, setting) => {
+        expect(() => readManagerOptions({ ...options, discoveryOnly: true })).toThrow(
+            `${setting} needs the transport`,
+        );
     });
 
     it('should refuse two entries that disagree about one address', () => {

@@ -15,10 +15,10 @@ class TcpProxy {
     isPartitioned = false;
 
     /** Takes the broker, and where to listen. */
-    static async start({ host, port }, place = { host: '127.0.0.1', port: 0 }) {
+    static async start(broker, place = { host: '127.0.0.1', port: 0 }) {
         const proxy = new TcpProxy();
 
-        proxy.#target = { host, noDelay: true, port };
+        proxy.moveTo(broker);
         await once(proxy.#server.listen(place), 'listening');
         proxy.port = proxy.#server.address().port;
         return proxy;
@@ -54,6 +54,16 @@ class TcpProxy {
         this.#named(part).forEach(({ client }) => client.resetAndDestroy());
     }
 
+    /** On the present connections whose names have this part, whatever is sent from now on gets one error reply. */
+    refuse(part, error) {
+        this.#named(part).forEach(link => (link.refusal = `-${error}\r\n`));
+    }
+
+    /** New connections lead to this broker. The present ones stay where they are. */
+    moveTo({ host, port }) {
+        this.#target = { host, noDelay: true, port };
+    }
+
     #named(part) {
         return [...this.#links].filter(link => link.greeting?.includes(part));
     }
@@ -77,6 +87,10 @@ class TcpProxy {
         this.#links.add(link);
         client.on('data', data => {
             link.greeting ??= data.toString();
+            if (link.refusal) {
+                client.write(link.refusal);
+                return;
+            }
             pass(() => (link.isHalfOpen ? client.resetAndDestroy() : server.write(data)));
             if (this.uplink < Infinity) {
                 client.pause();

@@ -18,6 +18,8 @@ const { Dispatcher } = require('./dispatcher.js');
 
 /**
  * @typedef {object} Owner
+ * @property {(server: Server) => Pick<import('../../binding.js').BrokerOptions, 'asksForLogin' | 'login' | 'usesTls'>} accessTo
+ * @property {(broker: import('../../index.js').CredentialsQuery) => Promise<import('../../binding.js').LoginOptions | string>} askForLogin - never rejects
  * @property {import('../discovery.js').Discovery} discovery
  * @property {import('../logger.js').ThrottledLogger} logger
  * @property {(endpoint: string, isOpen: boolean, cause: import('../../index.js').CircuitCause) => void} onCircuit
@@ -123,12 +125,17 @@ class Transport {
         };
     }
 
-    /** @type {(server: Server, presence: Parameters<Native['setBroker']>[3]) => void} */
+    /** @type {(server: Server, presence: Parameters<Native['setBroker']>[1]) => void} */
     setBroker(server, presence) {
         this.brokers.set(server.endpoint, { presence, server });
+        const { host, port, serverName } = server;
         const listener = this.#owner.discovery.listenerOf(server.endpoint);
 
-        this.native.setBroker(server.host, server.port, server.serverName, presence, listener);
+        this.native.setBroker(
+            { host, port, serverName, ...this.#owner.accessTo(server) },
+            presence,
+            listener,
+        );
         this.#updateRef();
     }
 
@@ -304,6 +311,11 @@ class Transport {
         },
         onCircuit: (endpoint, isOpen, reason, message) =>
             this.#owner.onCircuit(endpoint, isOpen, { message: oneLine(message), reason }),
+        onCredentialsWanted: async (id, host, port, serverName) =>
+            this.native.provideCredentials(
+                id,
+                await this.#owner.askForLogin({ host, port, serverName }),
+            ),
         onConsumerFailed: (consumer, step, message) => {
             this.#owner.logger.report('warn', 'queueFailed', oneLine(message), step);
             this.#consumers.get(consumer)?.onError(new Error(oneLine(message)), step);

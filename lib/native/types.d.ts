@@ -24,6 +24,7 @@ export interface TransportSink {
         reason: CircuitCause['reason'],
         message: string,
     ): void;
+    onCredentialsWanted(id: number, host: string, port: number, serverName: string): void;
     onConsumerFailed(consumer: number, step: string, message: string): void;
     onLog(
         level: 'info' | 'warn' | 'error',
@@ -54,6 +55,8 @@ export interface QueueOptions {
     cleanupFilter?: string;
     clusterManagers?: unknown[];
     compressAbove?: number;
+    /** Of ioredis. Core ignores it, and so do we. */
+    db?: unknown;
     handleSignals?: boolean;
     logger?: { error(...args: unknown[]): void };
     password?: string;

@@ -145,12 +145,12 @@ class World {
         return child;
     }
 
-    /** An rpc service in this process. */
-    async service(options) {
+    /** An rpc service in this process, which reads from these brokers. */
+    async service({ brokers = this.fleet.brokers, ...options } = {}) {
         const { Calculator } = require('../../workload/calculator.js');
 
         await this.own(new Calculator({ ...this.options, ...options })).start();
-        await this.connected(this.fleet.brokers, 'Calculator:reader');
+        await this.connected(brokers, 'Calculator:reader');
     }
 
     /** An rpc service in another process. */

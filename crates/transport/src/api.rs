@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use imqueue_redis::{Password, Tls};
+use imqueue_redis::Tls;
 use imqueue_udp_net::Level;
 
 use crate::{
@@ -23,11 +23,7 @@ pub struct Settings {
     pub first_queue: String,
     /// A larger message is not read into memory.
     pub max_message_bytes: usize,
-    /// The ACL user. `None`: the default user.
-    pub user: Option<String>,
-    /// Without a user and a password, there is no login.
-    pub password: Option<Password>,
-    /// `None`: plain TCP. An error is the cause for which each connection fails.
+    /// For the brokers that use TLS. An error is the cause for which each such connection fails.
     pub tls: Option<Result<Tls, String>>,
 }
 
@@ -100,7 +96,7 @@ pub struct Publication {
     pub settle_time: Duration,
 }
 
-/// Where a broker listens.
+/// Where a broker listens, and how to connect to it.
 #[derive(Clone, Debug)]
 pub struct BrokerAddress {
     /// A name, or an address without brackets.
@@ -109,8 +105,51 @@ pub struct BrokerAddress {
     pub port: u16,
     /// The name in its certificate, unless the options of TLS have one.
     pub server_name: String,
+    /// Whether each connection has to use TLS.
+    pub uses_tls: bool,
+    /// What each connection sends in AUTH.
+    pub login: Login,
     /// `None` for a broker of a list.
     pub heartbeat_age: Option<HeartbeatAge>,
+}
+
+/// Where the user and the password for a broker come from.
+#[derive(Clone, Debug)]
+pub enum Login {
+    /// No AUTH is sent.
+    None,
+    /// From a URL, or from the options of the queue.
+    Fixed(Credentials),
+    /// Each connection asks by [`Event::CredentialsWanted`].
+    Provided(CredentialsQuery),
+}
+
+/// A user and a password or token.
+#[derive(Clone)]
+pub struct Credentials {
+    /// The ACL user. `None`: the default user.
+    pub user: Option<String>,
+    /// Empty for a user that needs none.
+    pub password: String,
+    /// How long a token is still valid. `None`: it does not expire.
+    pub lifetime: Option<Duration>,
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credentials").finish_non_exhaustive()
+    }
+}
+
+/// The broker for which credentials are wanted, as its source knows it. That stays so if its name moves.
+#[derive(Clone, Debug)]
+pub struct CredentialsQuery {
+    /// A name, or an address without brackets.
+    pub host: String,
+    /// The TCP port.
+    pub port: u16,
+    /// For an address that the DNS has given: the name that was looked up. Otherwise the host.
+    pub server_name: String,
 }
 
 /// Tells how long ago a broker last announced itself. It returns `None` if nobody listens for that any more.
@@ -145,6 +184,8 @@ pub enum Command {
         /// Whether the message has a lease or a slot. Otherwise it is not worth waking the thread.
         is_urgent: bool,
     },
+    /// Answers the [`Event::CredentialsWanted`] with this id. An error continues the sentence "the function ...".
+    Credentials(u64, Result<Credentials, String>),
     /// The process has an uncaught exception. If the handlers that run now do not get to their end, that counts
     /// as a crash.
     UncaughtException,
@@ -228,6 +269,8 @@ pub enum Event {
     Lost(Arc<str>),
     /// The circuit of the broker at this endpoint has opened (true) or closed (false).
     Circuit(Arc<str>, bool, Cause),
+    /// A connection needs a login. Answer with [`Command::Credentials`] and this id.
+    CredentialsWanted(u64, CredentialsQuery),
     /// Redis refuses what a consumer needs.
     ConsumerFailed {
         /// Its id.

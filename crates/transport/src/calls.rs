@@ -1,20 +1,23 @@
 //! How tasks call a broker, and wait for it.
 
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 use std::{io, slice};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use imqueue_redis::keys::scratch_key;
-use redis::Cmd;
+use redis::{Cmd, cmd};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::broker::{Broker, Purpose};
-use crate::connection::{Connection, Target, args, command, even_if_full};
+use crate::connection::{
+    Connection, HANDSHAKE_TIMEOUT, Target, args, command, even_if_full, within,
+};
 use crate::context::Context;
 use crate::resp::Reply;
-use crate::routing::State;
+use crate::routing::{State, is_not_primary};
 use crate::system::random;
 
 /// A new connection replaces a silent one only if that stays silent for this time after the new one works.
@@ -37,35 +40,64 @@ impl Broker {
         channel: &str,
         first: &Cmd,
     ) -> io::Result<(Connection, Reply)> {
-        let (address, server_name) = (self.address.get(), &self.server_name.borrow().clone());
+        let address = self.address.get();
+        self.open(context, address.as_slice(), queue, channel, first)
+            .await
+    }
+
+    /// Looks up its name anew, and connects to the first address that leads to a primary. Returns the connection,
+    /// and the `run_id` of its Redis.
+    pub(crate) async fn open_writer(
+        &self,
+        context: &Context,
+    ) -> io::Result<(Connection, Option<String>)> {
+        let mut addresses = self.resolver.addresses().await?;
+        let queue = &context.settings.first_queue;
+        let mut first_refusal = None;
+        loop {
+            let opened = self
+                .open(context, &addresses, queue, "writer", &cmd("INFO"))
+                .await;
+            // That one address has a replica says more than that the next address is closed.
+            let (mut connection, info) =
+                opened.map_err(|error| first_refusal.take().unwrap_or(error))?;
+            let Some(refusal) = refusal_of_replica(context, &mut connection, &info).await? else {
+                return Ok((connection, info.info_field("run_id").map(Into::into)));
+            };
+            first_refusal.get_or_insert_with(|| {
+                io::Error::other(format!("it is not the primary: {refusal}"))
+            });
+            if self.writer.borrow().is_none() {
+                self.probe_refusal.replace(Some(refusal));
+            }
+            let count = addresses.len();
+            addresses.retain(|address| *address != connection.peer);
+            if addresses.len() == count {
+                addresses.clear();
+            }
+        }
+    }
+
+    async fn open(
+        &self,
+        context: &Context,
+        addresses: &[SocketAddr],
+        queue: &str,
+        channel: &str,
+        first: &Cmd,
+    ) -> io::Result<(Connection, Reply)> {
+        let server_name = self.server_name.borrow().clone();
         let target = Target {
-            addresses: address.as_slice(),
-            server_name,
+            addresses,
+            server_name: &server_name,
+            uses_tls: self.uses_tls.get(),
+            login: &self.login,
             queue,
             channel,
             large_replies: &self.large_replies,
         };
         // Boxed, so that the task that waits here stays small afterwards.
         Box::pin(Connection::open(target, &context.settings, first)).await
-    }
-
-    /// Looks up its name anew. Returns the connection, and the `run_id` of its Redis.
-    pub(crate) async fn open_writer(
-        &self,
-        context: &Context,
-    ) -> io::Result<(Connection, Option<String>)> {
-        let server_name = self.server_name.borrow().clone();
-        let target = Target {
-            addresses: &self.resolver.addresses().await?,
-            server_name: &server_name,
-            queue: &context.settings.first_queue,
-            channel: "writer",
-            large_replies: &self.large_replies,
-        };
-        let ask = command("INFO", "server");
-        let (connection, info) =
-            Box::pin(Connection::open(target, &context.settings, &ask)).await?;
-        Ok((connection, info.info_field("run_id").map(Into::into)))
     }
 
     /// Sends commands at once, and waits for their replies. It has no timeout.
@@ -156,6 +188,36 @@ impl Broker {
             }
         }
     }
+}
+
+/// Finds out whether a new connection leads to a primary that has our keys. If not, returns the error reply that says so.
+///
+/// # Errors
+///
+/// The connection has failed, or leads to a Sentinel.
+async fn refusal_of_replica(
+    context: &Context,
+    connection: &mut Connection,
+    info: &Reply,
+) -> io::Result<Option<String>> {
+    let mode = info
+        .info_field("redis_mode")
+        .or_else(|| info.info_field("server_mode"));
+    if mode == Some("sentinel") {
+        return Err(io::Error::other(
+            "this is a Sentinel, not a Redis with queues. See docs/managed-redis.md#sentinel",
+        ));
+    }
+    if info.info_field("role") == Some("master") && mode != Some("cluster") {
+        return Ok(None);
+    }
+    // INFO may be forbidden, a replica may be writable, and a primary of a cluster may have other slots.
+    connection.send(&probe(context));
+    let reply = within(HANDSHAKE_TIMEOUT, "not ready", connection.reply()).await?;
+    Ok(reply
+        .error()
+        .filter(|error| is_not_primary(error))
+        .map(Into::into))
 }
 
 /// A connection that has lasted so long is reopened without a delay.

@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::mem::{self, MaybeUninit};
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::select_ok;
 use imqueue_redis::keys::{ClientName, scratch_key};
-use imqueue_redis::{Stream, describe_tls_error, without_password};
+use imqueue_redis::{Stream, describe_tls_error};
 use redis::{Cmd, cmd};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -22,6 +23,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::PollSemaphore;
 
 use crate::Settings;
+use crate::login::{BrokerLogin, Renewal, Token};
 use crate::resp::{Malformed, Parser, Reply};
 use crate::scripts::EVEN_IF_FULL;
 use crate::system::{SendQueue, TcpStream, into_stream};
@@ -30,7 +32,7 @@ use crate::system::{SendQueue, TcpStream, into_stream};
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
 /// Between the attempts at two addresses of a name, as in RFC 8305.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The most bytes in one read from a socket.
 const CHUNK_BYTES: usize = 128 * 1024;
@@ -52,6 +54,8 @@ pub(crate) struct Target<'a> {
     /// The first one that answers is used.
     pub(crate) addresses: &'a [SocketAddr],
     pub(crate) server_name: &'a str,
+    pub(crate) uses_tls: bool,
+    pub(crate) login: &'a Rc<BrokerLogin>,
     pub(crate) queue: &'a str,
     pub(crate) channel: &'a str,
     /// Has the [`MAX_LARGE_REPLIES`] permits of this broker.
@@ -69,6 +73,16 @@ pub(crate) struct Connection {
     large_reply_permit: Option<OwnedSemaphorePermit>,
     /// Whether the next reply is that of [`send_and_ignore`](Self::send_and_ignore).
     skips_reply: bool,
+    /// The number of commands that were sent, which is also the number of the next one.
+    commands_sent: u64,
+    /// The number of replies that were parsed. Events of a subscription are no replies.
+    replies_received: u64,
+    /// Only while the login of this connection has an end.
+    renewal: Option<Renewal>,
+    /// The unanswered AUTH of a renewal: the number of that command, and its token.
+    pending_auth: Option<(u64, Token)>,
+    /// The channel that this connection has subscribed to. Its owner sets this.
+    pub(crate) subscription: Option<String>,
     /// How many bytes the stream has taken.
     pub(crate) written: u64,
     /// How many bytes the stream has given.
@@ -82,7 +96,16 @@ impl Connection {
         settings: &Settings,
         first: &Cmd,
     ) -> io::Result<(Self, Reply)> {
-        let tls = settings.tls.clone().transpose().map_err(io::Error::other)?;
+        let load_tls = || {
+            let missing = Err("TLS is required, but was not set up".to_owned());
+            settings.tls.clone().unwrap_or(missing)
+        };
+        let tls = target
+            .uses_tls
+            .then(load_tls)
+            .transpose()
+            .map_err(io::Error::other)?;
+        let token = target.login.for_new_connection().await?;
         let connect = connect_to_any(target.addresses);
         let socket = within(CONNECT_TIMEOUT, "no answer", connect).await?;
 
@@ -97,37 +120,41 @@ impl Connection {
                 large_replies: PollSemaphore::new(Arc::clone(target.large_replies)),
                 large_reply_permit: None,
                 skips_reply: false,
+                commands_sent: 0,
+                replies_received: 0,
+                renewal: None,
+                pending_auth: None,
+                subscription: None,
                 written: 0,
                 received: 0,
             };
             let name = ClientName::format(target.queue, target.channel, &settings.owner);
-            let reply = connection.log_in(settings, &name, first).await?;
+            let reply = connection.log_in(target.login, token, &name, first).await?;
             connection.parser.max_text_bytes = MAX_CONTROL_TEXT_BYTES;
             Ok((connection, reply))
         })
         .await
     }
 
-    async fn log_in(&mut self, settings: &Settings, name: &str, first: &Cmd) -> io::Result<Reply> {
-        let logs_in = settings.user.is_some() || settings.password.is_some();
-        let password = settings
-            .password
-            .as_ref()
-            .map(imqueue_redis::Password::read);
-        let password = password.transpose()?.unwrap_or_default();
-        if logs_in {
-            self.send(cmd("AUTH").arg(&settings.user).arg(&password));
+    async fn log_in(
+        &mut self,
+        login: &Rc<BrokerLogin>,
+        token: Option<Token>,
+        name: &str,
+        first: &Cmd,
+    ) -> io::Result<Reply> {
+        if let Some(token) = &token {
+            self.send(&token.auth_command());
         }
         self.send(&cmd("PING"));
         self.send(cmd("CLIENT").arg("SETNAME").arg(name));
         self.send(first);
 
-        // As in core, a password that Redis does not need is no error.
-        if logs_in
-            && let Reply::Error(error) = self.reply().await?
-            && !error.contains("without any password configured")
+        if let Some(token) = &token
+            && let Some(refusal) = token.refusal_in(&self.reply().await?)
         {
-            return Err(io::Error::other(without_password(&error, &password)));
+            login.on_refused();
+            return Err(io::Error::other(refusal));
         }
         match self.reply().await? {
             Reply::Text(text) if text == "PONG" => {}
@@ -137,7 +164,73 @@ impl Connection {
         }
         // An ACL may refuse the name.
         self.reply().await?;
-        self.reply().await
+        let reply = self.reply().await?;
+        self.renewal = token.and_then(|token| Renewal::of(login, &token));
+        Ok(reply)
+    }
+
+    /// A blocking pop must not be longer than this, or the login could expire meanwhile.
+    pub(crate) fn longest_block_time(&self) -> Duration {
+        self.renewal
+            .as_ref()
+            .map_or(Duration::MAX, Renewal::longest_block_time)
+    }
+
+    /// Sends the next token if that is due. The owner of the connection sees neither these commands nor their replies.
+    fn renew_login_if_due(&mut self, context: &mut Context<'_>) {
+        let renewal = self.renewal.as_mut();
+        let Some(token) = renewal.and_then(|renewal| renewal.take_due_token(context)) else {
+            return;
+        };
+        // Redis refuses AUTH during a subscription. The three commands leave in one write, and Redis runs what it
+        // has read from one client without a break. So no event falls between them.
+        let channel = self.subscription.clone();
+        if let Some(channel) = &channel {
+            self.send(&command("UNSUBSCRIBE", channel));
+        }
+        let number = self.commands_sent;
+        self.send(&token.auth_command());
+        self.pending_auth = Some((number, token));
+        if let Some(channel) = &channel {
+            self.send(&command("SUBSCRIBE", channel));
+        }
+    }
+
+    /// Takes in the replies that concern the login, and returns any other reply.
+    fn filter_reply(&mut self, reply: Reply, context: &Context<'_>) -> io::Result<Option<Reply>> {
+        let is_subscriber = self.subscription.is_some();
+        if is_subscriber && reply.items().first().and_then(Reply::text) == Some("message") {
+            return Ok(Some(reply));
+        }
+        let number = self.replies_received;
+        self.replies_received += 1;
+
+        if let Some((auth_number, token)) = &self.pending_auth {
+            let is_own = number.abs_diff(*auth_number) <= u64::from(is_subscriber);
+            if number == *auth_number {
+                self.renewal = self
+                    .renewal
+                    .take()
+                    .and_then(|renewal| renewal.after_reply(token, &reply));
+            } else if is_own && let Some(error) = reply.error() {
+                // The subscription may be gone. A new connection mends that, or reports why it cannot.
+                return Err(io::Error::other(error));
+            }
+            if number == auth_number + u64::from(is_subscriber) {
+                self.pending_auth = None;
+                // The next poll starts the timer of the next renewal.
+                context.waker().wake_by_ref();
+            }
+            if is_own {
+                return Ok(None);
+            }
+        }
+        match reply.error() {
+            // Some providers end a login, but leave its connection open. Only a new connection logs in again.
+            Some(error) if error.starts_with("NOAUTH") => Err(io::Error::other(error)),
+            _ if mem::take(&mut self.skips_reply) => Ok(None),
+            _ => Ok(Some(reply)),
+        }
     }
 
     /// A longer text in a reply is skipped. At first, the limit is [`MAX_CONTROL_TEXT_BYTES`].
@@ -148,6 +241,7 @@ impl Connection {
     /// Buffers a command. It leaves while somebody waits for a reply.
     pub(crate) fn send(&mut self, command: &Cmd) {
         let packed = Bytes::from(command.get_packed_command());
+        self.commands_sent += 1;
         if self.output.is_empty() {
             self.output = packed.into();
         } else {
@@ -196,6 +290,9 @@ impl Connection {
     }
 
     pub(crate) fn poll_reply(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Reply>> {
+        if self.pending_auth.is_none() {
+            self.renew_login_if_due(context);
+        }
         // After a failed write, the replies that have arrived still count. One may name the cause.
         let write_error = match self.poll_flush(context) {
             Poll::Ready(Err(error)) => Some(error),
@@ -215,10 +312,10 @@ impl Connection {
                     // An idle connection keeps no buffer.
                     self.input = BytesMut::new();
                 }
-                if mem::take(&mut self.skips_reply) {
-                    continue;
+                match self.filter_reply(reply, context)? {
+                    Some(reply) => return Poll::Ready(Ok(reply)),
+                    None => continue,
                 }
-                return Poll::Ready(Ok(reply));
             }
             drop(budget);
             if self.parser.reply_bytes() > LARGE_REPLY_BYTES && self.large_reply_permit.is_none() {
@@ -309,7 +406,7 @@ fn no_redis() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "this is no Redis, or it uses TLS")
 }
 
-async fn within<T>(
+pub(crate) async fn within<T>(
     time: Duration,
     problem: &str,
     step: impl Future<Output = io::Result<T>>,

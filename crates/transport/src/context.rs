@@ -23,6 +23,7 @@ use crate::broker::Broker;
 use crate::connection::describe;
 use crate::consumer::Consumer;
 use crate::leases::{self, LeaseId, LeaseTable};
+use crate::login::CredentialsProvider;
 use crate::mailbox::Mailbox;
 use crate::routing::{Action, BrokerId, Message, Router, State, Time};
 use crate::system::random;
@@ -38,6 +39,7 @@ type Execute = fn(&Rc<Context>, Action);
 pub(crate) struct Context {
     pub(crate) settings: Settings,
     pub(crate) mailbox: Arc<Mailbox>,
+    pub(crate) credentials: Rc<CredentialsProvider>,
     this: Weak<Self>,
     execute: Execute,
     pub(crate) started_at: Instant,
@@ -69,6 +71,7 @@ impl Context {
         Rc::new_cyclic(|this| Self {
             router: RefCell::new(Router::new(settings.routing, first_turn)),
             settings,
+            credentials: CredentialsProvider::new(Arc::clone(&mailbox)),
             mailbox,
             execute,
             this: Weak::clone(this),
@@ -367,8 +370,7 @@ mod tests {
             owner: String::new(),
             first_queue: String::new(),
             max_message_bytes: 0,
-            user: None,
-            password: None,
+
             tls: None,
         };
         let context = Context::new(settings, Arc::new(Mailbox::new(Arc::new(|| {}))), |_, _| {});

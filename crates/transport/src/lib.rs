@@ -14,7 +14,7 @@
 //! | `context.rs` | what the tasks share |
 //! | `broker/`, `consumer.rs`, `delay.rs` | the state of a broker and of a consumer, and their commands |
 //! | `leases/` | owns each message that was read: `safeDelivery`, `concurrency`, timeouts and duplicates. Its rules do no I/O |
-//! | `connection.rs`, `resp.rs`, `resolver.rs` | sockets and login, the replies of Redis, and names |
+//! | `connection.rs`, `login.rs`, `resp.rs`, `resolver.rs` | sockets, passwords and tokens, the replies of Redis, and names |
 //! | `api.rs`, `mailbox.rs` | commands and events, and how they cross between the threads |
 //! | `routing/` | decides which broker gets a message, and when a message is sent again. It does no I/O |
 //! | `packet.rs`, `recent.rs` | the mark of a repeated request, the error for a dead letter, and a map with a limit |
@@ -31,6 +31,7 @@ mod context;
 mod delay;
 mod handle;
 mod leases;
+mod login;
 mod mailbox;
 mod packet;
 mod recent;
@@ -45,8 +46,9 @@ mod tasks;
 mod worker;
 
 pub use api::{
-    BrokerAddress, BrokerState, BrokerStats, CallOptions, Command, ConsumerKind, Event,
-    HeartbeatAge, Outgoing, Publication, QueueOptions, Request, Settings, Stats,
+    BrokerAddress, BrokerState, BrokerStats, CallOptions, Command, ConsumerKind, Credentials,
+    CredentialsQuery, Event, HeartbeatAge, Login, Outgoing, Publication, QueueOptions, Request,
+    Settings, Stats,
 };
 pub use handle::Transport;
 pub use leases::{HandlerEnd, QueueStats};

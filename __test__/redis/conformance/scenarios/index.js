@@ -31,6 +31,8 @@ exports.SCENARIOS = {
     ...require('./redelivery.js'),
     ...require('./flow-control.js'),
     ...require('./lists.js'),
+    ...require('./logins.js'),
+    ...require('./failover.js'),
     ...require('./slow-links.js'),
     ...require('./processes.js'),
     ...require('./tls.js'),

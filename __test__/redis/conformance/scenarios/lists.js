@@ -6,16 +6,9 @@ const { once } = require('node:events');
 
 const { TcpProxy } = require('../../../workload/tcp-proxy.js');
 const { sleep } = require('../../../workload/wait.js');
+const { useList } = require('./list-helpers.js');
 
 const scenario = (run, more) => ({ control: false, run, ...more });
-
-/** From now on, the queues of this world use a manager with only this list. */
-function useList(world, brokers, options) {
-    const manager = world.createManager({ brokers, port: undefined, ...options });
-
-    world.options.clusterManagers = [manager];
-    return manager;
-}
 
 for (const [fault, { begin, end, inFlight }] of Object.entries({
     'is full': {

@@ -96,12 +96,18 @@ for (const [fault, safeDelivery] of [
     exports[`a broker was ${fault} for a moment, safeDelivery ${safeDelivery}`] = {
         async run(world, broker) {
             const [begin, end] = FAULTS[fault];
-            const refusedRead = /cmdstat_b\w+:.*rejected_calls=[1-9]/;
+            // Our manager does not try to read from a replica, whose refusal of the probe it has seen.
+            const refused = fault === 'full' ? 'b\\w+' : '(b\\w+|zadd)';
+            const refusal = new RegExp(`cmdstat_${refused}:.*rejected_calls=[1-9]`);
 
             await broker.call(...begin);
-            await world.queue({ safeDelivery, safeDeliveryTtl: 60_000 });
-            await world.expect('a read fails', async () =>
-                refusedRead.test(await broker.call('INFO', 'commandstats')),
+            await world.queue({
+                brokers: world.isControl || fault === 'full' ? undefined : [],
+                safeDelivery,
+                safeDeliveryTtl: 60_000,
+            });
+            await world.expect('a refusal', async () =>
+                refusal.test(await broker.call('INFO', 'commandstats')),
             );
             await broker.call(...end);
             await world.push(broker, 20);

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::BrokerAddress;
 use crate::connection::{Connection, MAX_LARGE_REPLIES};
 use crate::delay::Timer;
+use crate::login::{BrokerLogin, CredentialsProvider};
 use crate::resolver::Resolver;
 use crate::resp::Reply;
 use crate::routing::BrokerId;
@@ -35,13 +36,15 @@ pub(crate) struct Broker {
     pub(crate) resolver: Rc<Resolver>,
     /// The name in its certificate.
     pub(crate) server_name: RefCell<String>,
+    pub(crate) uses_tls: Cell<bool>,
+    pub(crate) login: Rc<BrokerLogin>,
     /// Where its last writer has led. All other connections go there, so that they reach the same Redis.
     pub(crate) address: Cell<Option<SocketAddr>>,
     /// Of the Redis of its last writer, if that tells it.
     pub(crate) run_id: RefCell<Option<String>>,
     /// Whether we use its Redis under another address.
     pub(crate) is_duplicate: Cell<bool>,
-    /// The error reply to its last probe.
+    /// The error reply to its last probe, on the writer or on a connection that was to become the writer.
     pub(crate) probe_refusal: RefCell<Option<String>>,
     /// When an ACL has refused its last write.
     pub(crate) denied_at: Cell<Option<Instant>>,
@@ -94,10 +97,17 @@ pub(crate) enum Purpose {
 }
 
 impl Broker {
-    pub(crate) fn new(id: BrokerId, place: BrokerAddress) -> Self {
+    pub(crate) fn new(
+        id: BrokerId,
+        place: BrokerAddress,
+        provider: Rc<CredentialsProvider>,
+    ) -> Self {
+        let endpoint = Arc::from(endpoint(&place));
         Self {
             id,
-            endpoint: endpoint(&place).into(),
+            uses_tls: Cell::new(place.uses_tls),
+            login: BrokerLogin::new(Arc::clone(&endpoint), place.login, provider),
+            endpoint,
             resolver: Resolver::new(place.host, place.port),
             server_name: RefCell::new(place.server_name),
             address: Cell::new(None),

@@ -16,10 +16,20 @@ impl Router {
     pub(super) fn on_refused(&mut self, index: usize, mut batch: Batch, error: String, now: Time) {
         let broker = &mut self.brokers[index];
         broker.counters.refused += batch.messages.len() as u64;
-        batch.refused_by.push(broker.id);
         batch.since = now;
-        if !is_fault_of_request(&error) {
-            self.open_circuit(index, Cause::Refused(error.clone()), now);
+        if is_not_primary(&error) {
+            // The owner connects anew, so this broker may soon take the batch. Until then, the broker gets no writes.
+            let since = *batch.awaits_primary_since.get_or_insert(now);
+            batch.retry_at = if since < now {
+                now + self.config.retry_after
+            } else {
+                now
+            };
+        } else {
+            batch.refused_by.push(broker.id);
+            if !is_fault_of_request(&error) {
+                self.open_circuit(index, Cause::Refused(error.clone()), now);
+            }
         }
         batch.refusal = Some(error);
         self.retry_one(batch, now);
@@ -75,7 +85,13 @@ impl Router {
                 }
             }
         }
-        let is_over = match batch.stalled_at {
+        // The sender of a refused request is told, so that it can back off.
+        let is_rejected =
+            batch.losses == 0 && batch.stalled_at.is_none() && !batch.refused_by.is_empty();
+        let waits_since = batch
+            .stalled_at
+            .or(batch.awaits_primary_since.filter(|_| !is_rejected));
+        let is_over = match waits_since {
             Some(since) => now > since + self.config.send_timeout,
             None if batch.losses > 0 => true,
             None => {
@@ -87,9 +103,6 @@ impl Router {
                 !may_come || now > batch.since + self.config.write_timeout
             }
         };
-        // The sender of a refused request is told, so that it can back off.
-        let is_rejected =
-            batch.losses == 0 && batch.stalled_at.is_none() && !batch.refused_by.is_empty();
         // Nothing holds back the senders of refused replies, so only the outbox can limit how many of those wait.
         let is_stalled = batch.stalled_at.is_some();
         let failed = batch.extract(|message| {
@@ -300,6 +313,14 @@ impl Router {
             });
         }
     }
+}
+
+/// Whether an error reply says that another Redis is the primary for our keys, as after a failover. In cluster mode,
+/// a replica says MOVED.
+pub(crate) fn is_not_primary(error: &str) -> bool {
+    ["READONLY", "MASTERDOWN", "MOVED"]
+        .iter()
+        .any(|code| error.starts_with(code))
 }
 
 /// Whether an error reply is about this key or this packet, so that the broker may take all others.

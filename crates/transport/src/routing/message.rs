@@ -161,6 +161,8 @@ pub(super) struct Batch {
     pub(super) is_forced: bool,
     /// Since when these replies wait for a broker that takes them.
     pub(super) stalled_at: Option<Time>,
+    /// When a replica first refused this batch. The batch then waits for a primary.
+    pub(super) awaits_primary_since: Option<Time>,
 }
 
 impl Batch {

@@ -84,7 +84,8 @@ impl Consumer {
                     reader::read(context, self, link, connection, id.integer()).await;
                     link.is_reading.set(false);
                 }
-                (Ok((connection, reply)), ConsumerKind::Subscriber(_)) => {
+                (Ok((mut connection, reply)), ConsumerKind::Subscriber(channel)) => {
+                    connection.subscription = Some(channel.clone());
                     if reply.error().is_none() && mem::replace(&mut has_subscribed, true) {
                         let problem = format!(
                             "the subscription of {} was cut, and is open again. Events of the time between are lost",

@@ -14,7 +14,7 @@ use crate::connection::command;
 use crate::context::Context;
 use crate::mailbox::Mail;
 use crate::resp::Reply;
-use crate::routing::{Input, Presence};
+use crate::routing::{Input, Presence, is_not_primary};
 
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -55,7 +55,7 @@ pub(crate) async fn stand_by(context: &Context, broker: &Broker, id: Option<&str
 }
 
 /// Resolves when the name of a broker leads to another Redis that works. That is how a managed Redis fails over.
-/// The old one may go on as a replica, so no connection would close.
+/// The old Redis may go on taking writes, so neither a refusal nor a closed connection would show the move.
 pub(crate) async fn moved(context: &Context, broker: &Broker) {
     loop {
         sleep(LOOKUP_INTERVAL).await;
@@ -81,6 +81,8 @@ pub(crate) fn abandon(context: &Context, broker: &Broker, old: SocketAddr, run_i
         host: old.ip().to_string(),
         port: old.port(),
         server_name: broker.server_name.borrow().clone(),
+        uses_tls: broker.uses_tls.get(),
+        login: broker.login.login.borrow().clone(),
         heartbeat_age: None,
     };
     context.mailbox.post(Mail::Abandoned(place, run_id), true);
@@ -106,15 +108,15 @@ pub(crate) async fn drop_when_empty(context: &Context, broker: &Broker) {
         let is_replica = broker
             .probe_refusal
             .borrow()
-            .as_ref()
-            .is_some_and(|it| it.starts_with("READONLY"));
+            .as_deref()
+            .is_some_and(is_not_primary);
 
         if matches!(&reply, Ok(Ok(count)) if is_needed || *count != Reply::Integer(0)) {
             busy_at = Instant::now();
         }
         if is_replica || busy_at.elapsed() > EMPTY_FOR {
             let (level, cause) = match reply {
-                Ok(Ok(_)) if is_replica => (Level::Info, "is a replica"),
+                _ if is_replica => (Level::Info, "is a replica"),
                 Ok(Ok(_)) => (Level::Info, "is empty"),
                 _ => (Level::Warn, "does not reply"),
             };

@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, ErrorKind};
 use std::mem;
 use std::task::{Poll, Waker};
+use std::time::Duration;
 
 use imqueue_udp_net::Level;
 use tokio::select;
@@ -18,8 +19,18 @@ use crate::calls::{REPLACEMENT_GRACE, STABLE_AFTER, backoff, probe};
 use crate::connection::{Connection, describe};
 use crate::context::Context;
 use crate::resp::Reply;
-use crate::routing::{Input, Outcome, Presence, RedisId, is_fault_of_request};
+use crate::routing::{Input, Outcome, Presence, RedisId, is_fault_of_request, is_not_primary};
 use crate::system::random;
+
+/// How long a writer that leaves its Redis waits for the pending replies. New messages wait meanwhile.
+const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Why a writer can no longer be used.
+enum WriterEnd {
+    Closed(io::Error),
+    /// With the error reply. A new connection may reach the new primary, by the DNS or through a proxy.
+    NotPrimary(String),
+}
 
 impl Broker {
     /// Keeps a writer open until the Redis is lost.
@@ -117,20 +128,47 @@ impl Broker {
             replying_since: None,
             waker: Waker::noop().clone(),
         }));
+        self.probe_refusal.take();
         let redis = self.redis_id();
         context.route(|router, now| {
             router.identify(self.id, &self.endpoint, redis, now);
             router.transition(self.id, Input::Connected, now);
         });
-        let (cause, spare) = select! {
+        let mut spare = None;
+        let cause = select! {
             biased;
-            error = self.take_replies(context) => (describe(&error), None),
-            spare = self.replacement(context) => ("no reply".into(), Some(spare)),
-            () = listed::moved(context, self) => ("its name has moved".into(), None),
+            end = self.take_replies(context) => match end {
+                WriterEnd::Closed(error) => describe(&error),
+                WriterEnd::NotPrimary(refusal) => {
+                    self.take_last_replies(context).await;
+                    refusal
+                }
+            },
+            replacement = self.replacement(context) => {
+                spare = Some(replacement);
+                "no reply".into()
+            }
+            () = listed::moved(context, self) => {
+                self.take_last_replies(context).await;
+                "its name has moved".into()
+            }
         };
         self.note_error(&cause);
         self.close_writer(context, &cause);
         spare
+    }
+
+    /// Stops new writes, and waits for the replies to the earlier ones. So a failover leaves no outcome unknown.
+    async fn take_last_replies(&self, context: &Context) {
+        context.route(|router, now| router.transition(self.id, Input::Disconnected, now));
+        let is_waiting = || {
+            let writer = self.writer.borrow();
+            writer
+                .as_ref()
+                .is_some_and(|writer| !writer.pending.is_empty())
+        };
+        let taking = async { while is_waiting() && self.take_reply(context).await.is_ok() {} };
+        timeout(LAST_REPLIES_TIMEOUT, taking).await.ok();
     }
 
     /// If Redis does not tell its `run_id`, each connection counts as a new Redis.
@@ -147,57 +185,73 @@ impl Broker {
         context.route(|router, now| router.on_closed(self.id, unsent, cause, now));
     }
 
-    async fn take_replies(&self, context: &Context) -> io::Error {
+    async fn take_replies(&self, context: &Context) -> WriterEnd {
         loop {
-            let (purpose, replies) = match poll_fn(|task| self.poll_replies(task)).await {
-                Ok(answered) => answered,
-                Err(error) => return error,
-            };
-            let outcome = match (purpose, &replies[0]) {
-                (Purpose::Write, Reply::Integer(length)) => {
-                    self.denied_at.set(None);
-                    Outcome::Written(*length as u64)
-                }
-                (Purpose::Write, reply) => {
-                    let error = reply.error().unwrap_or("an unexpected reply");
-                    self.note_error(error);
-                    // A forbidden key says nothing about the other queues.
-                    let is_denied = error.starts_with("NOPERM") && !is_fault_of_request(error);
-                    self.denied_at.set(is_denied.then(Instant::now));
-                    Outcome::Refused(error.into())
-                }
-                (Purpose::Poll { asks_next_due }, _) => {
-                    if replies.iter().any(Reply::is_forbidden) {
-                        let consequence = "\"redeliver\" keeps plain messages longer, and repeats more of them after a crash";
-                        context.warn_of_forbidden(
-                            self,
-                            "EVAL, LPOS or another command of a poll",
-                            consequence,
-                        );
-                    } else if let Some(error) = replies.iter().find_map(Reply::error) {
-                        let problem =
-                            format!("it refuses a poll, which \"redeliver\" needs: {error}");
-                        context.log_about(self, Level::Warn, "pollRefused", problem);
-                    }
-                    Outcome::Polled(poll_result(&replies, asks_next_due))
-                }
-                (Purpose::Search, reply) => {
-                    if reply.is_forbidden() {
-                        let consequence =
-                            "\"redeliver\" repeats the delayed messages that a drain has moved";
-                        context.warn_of_forbidden(self, "ZSCORE", consequence);
-                    }
-                    Outcome::Found(replies.iter().map(|it| it.bytes().is_some()).collect())
-                }
-                (Purpose::DrainState, _) => Outcome::Drain(drain_state(&replies)),
-                (Purpose::Ping, _) => Outcome::Other,
-                (Purpose::Call(caller), _) => {
-                    caller.send(replies).ok();
-                    Outcome::Other
-                }
-            };
-            context.route(|router, now| router.on_reply(self.id, outcome, now));
+            match self.take_reply(context).await {
+                Ok(None) => {}
+                Ok(Some(refusal)) => return WriterEnd::NotPrimary(refusal),
+                Err(error) => return WriterEnd::Closed(error),
+            }
         }
+    }
+
+    /// Passes on the replies to the oldest request. Returns the error reply if Redis is not the primary any more.
+    async fn take_reply(&self, context: &Context) -> io::Result<Option<String>> {
+        let (purpose, replies) = poll_fn(|task| self.poll_replies(task)).await?;
+        let not_primary = replies[0]
+            .error()
+            .filter(|error| is_not_primary(error))
+            .map(String::from);
+        if not_primary.is_some() {
+            // Before the router learns of the refusal, so that it does not choose this broker again.
+            context.route(|router, now| router.transition(self.id, Input::Disconnected, now));
+        }
+        let outcome = match (purpose, &replies[0]) {
+            (Purpose::Write, Reply::Integer(length)) => {
+                self.denied_at.set(None);
+                Outcome::Written(*length as u64)
+            }
+            (Purpose::Write, reply) => {
+                let error = reply.error().unwrap_or("an unexpected reply");
+                self.note_error(error);
+                // A forbidden key says nothing about the other queues.
+                let is_denied = error.starts_with("NOPERM") && !is_fault_of_request(error);
+                self.denied_at.set(is_denied.then(Instant::now));
+                Outcome::Refused(error.into())
+            }
+            (Purpose::Poll { asks_next_due }, _) => {
+                if replies.iter().any(Reply::is_forbidden) {
+                    let consequence = "\"redeliver\" keeps plain messages longer, and repeats more of them after a crash";
+                    context.warn_of_forbidden(
+                        self,
+                        "EVAL, LPOS or another command of a poll",
+                        consequence,
+                    );
+                } else if not_primary.is_none()
+                    && let Some(error) = replies.iter().find_map(Reply::error)
+                {
+                    let problem = format!("it refuses a poll, which \"redeliver\" needs: {error}");
+                    context.log_about(self, Level::Warn, "pollRefused", problem);
+                }
+                Outcome::Polled(poll_result(&replies, asks_next_due))
+            }
+            (Purpose::Search, reply) => {
+                if reply.is_forbidden() {
+                    let consequence =
+                        "\"redeliver\" repeats the delayed messages that a drain has moved";
+                    context.warn_of_forbidden(self, "ZSCORE", consequence);
+                }
+                Outcome::Found(replies.iter().map(|it| it.bytes().is_some()).collect())
+            }
+            (Purpose::DrainState, _) => Outcome::Drain(drain_state(&replies)),
+            (Purpose::Ping, _) => Outcome::Other,
+            (Purpose::Call(caller), _) => {
+                caller.send(replies).ok();
+                Outcome::Other
+            }
+        };
+        context.route(|router, now| router.on_reply(self.id, outcome, now));
+        Ok(not_primary)
     }
 
     /// All replies to the oldest request.

@@ -36,6 +36,9 @@ pub(super) fn take_mail(context: &Rc<Context>, mail: Vec<Mail>) {
             Mail::Command(Command::UncaughtException) => {
                 context.leases(|table, _| table.on_uncaught_exception())
             }
+            Mail::Command(Command::Credentials(id, result)) => {
+                context.credentials.on_answer(id, result)
+            }
             Mail::Command(Command::Source(place, presence)) => on_source(context, place, presence),
             Mail::Command(Command::Request(id, request)) => {
                 flush(&mut messages);

@@ -37,7 +37,8 @@ pub(super) fn on_source(context: &Rc<Context>, place: BrokerAddress, presence: P
 
     let Some(broker) = context.broker_at(&endpoint) else {
         if presence == Presence::Up {
-            let broker = Rc::new(Broker::new(context.route(Router::add_broker), place));
+            let id = context.route(Router::add_broker);
+            let broker = Rc::new(Broker::new(id, place, Rc::clone(&context.credentials)));
             context
                 .brokers
                 .borrow_mut()
@@ -47,6 +48,8 @@ pub(super) fn on_source(context: &Rc<Context>, place: BrokerAddress, presence: P
         return;
     };
     broker.server_name.replace(place.server_name);
+    broker.uses_tls.set(place.uses_tls);
+    broker.login.login.replace(place.login);
     // A Redis can be listed by name, and also announce an address. Its `up` or `down` then counts for both brokers.
     let is_shared = broker.is_duplicate.get() && matches!(presence, Presence::Up | Presence::Down);
     let twin = listed::twin(context, broker.run_id.borrow().as_deref()).filter(|_| is_shared);

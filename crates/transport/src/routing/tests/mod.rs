@@ -89,6 +89,30 @@ fn a_fault_of_the_request_opens_no_circuit() {
 }
 
 #[test]
+fn a_message_that_a_replica_refuses_waits_30_s_for_a_primary() {
+    for outbox in [None, OUTBOX] {
+        let mut world = World::new(1, outbox);
+        world.brokers[0].refusal = Some("READONLY");
+        world.send();
+        world.run(28_000);
+        world.brokers[0].refusal = None;
+        world.run(1100);
+
+        assert!(is_written_once(&world));
+        assert_eq!(world.circuit_changes, []);
+    }
+
+    let mut world = World::new(1, None);
+    world.brokers[0].refusal = Some("READONLY");
+    world.send();
+    world.run(31_000);
+    assert_eq!(
+        world.fates[0].errors,
+        [(Failure::NoBroker, "READONLY".to_owned())]
+    );
+}
+
+#[test]
 fn a_frozen_broker_is_skipped_after_10_ms_and_its_messages_fail_after_5_s() {
     let mut world = World::new(3, None);
     let stuck = |world: &World| {

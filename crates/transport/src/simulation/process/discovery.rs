@@ -27,6 +27,8 @@ pub(super) async fn follow(process: Rc<Process>, broker: Rc<Server>) {
         host: broker.host.into(),
         port: Server::PORT,
         server_name: broker.host.into(),
+        uses_tls: false,
+        login: crate::Login::None,
         heartbeat_age: has_heartbeats.then_some(heartbeat_age),
     };
 

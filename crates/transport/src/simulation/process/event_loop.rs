@@ -57,6 +57,7 @@ impl Process {
                     self.world.violate(message);
                 }
             }
+            Event::CredentialsWanted(..) => unreachable!("no simulated broker has a login"),
             Event::TimedOut(_) | Event::Accepted(_) | Event::Confirmed(_) | Event::Circuit(..) => {}
         }
     }

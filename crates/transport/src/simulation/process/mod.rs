@@ -278,8 +278,7 @@ impl Process {
             owner: self.owner(),
             first_queue: self.reply_queue.clone(),
             max_message_bytes: 32 << 20,
-            user: None,
-            password: None,
+
             tls: None,
         };
         let has_events = Arc::new(Notify::new());

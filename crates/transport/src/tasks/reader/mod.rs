@@ -22,11 +22,13 @@ use tokio::select;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::calls::probe;
 use crate::connection::{Connection, command};
 use crate::consumer::{Consumer, Link};
 use crate::context::Context;
 use crate::leases::{ConcurrencyLimiter, Slot};
 use crate::resp::Reply;
+use crate::routing::is_not_primary;
 use crate::system::unix_millis;
 use crate::tasks::delivery::{Deliverer, START_TIMEOUT, Taken};
 use crate::{ConsumerKind, Event, delay};
@@ -239,15 +241,45 @@ impl Reader {
             self.deliverer.link.is_reading.set(refusal.is_none());
         }
         if let Some(error) = refusal {
+            if self.has_failed_over(&error).await? {
+                return None;
+            }
             let step = if self.has_leases {
                 "OnReadSafe"
             } else {
                 "OnReadUnsafe"
             };
-            self.report(step, "cannot read", &error);
+            let needs_newer_redis = self.has_leases && error.contains("unknown command");
+            let hint = if needs_newer_redis {
+                " (\"safeDelivery\" needs BLMOVE and LMOVE, which Redis has from 6.2)"
+            } else {
+                ""
+            };
+            self.report(
+                step,
+                "cannot read",
+                &format!(
+                    "{}{hint}",
+                    error.split(", with args").next().unwrap_or(&error)
+                ),
+            );
             self.unless_ended(sleep(RETRY_DELAY)).await?;
         }
         Some(())
+    }
+
+    /// Whether a refused pop comes from a failover, which is no error of this queue. The probe makes the writer
+    /// look for the new primary at once. Returns `None` if this reader has to end.
+    async fn has_failed_over(&self, error: &str) -> Option<bool> {
+        let Deliverer { context, link, .. } = &self.deliverer;
+        // A primary that becomes a replica ends its blocking pops with UNBLOCKED.
+        if !is_not_primary(error) && !error.starts_with("UNBLOCKED") {
+            return Some(false);
+        }
+        let reply = self
+            .unless_ended(link.broker.call_one(context, &probe(context)))
+            .await?;
+        Some(reply.map_or(true, |reply| reply.error().is_some_and(is_not_primary)))
     }
 
     /// `None` also if the connection closes meanwhile. Without one, `cleanup` would take the queue for abandoned.
@@ -345,7 +377,10 @@ impl Reader {
             // For Redis, 0 means for ever, and old versions round down.
             let until_due =
                 Duration::from_millis(self.next_due.saturating_sub(unix_millis()).max(2));
-            return self.pop(longest.min(until_due), taken).await;
+            let until_renewal = self.connection.longest_block_time();
+            return self
+                .pop(longest.min(until_due).min(until_renewal), taken)
+                .await;
         }
         let hold_time = self.slot_hold_time;
         let mut popping = pin!(self.pop(Duration::ZERO, taken));

@@ -5,84 +5,26 @@
     reason = "an object would cost time for each message"
 )]
 
-use std::collections::HashMap;
+mod events;
+mod options;
+
 use std::fmt;
 use std::rc::Rc;
-use std::time::Duration;
 
-use imqueue_redis::{Password, TlsPem};
 use imqueue_transport::{
-    self as transport, BrokerAddress, BrokerState, CallOptions, Cause, CircuitState, Command,
-    Config, ConsumerKind, Event, Failure, HandlerEnd, Outgoing, Presence, Publication,
-    QueueOptions, Request, Settings,
+    self as transport, BrokerState, CallOptions, CircuitState, Command, ConsumerKind, HandlerEnd,
+    Outgoing, Presence, Publication, QueueOptions, Request,
 };
-use napi::bindgen_prelude::{FnArgs, Function, JsObjectValue, JsValuesTupleIntoVec, Object};
-use napi::{Env, JsString, Result};
+use napi::bindgen_prelude::{FnArgs, Function, Object};
+use napi::{Either, Env, Result};
 use napi_derive::napi;
 
+use self::events::deliver;
+use self::options::duration;
+pub use self::options::{BrokerOptions, LoginOptions, ReadOptions, TlsOptions, TransportOptions};
 use crate::environment::{Environment, Owned};
 use crate::error::{failed, invalid};
 use crate::listener::Listener;
-
-/// What all queues of a transport share.
-#[napi(object, object_to_js = false)]
-#[expect(missing_debug_implementations, reason = "it has a password")]
-pub struct TransportOptions {
-    /// This process, as `pid:N:host:NAME`.
-    pub owner: String,
-    /// The key of the queue that the writers are named after.
-    pub first_queue: String,
-    /// The ACL user.
-    pub username: Option<String>,
-    /// Its password.
-    pub password: Option<String>,
-    /// Without it, connections are plain.
-    pub tls: Option<TlsOptions>,
-    /// A larger message is not read into memory.
-    pub max_message_bytes: u32,
-    /// With it, messages are redelivered.
-    pub outbox_bytes: Option<i64>,
-    /// The timings that differ from their defaults, in ms. index.d.ts explains them.
-    pub routing: HashMap<String, f64>,
-}
-
-/// Certificates and keys are PEM.
-#[napi(object, object_to_js = false)]
-#[expect(missing_debug_implementations, reason = "it has a private key")]
-pub struct TlsOptions {
-    /// The authorities to trust.
-    pub ca: String,
-    /// Of this client.
-    pub cert: Option<String>,
-    /// Of this client, not encrypted.
-    pub key: Option<String>,
-    /// The name in the certificates of all brokers.
-    pub servername: Option<String>,
-    /// Whether the certificates of brokers are checked.
-    pub reject_unauthorized: bool,
-    /// Whether TLS 1.2 may be used.
-    pub allows_tls12: bool,
-    /// Whether TLS 1.3 may be used.
-    pub allows_tls13: bool,
-}
-
-/// How a queue is read. Times are in ms.
-#[napi(object, object_to_js = false)]
-#[derive(Debug)]
-pub struct ReadOptions {
-    /// Of all keys.
-    pub prefix: String,
-    /// Only with `safeDelivery`.
-    pub lease_ttl: Option<f64>,
-    /// The most handlers that run at once.
-    pub concurrency: Option<u32>,
-    /// After this time, a handler loses its slot and its lease.
-    pub handler_timeout: f64,
-    /// Only with `cleanup`.
-    pub cleanup_filter: Option<String>,
-    /// Between two searches for abandoned leases and keys.
-    pub sweep_interval: f64,
-}
 
 /// How the handlers of a message have ended.
 #[napi]
@@ -113,32 +55,7 @@ impl Transport {
     /// Starts without any broker.
     #[napi(constructor, catch_unwind)]
     pub fn new(environment: &Environment, options: TransportOptions) -> Result<Self> {
-        let tls = options.tls.map(|tls| TlsPem {
-            ca: tls.ca,
-            client: (tls.cert.is_some() || tls.key.is_some())
-                .then(|| (tls.cert.unwrap_or_default(), tls.key.unwrap_or_default())),
-            name: tls.servername,
-            verifies: tls.reject_unauthorized,
-            allows_tls12: tls.allows_tls12,
-            allows_tls13: tls.allows_tls13,
-        });
-        let mut routing = Config {
-            outbox_bytes: options.outbox_bytes.map(|bytes| bytes as usize),
-            ..Config::default()
-        };
-        for (name, ms) in options.routing {
-            let unknown = || invalid(format!("{name} is no timing of routing"));
-            *routing.timing(&name).ok_or_else(unknown)? = duration(ms);
-        }
-        let settings = Settings {
-            routing,
-            owner: options.owner,
-            first_queue: options.first_queue,
-            max_message_bytes: options.max_message_bytes as usize,
-            user: options.username,
-            password: options.password.map(Password::Text),
-            tls: tls.map(|tls| tls.load().map_err(|error| error.to_string())),
-        };
+        let settings = options.into_settings()?;
         let native = transport::Transport::start(settings, environment.waker()).map_err(failed)?;
         Ok(Self {
             native: environment.own(native),
@@ -148,13 +65,11 @@ impl Transport {
     /// Passes on what the source says about a broker. The listener is the one that hears it, unless it is listed.
     #[napi(
         catch_unwind,
-        ts_args_type = "host: string, port: number, serverName: string, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned', listener?: Listener"
+        ts_args_type = "broker: BrokerOptions, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned', listener?: Listener"
     )]
     pub fn set_broker(
         &self,
-        host: String,
-        port: u16,
-        server_name: String,
+        broker: BrokerOptions,
         presence: String,
         listener: Option<&Listener>,
     ) -> Result<()> {
@@ -166,16 +81,23 @@ impl Transport {
             "banned" => Presence::Banned,
             other => return Err(invalid(format!("{other} is no presence"))),
         };
+        let heartbeat_age =
+            listener.map(|listener| listener.heartbeat_age(&broker.host, broker.port));
         self.command(Command::Source(
-            BrokerAddress {
-                heartbeat_age: listener.map(|listener| listener.heartbeat_age(&host, port)),
-                host,
-                port,
-                server_name,
-            },
+            broker.into_address(heartbeat_age),
             presence,
         ));
         Ok(())
+    }
+
+    /// Answers `onCredentialsWanted`, with a login or with the reason why there is none.
+    #[napi(catch_unwind)]
+    pub fn provide_credentials(&self, id: i64, result: Either<String, LoginOptions>) {
+        let result = match result {
+            Either::A(problem) => Err(problem),
+            Either::B(login) => Ok(login.into()),
+        };
+        self.command(Command::Credentials(id as u64, result));
     }
 
     /// Returns whether the sender should wait for `onAccepted` or `onFailed`. Times are in ms.
@@ -402,7 +324,7 @@ impl Transport {
         ts_args_type = "each: (group: 'brokers' | 'outbox' | 'queues', subject: string, name: string, value: number | string) => void"
     )]
     pub fn stats(&self, each: Function<'_, FnArgs<StatArgs<'_>>, ()>) -> Result<()> {
-        use napi::Either::{A, B};
+        use Either::{A, B};
 
         let transport::Stats {
             brokers,
@@ -486,114 +408,11 @@ impl Transport {
 }
 
 /// `(group, subject, name, value)`.
-type StatArgs<'a> = (&'a str, String, &'a str, napi::Either<f64, String>);
+type StatArgs<'a> = (&'a str, String, &'a str, Either<f64, String>);
 
 /// The text inside a zstd frame, unless that has more than `maxBytes`.
 #[napi(catch_unwind)]
 pub fn decompress_zstd(frame: &[u8], max_bytes: u32) -> Result<String> {
     let content = transport::decompress_zstd(frame, max_bytes as usize).map_err(failed)?;
     String::from_utf8(content).map_err(failed)
-}
-
-fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> {
-    let text = |bytes: &[u8]| -> Result<JsString<'_>> {
-        // The strict check is much faster.
-        match str::from_utf8(bytes) {
-            Ok(text) => env.create_string(text),
-            Err(_) => env.create_string(String::from_utf8_lossy(bytes)),
-        }
-    };
-    let numbers = |tickets: Vec<u64>| Vec::from_iter(tickets.into_iter().map(|it| it as i64));
-    match event {
-        Event::Messages {
-            consumer,
-            batch,
-            endpoint,
-            packets,
-        } => {
-            let packets = packets
-                .iter()
-                .map(|it| text(it))
-                .collect::<Result<Vec<_>>>()?;
-            call(
-                sink,
-                "onMessages",
-                (consumer, batch as i64, &*endpoint, packets),
-            )
-        }
-        Event::TimedOut(message) => call(sink, "onTimedOut", (message as i64,)),
-        Event::Published(consumer, payload) => {
-            call(sink, "onPublished", (consumer, text(&payload)?))
-        }
-        Event::Accepted(ticket) => call(sink, "onAccepted", (ticket as i64,)),
-        Event::Confirmed(tickets) => call(sink, "onConfirmed", (numbers(tickets),)),
-        Event::Failed {
-            tickets,
-            first_ticket,
-            count,
-            failure,
-            target,
-            cause,
-        } => call(
-            sink,
-            "onFailed",
-            (
-                numbers(tickets),
-                first_ticket as i64,
-                count as u32,
-                code(failure),
-                target,
-                cause,
-            ),
-        ),
-        Event::Done(request, Ok(result)) => call(sink, "onDone", (request as i64, result as i64)),
-        Event::Done(request, Err((failure, cause))) => call(
-            sink,
-            "onRequestFailed",
-            (request as i64, code(failure), cause),
-        ),
-        Event::Lost(endpoint) => call(sink, "onLost", (&*endpoint,)),
-        Event::Circuit(endpoint, is_open, cause) => {
-            let (reason, message) = match cause {
-                Cause::Refused(error) => ("refused", error),
-                Cause::Slow(time) => ("slow", format!("no reply in {} ms", time.as_millis())),
-            };
-            call(sink, "onCircuit", (&*endpoint, is_open, reason, message))
-        }
-        Event::ConsumerFailed {
-            consumer,
-            step,
-            message,
-        } => call(sink, "onConsumerFailed", (consumer, step, message)),
-        Event::Log {
-            level,
-            code,
-            subject,
-            message,
-            count,
-        } => call(
-            sink,
-            "onLog",
-            (level.as_str(), code, &*subject, message, count as i64),
-        ),
-    }
-}
-
-fn call<Args>(sink: &Object<'_>, method: &str, args: Args) -> Result<()>
-where
-    FnArgs<Args>: JsValuesTupleIntoVec,
-{
-    let method: Function<'_, FnArgs<Args>, ()> = sink.get_named_property_unchecked(method)?;
-    method.call(args.into())
-}
-
-fn code(failure: Failure) -> &'static str {
-    match failure {
-        Failure::NoBroker => "ERR_NO_BROKER",
-        Failure::OutcomeUnknown => "ERR_OUTCOME_UNKNOWN",
-    }
-}
-
-fn duration(ms: f64) -> Duration {
-    Duration::from_millis(ms.ceil() as u64)
 }

@@ -1,0 +1,156 @@
+'use strict';
+
+// A primary and its replica swap their roles. __test__/network/dns.spec.js has a name that moves.
+
+const { freeTcpPort } = require('../../../../testing/ports.js');
+const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
+const { QUICK_SYNC, failOver, replicate } = require('../../../workload/replication.js');
+const { TcpProxy } = require('../../../workload/tcp-proxy.js');
+const { SAFE, scenario } = require('./lease-helpers.js');
+const { useList } = require('./list-helpers.js');
+
+const SETTINGS = {
+    'by default': [{}, {}],
+    'with redeliver and safeDelivery': [{ redeliver: true }, SAFE],
+};
+
+/** Starts calls, a tenth of them delayed. */
+async function startCalls(world, primary, options) {
+    await world.service({ ...options, brokers: [primary] });
+    const client = await world.client(options);
+
+    world.traffic(() => world.call(client, world.sent % 10 === 0 ? 500 : 0));
+    await world.used(primary);
+}
+
+for (const [setting, [managerOptions, queueOptions]] of Object.entries(SETTINGS)) {
+    exports[`failover: behind a proxy that follows 3 s later, ${setting}`] = scenario(
+        async (world, primary, replica) => {
+            const proxy = await TcpProxy.start(primary);
+            const manager = useList(world, [`127.0.0.1:${proxy.port}`], managerOptions);
+
+            world.defer(() => proxy.close());
+            await replicate(replica, primary);
+            await startCalls(world, primary, queueOptions);
+            await failOver(primary, replica);
+            await world.flow(300);
+            world.check('not ready', !manager.isReady);
+            world.check(
+                `the cause: ${world.warnings}`,
+                /not the primary: READONLY/.test(world.warnings),
+            );
+            // The proxy closes no connection.
+            proxy.moveTo(replica);
+            await world.expect('ready', () => manager.isReady);
+            await world.flow(100);
+            world.check(
+                `no queue has an error: ${world.warnings}`,
+                !/cannot read/.test(world.warnings),
+            );
+        },
+        { args: QUICK_SYNC, settleTimeout: 15_000 },
+    );
+
+    exports[`failover: with both nodes in the list, there and back, ${setting}`] = scenario(
+        async (world, first, second) => {
+            await replicate(second, first);
+            const manager = useList(world, [first.address, second.address], managerOptions);
+            const isInUse = ({ address }) => manager.stats().brokers[address].state === 'ready';
+
+            await startCalls(world, first, queueOptions);
+            for (const [primary, replica] of [
+                [first, second],
+                [second, first],
+            ]) {
+                await replicate(replica, primary);
+                await failOver(primary, replica);
+                await world.expect('the new primary', () => isInUse(replica) && !isInUse(primary));
+                await world.flow(100);
+            }
+        },
+        { args: QUICK_SYNC, settleTimeout: 15_000 },
+    );
+
+    exports[`failover: in cluster mode, with a hash tag as prefix, ${setting}`] = scenario(
+        async world => {
+            const busPorts = [await freeTcpPort(), await freeTcpPort()];
+            const [primary, replica] = await Promise.all(
+                busPorts.map(port =>
+                    world.fleet.add({
+                        announce: false,
+                        args: [
+                            ...QUICK_SYNC,
+                            '--cluster-enabled',
+                            'yes',
+                            '--cluster-port',
+                            String(port),
+                        ],
+                    }),
+                ),
+            );
+            const says = async (node, command, pattern) =>
+                pattern.test(await node.call(...command));
+            const primaryId = await primary.call('CLUSTER', 'MYID');
+
+            await primary.call('CLUSTER', 'ADDSLOTSRANGE', 0, 16_383);
+            await replica.call('CLUSTER', 'MEET', primary.host, primary.port, busPorts[0]);
+            await world.expect('the nodes have met', () =>
+                replica.call('CLUSTER', 'REPLICATE', primaryId).catch(() => false),
+            );
+            await world.expect(
+                'a replica',
+                () => says(replica, ['INFO'], /master_link_status:up/),
+                30_000,
+            );
+            await world.expect(
+                'a shard',
+                () => says(primary, ['CLUSTER', 'NODES'], /slave/),
+                30_000,
+            );
+            await world.expect('a cluster', () => says(primary, ['CLUSTER', 'INFO'], /state:ok/));
+
+            const manager = useList(world, [primary.address, replica.address], managerOptions);
+
+            await startCalls(world, primary, { ...queueOptions, prefix: '{imq}' });
+            await replica.call('CLUSTER', 'FAILOVER');
+            await world.expect(
+                'the new primary',
+                () => manager.stats().brokers[replica.address].state === 'ready',
+            );
+            await world.flow(100);
+        },
+        { brokers: 0, settleTimeout: 15_000 },
+    );
+}
+
+exports['failover: a message for a Redis that stays a replica fails, and its error says why'] =
+    scenario(
+        async (world, broker) => {
+            useList(world, [broker.address], { routing: { sendTimeout: 1500 } });
+            const queue = await world.queue();
+            const errors = [];
+
+            await broker.call('REPLICAOF', '127.0.0.1', 1);
+            await queue.send('Work', {}, 0, error => errors.push(error));
+            await world.expect('an error', () => errors.length > 0);
+            world.check(
+                `the cause: ${errors}`,
+                errors[0]?.code === 'ERR_NO_BROKER' && /READONLY/.test(errors),
+            );
+            await broker.call('REPLICAOF', 'NO', 'ONE');
+            await world.expect('ready', () => world.options.clusterManagers[0].isReady);
+            await world.send(queue);
+        },
+        { brokers: 1 },
+    );
+
+exports['the port of a Sentinel is named as such'] = scenario(async world => {
+    const info = 'redis_mode:sentinel\r\n';
+    // The replies to PING, CLIENT SETNAME and INFO.
+    const sentinel = await startFakeTcpServer(`+PONG\r\n+OK\r\n$${info.length}\r\n${info}\r\n`);
+
+    world.defer(() => sentinel.close());
+    await world.announce(sentinel.port);
+    await world.send(await world.queue());
+    await world.expect('the log', () => /this is a Sentinel/.test(world.warnings));
+});

@@ -1,0 +1,292 @@
+'use strict';
+
+// A login for each broker, and logins that change: URLs in `brokers`, and the option `credentials`.
+
+const { inspect } = require('node:util');
+
+const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
+const { TcpProxy } = require('../../../workload/tcp-proxy.js');
+const { SAFE, scenario } = require('./lease-helpers.js');
+const { useList } = require('./list-helpers.js');
+
+const ALL_RIGHTS = ['on', '~*', '&*', '+@all'];
+
+/** The tests log in with this password. No service gets it. */
+const LOCKED = { args: ['--requirepass', 'admin'] };
+
+const addUser = (broker, name, password) =>
+    broker.call('ACL', 'SETUSER', name, ...ALL_RIGHTS, `>${password}`);
+
+/** Imitates a cloud provider. Each token is a user of Redis, and to delete that user closes its connections. */
+class TokenIssuer {
+    #brokers;
+    #count = 0;
+    /** @type {{ username: string, password: string }} */
+    current;
+
+    constructor(brokers) {
+        this.#brokers = brokers;
+    }
+
+    async issue() {
+        const token = { password: `secret-${++this.#count}`, username: `token-${this.#count}` };
+
+        await Promise.all(
+            this.#brokers.map(broker => addUser(broker, token.username, token.password)),
+        );
+        return (this.current = token);
+    }
+
+    async revoke({ username }) {
+        await Promise.all(this.#brokers.map(broker => broker.call('ACL', 'DELUSER', username)));
+    }
+}
+
+exports['URLs: three brokers with three passwords share the calls, and no password is shown'] =
+    scenario(
+        async (world, ...brokers) => {
+            const passwords = ['secret-one', 'secret/t,w@o#%', 'secret-three'];
+            const url = (broker, password) =>
+                `redis://app:${encodeURIComponent(password)}@${broker.address}`;
+            const wrong = await world.fleet.add();
+
+            await Promise.all(
+                brokers.map((broker, index) => addUser(broker, 'app', passwords[index])),
+            );
+            // The third broker has no login in its URL, so it gets the login of the queues.
+            const manager = useList(world, [
+                url(brokers[0], passwords[0]),
+                url(brokers[1], passwords[1]),
+                `redis://${brokers[2].address}/0`,
+                url(wrong, 'secret-wrong'),
+            ]);
+            const options = { password: passwords[2], username: 'app' };
+            const added = [];
+
+            manager.on('add', server => added.push(server));
+            await world.service({ ...options, brokers });
+            const client = await world.client(options);
+
+            world.traffic(() => world.call(client));
+            await Promise.all(brokers.map(broker => world.used(broker)));
+            await world.expect('a warning', () => /WRONGPASS/.test(world.warnings));
+            const visible = [added, manager, manager.servers, manager.stats(), world.warnings];
+
+            world.check('no password', !inspect(visible, { depth: null }).includes('secret'));
+        },
+        { ...LOCKED, brokers: 3 },
+    );
+
+exports['URLs: rediss:// switches TLS on, and redis:// does not switch it off'] = scenario(
+    async world => {
+        const greetings = [];
+        const server = await startFakeTcpServer(socket =>
+            socket.once('data', data => greetings.push(data)),
+        );
+        const TLS_HANDSHAKE = 0x16;
+
+        world.defer(() => server.close());
+        for (const [scheme, tls] of [
+            ['rediss', undefined],
+            ['rediss', false],
+            ['redis', true],
+        ]) {
+            const count = greetings.length;
+
+            useList(world, [`${scheme}://:secret@127.0.0.1:${server.port}`]);
+            const queue = world.createQueue('Work', { tls });
+
+            await queue.start();
+            await world.expect('a connection', () => greetings.length > count);
+            await world.destroy(queue);
+        }
+        world.check(
+            'only TLS',
+            greetings.every(greeting => greeting[0] === TLS_HANDSHAKE),
+        );
+        world.receive(world.message());
+    },
+    { brokers: 0 },
+);
+
+exports['options: db gives a warning, and a function as password throws'] = scenario(
+    async world => {
+        await world.send(await world.queue({ db: 3 }));
+        world.check(
+            `a warning: ${world.warnings}`,
+            /"db" .* is ignored.*"prefix"/.test(world.warnings),
+        );
+        try {
+            world.createQueue('Bad', { password: () => 'secret' });
+            world.check('an error', false);
+        } catch (error) {
+            world.check(`the advice: ${error}`, /"password".*"credentials"/.test(error.message));
+        }
+    },
+);
+
+exports['credentials: tokens that Redis revokes without notice cost no call'] = scenario(
+    async (world, ...brokers) => {
+        const issuer = new TokenIssuer(brokers);
+        const asked = new Set();
+        const credentials = async ({ host, port }) => {
+            asked.add(`${host}:${port}`);
+            return issuer.current;
+        };
+
+        await issuer.issue();
+        useList(
+            world,
+            brokers.map(({ address }) => address),
+            { credentials, redeliver: true },
+        );
+        await world.service({ ...SAFE, password: 'replaced by credentials' });
+        const client = await world.client(SAFE);
+
+        world.traffic(() => world.call(client));
+        for (let round = 0; round < 4; round += 1) {
+            const old = issuer.current;
+
+            await world.flow(100);
+            await issuer.issue();
+            await issuer.revoke(old);
+        }
+        await Promise.all(brokers.map(broker => world.used(broker)));
+        world.check(
+            'each broker was named',
+            brokers.every(({ address }) => asked.has(address)),
+        );
+    },
+    { ...LOCKED, settleTimeout: 15_000 },
+);
+
+exports['credentials: each open connection logs in again before its token expires'] = scenario(
+    async (world, broker) => {
+        const LIFETIME_MS = 4000;
+        const issuer = new TokenIssuer([broker]);
+        const issue = async () =>
+            Object.assign(await issuer.issue(), { expiresAt: Date.now() + LIFETIME_MS });
+        const tokens = [await issue()];
+
+        // It would warn that no queue uses it.
+        await world.manager.destroy();
+        useList(world, [broker.address], { credentials: () => tokens.at(-1) });
+        await world.service(SAFE);
+        const [client, queue] = [await world.client(), world.createQueue()];
+
+        // Its reply queue stays idle, so its pops block for as long as they may.
+        await world.client();
+        await queue.subscribe('News', world.receive);
+        await world.call(client);
+        await world.connected([broker], ':leases:');
+        const before = await world.connections(broker);
+
+        world.traffic(() => world.call(client));
+        world.traffic(() => world.publish(queue));
+        while (tokens.length < 12) {
+            await world.flow(200);
+            tokens.push(await issue());
+            await Promise.all(
+                tokens
+                    .filter(({ expiresAt }) => expiresAt < Date.now())
+                    .map(token => issuer.revoke(token)),
+            );
+        }
+        world.stopTraffic();
+        world.check(
+            'the same connections',
+            String(await world.connections(broker)) === String(before),
+        );
+        world.check(`no warning: ${world.warnings}`, world.warnings.length === 0);
+    },
+    { ...LOCKED, brokers: 1 },
+);
+
+for (const [fault, [fail, line]] of Object.entries({
+    throws: [
+        () => Promise.reject(new Error('no quota')),
+        /"credentials" has failed: Error: no quota/,
+    ],
+    hangs: [() => new Promise(() => {}), /"credentials" has not answered in 5s/],
+    'returns a bare token': [() => 'secret', /"credentials" must return an object/],
+    'counts in seconds': [
+        () => ({ expiresAt: Date.now() / 1000 + 60, password: 'secret' }),
+        /in the past/,
+    ],
+})) {
+    exports[`credentials: a function that ${fault} is logged, and is called again`] = scenario(
+        async (world, broker) => {
+            let provide = fail;
+            const manager = useList(world, [broker.address], { credentials: () => provide() });
+            const queue = await world.queue({ brokers: [] });
+            const sent = world.send(queue);
+
+            await world.expect('the log names it', () => line.test(world.warnings));
+            world.check('not ready', !manager.isReady);
+            provide = () => ({ password: 'admin' });
+            await sent;
+            world.check('no password', !/secret|admin/.test(world.warnings));
+        },
+        { ...LOCKED, brokers: 1 },
+    );
+
+    exports[`credentials: if the function ${fault}, new connections use the last token`] = scenario(
+        async (world, broker) => {
+            let provide = () => ({ expiresAt: new Date(Date.now() + 600_000), password: 'admin' });
+
+            useList(world, [broker.address], { credentials: () => provide(), redeliver: true });
+            const queue = await world.queue();
+
+            provide = fail;
+            await broker.call('CLIENT', 'KILL', 'TYPE', 'normal');
+            await world.send(queue);
+            await world.expect('the message', () => world.lost === 0);
+            await world.expect('the log names it', () => line.test(world.warnings));
+        },
+        { ...LOCKED, brokers: 1 },
+    );
+}
+
+exports['credentials: a refused renewal is logged, and closes nothing'] = scenario(
+    async (world, broker) => {
+        let password = 'admin';
+
+        useList(world, [broker.address], {
+            credentials: () => ({ expiresAt: Date.now() + 2000, password }),
+        });
+        const queue = await world.queue();
+
+        await queue.subscribe('News', world.receive);
+        const before = await world.connections(broker);
+
+        password = 'secret';
+        await world.expect('the log', () =>
+            /refuses the renewed credentials \(WRONGPASS/.test(world.warnings),
+        );
+        world.traffic(() => world.send(queue));
+        world.traffic(() => world.publish(queue));
+        await world.flow(400);
+        world.check(
+            'the same connections',
+            String(await world.connections(broker)) === String(before),
+        );
+    },
+    { ...LOCKED, brokers: 1 },
+);
+
+exports['credentials: a connection whose login Redis has ended is replaced'] = scenario(
+    async (world, broker) => {
+        const proxy = await TcpProxy.start(broker);
+
+        world.defer(() => proxy.close());
+        useList(world, [`127.0.0.1:${proxy.port}`], {
+            credentials: () => ({ password: 'admin' }),
+            redeliver: true,
+        });
+        const queue = await world.queue();
+
+        proxy.refuse(':pid:', 'NOAUTH Authentication required.');
+        await world.send(queue);
+    },
+    { ...LOCKED, brokers: 1, settleTimeout: 10_000 },
+);

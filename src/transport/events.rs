@@ -1,0 +1,114 @@
+//! Turns the events of a transport into calls of `TransportSink` (lib/native/types.d.ts).
+
+use imqueue_transport::{Cause, Event, Failure};
+use napi::bindgen_prelude::{FnArgs, Function, JsObjectValue, JsValuesTupleIntoVec, Object};
+use napi::{Env, JsString, Result};
+
+pub(super) fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> {
+    let text = |bytes: &[u8]| -> Result<JsString<'_>> {
+        // The strict check is much faster.
+        match str::from_utf8(bytes) {
+            Ok(text) => env.create_string(text),
+            Err(_) => env.create_string(String::from_utf8_lossy(bytes)),
+        }
+    };
+    let numbers = |tickets: Vec<u64>| Vec::from_iter(tickets.into_iter().map(|it| it as i64));
+    match event {
+        Event::Messages {
+            consumer,
+            batch,
+            endpoint,
+            packets,
+        } => {
+            let packets = packets
+                .iter()
+                .map(|it| text(it))
+                .collect::<Result<Vec<_>>>()?;
+            call(
+                sink,
+                "onMessages",
+                (consumer, batch as i64, &*endpoint, packets),
+            )
+        }
+        Event::TimedOut(message) => call(sink, "onTimedOut", (message as i64,)),
+        Event::Published(consumer, payload) => {
+            call(sink, "onPublished", (consumer, text(&payload)?))
+        }
+        Event::Accepted(ticket) => call(sink, "onAccepted", (ticket as i64,)),
+        Event::Confirmed(tickets) => call(sink, "onConfirmed", (numbers(tickets),)),
+        Event::Failed {
+            tickets,
+            first_ticket,
+            count,
+            failure,
+            target,
+            cause,
+        } => call(
+            sink,
+            "onFailed",
+            (
+                numbers(tickets),
+                first_ticket as i64,
+                count as u32,
+                code(failure),
+                target,
+                cause,
+            ),
+        ),
+        Event::Done(request, Ok(result)) => call(sink, "onDone", (request as i64, result as i64)),
+        Event::Done(request, Err((failure, cause))) => call(
+            sink,
+            "onRequestFailed",
+            (request as i64, code(failure), cause),
+        ),
+        Event::Lost(endpoint) => call(sink, "onLost", (&*endpoint,)),
+        Event::Circuit(endpoint, is_open, cause) => {
+            let (reason, message) = match cause {
+                Cause::Refused(error) => ("refused", error),
+                Cause::Slow(time) => ("slow", format!("no reply in {} ms", time.as_millis())),
+            };
+            call(sink, "onCircuit", (&*endpoint, is_open, reason, message))
+        }
+        Event::CredentialsWanted(id, broker) => call(
+            sink,
+            "onCredentialsWanted",
+            (
+                id as i64,
+                broker.host,
+                u32::from(broker.port),
+                broker.server_name,
+            ),
+        ),
+        Event::ConsumerFailed {
+            consumer,
+            step,
+            message,
+        } => call(sink, "onConsumerFailed", (consumer, step, message)),
+        Event::Log {
+            level,
+            code,
+            subject,
+            message,
+            count,
+        } => call(
+            sink,
+            "onLog",
+            (level.as_str(), code, &*subject, message, count as i64),
+        ),
+    }
+}
+
+fn call<Args>(sink: &Object<'_>, method: &str, args: Args) -> Result<()>
+where
+    FnArgs<Args>: JsValuesTupleIntoVec,
+{
+    let method: Function<'_, FnArgs<Args>, ()> = sink.get_named_property_unchecked(method)?;
+    method.call(args.into())
+}
+
+fn code(failure: Failure) -> &'static str {
+    match failure {
+        Failure::NoBroker => "ERR_NO_BROKER",
+        Failure::OutcomeUnknown => "ERR_OUTCOME_UNKNOWN",
+    }
+}

@@ -1,0 +1,164 @@
+//! The objects that JavaScript passes to a transport, and what they become in Rust.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use imqueue_redis::TlsPem;
+use imqueue_transport::{
+    BrokerAddress, Config, Credentials, CredentialsQuery, HeartbeatAge, Login, Settings,
+};
+use napi::Result;
+use napi_derive::napi;
+
+use crate::error::invalid;
+
+/// What all queues of a transport share.
+#[napi(object, object_to_js = false)]
+#[expect(missing_debug_implementations, reason = "it has a private key")]
+pub struct TransportOptions {
+    /// This process, as `pid:N:host:NAME`.
+    pub owner: String,
+    /// The key of the queue that the writers are named after.
+    pub first_queue: String,
+    /// For the brokers that use TLS.
+    pub tls: Option<TlsOptions>,
+    /// A larger message is not read into memory.
+    pub max_message_bytes: u32,
+    /// With it, messages are redelivered.
+    pub outbox_bytes: Option<i64>,
+    /// The timings that differ from their defaults, in ms. index.d.ts explains them.
+    pub routing: HashMap<String, f64>,
+}
+
+/// Certificates and keys are PEM.
+#[napi(object, object_to_js = false)]
+#[expect(missing_debug_implementations, reason = "it has a private key")]
+pub struct TlsOptions {
+    /// The authorities to trust.
+    pub ca: String,
+    /// Of this client.
+    pub cert: Option<String>,
+    /// Of this client, not encrypted.
+    pub key: Option<String>,
+    /// The name in the certificates of all brokers.
+    pub servername: Option<String>,
+    /// Whether the certificates of brokers are checked.
+    pub reject_unauthorized: bool,
+    /// Whether TLS 1.2 may be used.
+    pub allows_tls12: bool,
+    /// Whether TLS 1.3 may be used.
+    pub allows_tls13: bool,
+}
+
+/// How a queue is read. Times are in ms.
+#[napi(object, object_to_js = false)]
+#[derive(Debug)]
+pub struct ReadOptions {
+    /// Of all keys.
+    pub prefix: String,
+    /// Only with `safeDelivery`.
+    pub lease_ttl: Option<f64>,
+    /// The most handlers that run at once.
+    pub concurrency: Option<u32>,
+    /// After this time, a handler loses its slot and its lease.
+    pub handler_timeout: f64,
+    /// Only with `cleanup`.
+    pub cleanup_filter: Option<String>,
+    /// Between two searches for abandoned leases and keys.
+    pub sweep_interval: f64,
+}
+
+/// Where a broker listens, and how to connect to it.
+#[napi(object, object_to_js = false)]
+#[expect(missing_debug_implementations, reason = "it has a password")]
+pub struct BrokerOptions {
+    /// A name, or an address without brackets.
+    pub host: String,
+    /// The TCP port.
+    pub port: u16,
+    /// The name in its certificate.
+    pub server_name: String,
+    /// Whether each connection has to use TLS.
+    pub uses_tls: bool,
+    /// A fixed login.
+    pub login: Option<LoginOptions>,
+    /// Whether each connection asks by `onCredentialsWanted`, if there is no fixed login.
+    pub asks_for_login: bool,
+}
+
+/// A user and a password or token.
+#[napi(object, object_to_js = false)]
+#[expect(missing_debug_implementations, reason = "it has a password")]
+pub struct LoginOptions {
+    /// The ACL user. Without one: the default user.
+    pub username: Option<String>,
+    /// The password or token.
+    pub password: Option<String>,
+    /// For how many ms a token is still valid.
+    pub lifetime: Option<f64>,
+}
+
+impl TransportOptions {
+    pub(super) fn into_settings(self) -> Result<Settings> {
+        let tls = self.tls.map(|tls| TlsPem {
+            ca: tls.ca,
+            client: (tls.cert.is_some() || tls.key.is_some())
+                .then(|| (tls.cert.unwrap_or_default(), tls.key.unwrap_or_default())),
+            name: tls.servername,
+            verifies: tls.reject_unauthorized,
+            allows_tls12: tls.allows_tls12,
+            allows_tls13: tls.allows_tls13,
+        });
+        let mut routing = Config {
+            outbox_bytes: self.outbox_bytes.map(|bytes| bytes as usize),
+            ..Config::default()
+        };
+        for (name, ms) in self.routing {
+            let unknown = || invalid(format!("{name} is no timing of routing"));
+            *routing.timing(&name).ok_or_else(unknown)? = duration(ms);
+        }
+        Ok(Settings {
+            routing,
+            owner: self.owner,
+            first_queue: self.first_queue,
+            max_message_bytes: self.max_message_bytes as usize,
+            tls: tls.map(|tls| tls.load().map_err(|error| error.to_string())),
+        })
+    }
+}
+
+impl BrokerOptions {
+    pub(super) fn into_address(self, heartbeat_age: Option<HeartbeatAge>) -> BrokerAddress {
+        let login = match self.login {
+            Some(login) => Login::Fixed(login.into()),
+            None if self.asks_for_login => Login::Provided(CredentialsQuery {
+                host: self.host.clone(),
+                port: self.port,
+                server_name: self.server_name.clone(),
+            }),
+            None => Login::None,
+        };
+        BrokerAddress {
+            host: self.host,
+            port: self.port,
+            server_name: self.server_name,
+            uses_tls: self.uses_tls,
+            login,
+            heartbeat_age,
+        }
+    }
+}
+
+impl From<LoginOptions> for Credentials {
+    fn from(login: LoginOptions) -> Self {
+        Self {
+            user: login.username,
+            password: login.password.unwrap_or_default(),
+            lifetime: login.lifetime.map(duration),
+        }
+    }
+}
+
+pub(super) fn duration(ms: f64) -> Duration {
+    Duration::from_millis(ms.ceil() as u64)
+}
