@@ -19,12 +19,10 @@ impl Router {
         batch.since = now;
         if is_not_primary(&error) {
             // The owner connects anew, so this broker may soon take the batch. Until then, the broker gets no writes.
-            let since = *batch.awaits_primary_since.get_or_insert(now);
-            batch.retry_at = if since < now {
-                now + self.config.retry_after
-            } else {
-                now
-            };
+            if batch.awaits_primary_since.is_some() {
+                batch.retry_at = now + self.config.retry_after;
+            }
+            batch.awaits_primary_since.get_or_insert(now);
         } else {
             batch.refused_by.push(broker.id);
             if !is_fault_of_request(&error) {
