@@ -33,6 +33,7 @@ const prefix = new Option('--prefix <text>', 'the option "prefix" of your servic
 redisCommand('doctor', 'test the fleet as a service uses it, and say what to fix first')
     .argument('[host:port...]', 'more brokers; with --port, they must be announced', endpoints)
     .option('--expect <brokers>', 'fail with fewer brokers; ends --wait early', integer(1, 100_000))
+    .option('--safe-delivery', 'fail if safeDelivery cannot work, even if no service uses it now')
     .option('--no-queues', 'test only the brokers, not the queues of your services')
     .addOption(wait)
     .addOption(json);

@@ -19,7 +19,7 @@ const { readEndpoint, readFlag } = require('../lib/validate.js');
  *     port: number, prefix: string, name?: string, keyFile?: string, queue?: string, id?: string,
  *     brokers: number, limit: number, expect?: number, wait?: number, events?: boolean, json?: boolean,
  *     list?: { entries: string[], origin: string }, listens: boolean, download?: boolean,
- *     queues?: boolean,
+ *     queues?: boolean, safeDelivery?: boolean,
  * }} Settings
  */
 

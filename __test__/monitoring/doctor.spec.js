@@ -80,7 +80,7 @@ const OUTAGES = [
     ['full brokers', 'memoryFull', { make: onAll('CONFIG SET maxmemory 1') }],
     ['an ACL without scripts', 'forbidden', acl('-@scripting')],
     ['an ACL for other keys', 'forbidden', acl('resetkeys ~app:*')],
-    ['an ACL without leases', 'failedCommands', { ...acl('-blmove -brpoplpush'), queue: LEASES }],
+    ['an ACL without leases', 'forbidden', { ...acl('-blmove -brpoplpush'), queue: LEASES }],
     ['a key of another type', 'failedCommands', { make: onAll('SET imq:Calculator x') }],
     [
         'a watcher that moves nothing',
@@ -113,9 +113,7 @@ const FAULTS = [
     ['a replica', 'replica', { make: onOne('REPLICAOF 127.0.0.1 1') }],
     ['another password', 'passwordMissing', { make: onOne('CONFIG SET requirepass x') }],
     ['maxclients', 'maxClients', { make: onOne('CONFIG SET maxclients 1') }],
-    ['an ACL with -@dangerous', 'forbidden', acl('-@dangerous')],
     ['an ACL without channels', 'forbidden', acl('resetchannels')],
-    ['CONFIG disabled', 'keyspaceEvents', { redis: ['--rename-command', 'CONFIG', ''] }],
     [
         'a killed drain',
         'drainKilled',
@@ -218,8 +216,17 @@ it.concurrent('should wait for slow heartbeats, and list what it could not check
             `localhost:${world.brokers[0].port}`,
         ]);
 
-        expect([exit, passed]).toEqual([0, ['core', 'brokers', 'discovery']]);
-        expect(skipped.map(({ reason }) => reason).join()).toMatch(/PEXPIRE.*CONFIG GET.*SCAN/);
+        expect(exit).toBe(0);
+        expect(passed).toEqual([
+            'core',
+            'brokers',
+            'discovery',
+            'messages',
+            'delayed messages',
+            'events',
+            'safeDelivery',
+        ]);
+        expect(skipped.map(({ reason }) => reason).join()).toMatch(/CONFIG GET.*SCAN/);
     }));
 
 it.concurrent('should only warn of a full cache that evicts no queues', () =>

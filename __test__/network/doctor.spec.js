@@ -51,10 +51,14 @@ describeHosts('doctor on another host than the broker', () => {
         ['unknownHost', /IP address/, { host: 'redis.example.com' }],
         ['protected', /requirepass/, { redis: ['--protected-mode', 'yes'] }],
         ['refused', /bind/, { redis: ['--bind', '127.0.0.1'] }],
-        ['cluster', /cluster-enabled/, { redis: ['--cluster-enabled', 'yes'] }],
-        ['clockSkew', /NTP/, { isSkewed: true }],
+        ['hashTagMissing', /--prefix/, { redis: ['--cluster-enabled', 'yes'] }],
+        [
+            'clockSkew',
+            /NTP/,
+            { isSkewed: true, exit: 0, redis: ['--notify-keyspace-events', 'Ex'] },
+        ],
     ])('should name %s first, and advise %s', async (code, fix, fault) => {
-        const { env, host = '10.77.0.2', isSkewed, make, redis = [] } = fault;
+        const { env, exit = 1, host = '10.77.0.2', isSkewed, make, redis = [] } = fault;
         const port = nextPort++;
         const broker = await Broker.start({
             config: ['--protected-mode', 'no', ...redis],
@@ -73,6 +77,6 @@ describeHosts('doctor on another host than the broker', () => {
             code,
             fix: expect.stringMatching(fix),
         });
-        expect(result.code).toBe(1);
+        expect(result.code).toBe(exit);
     });
 });

@@ -12,6 +12,8 @@ const { withTimeout } = require('../../lib/time.js');
 
 const TIMEOUT_MS = 2000;
 
+const NEEDS_HASH_TAG = 'is in cluster mode, so the prefix must be a hash tag, such as "{imq}"';
+
 /** The error of Redis or of the system, its code, and our text. @type {[RegExp, string, string][]} */
 const FAULTS = [
     [/^NOAUTH/, 'passwordMissing', 'needs a password'],
@@ -26,14 +28,21 @@ const FAULTS = [
     [/^MISCONF/, 'cannotSave', 'cannot save, and refuses writes'],
     [/^READONLY|^MASTERDOWN/, 'replica', 'is a replica'],
     [/^NOREPLICAS/, 'noReplicas', 'has too few replicas, and refuses writes'],
-    [/^CLUSTERDOWN|^MOVED|^CROSSSLOT/, 'cluster', 'belongs to a Redis Cluster'],
+    [
+        /^CLUSTERDOWN|^MOVED|^ASK /,
+        'cluster',
+        'is a node of a Redis Cluster, and does not serve our keys',
+    ],
+    [/^CROSSSLOT/, 'hashTagMissing', NEEDS_HASH_TAG],
+    [/^this is Sentinel/, 'sentinel', 'is the port of Sentinel, which holds no queues'],
+    [/^ERR timeout is not an integer/, 'redisTooOld', 'is older than Redis 6.0'],
     [/^WRONGTYPE/, 'wrongType', 'has a key of the wrong type'],
     [/^LOADING/, 'loading', 'is loading its data'],
     [/^ERR max number of clients/, 'maxClients', 'accepts no more connections'],
     [/ECONNREFUSED/, 'refused', 'refuses connections'],
     [/ENOTFOUND|EAI_AGAIN/, 'unknownHost', 'has an unknown host name'],
     [/EHOSTUNREACH|ENETUNREACH/, 'unreachable', 'is unreachable'],
-    [/^no long reply/, 'largePackets', 'answers PING, but long packets do not arrive'],
+    [/^no long reply/, 'largePackets', 'answers short commands, but long packets do not arrive'],
     [/^no write/, 'writesPaused', 'answers reads, but no writes'],
     [/ETIMEDOUT|^no answer/, 'timeout', 'does not answer'],
     [/certificate|SSL|TLS|altnames/i, 'tls', 'fails the TLS handshake: REASON'],
@@ -69,6 +78,8 @@ class BrokerError extends Error {
         this.code = code;
         /** Whether Redis replied with it. The connection then still works. */
         this.isReply = isReply;
+        /** Whether Redis does not have the command: it is too old, or the command was removed. */
+        this.isUnknownCommand = /^ERR unknown (sub|Redis )?command/i.test(reason);
     }
 }
 
@@ -122,8 +133,8 @@ class Connection {
         this.#settle(this.client.lrangeBuffer(key, start, stop), 'LRANGE');
 
     async ping() {
-        // A Redis that cannot save refuses PING, but can still be read.
-        const reply = await this.call('PING').catch(fallback('PONG', 'cannotSave'));
+        // A Redis that cannot save refuses PING, but can still be read. The ACL of core has no PING.
+        const reply = await this.call('PING').catch(fallback('PONG', 'cannotSave', 'forbidden'));
         if (reply !== 'PONG') {
             throw new BrokerError('this is no Redis');
         }
@@ -199,4 +210,4 @@ function timeoutMeans(/** @type {string} */ cause) {
     };
 }
 
-module.exports = { BrokerError, Connection, LUA_CALL, fallback, timeoutMeans };
+module.exports = { BrokerError, Connection, LUA_CALL, NEEDS_HASH_TAG, fallback, timeoutMeans };

@@ -99,7 +99,7 @@ class Fleet {
 
         this.queues = [...shown, ...keys.filter(isReplyQueue).slice(0, MAX_QUEUES)];
         const symptoms = [
-            ...all.flatMap(broker => [...brokerSymptoms(broker, now)]),
+            ...all.flatMap(broker => [...brokerSymptoms(broker, this.#prefix, now)]),
             ...this.queues.flatMap(key => [...queueSymptoms(key, this.nameOf(key), live)]),
         ];
         if (isDiscovered && all.every(({ removed }) => removed)) {

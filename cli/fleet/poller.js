@@ -134,6 +134,11 @@ class BrokerPoller {
         await connection.ping();
         const pingMs = now() - start;
         const info = await readInfo(connection).catch(timeoutMeans('no long reply')).catch(refused);
+
+        // Valkey has the second name.
+        if ((info?.redis_mode ?? info?.server_mode) === 'sentinel') {
+            throw new BrokerError('this is Sentinel');
+        }
         const steps = isEager && !scanner.last ? STEPS.eager : STEPS.poll;
         const found = await scanner.advance(steps).catch(refused);
         let { consumers, counts } = this.#last;
@@ -187,8 +192,9 @@ async function tryWrite(/** @type {Connection} */ { call }, /** @type {string} *
     }
 }
 
+/** In a Redis Cluster, the keys of a drain may belong to another node than the queues. */
 function isDraining(/** @type {Connection} */ { call }) {
-    return call('EXISTS', DRAIN_LOCK).then(Boolean, fallback(undefined, 'forbidden'));
+    return call('EXISTS', DRAIN_LOCK).then(Boolean, fallback(undefined, 'forbidden', 'cluster'));
 }
 
 async function readInfo(/** @type {Connection} */ { call }) {
@@ -197,9 +203,13 @@ async function readInfo(/** @type {Connection} */ { call }) {
 }
 
 async function listConsumers(/** @type {Connection} */ { call }) {
-    const clients = (await call('CLIENT LIST')).matchAll(
-        / name=(\S+) .*?idle=(\d+) flags=(\w+)(?:.*? cmd=(\S+))?/g,
-    );
+    const text = await call('CLIENT LIST');
+
+    // Services also work where connections cannot have names. Their consumers are then unknown, not absent.
+    if (!text.includes(':pid:') && / name= .* cmd=(b?rpop|b?lmove|lpush|zadd)\b/.test(text)) {
+        await call('CLIENT SETNAME', '');
+    }
+    const clients = text.matchAll(/ name=(\S+) .*?idle=(\d+) flags=(\w+)(?:.*? cmd=(\S+))?/g);
     /** @type {Map<string, Consumer[]>} */
     const consumers = new Map();
 
@@ -247,7 +257,7 @@ async function countMessages({ call }, queues, found) {
         [queue, `${queue}:delayed`, 'zset'],
         [queue, queue + DEAD_SUFFIX, 'list'],
     ]);
-    const indexed = await call('SMEMBERS', DRAIN_INDEX).catch(fallback([], 'forbidden'));
+    const indexed = await call('SMEMBERS', DRAIN_INDEX).catch(fallback([], 'forbidden', 'cluster'));
     for (const key of new Set([...indexed, ...(found?.staged ?? [])])) {
         const type = key.endsWith(':delayed') ? 'zset' : 'list';
         const queue = parseKey(key, type)?.queue;

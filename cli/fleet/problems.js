@@ -4,6 +4,7 @@
 // What the polls show to be wrong. `doctor`, the tables and the dashboard all report these.
 
 const { list, plural } = require('../format.js');
+const { NEEDS_HASH_TAG } = require('./connection.js');
 const { isReplyQueue } = require('./keys.js');
 
 /** @typedef {import('./broker.js').Broker} Broker */
@@ -30,14 +31,25 @@ const error = (code, message, subject) => ({ level: 'error', code, subject, mess
 /** @type {typeof error} */
 const warning = (code, message, subject) => ({ level: 'warning', code, subject, message });
 
-/** @returns {Generator<Symptom>} */
-function* brokerSymptoms(/** @type {Broker} */ broker, /** @type {number} */ now) {
+/** In cluster mode, keys may be used together only if they have the same text between their first braces. */
+const HASH_TAG = /^[^{]*\{[^}]+\}/;
+
+/**
+ * @param {Broker} broker
+ * @param {string} prefix - of the queues
+ * @param {number} now
+ * @returns {Generator<Symptom>}
+ */
+function* brokerSymptoms(broker, prefix, now) {
     const { backlog, failures, reading, removed } = broker;
     const { address, fault, maxBytes, pingMs, state, usedBytes } = broker.view();
     const memory = maxBytes ? Number(usedBytes) / maxBytes : 0;
     const free = Number(reading.info?.maxclients) - Number(reading.info?.connected_clients);
     const evicted = Number(reading.info?.evicted_keys);
 
+    if (reading.info?.cluster_enabled === '1' && !HASH_TAG.test(prefix)) {
+        yield error('hashTagMissing', NEEDS_HASH_TAG, address);
+    }
     if (broker.evicts === 'allkeys' && evicted > 0) {
         yield error(
             'evictionPolicy',

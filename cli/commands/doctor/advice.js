@@ -25,6 +25,9 @@ function advise(code, { listens, port }) {
     const memory =
         'Start consumers for its longest queues, or raise maxmemory. A new broker takes over no backlog';
     const keys = `Give this host and the broker the same key file: ${DOCS}/security.md`;
+    const managed = `${DOCS}/managed-redis.md`;
+    const stock =
+        'That matters only if a service uses core without this package, or with discoveryOnly.';
     const attack = `Find out who sends this: ${DOCS}/security.md`;
     const address = `Set SELECTED_INTERFACES for this broker: ${DOCS}/settings.md`;
 
@@ -35,7 +38,7 @@ function advise(code, { listens, port }) {
         bufferLimit: `${set('client-output-buffer-limit normal 0 0 0')}. Also check its pubsub limit, client-query-buffer-limit and maxmemory-clients`,
         cannotSave: 'Make room on its disk, and check that Redis may write there',
         clockSkew: `Synchronize the clocks of the ${isPod ? 'nodes' : 'hosts'} by NTP`,
-        cluster: set('cluster-enabled no'),
+        cluster: `Services follow no redirection. Use a cluster with one shard, or Redis without cluster mode: ${managed}#cluster-mode`,
         coreTooOld: `Override its version: ${DOCS}/troubleshooting.md#no-queue-uses-this-manager`,
         deadLetters: `Their consumers kept dying. See them by ${cli('dead-letters')}, fix the cause, and run ${cli('requeue QUEUE')}`,
         drainKilled:
@@ -45,8 +48,9 @@ function advise(code, { listens, port }) {
             'See ACL LOG, INFO errorstats and the logs of your services. Their user may lack a right, or another program uses the key of a queue',
         forbidden: `Allow it for the user of your services, and check --prefix: ${DOCS}/monitoring.md#acl`,
         badSignature: attack,
+        hashTagMissing: `Set the option "prefix" of all services and clients to '{imq}', and add --prefix '{imq}' here: ${managed}#cluster-mode`,
         keepalive: set('tcp-keepalive 15'),
-        keyspaceEvents: set('notify-keyspace-events Ex'),
+        keyspaceEvents: `${stock} ${set('notify-keyspace-events Ex')}, unless they may do so by CONFIG SET`,
         largePackets: 'Check the MTU on the way to this broker, and let ICMP pass',
         loading: 'Wait until it is done',
         lookupFailed: 'Check this name, and that its brokers run',
@@ -54,7 +58,7 @@ function advise(code, { listens, port }) {
         memoryFull: memory,
         memoryHigh: memory,
         missedBroker: `Give each consumer the manager, with the same port, name and keys. Check that ${firewall} does not cut it off`,
-        missingCommand: 'Remove rename-command for it. An ACL can forbid it to other users',
+        missingCommand: `This server does not have the command. Use Redis 6.2 or newer, without rename-command for it: ${managed}#oldest-version`,
         noConsumer: `Start the service that reads this queue${isPod ? ' (kubectl get pods)' : ''}. If it runs, run doctor beside it`,
         noRedis: 'Announce the port of Redis instead',
         noReplicas: 'Start its replicas, or lower min-replicas-to-write',
@@ -62,6 +66,7 @@ function advise(code, { listens, port }) {
         nothingHeard: isPod
             ? `Give this pod the label that the brokers select, and allow ${port}/udp in each NetworkPolicy: ${DOCS}/troubleshooting.md`
             : `For development, run ${cli('dev')} or ${cli('announce HOST:PORT')}. If brokers run, open ${port}/udp in the firewall: ${DOCS}/troubleshooting.md`,
+        optionalCommand: `Calls work without these commands. What each is for: ${DOCS}/acl.md`,
         otherName: `Correct --name. ${cli('brokers')} shows the names`,
         concurrencyLimit:
             'It is busy, not frozen. If the backlog grows, add processes or raise "concurrency". stats().queues has the age of its oldest handler',
@@ -70,14 +75,17 @@ function advise(code, { listens, port }) {
         passwordWrong: 'Check REDIS_PASSWORD and REDIS_USERNAME. All brokers need the same',
         portHeld: `Stop the program that this shows: sudo lsof -i udp:${port}`,
         protected: set('requirepass PASSWORD'),
+        redisTooOld: `Upgrade it to Redis 6.2 or newer: ${managed}#oldest-version`,
         replay: attack,
         refused: 'Start this Redis. If it runs, add this address to its setting "bind"',
-        replica: 'Announce its primary instead',
+        replica: `${listens ? 'Announce' : 'List'} its primary instead. If Sentinel chooses the primary, see ${managed}#sentinel`,
+        sentinel: `Services do not ask Sentinel. Use a proxy or a name that follows the primary: ${managed}#sentinel`,
         severalNames: 'Set --name here, and the option "name" in your services',
         sharedReplyQueue:
             'Give each container its own /etc/machine-id: rpc names the reply queue after it',
         slow: 'Check its CPU, its SLOWLOG, and the network',
         stalledConsumer: `Read the log of this ${isPod ? 'pod' : 'process'}, and restart it. It is frozen, or its event loop is blocked`,
+        stockCommand: `${stock} Then allow these commands: ${DOCS}/acl.md`,
         timeout: `Check whether Redis hangs, or ${firewall} drops the connection`,
         tls: 'Check IMQ_REDIS_TLS_CA_FILE and IMQ_REDIS_TLS_SERVERNAME',
         tlsMissing: 'Set IMQ_REDIS_TLS=1 here, and the option "tls" in your services',

@@ -11,7 +11,16 @@ const { readEndpoint } = require('../../../lib/validate.js');
 const { Connection } = require('../../fleet/connection.js');
 const { error, warning } = require('../../fleet/problems.js');
 const { list, plural } = require('../../format.js');
-const { delayedMessage, event, message, roundTrip } = require('./round-trip.js');
+const {
+    delayedMessage,
+    event,
+    isOlder,
+    leasedMessage,
+    message,
+    optionalCommands,
+    roundTrip,
+    stockService,
+} = require('./round-trip.js');
 
 /** @typedef {import('../../fleet/broker.js').Broker} Broker */
 /** @typedef {import('../../fleet/types.js').Problem} Problem */
@@ -63,6 +72,9 @@ function checks(facts) {
         ['messages', delivered, trip(message)],
         ['delayed messages', delivered, trip(delayedMessage)],
         ['events', delivered, trip(event)],
+        ['safeDelivery', 'leased and acknowledged on each broker', trip(leasedMessage)],
+        ['optional commands', 'allowed on each broker', trip(optionalCommands)],
+        ['stock services', 'find what they need on each broker', trip(stockService)],
         [
             'settings',
             'as recommended',
@@ -79,7 +91,7 @@ function* checkCore() {
     for (const find of [() => createRequire(here.resolve('@imqueue/rpc')), () => here]) {
         try {
             const { version } = find()('@imqueue/core/package.json');
-            if (version.localeCompare(OLDEST_CORE, 'en', { numeric: true }) < 0) {
+            if (isOlder(version, OLDEST_CORE)) {
                 yield error('coreTooOld', `@imqueue/core ${version} is older than ${OLDEST_CORE}`);
             }
             return;
@@ -194,37 +206,55 @@ async function* checkSettings(
     }
     try {
         connection = await Connection.open(endpoint, facts.settings.access);
-        const skew = Math.abs(1000 * (await connection.call('TIME'))[0] - Date.now());
-        if (skew > MAX_CLOCK_SKEW_MS) {
-            yield error(
-                'clockSkew',
-                `has a clock that differs from ours by ${Math.round(skew / 1000)} s`,
-            );
-        }
-        const known = await connection.call('COMMAND INFO', ...DRAIN_COMMANDS).catch(String);
-        const missing = DRAIN_COMMANDS.filter((_, index) => !known[index]);
-        if (typeof known === 'string') {
-            yield 'does not list its commands';
-        } else if (missing.length > 0) {
-            yield warning('missingCommand', `lacks ${missing.join(', ')}, which a drain needs`);
-        }
-        const [, limits] = await connection.call('CONFIG GET', 'client-output-buffer-limit');
-        if (/normal (?!0 0 )/.test(limits)) {
-            yield warning('bufferLimit', 'drops long replies, with the messages in them');
-        }
-        const [, keepalive] = await connection.call('CONFIG GET', 'tcp-keepalive');
-        if (keepalive === undefined) {
-            yield 'hides tcp-keepalive';
-        } else if (keepalive === '0' || keepalive > MAX_KEEPALIVE_SECONDS) {
-            yield warning(
-                'keepalive',
-                'needs minutes to notice that the host of a consumer is gone',
-            );
+        // A provider may refuse the command of one check, and allow those of the others.
+        for (const check of [checkClock, checkDrainCommands, checkBufferLimit, checkKeepalive]) {
+            yield* await collect(check(connection)).catch(fault => [String(fault.message)]);
         }
     } catch (/** @type {any} */ fault) {
         yield String(fault.message);
     } finally {
         connection?.close();
+    }
+}
+
+/** Services use their own clocks. The clock of Redis only hints that the hosts are not synchronized. */
+async function* checkClock(/** @type {Connection} */ { call }) {
+    const skew = Math.abs(1000 * (await call('TIME'))[0] - Date.now());
+
+    if (skew > MAX_CLOCK_SKEW_MS) {
+        yield warning(
+            'clockSkew',
+            `has a clock that differs from ours by ${Math.round(skew / 1000)} s`,
+        );
+    }
+}
+
+async function* checkDrainCommands(/** @type {Connection} */ { call }) {
+    const known = await call('COMMAND INFO', ...DRAIN_COMMANDS);
+    const missing = DRAIN_COMMANDS.filter((_, index) => !known[index]);
+
+    if (missing.length > 0) {
+        yield warning('missingCommand', `lacks ${missing.join(', ')}, which a drain needs`);
+    }
+}
+
+async function* checkBufferLimit(/** @type {Connection} */ { call }) {
+    const [, limits] = await call('CONFIG GET', 'client-output-buffer-limit');
+
+    if (limits === undefined) {
+        yield 'hides client-output-buffer-limit';
+    } else if (/normal (?!0 0 )/.test(limits)) {
+        yield warning('bufferLimit', 'drops long replies, with the messages in them');
+    }
+}
+
+async function* checkKeepalive(/** @type {Connection} */ { call }) {
+    const [, keepalive] = await call('CONFIG GET', 'tcp-keepalive');
+
+    if (keepalive === undefined) {
+        yield 'hides tcp-keepalive';
+    } else if (keepalive === '0' || keepalive > MAX_KEEPALIVE_SECONDS) {
+        yield warning('keepalive', 'needs minutes to notice that the host of a consumer is gone');
     }
 }
 
@@ -278,7 +308,7 @@ async function runChecks(/** @type {Facts} */ facts) {
             check,
             passed: all.length === 0 ? passed : undefined,
             findings: all.filter(outcome => typeof outcome !== 'string'),
-            skipped: all.filter(outcome => typeof outcome === 'string'),
+            skipped: [...new Set(all.filter(outcome => typeof outcome === 'string'))],
         });
     }
     return results;

@@ -5,11 +5,12 @@ const { subscribe } = require('node:diagnostics_channel');
 
 const { Observer } = require('../../fleet/observer.js');
 const { errorsFirst } = require('../../fleet/problems.js');
-const { list, mark, sentence } = require('../../format.js');
+const { list, mark, printable, sentence } = require('../../format.js');
 const { advise } = require('./advice.js');
 const { runChecks } = require('./checks.js');
 
 /** @typedef {import('../../options.js').Settings} Settings */
+/** @typedef {Awaited<ReturnType<typeof runChecks>>[number]} Result */
 
 /** Tests the fleet, and says what to do first. Resolves with 1 if it finds an error. */
 exports.run = async (/** @type {Settings} */ settings) => {
@@ -27,19 +28,30 @@ exports.run = async (/** @type {Settings} */ settings) => {
         const passed = results.filter(result => result.passed).map(({ check }) => check);
         console.log(JSON.stringify({ ok, first, findings, skipped, passed }));
     } else {
-        const unchecked = [...new Set(skipped.map(({ check }) => check))].join(', ');
-
         results.forEach(result => print(result, settings));
-        if (!ok) {
-            console.log(`\n${mark('error', `Fix this first: ${sentence(first)}`)}`);
-        } else if (unchecked) {
-            console.log(`\nNo errors found. Not fully checked: ${unchecked}.`);
-        } else {
-            console.log(first ? '\nNo errors found.' : '\nAll checks passed.');
-        }
+        console.log(
+            `\n${ok ? conclude(results) : mark('error', `Fix this first: ${sentence(first)}`)}`,
+        );
     }
     return ok ? 0 : 1;
 };
+
+/** The last line if there is no error. It says what may still fail. */
+function conclude(/** @type {Result[]} */ results) {
+    const unchecked = results.filter(({ skipped }) => skipped.length > 0).map(({ check }) => check);
+    const [leaseFault] = results.find(({ check }) => check === 'safeDelivery')?.findings ?? [];
+
+    if (results.every(({ passed }) => passed)) {
+        return 'All checks passed.';
+    }
+    const verdict = leaseFault
+        ? `Services work only without safeDelivery: ${printable(sentence(leaseFault))}.`
+        : 'No errors found.';
+
+    return unchecked.length > 0
+        ? `${verdict} Not fully checked: ${unchecked.join(', ')}.`
+        : verdict;
+}
 
 async function collectFacts(/** @type {Settings} */ settings) {
     const notices = new Map();
@@ -54,7 +66,7 @@ async function collectFacts(/** @type {Settings} */ settings) {
     return { notices, observer, settings, snapshot: await observer.settle() };
 }
 
-/** @type {(result: Awaited<ReturnType<typeof runChecks>>[number], settings: Settings) => void} */
+/** @type {(result: Result, settings: Settings) => void} */
 function print({ check, findings, passed, skipped }, settings) {
     if (passed) {
         console.log(mark('passed', `${check}: ${passed}`));
