@@ -45,6 +45,7 @@ describe('the help of imq-announcer', () => {
         const { stdout } = run(['drain', '--help'], {
             IMQ_ANNOUNCER_PASSWORD: 'hunter2',
             IMQ_ANNOUNCER_REDIS: 'redis://:hunter2@x',
+            IMQ_ANNOUNCER_TO: 'redis://:hunter2@y',
         });
         expect(stdout).not.toContain('hunter2');
 
@@ -101,6 +102,8 @@ describe('the settings of imq-announcer', () => {
         [['broadcast'], { IMQ_ANNOUNCER_TLS: 'maybe' }, /'maybe' for 'IMQ_ANNOUNCER_TLS'/],
         [['broadcast', '--health-port', 'x'], {}, /'x' for '--health-port.*address:port/],
         [['broadcast', '--to', '10.0.0.1'], {}, /unexpected argument '--to'/],
+        [['broadcast', '--redis', 'redis://host/3'], {}, /--redis .*only database 0.*"prefix"/],
+        [['drain', '--redis', 'redis://host/3'], {}, /--redis .*only database 0.*"prefix"/],
         [['unicast', '--to', ','], {}, /--to: expected hosts/],
         [['unicast', '--to', '10.0.0.256'], {}, /--to: .*10\.0\.0\.256/],
         [['kubernetes', '--api-server', 'x'], {}, /--api-server: .*not a URL/],

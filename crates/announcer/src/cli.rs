@@ -13,6 +13,7 @@ use imqueue_broker::settings::{DEFAULT_NAME, interval, name, port, selection, ye
 use imqueue_udp_core::{MAX_INTERVAL, Signatures};
 use imqueue_udp_net::DEFAULT_PORT;
 
+use crate::broker_list::without_login;
 use crate::log::LogFormat;
 
 /// The sidecar of a Redis broker in an @imqueue fleet.
@@ -71,7 +72,7 @@ pub(crate) enum Command {
     /// Announce Redis to a list of hosts
     Unicast {
         /// host or host:port, separated by commas. A headless Service stands for all its pods
-        #[arg(long, env = TO, value_name = "HOSTS")]
+        #[arg(long, env = TO, hide_env_values = true, value_name = "HOSTS")]
         to: String,
         #[command(flatten)]
         sidecar: SidecarArgs,
@@ -129,9 +130,10 @@ pub(crate) struct DrainArgs {
     #[arg(long, env = "IMQ_ANNOUNCER_STOPPING", value_parser = yes_or_no)]
     pub(crate) stopping: bool,
 
-    /// The brokers that get the messages, separated by commas: host:port, or dns+name:port for all
-    /// addresses of a name [default: the brokers that are announced]
-    #[arg(long, env = TO, value_name = "BROKERS")]
+    /// The brokers that get the messages, separated by commas: host:port, dns+name:port for all
+    /// addresses of a name, or redis:// and rediss:// (TLS) with a user and a password for that broker
+    /// alone [default: the brokers that are announced]
+    #[arg(long, env = TO, hide_env_values = true, value_name = "BROKERS")]
     pub(crate) to: Option<String>,
 
     /// Give up after this time. In Kubernetes, set less than terminationGracePeriodSeconds
@@ -322,7 +324,7 @@ impl Cli {
                 listing(&parser, &matches).unwrap_or_default(),
             ))
         });
-        parsed.unwrap_or_else(|error| with_variable(error, &parser).exit())
+        parsed.unwrap_or_else(|error| without_passwords(with_variable(error, &parser)).exit())
     }
 }
 
@@ -367,6 +369,20 @@ fn with_variable(mut error: clap::Error, parser: &clap::Command) -> clap::Error 
     error
 }
 
+/// clap repeats an argument that it does not expect. That may be a URL whose flag or comma is missing.
+fn without_passwords(mut error: clap::Error) -> clap::Error {
+    for kind in [
+        ContextKind::InvalidArg,
+        ContextKind::InvalidSubcommand,
+        ContextKind::InvalidValue,
+    ] {
+        if let Some(ContextValue::String(text)) = error.get(kind) {
+            error.insert(kind, ContextValue::String(without_login(text)));
+        }
+    }
+    error
+}
+
 /// One line for each setting that has a value, without secrets.
 fn listing(parser: &clap::Command, matches: &ArgMatches) -> Option<String> {
     let (command, matches) = matches.subcommand()?;
@@ -384,6 +400,7 @@ fn listing(parser: &clap::Command, matches: &ArgMatches) -> Option<String> {
                 .ok()?
                 .addr
                 .to_string(),
+            "to" => Vec::from_iter(value.split(',').map(without_login)).join(","),
             _ => value,
         };
         Some(format!("{:<16}{value}\n", arg.get_long()?))

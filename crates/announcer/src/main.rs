@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod broker_list;
 mod cli;
 mod drain;
 mod log;

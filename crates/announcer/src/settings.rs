@@ -6,13 +6,14 @@ use std::net::Ipv6Addr;
 use imqueue_broker::RESPONSE_TIMEOUT;
 use imqueue_broker::settings::{DEFAULT_INTERVAL, port};
 use imqueue_kubernetes::{ApiServer, PodsOptions};
-use imqueue_redis::{ConnectionAddr, ConnectionInfo, Password, REDIS_PORT, RedisUrl, TlsOptions};
+use imqueue_redis::{ConnectionAddr, ConnectionInfo, Password, RedisUrl, TlsOptions};
 use imqueue_udp_core::{Announcement, FleetConfig, Signatures, Transport};
-use imqueue_udp_net::{Destination, KeyFile, ListenerOptions};
+use imqueue_udp_net::{Destination, DestinationError, KeyFile, ListenerOptions};
 use thiserror::Error;
 
+use crate::broker_list;
 use crate::cli::{Command, DrainArgs, FleetArgs, PodArgs, RedisArgs, SidecarArgs};
-use crate::drain::{Discovery, DrainOptions, ListEntry};
+use crate::drain::{Discovery, DrainOptions};
 use crate::sidecar::{Advertiser, Audience, SidecarOptions};
 
 pub(crate) enum Settings {
@@ -55,7 +56,7 @@ impl TryFrom<Command> for Settings {
 fn sidecar(args: SidecarArgs, audience: Audience) -> Result<SidecarOptions, ConfigError> {
     // The mode matters only to a drain. But a mistake should show before one has to run.
     signatures(&args.fleet)?;
-    let redis = connection_info(args.redis)?;
+    let redis = connection_info(args.redis, None)?;
     let (host, port) = advertised(args.advertise.as_deref(), &redis.addr)?;
     Ok(SidecarOptions {
         advertiser: Advertiser {
@@ -82,7 +83,9 @@ fn sidecar(args: SidecarArgs, audience: Audience) -> Result<SidecarOptions, Conf
 
 fn drain(args: DrainArgs) -> Result<DrainOptions, ConfigError> {
     let discovery = match args.to {
-        Some(to) => Discovery::List(targets(&to)?),
+        Some(to) => Discovery::List(
+            broker_list::parse(&to).map_err(|error| invalid("--to (IMQ_ANNOUNCER_TO)", error))?,
+        ),
         None => Discovery::Heartbeats(ListenerOptions {
             port: args.fleet.port,
             fleet: FleetConfig {
@@ -94,8 +97,12 @@ fn drain(args: DrainArgs) -> Result<DrainOptions, ConfigError> {
             ..ListenerOptions::default()
         }),
     };
+    let tls_target = match &discovery {
+        Discovery::List(entries) => entries.iter().find(|entry| entry.uses_tls),
+        Discovery::Heartbeats(_) => None,
+    };
     Ok(DrainOptions {
-        source: connection_info(args.redis)?,
+        source: connection_info(args.redis, tls_target.map(|entry| &*entry.host))?,
         discovery,
         interval: args.fleet.interval,
         timeout: args.timeout,
@@ -103,21 +110,6 @@ fn drain(args: DrainArgs) -> Result<DrainOptions, ConfigError> {
         dry_run: args.dry_run,
         stopping: args.stopping,
     })
-}
-
-/// Parses a list of brokers, as services have it in `REDIS_CLUSTER`.
-fn targets(text: &str) -> Result<Vec<ListEntry>, ConfigError> {
-    let parse = |entry: &str| {
-        let name = entry.strip_prefix("dns+");
-        let (host, port) = host_and_port("--to", name.unwrap_or(entry), REDIS_PORT)?;
-        Ok(ListEntry {
-            host,
-            port,
-            is_dns: name.is_some(),
-            found: Vec::new(),
-        })
-    };
-    entries(text)?.into_iter().map(parse).collect()
 }
 
 fn signatures(fleet: &FleetArgs) -> Result<Signatures, ConfigError> {
@@ -135,7 +127,11 @@ fn signatures(fleet: &FleetArgs) -> Result<Signatures, ConfigError> {
     }
 }
 
-fn connection_info(args: RedisArgs) -> Result<ConnectionInfo, ConfigError> {
+/// `tls_target` is the host of a `rediss://` entry of `drain --to`. It uses the TLS settings, even if `--redis` does not.
+fn connection_info(
+    args: RedisArgs,
+    tls_target: Option<&str>,
+) -> Result<ConnectionInfo, ConfigError> {
     let url = args.redis.parse::<RedisUrl>();
     let url = url.map_err(|error| invalid("--redis (IMQ_ANNOUNCER_REDIS)", error))?;
     let password = args.password.filter(|it| !it.is_empty()).or(url.password);
@@ -164,12 +160,16 @@ fn connection_info(args: RedisArgs) -> Result<ConnectionInfo, ConfigError> {
         name: args.tls_name,
     };
     let uses_tls = args.tls.unwrap_or(url.uses_tls);
-    match &url.addr {
-        ConnectionAddr::Tcp(host, _) if uses_tls => {
+    let tls_host = match &url.addr {
+        ConnectionAddr::Tcp(host, _) if uses_tls => Some(host.as_str()),
+        _ => tls_target,
+    };
+    match (tls_host, &url.addr) {
+        (Some(host), _) => {
             let connector = tls.load().and_then(|tls| tls.connector(host));
             connector.map_err(|error| invalid("TLS", error))?;
         }
-        ConnectionAddr::Tcp(..) if tls != TlsOptions::default() => {
+        (None, ConnectionAddr::Tcp(..)) if tls != TlsOptions::default() => {
             return Err(invalid(
                 "--tls-ca, --tls-cert, --tls-name",
                 "they need --tls or rediss://",
@@ -193,6 +193,7 @@ fn advertised(
     redis: &ConnectionAddr,
 ) -> Result<(Option<String>, u16), ConfigError> {
     const FLAG: &str = "--advertise (IMQ_ANNOUNCER_ADVERTISE)";
+    refuse_url(FLAG, text.unwrap_or_default())?;
     let (redis_host, redis_port) = match redis {
         ConnectionAddr::Tcp(host, port) => ((!redis.is_local()).then(|| host.clone()), *port),
         ConnectionAddr::Unix(_) => (None, 0),
@@ -205,7 +206,11 @@ fn advertised(
                 redis_host,
                 port(number).map_err(|error| invalid(FLAG, error))?,
             ),
-            None => host_and_port(FLAG, text, redis_port).map(|(host, port)| (Some(host), port))?,
+            None => {
+                let (host, port) =
+                    host_and_port(text, redis_port).map_err(|error| invalid(FLAG, error))?;
+                (Some(host), port)
+            }
         },
     };
     if port == 0 {
@@ -240,48 +245,48 @@ fn pod_options(args: PodArgs) -> Result<PodsOptions, ConfigError> {
     Ok(options)
 }
 
-/// Splits the value of `--to`.
-fn entries(text: &str) -> Result<Vec<&str>, ConfigError> {
-    let hosts: Vec<_> = text
+/// Parses the value of `unicast --to`.
+fn destinations(text: &str, port: u16) -> Result<Vec<Destination>, ConfigError> {
+    refuse_url("--to", text)?;
+    let hosts = text
         .split(',')
         .map(str::trim)
-        .filter(|it| !it.is_empty())
-        .collect();
-    if hosts.is_empty() {
+        .filter(|host| !host.is_empty());
+    let destinations: Vec<_> = hosts
+        .map(|host| destination(host, port).map_err(|error| invalid("--to", error)))
+        .collect::<Result<_, _>>()?;
+    if destinations.is_empty() {
         return Err(invalid("--to", "expected hosts, separated by commas"));
     }
-    Ok(hosts)
+    Ok(destinations)
 }
 
-fn destinations(text: &str, port: u16) -> Result<Vec<Destination>, ConfigError> {
-    entries(text)?
-        .iter()
-        .map(|host| destination("--to", host, port))
-        .collect()
+/// For a setting that takes no URL. Its usual error would show the value, and with it a password.
+fn refuse_url(flag: &'static str, text: &str) -> Result<(), ConfigError> {
+    match text.contains('@') || text.contains("://") {
+        true => Err(invalid(flag, "expected host or host:port, not a URL")),
+        false => Ok(()),
+    }
 }
 
 /// Parses `host` or `host:port`.
-fn destination(
-    flag: &'static str,
-    text: &str,
-    default_port: u16,
-) -> Result<Destination, ConfigError> {
+fn destination(text: &str, default_port: u16) -> Result<Destination, DestinationError> {
     let has_port = text
         .rsplit_once(':')
         .is_some_and(|(_, last)| !last.ends_with(']'));
-    Ok(match text.parse().map_err(|error| invalid(flag, error))? {
+    Ok(match text.parse()? {
         destination if has_port => destination,
         Destination::Address(address) => Destination::Address((address.ip(), default_port).into()),
         Destination::Name(name, _) => Destination::Name(name, default_port),
     })
 }
 
-fn host_and_port(
-    flag: &'static str,
+/// Like [`destination`], for the address of a Redis.
+pub(crate) fn host_and_port(
     text: &str,
     default_port: u16,
-) -> Result<(String, u16), ConfigError> {
-    Ok(match destination(flag, text, default_port)? {
+) -> Result<(String, u16), DestinationError> {
+    Ok(match destination(text, default_port)? {
         Destination::Address(address) => (address.ip().to_string(), address.port()),
         Destination::Name(name, port) => (name.to_string(), port),
     })

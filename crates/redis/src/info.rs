@@ -98,7 +98,7 @@ impl Password {
     }
 }
 
-/// The value of `--redis`.
+/// The value of `--redis`, or a URL in `drain --to`.
 #[expect(missing_debug_implementations, reason = "it has a password")]
 pub struct RedisUrl {
     /// Where the Redis listens.
@@ -111,10 +111,21 @@ pub struct RedisUrl {
     pub password: Option<String>,
 }
 
-/// It does not show the text, which may contain a password.
-#[derive(Debug, Error)]
-#[error("expected host:port, redis://user:password@host:port, rediss://... or unix:///path")]
-pub struct InvalidUrl;
+/// Why a text is no [`RedisUrl`]. No message shows the text, which may contain a password.
+#[derive(Debug, Eq, Error, PartialEq)]
+pub enum InvalidUrl {
+    /// It has none of the known forms.
+    #[error("expected host:port, redis://user:password@host:port, rediss://... or unix:///path")]
+    Form,
+    /// It selects a database in which no service looks.
+    #[error(
+        "only database 0 is used. To keep applications apart, give their queues different prefixes, by the option \"prefix\""
+    )]
+    Database,
+    /// Other clients read settings from there, which would be ignored here.
+    #[error("a URL must have no query and no fragment. In a password, write ? as %3F and # as %23")]
+    Query,
+}
 
 impl FromStr for RedisUrl {
     type Err = InvalidUrl;
@@ -127,12 +138,19 @@ impl FromStr for RedisUrl {
             None if text.starts_with('/') => format!("unix://{text}"),
             None => format!("redis://{text}"),
         };
-        let info: redis::ConnectionInfo = url.parse().or(Err(InvalidUrl))?;
+        // A Unix socket has its user and its password in the query.
+        if url.contains(['?', '#']) && !url.contains("unix:///") {
+            return Err(InvalidUrl::Query);
+        }
+        let info: redis::ConnectionInfo = url.parse().or(Err(InvalidUrl::Form))?;
+        if info.redis_settings().db() != 0 {
+            return Err(InvalidUrl::Database);
+        }
         Ok(Self {
             addr: match info.addr().clone() {
                 redis::ConnectionAddr::Tcp(host, port @ 1..) => ConnectionAddr::Tcp(host, port),
                 redis::ConnectionAddr::Unix(path) => ConnectionAddr::Unix(path),
-                _ => return Err(InvalidUrl),
+                _ => return Err(InvalidUrl::Form),
             },
             uses_tls: text.starts_with("rediss://"),
             user: info.redis_settings().username().map(Into::into),
@@ -169,6 +187,19 @@ mod tests {
             "fd00::1",
         ] {
             assert!(text.parse::<RedisUrl>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn refuses_what_it_would_ignore() {
+        for (text, error) in [
+            ("redis://host/3", InvalidUrl::Database),
+            ("host:1/3", InvalidUrl::Database),
+            ("unix:///run/redis.sock?db=3", InvalidUrl::Database),
+            ("rediss://host?ssl_cert_reqs=none", InvalidUrl::Query),
+            ("rediss://host/#insecure", InvalidUrl::Query),
+        ] {
+            assert_eq!(text.parse::<RedisUrl>().err(), Some(error), "{text}");
         }
     }
 }

@@ -32,7 +32,7 @@ use tokio::time::{sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
 
 use self::error::DrainError;
-pub(crate) use self::list::ListEntry;
+pub(crate) use self::list::{ListEntry, Login};
 pub(crate) use self::peers::Discovery;
 use self::peers::{Peers, WriteOutcome};
 use self::plan::{Fill, Key, Move, Origin, Plan, QUIET_PERIOD, Reclaim};

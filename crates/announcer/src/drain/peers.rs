@@ -186,8 +186,7 @@ impl Peers {
             for addr in &entry.found {
                 let peer = self.entry(addr.clone(), false);
                 (peer.is_announced, peer.is_trusted) = (true, true);
-                // A certificate has the name, not the addresses behind it.
-                peer.info.tls.name.get_or_insert_with(|| entry.host.clone());
+                entry.configure(&mut peer.info);
             }
         }
         self.lookup.spawn(async {

@@ -1,0 +1,243 @@
+//! Reads the value of `drain --to`. It has the forms of the manager's option `brokers`, so an entry may be a
+//! URL with a password. No error of this file shows a password.
+
+use std::collections::HashMap;
+
+use imqueue_redis::{ConnectionAddr, InvalidUrl, REDIS_PORT, RedisUrl};
+
+use crate::drain::{ListEntry, Login};
+use crate::settings::host_and_port;
+
+const EXPECTED: &str = "expected host:port, dns+name:port, redis://user:password@host:port or rediss://... \
+                        Percent-encode the user and the password: a comma is %2C";
+
+/// Parses a list with commas. The error names the first bad entry.
+pub(crate) fn parse(list: &str) -> Result<Vec<ListEntry>, String> {
+    let pieces = Vec::from_iter(
+        list.split(',')
+            .map(str::trim)
+            .filter(|piece| !piece.is_empty()),
+    );
+    if pieces.is_empty() {
+        return Err("expected brokers, separated by commas".into());
+    }
+    let parse_piece = |(index, piece): (usize, &&str)| {
+        parse_entry(piece).map_err(|problem| {
+            // A comma in a password cuts a URL into pieces. The last of these pieces has the `@`.
+            let following = pieces[index + 1..]
+                .iter()
+                .take_while(|later| !later.contains("://"));
+            let (entry, problem) = match following.filter(|later| later.contains('@')).last() {
+                Some(end) => (without_login(&format!("{piece},{end}")), EXPECTED.into()),
+                None => (without_login(piece), problem),
+            };
+            format!("entry {}, {entry:?}: {problem}", index + 1)
+        })
+    };
+    let entries: Vec<_> = pieces
+        .iter()
+        .enumerate()
+        .map(parse_piece)
+        .collect::<Result<_, _>>()?;
+    refuse_contradictions(&entries)?;
+    Ok(entries)
+}
+
+/// A broker has one login. With two, the order of the list would decide which one is used.
+fn refuse_contradictions(entries: &[ListEntry]) -> Result<(), String> {
+    let mut access_by_address = HashMap::new();
+    for entry in entries {
+        let access = (entry.uses_tls, &entry.login);
+        let earlier = access_by_address.insert((&entry.host, entry.port, entry.is_dns), access);
+        if earlier.is_some_and(|earlier| earlier != access) {
+            let address = ConnectionAddr::Tcp(entry.host.clone(), entry.port);
+            return Err(format!(
+                "it has {address} twice, with different logins or schemes"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The error does not repeat the text.
+fn parse_entry(text: &str) -> Result<ListEntry, String> {
+    if let Some((scheme, rest)) = text.split_once("://")
+        && let scheme @ ("redis" | "rediss") = &*scheme.to_lowercase()
+    {
+        return parse_url(&format!("{scheme}://{rest}"));
+    }
+    let name = text.strip_prefix("dns+");
+    let (host, port) = host_and_port(name.unwrap_or(text), REDIS_PORT).or(Err(EXPECTED))?;
+    Ok(ListEntry {
+        host,
+        port,
+        is_dns: name.is_some(),
+        uses_tls: false,
+        login: None,
+        found: Vec::new(),
+    })
+}
+
+fn parse_url(text: &str) -> Result<ListEntry, String> {
+    let url: RedisUrl = text.parse().map_err(|error| match error {
+        InvalidUrl::Form => EXPECTED.into(),
+        other => other.to_string(),
+    })?;
+    let (host, port) = host_and_port(&url.addr.to_string(), REDIS_PORT).or(Err(EXPECTED))?;
+    let is_escape = |after: &str| after.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(EXPECTED.into());
+    }
+    let has_login = url.user.is_some() || url.password.is_some();
+    let login = has_login.then(|| Login {
+        user: url.user,
+        // A user with `nopass` takes any password.
+        password: url.password.unwrap_or_default(),
+    });
+    Ok(ListEntry {
+        host,
+        port,
+        is_dns: false,
+        uses_tls: url.uses_tls,
+        login,
+        found: Vec::new(),
+    })
+}
+
+/// A text that may be a URL, even a malformed one, without each part that may belong to a password.
+pub(crate) fn without_login(text: &str) -> String {
+    let (scheme, rest) = match text.split_once("://") {
+        Some((scheme, rest)) if !scheme.contains([':', '@']) => (format!("{scheme}://"), rest),
+        _ if text.contains(['@', '?']) => (String::new(), text),
+        _ => return text.into(),
+    };
+    let (login, place) = match rest.rsplit_once('@') {
+        // The `@` may be inside a query such as `?password=`.
+        Some((login, _)) if login.contains('?') && login.contains('=') => {
+            return format!("{scheme}***");
+        }
+        Some((_, place)) => ("***@", place),
+        None => ("", rest),
+    };
+    let (place, query) = match place.split_once(['?', '#']) {
+        Some((place, _)) => (place, "?***"),
+        None => (place, ""),
+    };
+    // In `user:password` without a host, the password stands where the port belongs.
+    let host_end = match place.starts_with('[') {
+        true => place.find(']').map(|bracket| bracket + 1),
+        false => place.find(':'),
+    };
+    let (host, port) = place.split_at(host_end.unwrap_or(place.len()));
+    let is_number = port
+        .chars()
+        .skip(1)
+        .all(|letter| letter.is_ascii_digit() || letter == '/');
+    let port = if is_number && !host.is_empty() {
+        port
+    } else {
+        ":***"
+    };
+    format!("{scheme}{login}{host}{port}{query}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn describe(entry: &ListEntry) -> String {
+        let login = entry.login.as_ref().map(|login| {
+            let user = login.user.as_deref().unwrap_or("default");
+            format!(" as {user} with {:?}", login.password)
+        });
+        format!(
+            "{}{} {}{}{}",
+            if entry.is_dns { "all of " } else { "" },
+            entry.host,
+            entry.port,
+            if entry.uses_tls { " by TLS" } else { "" },
+            login.unwrap_or_default()
+        )
+    }
+
+    #[test]
+    fn reads_each_form() {
+        for (text, expected) in [
+            ("a:1", "a 1"),
+            ("dns+a.b:1", "all of a.b 1"),
+            ("redis://a", "a 6379"),
+            ("REDISS://a", "a 6379 by TLS"),
+            ("redis://a:1/", "a 1"),
+            ("rediss://[fd00::1]:1/0", "fd00::1 1 by TLS"),
+            ("redis://:p%2C%40%2F@a", "a 6379 as default with \"p,@/\""),
+            ("rediss://m%3Ae:p:w@a:1", "a 1 by TLS as m:e with \"p:w\""),
+            ("redis://me@a", "a 6379 as me with \"\""),
+        ] {
+            let entries = parse(&format!("first:1, {text},")).unwrap();
+            assert_eq!(describe(&entries[1]), expected);
+        }
+    }
+
+    #[test]
+    fn names_a_bad_entry_and_its_fault() {
+        for (text, expected) in [
+            ("dns+b:x", "\"dns+b:x\": expected host:port"),
+            ("redis://b/3", "\"redis://b/3\": only database 0"),
+            (
+                "redis://:pw@b:1/3",
+                "\"redis://***@b:1/3\": only database 0",
+            ),
+            (
+                "redis://b?db=3",
+                "\"redis://b?***\": a URL must have no query",
+            ),
+            ("redis://b#x", "\"redis://b?***\": a URL must have no query"),
+            ("redis://[::1]:0", "\"redis://[::1]:0\": expected"),
+            ("redis://dns+b:1", "\"redis://dns+b:1\": expected"),
+            ("redis://:p,w@b:1", "\"redis://***@b:1\": expected"),
+            ("redis://:100%@b:1", "\"redis://***@b:1\": expected"),
+            ("unix:///run/b", "\"unix:///run/b\": expected"),
+        ] {
+            let error = parse(&format!("a:1,{text},redis://:pw@c")).err().unwrap();
+            assert!(
+                error.starts_with(&format!("entry 2, {expected}")),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn refuses_two_logins_for_one_broker() {
+        assert!(parse("a:1,redis://a:1,redis://:pw@a:2").is_ok());
+        for list in ["a:1,redis://:pw@a:1", "redis://a:1,rediss://a:1"] {
+            assert!(parse(list).err().unwrap().contains("a:1 twice"), "{list}");
+        }
+    }
+
+    #[test]
+    fn shows_no_part_of_a_password() {
+        let separators = ["", ",", "@", "/", "#", "?", ":", " ", "%", "]"];
+        let forms = [
+            "redis://me:PASSWORD@b:99999",
+            "rediss://:PASSWORD@b/3",
+            "http://me:PASSWORD@b",
+            "redis:/me:PASSWORD@b",
+            "me:PASSWORD@b:1",
+            "redis://b?password=PASSWORD",
+        ];
+        for (start, form) in ["XX", "77"]
+            .iter()
+            .flat_map(|start| forms.map(|form| (start, form)))
+        {
+            for (first, second) in separators
+                .iter()
+                .flat_map(|first| separators.map(|second| (first, second)))
+            {
+                let entry = form.replace("PASSWORD", &format!("{start}{first}YY{second}ZZ"));
+                let error = parse(&format!("a:1,{entry},c:1")).err().unwrap();
+                let is_shown = [start, "YY", "ZZ"].iter().any(|part| error.contains(part));
+                assert!(!is_shown, "{entry} gives {error}");
+            }
+        }
+    }
+}
