@@ -11,7 +11,9 @@ const {
     UsageError,
     endpoint,
     endpoints,
+    hideUrls,
     integer,
+    queueName,
     readAccess,
     readSources,
 } = require('./options.js');
@@ -19,7 +21,12 @@ const {
 /** The exit code for a wrong argument or variable. */
 const USAGE = 2;
 
-const program = new Command(name).version(version).exitOverride();
+const program = new Command(name)
+    .version(version)
+    .exitOverride()
+    .configureOutput({
+        outputError: (message, write) => write(hideUrls(message, process.argv.slice(2))),
+    });
 const json = new Option('--json', 'print JSON');
 const wait = new Option('--wait <seconds>', 'how long to listen for brokers').argParser(
     integer(1, 86_400),
@@ -31,7 +38,7 @@ const http = (/** @type {string} */ address) =>
 const prefix = new Option('--prefix <text>', 'the option "prefix" of your services').default('imq');
 
 redisCommand('doctor', 'test the fleet as a service uses it, and say what to fix first')
-    .argument('[host:port...]', 'more brokers; with --port, they must be announced', endpoints)
+    .argument('[broker...]', 'more brokers, as in --brokers; with --port, they must be announced')
     .option('--expect <brokers>', 'fail with fewer brokers; ends --wait early', integer(1, 100_000))
     .option('--safe-delivery', 'fail if safeDelivery cannot work, even if no service uses it now')
     .option('--no-queues', 'test only the brokers, not the queues of your services')
@@ -40,12 +47,12 @@ redisCommand('doctor', 'test the fleet as a service uses it, and say what to fix
 redisCommand('brokers', 'list the brokers').addOption(wait).addOption(json);
 redisCommand('queues', 'list the queues and their consumers').addOption(wait).addOption(json);
 redisCommand('dead-letters', 'list the messages whose consumers kept dying')
-    .argument('[queue]', 'only those of this queue')
+    .argument('[queue]', 'only those of this queue', queueName)
     .option('--limit <count>', 'the most messages to show', integer(1, 10_000), 100)
     .addOption(wait)
     .addOption(json);
 redisCommand('requeue', 'put dead letters back into their queue')
-    .argument('<queue>', 'its name, as `queues` shows it')
+    .argument('<queue>', 'its name, as `queues` shows it', queueName)
     .option('--id <id>', 'only the message with this id')
     .addOption(wait)
     .addOption(json);
@@ -79,17 +86,23 @@ function command(/** @type {string} */ verb, /** @type {string} */ description, 
             const options = this.opts();
             const access = readAccess(options, process.env);
             const [argument = []] = this.processedArgs;
-            const named = Array.isArray(argument) ? { endpoints: argument } : { queue: argument };
+            const isList = Array.isArray(argument);
             const hasPort = this.getOptionValueSource('port') === 'cli';
+            /** @type {Partial<import('./options.js').Settings>} */
             const sources = takesList
-                ? readSources({ ...options, ...named }, hasPort, process.env)
-                : { listens: true };
-            const settings = { ...options, ...named, ...sources, access };
+                ? readSources(options.brokers, isList ? argument : [], hasPort, process.env)
+                : { endpoints: argument, listens: true };
+            const settings = {
+                ...options,
+                ...sources,
+                access,
+                queue: isList ? undefined : argument,
+            };
 
-            if (settings.list) {
-                const { entries, origin } = settings.list;
+            if (sources.list) {
+                const { entries, origin } = sources.list;
                 console[options.json ? 'error' : 'log'](
-                    `Brokers from ${origin}: ${entries.join(', ')}`,
+                    `Brokers from ${origin}: ${entries.map(({ shown }) => shown).join(', ')}`,
                 );
             }
             exit(await require(`./commands/${verb}`).run(settings));
@@ -99,7 +112,10 @@ function command(/** @type {string} */ verb, /** @type {string} */ description, 
 /** A command that connects to brokers. */
 function redisCommand(/** @type {string} */ verb, /** @type {string} */ description) {
     return command(verb, description, true)
-        .option('--brokers <list>', 'host:port or dns+name:port, with commas (env: REDIS_CLUSTER)')
+        .option(
+            '--brokers <list>',
+            'host:port, dns+name:port, redis:// or rediss://, with commas (env: REDIS_CLUSTER)',
+        )
         .option('--username <name>', 'ACL user of Redis (env: REDIS_USERNAME)')
         .option('--password-file <file>', 'password of Redis (or its text in REDIS_PASSWORD)')
         .option('--tls', 'connect with TLS (env: IMQ_REDIS_TLS and IMQ_REDIS_TLS_*)')

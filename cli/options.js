@@ -4,12 +4,12 @@
 const { readFileSync } = require('node:fs');
 const { InvalidArgumentError } = require('commander');
 
-const { readBrokerList } = require('../lib/broker-entry.js');
-const { endpointOf } = require('../lib/server.js');
+const { checkEntries, parseEntry, readBrokerList } = require('../lib/broker-entry.js');
 const { readEndpoint, readFlag } = require('../lib/validate.js');
 
 /** @typedef {Record<string, string | undefined>} Variables */
 /** @typedef {import('./fleet/connection.js').Endpoint} Endpoint */
+/** @typedef {import('../lib/broker-entry.js').Entry} Entry */
 
 /**
  * The options of a command. index.js describes them, and says which command has which.
@@ -18,7 +18,7 @@ const { readEndpoint, readFlag } = require('../lib/validate.js');
  *     access: import('./fleet/connection.js').Access, endpoints: Endpoint[], http: Endpoint,
  *     port: number, prefix: string, name?: string, keyFile?: string, queue?: string, id?: string,
  *     brokers: number, limit: number, expect?: number, wait?: number, events?: boolean, json?: boolean,
- *     list?: { entries: string[], origin: string }, listens: boolean, download?: boolean,
+ *     list?: { entries: Entry[], origin: string }, mustBeAnnounced?: Entry[], listens: boolean, download?: boolean,
  *     queues?: boolean, safeDelivery?: boolean,
  * }} Settings
  */
@@ -47,36 +47,81 @@ function endpoints(/** @type {string} */ text, /** @type {Endpoint[]} */ earlier
     return [...earlier, endpoint(text)];
 }
 
+/** A URL here is a broker whose comma is missing. As a name, it would be printed with its password. */
+function queueName(/** @type {string} */ text) {
+    if (/rediss?:\/\//i.test(text)) {
+        throw new InvalidArgumentError('Expected the name of a queue. Separate brokers by commas.');
+    }
+    return text;
+}
+
+/**
+ * Commander repeats a wrong argument in its error. This hides each argument that may contain a password.
+ *
+ * @param {string} message
+ * @param {string[]} args - of the process
+ */
+function hideUrls(message, args) {
+    const values = args.map(arg => arg.replace(/^--[\w-]+=/, ''));
+    const urls = values.filter(value => /:\/\/|:.*@/s.test(value));
+
+    // The longest first, since one URL may begin with another.
+    return urls
+        .sort((a, b) => b.length - a.length)
+        .reduce((text, url) => text.replaceAll(url, '(a URL)'), message);
+}
+
 /**
  * Where the brokers come from. With a list, only `--port` makes a command listen for heartbeats, too.
  *
- * @param {{ brokers?: string, endpoints?: Endpoint[] }} options
+ * @param {string | undefined} brokers - the value of `--brokers`
+ * @param {string[]} named - the arguments of `doctor`
  * @param {boolean} hasPort
  * @param {Variables} env
- * @returns {Pick<Settings, 'list' | 'listens'>}
+ * @returns {Pick<Settings, 'list' | 'listens' | 'mustBeAnnounced'>}
  * @throws {UsageError}
  */
-function readSources({ brokers, endpoints: named = [] }, hasPort, env) {
+function readSources(brokers, named, hasPort, env) {
     const [origin, text] =
         brokers === undefined ? ['REDIS_CLUSTER', listVariable(env)] : ['--brokers', brokers];
-    /** @type {Record<string, string[]>} */
+    /** @type {Record<string, Entry[]>} */
     const lists = {};
+    let namedEntries;
 
     try {
-        if (text !== undefined) {
-            lists[origin] = readBrokerList(text, origin);
+        const listed = text === undefined ? [] : readBrokerList(text, origin);
+
+        if (listed.length > 0) {
+            lists[origin] = listed.map(entry => parseEntry(entry, origin));
         }
-        if (named.length > 0 && !hasPort) {
-            lists['the arguments'] = readBrokerList(named.map(endpointOf).join(), 'the arguments');
+        namedEntries = named.map(entry => parseEntry(entry, 'each argument'));
+        if (named.length > 0) {
+            checkEntries([...listed, ...named], 'the list of brokers');
         }
     } catch (/** @type {any} */ error) {
         throw new UsageError(error.message);
     }
-    const entries = [...new Set(Object.values(lists).flat())];
+    const mustBeAnnounced = hasPort ? namedEntries : [];
+    const dnsEntry = mustBeAnnounced.find(({ isDns }) => isDns);
 
-    return entries.length > 0
-        ? { list: { entries, origin: Object.keys(lists).join(' and ') }, listens: hasPort }
-        : { listens: true };
+    if (dnsEntry) {
+        throw new UsageError(
+            `With --port, each argument must be one broker. Give ${dnsEntry.shown} to --brokers`,
+        );
+    }
+    if (named.length > 0 && !hasPort) {
+        lists['the arguments'] = namedEntries;
+    }
+    const byText = new Map(
+        Object.values(lists)
+            .flat()
+            .map(entry => [entry.shown, entry]),
+    );
+    const list = { entries: [...byText.values()], origin: Object.keys(lists).join(' and ') };
+
+    return byText.size > 0
+        ? { list, listens: hasPort, mustBeAnnounced }
+        : { listens: true, mustBeAnnounced };
 }
 
 /** `REDIS_CLUSTER`, if services with these variables use it. */
@@ -143,4 +188,13 @@ function read(/** @type {string} */ file, /** @type {string} */ label) {
     }
 }
 
-module.exports = { UsageError, endpoint, endpoints, integer, readAccess, readSources };
+module.exports = {
+    UsageError,
+    endpoint,
+    endpoints,
+    hideUrls,
+    integer,
+    queueName,
+    readAccess,
+    readSources,
+};

@@ -1,14 +1,23 @@
 // @ts-check
 'use strict';
 
+const { isIP } = require('node:net');
 const { Redis } = require('ioredis');
 
 const { oneLine } = require('../../lib/logger.js');
 const { probeTcp } = require('./probe-tcp.js');
 const { withTimeout } = require('../../lib/time.js');
 
-/** @typedef {{ host: string, port: number, serverName?: string }} Endpoint - `serverName` is in its certificate */
-/** @typedef {{ username?: string, password?: string, tls?: object }} Access - `tls` is for `tls.connect()` */
+/**
+ * @typedef {object} Endpoint
+ * @property {string} host
+ * @property {number} port
+ * @property {string} [serverName] - the name in its certificate, if that is not `host`
+ * @property {import('../../lib/broker-entry.js').Login} [login] - of its URL. It replaces the common login as a whole
+ * @property {boolean} [usesTls] - whether its URL has the scheme `rediss`
+ */
+
+/** @typedef {{ username?: string, password?: string, tls?: object }} Access - for all brokers. `tls` is for `tls.connect()` */
 
 const TIMEOUT_MS = 2000;
 
@@ -88,7 +97,11 @@ class Connection {
     /** Why it closed. ioredis tells commands only that it did. @type {Error | undefined} */
     #error;
 
-    constructor(/** @type {Endpoint} */ { host, port, serverName }, /** @type {Access} */ { tls }) {
+    constructor(/** @type {Endpoint} */ endpoint, /** @type {Access} */ { tls }) {
+        const { host, port, serverName = host, usesTls } = endpoint;
+        // Providers tell their servers apart by this name (SNI). Node.js sends none by itself.
+        const servername = isIP(serverName) ? undefined : serverName;
+
         // As an argument, ioredis would read the host as a URL, and refuse an IPv6 address.
         this.client = new Redis({
             disableClientInfo: true,
@@ -97,7 +110,7 @@ class Connection {
             lazyConnect: true,
             port,
             retryStrategy: null,
-            tls: tls && { servername: serverName, ...tls },
+            tls: tls || usesTls ? { servername, ...tls } : undefined,
         });
         this.client.on('error', error => (this.#error ??= error));
         this.client.on('connect', () => guardParser(this.client.stream));
@@ -107,7 +120,7 @@ class Connection {
         const connection = new Connection(endpoint, access);
         try {
             await connection.#settle(connection.client.connect());
-            await connection.#authenticate(access);
+            await connection.#authenticate(endpoint.login ?? access);
             await connection.ping();
             return connection;
         } catch (/** @type {any} */ error) {

@@ -29,6 +29,8 @@ const DEFAULT_LOOKUP_SECONDS = 5;
  */
 class Observer extends EventEmitter {
     #settings;
+    /** By address: the entry that names a broker itself. Its login and its scheme apply, however the broker is found. */
+    #ownEntries;
     /** @type {Map<Broker, { poller: BrokerPoller, running?: Promise<void> }>} */
     #polls = new Map();
     /** @type {InstanceType<typeof UDPClusterManager>[]} */
@@ -39,11 +41,17 @@ class Observer extends EventEmitter {
     /** @throws {UsageError} if it cannot listen, such as with an unreadable key file */
     constructor(/** @type {ObserverOptions} */ settings) {
         super();
-        const { keyFile, list, listens, name, port, prefix } = settings;
+        const { keyFile, list, listens, mustBeAnnounced = [], name, port, prefix } = settings;
+        const entries = list?.entries ?? [];
 
         this.#settings = settings;
+        this.#ownEntries = new Map(
+            [...entries, ...mustBeAnnounced]
+                .filter(({ isDns }) => !isDns)
+                .map(entry => [endpointOf(entry), entry]),
+        );
         this.fleet = new Fleet(prefix, now(), listens);
-        this.fleet.unresolved = new Set(list?.entries);
+        this.fleet.unresolved = new Set(entries.map(({ shown }) => shown));
         /** At most a second old. */
         this.snapshot = this.fleet.update(now());
         /** It hears the heartbeats. */
@@ -51,8 +59,8 @@ class Observer extends EventEmitter {
         this.manager?.on('add', server => this.#announced(server));
         this.manager?.on('update', server => this.#announced(server, true));
         // One manager for each entry tells which entries have an address, even if they overlap.
-        for (const entry of list?.entries ?? []) {
-            const manager = this.#follow({ brokers: [entry] });
+        for (const entry of entries) {
+            const manager = this.#follow({ brokers: [entry.shown] });
 
             this.#lists.push(manager.on('add', server => this.#listed(server, entry)));
         }
@@ -72,8 +80,10 @@ class Observer extends EventEmitter {
 
     /** Returns the broker at this address. It is polled from now on, announced or not. */
     add(/** @type {import('./connection.js').Endpoint} */ { host, port }) {
+        const address = endpointOf({ host, port });
+        const { login, usesTls } = this.#ownEntries.get(address) ?? {};
         const broker =
-            this.fleet.brokers.get(endpointOf({ host, port })) ?? new Broker({ host, port });
+            this.fleet.brokers.get(address) ?? new Broker({ host, login, port, usesTls });
 
         this.fleet.brokers.set(broker.address, broker);
         return broker;
@@ -187,13 +197,15 @@ class Observer extends EventEmitter {
 
     #listed(
         /** @type {import('../../index.js').ClusterServer} */ server,
-        /** @type {string} */ entry,
+        /** @type {import('../options.js').Entry} */ entry,
     ) {
         const broker = this.add(server);
 
         broker.isListed = true;
-        broker.endpoint.serverName ??= /^dns\+(.+):/.exec(entry)?.[1];
-        this.fleet.unresolved.delete(entry);
+        if (!this.#ownEntries.has(broker.address)) {
+            broker.endpoint.serverName ??= entry.host;
+        }
+        this.fleet.unresolved.delete(entry.shown);
         if (broker.removed) {
             this.#announced(server);
         }

@@ -25,7 +25,7 @@ const scenario = (title, brokers, test) =>
 
 it.concurrent.each([
     ['doctor --expect 0', /--expect.*'0'.*from 1/],
-    ['doctor redis', /'redis'.*HOST:PORT/],
+    ['doctor redis', /'host:port'.*["']redis["']/],
     ['queues --brokers a:1,b', /--brokers.*"b"|--brokers.*'b'/],
     ['watch --password-file /no/file', /\/no\/file \(ENOENT\)/],
     ['queues --key-file /no/file', /key file \/no\/file/],

@@ -28,6 +28,7 @@ function advise(code, { listens, port }) {
     const managed = `${DOCS}/managed-redis.md`;
     const stock =
         'That matters only if a service uses core without this package, or with discoveryOnly.';
+    const orUrl = (/** @type {string} */ url) => (listens ? '' : `. Or list it as ${url}`);
     const attack = `Find out who sends this: ${DOCS}/security.md`;
     const address = `Set SELECTED_INTERFACES for this broker: ${DOCS}/settings.md`;
 
@@ -71,8 +72,10 @@ function advise(code, { listens, port }) {
         concurrencyLimit:
             'It is busy, not frozen. If the backlog grows, add processes or raise "concurrency". stats().queues has the age of its oldest handler',
         overdue: 'No consumer moves them. Start one, or restart it and give it this manager',
-        passwordMissing: 'Set REDIS_PASSWORD here, and the option "password" in your services',
-        passwordWrong: 'Check REDIS_PASSWORD and REDIS_USERNAME. All brokers need the same',
+        passwordMissing: `Set REDIS_PASSWORD here, and the option "password" in your services${orUrl('redis://:PASSWORD@HOST:PORT')}`,
+        passwordWrong: listens
+            ? 'Check REDIS_PASSWORD and REDIS_USERNAME. All announced brokers need the same'
+            : `Check the login in its URL. Without one, check REDIS_PASSWORD and REDIS_USERNAME: ${managed}#urls`,
         portHeld: `Stop the program that this shows: sudo lsof -i udp:${port}`,
         protected: set('requirepass PASSWORD'),
         redisTooOld: `Upgrade it to Redis 6.2 or newer: ${managed}#oldest-version`,
@@ -88,8 +91,8 @@ function advise(code, { listens, port }) {
         stockCommand: `${stock} Then allow these commands: ${DOCS}/acl.md`,
         timeout: `Check whether Redis hangs, or ${firewall} drops the connection`,
         tls: 'Check IMQ_REDIS_TLS_CA_FILE and IMQ_REDIS_TLS_SERVERNAME',
-        tlsMissing: 'Set IMQ_REDIS_TLS=1 here, and the option "tls" in your services',
-        tlsNeedless: 'Set IMQ_REDIS_TLS=0 here, and remove the option "tls" from your services',
+        tlsMissing: `Set IMQ_REDIS_TLS=1 here, and the option "tls" in your services${orUrl('rediss://HOST:PORT')}`,
+        tlsNeedless: `Set IMQ_REDIS_TLS=0 here, and remove the option "tls" from your services${listens ? '' : '. Do not list it as rediss://'}`,
         tooFewBrokers: listens
             ? `Test a missing one by "npx --no imqueue-udp-cluster doctor HOST:PORT --port ${port}". ${log}`
             : 'Check the list and DNS. Two addresses of one Redis count once',

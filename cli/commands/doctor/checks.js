@@ -120,7 +120,8 @@ async function* checkBrokers(/** @type {Facts} */ facts) {
     }
     const problems = snapshot.problems.flatMap(problem => {
         const broker = observer.fleet.brokers.get(String(problem.subject));
-        return broker ? [explainTls(problem, broker, Boolean(settings.access.tls))] : [];
+        const usesTls = Boolean(settings.access.tls || broker?.endpoint.usesTls);
+        return broker ? [explainTls(problem, broker, usesTls)] : [];
     });
     yield* snapshot.brokers.length > 0 ? await Promise.all(problems) : ['no broker was found'];
 }
@@ -134,10 +135,11 @@ async function explainTls(problem, { address, endpoint }, usesTls) {
     if (!['closed', 'timeout', 'tls'].includes(problem.code)) {
         return problem;
     }
+    const withoutLogin = { ...endpoint, login: undefined, usesTls: false };
+    const otherWay = usesTls ? {} : { tls: { rejectUnauthorized: false } };
+
     try {
-        (
-            await Connection.open(endpoint, usesTls ? {} : { tls: { rejectUnauthorized: false } })
-        ).close();
+        (await Connection.open(withoutLogin, otherWay)).close();
     } catch (/** @type {any} */ fault) {
         if (!fault.isReply) {
             return problem;

@@ -60,8 +60,7 @@ async function collectFacts(/** @type {Settings} */ settings) {
     });
     const observer = new Observer({ ...settings, isEager: true });
 
-    // Without a UDP port, they are part of the list.
-    (settings.listens ? settings.endpoints : []).forEach(endpoint => observer.add(endpoint));
+    settings.mustBeAnnounced?.forEach(entry => observer.add(entry));
     await observer.discover(settings);
     return { notices, observer, settings, snapshot: await observer.settle() };
 }

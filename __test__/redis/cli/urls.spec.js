@@ -1,0 +1,219 @@
+'use strict';
+
+const { once } = require('node:events');
+const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+const { createServer } = require('node:tls');
+
+const { encode } = require('../../../lib/packet.js');
+const { freeTcpPort } = require('../../../testing/ports.js');
+const { makeCertificates } = require('../../workload/kubernetes/certificates.js');
+const { waitFor } = require('../../workload/wait.js');
+const { RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
+const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
+
+/** Each password of this file contains it, also after percent-encoding. */
+const SECRET = 'hunter';
+const COMMON = { REDIS_USERNAME: 'common', REDIS_PASSWORD: `${SECRET}-common` };
+
+// The certificate has the name localhost.
+const { authority, cert, key } = makeCertificates([]);
+const directory = mkdtempSync(join(tmpdir(), 'imqueue-urls-'));
+
+const scenario = (title, test) =>
+    it.concurrent(`${title}`, () => withFleet({ brokers: 0 }, test), 60_000);
+const exit = (code, pattern) => ({ code, stdout: expect.stringMatching(pattern) });
+
+afterAll(() => rmSync(directory, { recursive: true }));
+
+function file(name, text) {
+    writeFileSync(join(directory, name), text);
+    return join(directory, name);
+}
+
+/** Runs the command line, and expects that it prints no password. */
+async function run(args, env = COMMON) {
+    const result = await runCli(args, { env });
+
+    expect(result.stdout + result.stderr).not.toContain(SECRET);
+    return result;
+}
+
+/** Three brokers, each of which accepts only its own login. The last one has the common login. */
+async function startBrokers({ fleet }) {
+    const awkward = `${SECRET},@/#?:%`;
+    const start = (password, user = '') => {
+        const args = [
+            '--requirepass',
+            password,
+            ...(user ? `--user ${user} ~* &* +@all`.split(' ') : []),
+        ];
+        return fleet.add({ announce: false, args });
+    };
+    const brokers = await Promise.all([
+        start(awkward),
+        start('admin', `me@shop on >${SECRET}-second`),
+        start('admin', `common on >${COMMON.REDIS_PASSWORD}`),
+    ]);
+    const list = [
+        `redis://:${encodeURIComponent(awkward)}@${brokers[0].address}`,
+        `redis://me%40shop:${SECRET}-second@${brokers[1].address}/0`,
+        `redis://${brokers[2].address}`,
+    ];
+    return { brokers, list };
+}
+
+scenario('doctor should log in to three brokers with three passwords', async world => {
+    const { brokers, list } = await startBrokers(world);
+    const shown = brokers.map(({ address }) => `redis://${address}`).join(', ');
+    const results = await Promise.all([
+        run(['doctor', '--brokers', list]),
+        run(['doctor'], { ...COMMON, REDIS_CLUSTER: `${list}` }),
+        run(['doctor', ...list]),
+    ]);
+
+    expect(results).toMatchObject(
+        ['--brokers', 'REDIS_CLUSTER', 'the arguments'].map(origin =>
+            exit(0, `^Brokers from ${origin}: ${shown}\n[^]*3 brokers found\n✓ messages`),
+        ),
+    );
+});
+
+scenario('doctor should use the login of a URL for an announced broker', async ({ fleet }) => {
+    const { address } = await fleet.add({ args: ['--requirepass', SECRET] });
+
+    expect(
+        await run(['doctor', `redis://:${SECRET}@${address}`, '--port', fleet.port]),
+    ).toMatchObject(exit(0, '1 broker heard\n✓ messages'));
+});
+
+scenario('should count, show and requeue on three brokers with three passwords', async world => {
+    const { brokers, list } = await startBrokers(world);
+    const letter = encode({ id: 'a', message: {}, from: 'Shop' }, {});
+    const runOnAll = (...args) => run([...args, '--brokers', list]);
+
+    await Promise.all(
+        brokers.map(broker => broker.call('LPUSH', 'imq:Orders:dead-letters', letter)),
+    );
+    expect(await runOnAll('dead-letters')).toMatchObject(exit(0, '3 dead letters on 3 brokers'));
+    expect(await runOnAll('requeue', 'Orders')).toMatchObject(exit(0, '3 messages on 3 brokers'));
+    expect(JSON.parse((await runOnAll('queues', '--json')).stdout).queues).toMatchObject([
+        { dead: 0, name: 'Orders', waiting: 3 },
+    ]);
+    expect(JSON.parse((await runOnAll('brokers', '--json')).stdout).brokers).toMatchObject(
+        brokers.map(() => ({ isUsable: true })),
+    );
+});
+
+scenario('serve should show no password, also of a broker that refuses it', async world => {
+    const { brokers, list } = await startBrokers(world);
+    const http = `127.0.0.1:${await freeTcpPort()}`;
+    const get = async path => (await fetch(`http://${http}${path}`)).text();
+    const wrongList = list.with(1, `redis://:${SECRET}-wrong@${brokers[1].address}`);
+    const serve = world.keep(
+        new RunningCli(['serve', '--http', http, '--brokers', wrongList], { env: COMMON }),
+    );
+
+    await serve.logged('The dashboard is at');
+    await waitFor(async () => /imqueue_fleet_usable_brokers 2/.test(await get('/metrics')));
+    await waitFor(async () => /passwordWrong/.test(await get('/fleet.json')));
+    const pages = await Promise.all(
+        ['/', '/metrics', '/fleet.json', '/queues.json?queue=A'].map(get),
+    );
+
+    expect([...pages, ...serve.lines].join()).not.toContain(SECRET);
+});
+
+scenario('should send each login only to its own broker', async ({ keep }) => {
+    const received = ['', '', ''];
+    const [first, second, third] = await Promise.all(
+        received.map((_, index) =>
+            startFakeTcpServer(socket =>
+                socket.on('data', data => {
+                    received[index] += data;
+                    socket.write('-WRONGPASS\r\n');
+                }),
+            ).then(keep),
+        ),
+    );
+
+    await run([
+        'doctor',
+        `redis://:${SECRET}-own@${first.address}`,
+        `redis://nopass@${second.address}`,
+        third.address,
+    ]);
+    expect(received.map(text => [...new Set(text.match(/^[a-z].*/gm))])).toEqual([
+        ['auth', `${SECRET}-own`],
+        ['auth', 'nopass'],
+        ['auth', 'common', COMMON.REDIS_PASSWORD],
+    ]);
+});
+
+scenario('should switch TLS on by rediss://, and never off by redis://', async ({ fleet }) => {
+    const port = String(await freeTcpPort());
+    const files = ['--tls-cert-file', file('cert', cert), '--tls-key-file', file('key', key)];
+    const args = [
+        '--tls-port',
+        port,
+        '--tls-auth-clients',
+        'no',
+        '--requirepass',
+        SECRET,
+        ...files,
+    ];
+    const { address } = await fleet.add({ announce: false, args });
+    const [secure, plain] = [`:${SECRET}@localhost:${port}`, `:${SECRET}@${address}`];
+    const ca = file('ca', authority);
+    const cases = [
+        [[`rediss://${secure}`, `redis://${plain}`], { NODE_EXTRA_CA_CERTS: ca }],
+        [[`rediss://${secure}`], { IMQ_REDIS_TLS_CA_FILE: ca }],
+        [[`redis://${secure}`], { IMQ_REDIS_TLS_CA_FILE: ca }],
+        [[`redis://${plain}`], { IMQ_REDIS_TLS_CA_FILE: ca }, 'tlsNeedless'],
+        [[`rediss://${plain}`], {}, 'tlsNeedless'],
+        [[`rediss://${secure}`], {}, 'tls'],
+        [[`redis://${secure}`], {}, 'tlsMissing'],
+    ];
+
+    for (const [list, env, code] of cases) {
+        const { findings } = JSON.parse((await run(['doctor', '--json', ...list], env)).stdout);
+        const errors = findings.filter(({ level }) => level === 'error');
+
+        expect({ list, codes: errors.map(error => error.code) }).toEqual({
+            list,
+            codes: code ? [code] : [],
+        });
+    }
+});
+
+scenario('should name the host in the TLS handshake, as services do', async ({ keep }) => {
+    const names = new Set();
+    const SNICallback = (name, done) => done(new Error(`${names.add(name).size} names`));
+    const server = keep(createServer({ cert, key, SNICallback }).listen(0, '127.0.0.1'));
+
+    await once(server, 'listening');
+    await run(['brokers', '--brokers', `rediss://localhost:${server.address().port}`]);
+    expect([...names]).toEqual(['localhost']);
+});
+
+it.concurrent.each([
+    ['queues --brokers redis://:PW@a/3', /--brokers.*database 0.*redis:\/\/\*\*\*@a\/3.*"prefix"/],
+    ['queues --brokers redis://a?password=PW', /--brokers.*without a query/],
+    ['queues --brokers redis://me:PW,PW,PW@a:1,b:1', /\*\*\*@a:1/],
+    ['queues --brokers redis://:PW/PW#PW?PW@a', /redis:\/\/\*\*\*@a/],
+    ['queues --brokers a:1,redis://:PW@a:1', /a:1 twice/],
+    ['doctor redis://:PW@PW@a:99999', /each argument.*\*\*\*@a:99999/],
+    ['doctor dns+a:1 --port 63000', /dns\+a:1 to --brokers/],
+    ['queues --broker=redis://:PW@a', /unknown option '--broker=\(a URL\)'/],
+    ['queues --wait redis://:PW@a', /--wait.*\(a URL\)/],
+    ['queues --brokers a:1 redis://:PW@b', /too many arguments/],
+    ['dead-letters --brokers a:1 redis://:PW@b', /name of a queue/],
+    ['announce redis://:PW@a', /\(a URL\).*HOST:PORT/],
+    ['redis://:PW@a', /unknown command '\(a URL\)'/],
+])('should name what is wrong in `%s`, but no password', async (line, message) => {
+    expect(await run(line.replaceAll('PW', SECRET).split(' '))).toMatchObject({
+        code: 2,
+        stderr: expect.stringMatching(message),
+    });
+});
