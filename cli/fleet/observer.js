@@ -109,6 +109,8 @@ class Observer extends EventEmitter {
     async count() {
         // The first poll finds the queues, and the second counts them.
         await this.#refresh();
+        // While we waited for a slow broker, the timer may have started polls that lack its queues.
+        await Promise.all([...this.#polls.values()].map(({ running }) => running));
         await this.#refresh();
         this.snapshot = this.fleet.update(now());
         return this.snapshot;

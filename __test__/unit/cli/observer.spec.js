@@ -1,0 +1,32 @@
+'use strict';
+
+jest.mock('../../../index.js', () => ({}));
+jest.useFakeTimers();
+
+const { Observer } = require('../../../cli/fleet/observer.js');
+const { BrokerPoller } = require('../../../cli/fleet/poller.js');
+
+it('should count the queues of a slow broker on a faster one, too', async () => {
+    // The second poll of the faster broker starts after 1 s, and is still running when the slow broker answers.
+    const durations = [[900, 900], [1500]];
+    const pollers = [];
+
+    jest.spyOn(BrokerPoller.prototype, 'poll').mockImplementation(async function (queues) {
+        const index = pollers.includes(this) ? pollers.indexOf(this) : pollers.push(this) - 1;
+        const counts = { dead: 0, delayed: 0, due: 0, overdue: 0, waiting: 1 };
+
+        await new Promise(resolve => setTimeout(resolve, durations[index].shift() ?? 1));
+        return {
+            counts: new Map(queues.map(queue => [queue, counts])),
+            found: { queues: [`imq:Queue${index}`], staged: new Set() },
+            pingMs: 1,
+        };
+    });
+    const observer = new Observer({ listens: false, prefix: 'imq' });
+
+    [1, 2].forEach(port => observer.add({ host: '127.0.0.1', port }));
+    const snapshot = observer.count();
+
+    await jest.advanceTimersByTimeAsync(10_000);
+    expect(await snapshot).toMatchObject({ queues: [{ waiting: 2 }, { waiting: 2 }], unknown: [] });
+});
