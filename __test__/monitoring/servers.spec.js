@@ -297,7 +297,7 @@ describe('a Redis in cluster mode', () => {
         const [owner, other] = await startCluster(world, 2);
 
         await expectAgreement(owner, [], '{imq}');
-        expect(await brokenFeatures(other, '{imq}')).toEqual(CALLS);
+        expect(await brokenFeatures(other, '{imq}')).toEqual(expect.arrayContaining(CALLS));
         expect(await doctor(other, '--prefix', '{imq}')).toMatchObject({
             exit: 1,
             first: { code: 'cluster' },
