@@ -1,16 +1,27 @@
 // @ts-check
 'use strict';
 
+const { isIP } = require('node:net');
 const { Redis } = require('ioredis');
 
 const { oneLine } = require('../../lib/logger.js');
 const { probeTcp } = require('./probe-tcp.js');
 const { withTimeout } = require('../../lib/time.js');
 
-/** @typedef {{ host: string, port: number, serverName?: string }} Endpoint - `serverName` is in its certificate */
-/** @typedef {{ username?: string, password?: string, tls?: object }} Access - `tls` is for `tls.connect()` */
+/**
+ * @typedef {object} Endpoint
+ * @property {string} host
+ * @property {number} port
+ * @property {string} [serverName] - the name in its certificate, if that is not `host`
+ * @property {import('../../lib/broker-entry.js').Login} [login] - of its URL. It replaces the common login as a whole
+ * @property {boolean} [usesTls] - whether its URL has the scheme `rediss`
+ */
+
+/** @typedef {{ username?: string, password?: string, tls?: object }} Access - for all brokers. `tls` is for `tls.connect()` */
 
 const TIMEOUT_MS = 2000;
+
+const NEEDS_HASH_TAG = 'is in cluster mode, so the prefix must be a hash tag, such as "{imq}"';
 
 /** The error of Redis or of the system, its code, and our text. @type {[RegExp, string, string][]} */
 const FAULTS = [
@@ -26,14 +37,21 @@ const FAULTS = [
     [/^MISCONF/, 'cannotSave', 'cannot save, and refuses writes'],
     [/^READONLY|^MASTERDOWN/, 'replica', 'is a replica'],
     [/^NOREPLICAS/, 'noReplicas', 'has too few replicas, and refuses writes'],
-    [/^CLUSTERDOWN|^MOVED|^CROSSSLOT/, 'cluster', 'belongs to a Redis Cluster'],
+    [
+        /^CLUSTERDOWN|^MOVED|^ASK /,
+        'cluster',
+        'is a node of a Redis Cluster, and does not serve our keys',
+    ],
+    [/^CROSSSLOT/, 'hashTagMissing', NEEDS_HASH_TAG],
+    [/^this is Sentinel/, 'sentinel', 'is the port of Sentinel, which holds no queues'],
+    [/^ERR timeout is not an integer/, 'redisTooOld', 'is older than Redis 6.0'],
     [/^WRONGTYPE/, 'wrongType', 'has a key of the wrong type'],
     [/^LOADING/, 'loading', 'is loading its data'],
     [/^ERR max number of clients/, 'maxClients', 'accepts no more connections'],
     [/ECONNREFUSED/, 'refused', 'refuses connections'],
     [/ENOTFOUND|EAI_AGAIN/, 'unknownHost', 'has an unknown host name'],
     [/EHOSTUNREACH|ENETUNREACH/, 'unreachable', 'is unreachable'],
-    [/^no long reply/, 'largePackets', 'answers PING, but long packets do not arrive'],
+    [/^no long reply/, 'largePackets', 'answers short commands, but long packets do not arrive'],
     [/^no write/, 'writesPaused', 'answers reads, but no writes'],
     [/ETIMEDOUT|^no answer/, 'timeout', 'does not answer'],
     [/certificate|SSL|TLS|altnames/i, 'tls', 'fails the TLS handshake: REASON'],
@@ -69,6 +87,8 @@ class BrokerError extends Error {
         this.code = code;
         /** Whether Redis replied with it. The connection then still works. */
         this.isReply = isReply;
+        /** Whether Redis does not have the command: it is too old, or the command was removed. */
+        this.isUnknownCommand = /^ERR unknown (sub|Redis )?command/i.test(reason);
     }
 }
 
@@ -77,7 +97,11 @@ class Connection {
     /** Why it closed. ioredis tells commands only that it did. @type {Error | undefined} */
     #error;
 
-    constructor(/** @type {Endpoint} */ { host, port, serverName }, /** @type {Access} */ { tls }) {
+    constructor(/** @type {Endpoint} */ endpoint, /** @type {Access} */ { tls }) {
+        const { host, port, serverName = host, usesTls } = endpoint;
+        // Providers tell their servers apart by this name (SNI). Node.js sends none by itself.
+        const servername = isIP(serverName) ? undefined : serverName;
+
         // As an argument, ioredis would read the host as a URL, and refuse an IPv6 address.
         this.client = new Redis({
             disableClientInfo: true,
@@ -86,7 +110,7 @@ class Connection {
             lazyConnect: true,
             port,
             retryStrategy: null,
-            tls: tls && { servername: serverName, ...tls },
+            tls: tls || usesTls ? { servername, ...tls } : undefined,
         });
         this.client.on('error', error => (this.#error ??= error));
         this.client.on('connect', () => guardParser(this.client.stream));
@@ -96,7 +120,7 @@ class Connection {
         const connection = new Connection(endpoint, access);
         try {
             await connection.#settle(connection.client.connect());
-            await connection.#authenticate(access);
+            await connection.#authenticate(endpoint.login ?? access);
             await connection.ping();
             return connection;
         } catch (/** @type {any} */ error) {
@@ -122,8 +146,8 @@ class Connection {
         this.#settle(this.client.lrangeBuffer(key, start, stop), 'LRANGE');
 
     async ping() {
-        // A Redis that cannot save refuses PING, but can still be read.
-        const reply = await this.call('PING').catch(fallback('PONG', 'cannotSave'));
+        // A Redis that cannot save refuses PING, but can still be read. The ACL of core has no PING.
+        const reply = await this.call('PING').catch(fallback('PONG', 'cannotSave', 'forbidden'));
         if (reply !== 'PONG') {
             throw new BrokerError('this is no Redis');
         }
@@ -199,4 +223,4 @@ function timeoutMeans(/** @type {string} */ cause) {
     };
 }
 
-module.exports = { BrokerError, Connection, LUA_CALL, fallback, timeoutMeans };
+module.exports = { BrokerError, Connection, LUA_CALL, NEEDS_HASH_TAG, fallback, timeoutMeans };
