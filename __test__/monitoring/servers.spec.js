@@ -14,6 +14,7 @@ const { SERVERS } = require('../../scripts/other-servers.js');
 const { findServer } = require('../../testing/find-server.js');
 const { freeTcpPort } = require('../../testing/ports.js');
 const { startWorkload } = require('../workload/index.js');
+const { QUICK_SYNC, replicate } = require('../workload/replication.js');
 const { waitFor } = require('../workload/wait.js');
 const { runCli, withFleet } = require('../helpers/cli.js');
 const { startFakeTcpServer } = require('../helpers/fake-tcp-server.js');
@@ -266,6 +267,34 @@ describe('an old Redis', () => {
     });
 });
 
+describe('a replica', () => {
+    scenario(
+        'should count as one broker with its primary, and be an error without it',
+        async world => {
+            const [primary, replica, other] = await Promise.all(
+                [0, 1, 2].map(() => startRedis(world, { args: QUICK_SYNC })),
+            );
+
+            await primary.call('LPUSH', 'imq:Orders:dead-letters', 1);
+            await replicate(replica, primary);
+            const { stdout } = await runCli([
+                'queues',
+                '--json',
+                '--brokers',
+                `${primary.address},${replica.address}`,
+            ]);
+
+            expect(stdout).toContain('"dead":1');
+            expect(stdout).not.toContain('"dead":2');
+            expect(await doctor(primary, replica.address)).toMatchObject({ exit: 0 });
+            expect(await doctor(other, replica.address)).toMatchObject({
+                exit: 1,
+                first: { code: 'replica' },
+            });
+        },
+    );
+});
+
 describe('a Redis in cluster mode', () => {
     scenario('should pass with a hash tag as prefix', async world => {
         const [node] = await startCluster(world);
@@ -297,6 +326,7 @@ describe('a Redis in cluster mode', () => {
         const [owner, other] = await startCluster(world, 2);
 
         await expectAgreement(owner, [], '{imq}');
+        expect(await doctor(owner, other.address, '--prefix', '{imq}')).toMatchObject({ exit: 0 });
         expect(await brokenFeatures(other, '{imq}')).toEqual(expect.arrayContaining(CALLS));
         expect(await doctor(other, '--prefix', '{imq}')).toMatchObject({
             exit: 1,

@@ -184,11 +184,29 @@ function dropped(/** @type {Broker['reading']} */ { info }) {
     return info ? DROPS.reduce((sum, field) => sum + Number(info[field] ?? 0), 0) : NaN;
 }
 
-/** One Redis may be announced at several addresses. Keeps one of them, if possible one that is up. */
+/**
+ * Leaves out the addresses that add no broker, as services do. One Redis may be announced at several addresses: this
+ * keeps one of them, if possible one that is up. And a list may name a primary together with its standby nodes.
+ */
 function distinct(/** @type {Broker[]} */ brokers) {
     const upLast = brokers.toSorted((a, b) => Number(!a.removed) - Number(!b.removed));
     const kept = new Set(new Map(upLast.map(it => [it.reading.info?.run_id ?? it, it])).values());
-    return brokers.filter(it => kept.has(it));
+    const primaries = brokers.filter(({ reading }) => reading.isWritable);
+
+    return brokers.filter(
+        broker => kept.has(broker) && !primaries.some(primary => isStandbyOf(primary, broker)),
+    );
+}
+
+/** A replica of the primary, or another node of its cluster. @type {(primary: Broker, broker: Broker) => boolean} */
+function isStandbyOf({ reading: { info = {} } }, { isListed, reading }) {
+    const code = isListed && reading.fault?.code;
+    const hasSameData =
+        info.master_replid !== undefined && info.master_replid === reading.info?.master_replid;
+
+    return (
+        (code === 'replica' && hasSameData) || (code === 'cluster' && info.cluster_enabled === '1')
+    );
 }
 
 module.exports = { Broker, distinct };

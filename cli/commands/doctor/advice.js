@@ -39,7 +39,7 @@ function advise(code, { listens, port }) {
         bufferLimit: `${set('client-output-buffer-limit normal 0 0 0')}. Also check its pubsub limit, client-query-buffer-limit and maxmemory-clients`,
         cannotSave: 'Make room on its disk, and check that Redis may write there',
         clockSkew: `Synchronize the clocks of the ${isPod ? 'nodes' : 'hosts'} by NTP`,
-        cluster: `Services follow no redirection. Use a cluster with one shard, or Redis without cluster mode: ${managed}#cluster-mode`,
+        cluster: `Services follow no redirection. List all nodes and use a hash tag as prefix, or use Redis without cluster mode: ${managed}#cluster-mode`,
         coreTooOld: `Override its version: ${DOCS}/troubleshooting.md#no-queue-uses-this-manager`,
         deadLetters: `Their consumers kept dying. See them by ${cli('dead-letters')}, fix the cause, and run ${cli('requeue QUEUE')}`,
         drainKilled:
