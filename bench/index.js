@@ -12,6 +12,7 @@ const BENCHMARKS = {
     calls: 'calls a second, CPU time and latency, against core alone',
     failover: 'calls that are lost or late while a broker is bad',
     throughput: 'messages a second by the number of brokers',
+    idle: 'the commands that an idle service and client send to Redis',
     drain: 'how long a drain takes for a million messages',
     discovery: 'startup time, and the CPU cost of heartbeats',
 };
