@@ -1,6 +1,13 @@
 'use strict';
 
-const { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
+const {
+    cpSync,
+    mkdtempSync,
+    readFileSync,
+    realpathSync,
+    rmSync,
+    writeFileSync,
+} = require('node:fs');
 const { tmpdir } = require('node:os');
 const { basename, dirname, join } = require('node:path');
 
@@ -162,6 +169,23 @@ describe('the native binding', () => {
 
         it('should ask for --allow-addons', async () => {
             expect((await run()).stdout).toContain('Add --allow-addons');
+        });
+
+        onLinux('only Linux has several C libraries', it).each([
+            ['musl', '/lib/ld-musl-x86_64.so.1'],
+            ['gnu', '/lib64/ld-linux-x86-64.so.2'],
+        ])('should find the file for %s, although it cannot read /proc', async (libc, linker) => {
+            const cwd = realpathSync(join(modules, 'imqueue-udp-cluster'));
+            const flags = [permission, `--allow-fs-read=${cwd}`, '--allow-addons'];
+            const imitateLibc = `process.report.getReport = () => {
+                console.log('excludeNetwork:', process.report.excludeNetwork);
+                return { sharedObjects: ['${linker}'] };
+            };`;
+
+            cpSync(BUILT, join(cwd, basename(BUILT).replace(/gnu|musl/, libc)));
+            const { stdout } = await runNode([...flags, '--eval', imitateLibc + source], { cwd });
+
+            expect(stdout).toBe('excludeNetwork: true\nloaded\n');
         });
     });
 

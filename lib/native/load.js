@@ -54,14 +54,15 @@ function findBinding() {
  *
  * In an image without `ldd` it asks Node for a diagnostic report, to find out whether this is musl.
  * Node then looks up the name of every connected peer, which can block the process for minutes. So
- * we give it a report that says only this one thing.
+ * we give it a report that says only this one thing. Under `--permission`, it cannot read `ldd` either.
  */
 function requireBinding() {
     const original = Object.getOwnPropertyDescriptor(process, 'report') ?? {};
+    const sharedObjects = isMusl() ? ['ld-musl-'] : [];
 
     Object.defineProperty(process, 'report', {
         configurable: true,
-        value: { getReport: () => ({ sharedObjects: isMusl() ? ['ld-musl-'] : [] }) },
+        value: { getReport: () => ({ sharedObjects }) },
     });
     try {
         return require('../../binding.js');
@@ -81,10 +82,32 @@ function platform() {
 
 /** Alpine Linux has another C library. A binary for the usual one may load there, but crashes. */
 function isMusl() {
+    if (process.platform !== 'linux') {
+        return false;
+    }
     try {
         return readFileSync('/proc/self/maps', 'utf8').includes('ld-musl-');
     } catch {
-        return false;
+        // `--permission` forbids this file, and a sandbox may have no /proc.
+        return librariesOfReport().some(library => library.includes('ld-musl-'));
+    }
+}
+
+/**
+ * The shared libraries of this process, from Node's diagnostic report. This is the last resort,
+ * since a report is slow. We leave out the network, so that Node looks up no names.
+ *
+ * @returns {string[]}
+ */
+function librariesOfReport() {
+    const report = /** @type {any} */ (process.report);
+    const { excludeNetwork } = report;
+
+    report.excludeNetwork = true;
+    try {
+        return report.getReport().sharedObjects;
+    } finally {
+        report.excludeNetwork = excludeNetwork;
     }
 }
 
