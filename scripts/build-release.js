@@ -16,8 +16,12 @@ const { ARTIFACTS } = require('./build-broker.js');
 
 const GLIBC = '2.17';
 
+/** They link every file for Linux, so a new version must not reach a release untried. */
+const ZIG_PACKAGES = ['ziglang==0.17.1', 'cargo-zigbuild==0.24.1'];
+
 const root = join(__dirname, '..');
-const tools = join(root, 'target', 'zig');
+/** Other versions get another folder, so that an old installation is never used. */
+const tools = join(root, 'target', ZIG_PACKAGES.join('_').replaceAll('==', '-'));
 
 /** With musl, a program contains its C library. A library must not contain one. */
 const SHARED = { RUSTFLAGS: '-C target-feature=-crt-static' };
@@ -32,8 +36,7 @@ if (!build) {
 }
 run('rustup', ['target', 'add', target]);
 if (isLinux && !existsSync(tools)) {
-    const packages = ['ziglang', 'cargo-zigbuild'];
-    run('python3', ['-m', 'pip', 'install', '--quiet', '--target', tools, ...packages]);
+    run('python3', ['-m', 'pip', 'install', '--quiet', '--target', tools, ...ZIG_PACKAGES]);
 }
 build();
 
