@@ -74,6 +74,55 @@ jobs:
           if-no-files-found: error
           overwrite: true
 
+  # Each file that goes to npm first carries real calls on its own platform.
+  calls:
+    name: Calls with ${{ matrix.target }}
+    needs: addon
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 20
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { target: x86_64-unknown-linux-gnu, os: ubuntu-24.04 }
+          - { target: aarch64-unknown-linux-gnu, os: ubuntu-24.04-arm }
+          - { target: x86_64-unknown-linux-musl, os: ubuntu-24.04 }
+          - { target: aarch64-unknown-linux-musl, os: ubuntu-24.04-arm }
+          - { target: x86_64-apple-darwin, os: macos-15-intel }
+          - { target: aarch64-apple-darwin, os: macos-15 }
+          - { target: x86_64-pc-windows-msvc, os: windows-2025 }
+    defaults:
+      run:
+        shell: bash
+    env:
+      IMQ_CORE_DIR: .cache/core
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
+        with:
+          node-version: 22
+      # The checkout then has this binary, and no other one.
+      - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
+        with:
+          name: bindings-${{ matrix.target }}
+      # Unlike rpc 1.x, these versions have no native dependency. So they also work in the container.
+      - run: npm install --prefix "$IMQ_CORE_DIR" --ignore-scripts @imqueue/core@3.4.2 @imqueue/rpc@3.7.2
+      # Each of these three starts a Redis on port 6379.
+      - if: runner.os == 'Linux'
+        run: sudo apt-get update && sudo apt-get install --yes redis-server && sudo systemctl start redis-server
+      - if: runner.os == 'macOS'
+        run: brew install redis && redis-server --daemonize yes
+      # Redis has no build for Windows. Memurai is a port of it, and its installer starts a service.
+      - if: runner.os == 'Windows'
+        run: choco install memurai-developer --yes --no-progress
+      - if: ${{ !endsWith(matrix.target, 'musl') }}
+        run: node scripts/try-addon.js 127.0.0.1:6379
+      # Not a container job: on arm64, actions do not run in Alpine.
+      - if: endsWith(matrix.target, 'musl')
+        run: |
+          docker run --rm --network host --env IMQ_CORE_DIR --volume "$PWD:/checkout" --workdir /checkout \
+            node:22.20.0-alpine node scripts/try-addon.js 127.0.0.1:6379
+
   broker:
     name: Modules and sidecar for ${{ matrix.arch }}, ${{ matrix.libc }}
     needs: check
@@ -124,7 +173,7 @@ jobs:
           overwrite: true
 
   npm:
-    needs: [tests, addon, broker, images]
+    needs: [tests, calls, broker, images]
     runs-on: ubuntu-24.04
     permissions:
       contents: read

@@ -1,0 +1,131 @@
+'use strict';
+
+// Makes real rpc calls through the addon in this checkout, and fails unless each is answered. The
+// release workflow runs it with each binary, on the binary's own platform, before it publishes.
+//
+//     node scripts/try-addon.js 127.0.0.1:6379
+//
+// The argument is a Redis without a password. IMQ_CORE_DIR may name a folder with another core and rpc.
+// The trials cover the code that differs between platforms: TCP, UDP, the resolver, and the ciphers.
+
+const assert = require('node:assert/strict');
+const { X509Certificate } = require('node:crypto');
+const { once } = require('node:events');
+const { readFileSync } = require('node:fs');
+const { connect } = require('node:net');
+const { basename, join } = require('node:path');
+const { createServer } = require('node:tls');
+
+const { IMQClient, IMQService, expose } = require('../__test__/workload/imqueue.js').rpc;
+const { Announcer, RustUDPClusterManager } = require('../index.js');
+const { freeUdpPort } = require('../testing/ports.js');
+
+const TIMEOUT_MS = 120_000;
+
+/** The last text needs many writes and reads of a socket. */
+const TEXTS = [...Array.from({ length: 99 }, (_, number) => `é${number}`), 'x'.repeat(2_000_000)];
+
+const logger = { log() {}, info() {}, warn: console.error, error: console.error };
+
+class Echo extends IMQService {
+    /**
+     * @param {string} text
+     * @returns {string}
+     */
+    echo(text) {
+        return text;
+    }
+}
+
+// What TypeScript makes of `@expose()`. Only rpc 1.x reads the metadata.
+Reflect.defineMetadata?.('design:paramtypes', [String], Echo.prototype, 'echo');
+Reflect.defineMetadata?.('design:returntype', String, Echo.prototype, 'echo');
+expose()(Echo.prototype, 'echo', Object.getOwnPropertyDescriptor(Echo.prototype, 'echo'));
+
+class EchoClient extends IMQClient {}
+
+async function main(address) {
+    const [, host, port] = /^([^:]+):(\d+)$/.exec(address) ?? [];
+
+    if (!host) {
+        fail(`Expected the HOST:PORT of a Redis, but got "${address}".`);
+    }
+    const redis = { host, port: Number(port) };
+
+    await trial('a list of brokers', { brokers: [address] });
+    await trial(
+        'redeliver and safeDelivery',
+        { brokers: [address], redeliver: true },
+        { safeDelivery: true },
+    );
+    await tryHeartbeats(redis);
+    await tryTls(redis);
+
+    const binary = Object.keys(require.cache).find(file =>
+        /imqueue-udp-cluster\.[\w-]+\.node$/.test(file),
+    );
+    console.log(`${basename(binary)} works with Node.js ${process.version}`);
+}
+
+async function tryHeartbeats(redis) {
+    const port = await freeUdpPort();
+    const destinations = [`127.0.0.1:${port}`];
+    const announcer = new Announcer({ ...redis, destinations, interval: 0.2, logger });
+
+    await announcer.start();
+    // The process has no other listener on this port, so there is nobody to relay to.
+    await trial('heartbeats', { port, relay: false });
+    await announcer.stop();
+}
+
+/** Node.js does the server's part of TLS, so the Redis needs no certificate. */
+async function tryTls(redis) {
+    const pem = readFileSync(join(__dirname, '../__test__/fixtures/localhost.pem'));
+    const proxy = createServer({ cert: pem, key: pem }, client => {
+        const server = connect(redis);
+
+        client.on('error', () => server.destroy()).pipe(server);
+        server.on('error', () => client.destroy()).pipe(client);
+    });
+
+    await once(proxy.listen(0, '127.0.0.1'), 'listening');
+    const brokers = [`localhost:${proxy.address().port}`];
+    await trial(
+        'TLS to a host name',
+        { brokers },
+        { tls: { ca: new X509Certificate(pem).toString() } },
+    );
+    proxy.close();
+}
+
+async function trial(title, managerOptions, queueOptions) {
+    const manager = new RustUDPClusterManager({ ...managerOptions, logger });
+    const options = { ...queueOptions, clusterManagers: [manager], logger };
+    const [service, client] = [new Echo(options), new EchoClient(options)];
+
+    await Promise.all([service.start(), client.start(), manager.ready()]);
+    const replies = await Promise.all(TEXTS.map(text => client.remoteCall(text, 'echo')));
+    const [{ pending, written }] = Object.values(manager.stats().brokers);
+
+    assert.ok(
+        replies.every((reply, index) => reply === TEXTS[index]),
+        `${title}: a reply differs from its call`,
+    );
+    assert.ok(
+        pending + written >= 2 * TEXTS.length,
+        `${title}: the addon did not carry all calls and replies`,
+    );
+    await Promise.all([client.destroy(), service.destroy()]);
+    await manager.destroy();
+    console.log(`${title}: ${replies.length} calls were answered`);
+}
+
+function fail(reason) {
+    console.error(reason);
+    process.exit(1);
+}
+
+// The process must end by itself, after the last trial. If it ends sooner, that is a failure too.
+process.exitCode = 1;
+setTimeout(fail, TIMEOUT_MS, `The trials have not ended after ${TIMEOUT_MS} ms.`).unref();
+main(process.argv[2] ?? '').then(() => (process.exitCode = 0), fail);
