@@ -8,7 +8,7 @@ const { waitForEvent } = require('../workload/wait.js');
 const { createLogger } = require('../helpers/harness.js');
 const { ROOT } = require('../helpers/run-node.js');
 const { onLinux } = require('../helpers/skip-if.js');
-const { Sender, datagram, freePort } = require('../helpers/udp.js');
+const { Sender, announceToHost, freePort } = require('../helpers/udp.js');
 
 const itOnLinux = onLinux('only Linux shows threads as files', it);
 
@@ -64,13 +64,15 @@ describe('two copies of the package in one process', () => {
         expect(threads.filter(name => name === 'imq-udp')).toHaveLength(2);
     });
 
-    it.each([
-        ['broadcast', '127.255.255.255'],
-        // The system gives it to one of the two sockets.
-        ['unicast', '127.0.0.1'],
-    ])('should both hear what comes by %s', async (_, address) => {
+    it('should both hear what is sent to all processes of the host', async () => {
         const heard = managers.map(manager => added(manager, 'id-1'));
-        await sender.send(datagram(), address);
+        await announceToHost(port, 'id-1');
+        await Promise.all(heard);
+    });
+
+    it('should both hear a unicast, which the system gives to one of them', async () => {
+        const heard = managers.map(manager => added(manager, 'id-1'));
+        await sender.up({ id: 'id-1' });
         await Promise.all(heard);
     });
 });

@@ -4,7 +4,7 @@ const { waitFor } = require('../workload/wait.js');
 const { counterReaches } = require('../helpers/events.js');
 const { Program } = require('../helpers/program.js');
 const { onLinux } = require('../helpers/skip-if.js');
-const { LOOPBACK, LOOPBACK_BROADCAST, Sender, freePort } = require('../helpers/udp.js');
+const { Sender, announceToHost, freePort } = require('../helpers/udp.js');
 
 /** Linux gives each unicast to one of the sockets on a port, and chooses it by the sender's port. */
 const SENDERS = 20;
@@ -32,25 +32,28 @@ onLinux('elsewhere the option has no effect', describe)('a passive manager', () 
         return program;
     }
 
-    /** Sends heartbeats of a broker until a listener has got one from `source`. */
-    async function announce(program, id, to, source = '') {
+    const unicast = id => sender.send(`imq-broker\t${id}\tup\t${id}:6379\t60`);
+
+    /** Sends heartbeats of a broker until a listener has got one. */
+    async function announce(program, id, send = unicast) {
         await waitFor(async () => {
-            await sender.send(`imq-broker\t${id}\tup\t${id}:6379\t60`, to);
+            await send(id);
             const { servers } = await program.request('servers');
-            return servers.some(server => server.id === id && server.source.startsWith(source));
+            return servers.some(server => server.id === id);
         });
     }
 
-    it('should hear broadcasts and unicasts while it is alone', async () => {
+    it('should hear unicasts and what is sent to all processes while it is alone', async () => {
         const passive = await listen({ passive: true });
-        await announce(passive, 'a', LOOPBACK_BROADCAST, LOOPBACK);
-        await announce(passive, 'b', LOOPBACK, LOOPBACK);
+        await announce(passive, 'a', id => announceToHost(port, id));
+        await announce(passive, 'b');
     });
 
     it('should hear what a service relays, and take nothing from it when stopped', async () => {
         const service = await listen();
         const passive = await listen({ passive: true });
-        await announce(passive, 'a', LOOPBACK, 'relay');
+        await announce(passive, 'a');
+        await counterReaches(service, 'relayed', 1);
         passive.signal('SIGSTOP');
 
         const before = (await service.request('servers')).stats;
@@ -64,7 +67,7 @@ onLinux('elsewhere the option has no effect', describe)('a passive manager', () 
         'should leave unicasts to a service that starts while it is stopped: %s',
         async script => {
             const passive = await listen({ passive: true });
-            await announce(passive, 'a', LOOPBACK, LOOPBACK);
+            await announce(passive, 'a');
             passive.signal('SIGSTOP');
 
             const service = await listen({}, script);

@@ -3,12 +3,16 @@
 const dgram = require('node:dgram');
 const { once } = require('node:events');
 
+const { Announcer } = require('../../index.js');
 const { freeUdpPort: freePort } = require('../../testing/ports.js');
 
 /** Everything a test sends stays on this machine. */
 const LOOPBACK = '127.0.0.1';
 
-/** Reaches every listener on this machine. Relayed copies go here, too. */
+/**
+ * As the destination of an announcer, it reaches every listener on this machine. Only on Linux can a
+ * plain socket send there. See {@link announceToHost}.
+ */
 const LOOPBACK_BROADCAST = '127.255.255.255';
 
 /** Where the relay and announcers really send to reach this host. Tests only listen there. */
@@ -29,6 +33,21 @@ function datagram({
         fields.push(interval, ...(transport ? [transport] : []));
     }
     return fields.join('\t');
+}
+
+/** Sends one heartbeat of a broker to every listener on a port of this machine, on any system. */
+async function announceToHost(port, id) {
+    const announcer = new Announcer({
+        destinations: [`${LOOPBACK_BROADCAST}:${port}`],
+        host: id,
+        id,
+        interval: 60,
+        logger: { log() {}, info() {}, warn() {}, error() {} },
+        port: 6379,
+    });
+
+    await announcer.start();
+    announcer.abort();
 }
 
 /** Sends datagrams to one port of this machine, in order. */
@@ -105,6 +124,7 @@ module.exports = {
     LOOPBACK_GROUP,
     Receiver,
     Sender,
+    announceToHost,
     datagram,
     freePort,
 };

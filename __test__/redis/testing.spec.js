@@ -3,6 +3,7 @@
 const { existsSync } = require('node:fs');
 const { startFleet } = require('imqueue-udp-cluster/testing');
 
+const { probeTcp } = require('../../cli/fleet/probe-tcp.js');
 const { withTimeout } = require('../../lib/time.js');
 const { waitFor, waitForEvent } = require('../workload/wait.js');
 const { runScript } = require('../helpers/run-node.js');
@@ -81,16 +82,21 @@ describe('startFleet', () => {
             require('./testing').startFleet().then(async fleet => {
                 const [, directory] = await fleet.brokers[0].call('CONFIG', 'GET', 'dir');
                 fleet.brokers[0].freeze();
-                console.log(JSON.stringify([directory, ...fleet.brokers.map(({ pid }) => pid)]));
+                console.log(JSON.stringify([directory, ...fleet.brokers.map(({ port }) => port)]));
                 ${end};
             });
         `);
-        const [directory, ...pids] = JSON.parse(result.stdout);
+        const [directory, ...ports] = JSON.parse(result.stdout);
 
         expect(result).toMatchObject(status);
-        expect(pids).toEqual([expect.any(Number), expect.any(Number)]);
-        // A zombie process has no `exe`.
-        await waitFor(() => ![directory, ...pids.map(pid => `/proc/${pid}/exe`)].some(existsSync));
+        expect(ports).toEqual([expect.any(Number), expect.any(Number)]);
+        await waitFor(() => !existsSync(directory));
+        // The system accepts connections even for a frozen Redis, until its process has ended.
+        for (const port of ports) {
+            await waitFor(
+                async () => (await probeTcp({ host: '127.0.0.1', port }))?.code === 'ECONNREFUSED',
+            );
+        }
     });
 
     it('should say how to install Redis if there is none', async () => {

@@ -221,23 +221,31 @@ onLinux('it needs script(1)', it)('watch should draw a table until q is pressed'
     }),
 );
 
-scenario(
+onLinux('elsewhere a listener cannot be passive', it.concurrent)(
     'watch should take no heartbeat from a service, even when stopped',
-    0,
-    async ({ keep }) => {
-        const port = await freePort();
-        const service = Program.start('listen-process.js', { aliveTimeoutCorrection: 2000, port });
-        const sender = new Sender(port);
-        const timer = setInterval(() => sender.up({ host: '127.0.0.1', port: 1 }), 200);
+    () =>
+        withFleet({ brokers: 0 }, async ({ keep }) => {
+            const port = await freePort();
+            const service = Program.start('listen-process.js', {
+                aliveTimeoutCorrection: 2000,
+                port,
+            });
+            const sender = new Sender(port);
+            const timer = setInterval(() => sender.up({ host: '127.0.0.1', port: 1 }), 200);
 
-        [{ close: () => clearInterval(timer) }, sender, { close: () => service.kill() }].forEach(
-            keep,
-        );
-        await service.line(({ event }) => event === 'add');
-        const watch = keep(new RunningCli(['watch', '--json', '--port', port]));
-        await watch.logged('"state":"up"');
-        watch.signal('SIGSTOP');
-        await counterReaches(service, 'ups', (await service.request('servers')).stats.ups + 15);
-        expect((await service.request('servers')).stats).toMatchObject({ added: 1, removed: 0 });
-    },
+            [
+                { close: () => clearInterval(timer) },
+                sender,
+                { close: () => service.kill() },
+            ].forEach(keep);
+            await service.line(({ event }) => event === 'add');
+            const watch = keep(new RunningCli(['watch', '--json', '--port', port]));
+            await watch.logged('"state":"up"');
+            watch.signal('SIGSTOP');
+            await counterReaches(service, 'ups', (await service.request('servers')).stats.ups + 15);
+            expect((await service.request('servers')).stats).toMatchObject({
+                added: 1,
+                removed: 0,
+            });
+        }),
 );

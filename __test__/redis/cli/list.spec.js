@@ -2,16 +2,18 @@
 
 const { freeTcpPort } = require('../../../testing/ports.js');
 const { RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
+const { TcpProxy } = require('../../workload/tcp-proxy.js');
 
-const FLEET = { args: ['--bind', '127.0.0.1', '127.0.0.2'], brokers: 2 };
+const FLEET = { brokers: 2 };
 
 const scenario = (title, test) => it.concurrent(`${title}`, () => withFleet(FLEET, test), 60_000);
 const exit = (code, pattern) => ({ code, stdout: expect.stringMatching(pattern), stderr: '' });
 
 scenario(
     'should pass a healthy list from each source, and count a Redis once',
-    async ({ brokers: [a, b] }) => {
-        const list = [a.address, `127.0.0.2:${a.port}`, b.address];
+    async ({ brokers: [a, b], keep }) => {
+        const proxyOfA = keep(await TcpProxy.start(a));
+        const list = [a.address, `127.0.0.1:${proxyOfA.port}`, b.address];
         const results = await Promise.all([
             runCli(['doctor', '--brokers', list], { env: { REDIS_CLUSTER: 'other:1' } }),
             runCli(['doctor'], { env: { REDIS_CLUSTER: `${list}` } }),
