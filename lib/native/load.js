@@ -95,7 +95,8 @@ function isMusl() {
 
 /**
  * The shared libraries of this process, from Node's diagnostic report. This is the last resort,
- * since a report is slow. We leave out the network, so that Node looks up no names.
+ * since a report is slow. `excludeNetwork` keeps Node from looking up the names of connected peers.
+ * Node.js 20.17 still looks them up, but 20.20 does not.
  *
  * @returns {string[]}
  */
