@@ -94,8 +94,6 @@ jobs:
     defaults:
       run:
         shell: bash
-    env:
-      IMQ_CORE_DIR: .cache/core
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
@@ -105,8 +103,6 @@ jobs:
       - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with:
           name: bindings-${{ matrix.target }}
-      # Unlike rpc 1.x, these versions have no native dependency. So they also work in the container.
-      - run: npm install --prefix "$IMQ_CORE_DIR" --ignore-scripts @imqueue/core@3.4.2 @imqueue/rpc@3.7.2
       # Each of these three starts a Redis on port 6379.
       - if: runner.os == 'Linux'
         run: sudo apt-get update && sudo apt-get install --yes redis-server && sudo systemctl start redis-server
@@ -116,12 +112,12 @@ jobs:
       - if: runner.os == 'Windows'
         run: choco install memurai-developer --yes --no-progress
       - if: ${{ !endsWith(matrix.target, 'musl') }}
-        run: node scripts/try-addon.js 127.0.0.1:6379
-      # Not a container job: on arm64, actions do not run in Alpine.
+        run: npm ci && node scripts/try-addon.js 127.0.0.1:6379
+      # Not a container job: on arm64, actions do not run in Alpine. The compiler is for a native dependency of rpc.
       - if: endsWith(matrix.target, 'musl')
         run: |
-          docker run --rm --network host --env IMQ_CORE_DIR --volume "$PWD:/checkout" --workdir /checkout \
-            node:22.20.0-alpine node scripts/try-addon.js 127.0.0.1:6379
+          docker run --rm --network host --volume "$PWD:/checkout" --workdir /checkout node:22.20.0-alpine \
+            sh -c 'apk add --no-cache build-base python3 && npm ci && node scripts/try-addon.js 127.0.0.1:6379'
 
   broker:
     name: Modules and sidecar for ${{ matrix.arch }}, ${{ matrix.libc }}
