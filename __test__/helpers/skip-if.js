@@ -4,10 +4,20 @@ const LINUX = process.platform === 'linux';
 
 /**
  * Returns `declare`, which is `describe`, `it` or `test`. If there is a reason to skip, the result
- * skips its tests, and adds the reason to the title.
+ * skips its tests, and adds the reason to the title. It also has `each`.
  */
 function skipIf(reason, declare) {
-    return reason ? (title, ...more) => declare.skip(`${title} (${reason})`, ...more) : declare;
+    if (!reason) {
+        return declare;
+    }
+    const withReason =
+        skip =>
+        (title, ...more) =>
+            skip(`${title} (${reason})`, ...more);
+
+    return Object.assign(withReason(declare.skip), {
+        each: table => withReason(declare.skip.each(table)),
+    });
 }
 
 /** The same for tests that need Linux for this reason. */
