@@ -38,3 +38,15 @@ pub(crate) fn sender(from: Ipv4Addr) -> io::Result<UdpSocket> {
     join(&socket)?;
     Ok(socket)
 }
+
+/// Waits until the datagrams that a test has sent on loopback are in their sockets. Linux delivers a
+/// datagram before `send` returns, but macOS delivers it from a queue, a moment later. So this sends one
+/// more datagram through that queue, and waits for it.
+#[cfg(test)]
+pub(crate) fn wait_for_delivery() {
+    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let timeout = std::time::Duration::from_secs(10);
+    socket.set_read_timeout(Some(timeout)).unwrap();
+    socket.send_to(b".", socket.local_addr().unwrap()).unwrap();
+    socket.recv(&mut [0]).unwrap();
+}

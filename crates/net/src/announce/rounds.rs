@@ -153,6 +153,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
+    use crate::loopback::wait_for_delivery;
 
     /// Sockets, and the routes to them, in order.
     fn listeners(count: usize) -> (Vec<UdpSocket>, Vec<Route>) {
@@ -169,6 +170,7 @@ mod tests {
 
     /// How many datagrams have come.
     fn received(listener: &UdpSocket) -> usize {
+        wait_for_delivery();
         std::iter::from_fn(|| listener.recv(&mut [0; 8]).ok()).count()
     }
 
@@ -192,6 +194,7 @@ mod tests {
         let mut rounds = Rounds::default();
         let ports = [(); 3].map(|()| {
             rounds.send_to_all(b"up", routes.clone());
+            wait_for_delivery();
             listeners[0].recv_from(&mut [0; 8]).unwrap().1.port()
         });
         assert_eq!(ports, [ports[0]; 3]);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time;
 
 use super::*;
+use crate::loopback::wait_for_delivery;
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -41,6 +42,7 @@ fn start(destinations: Vec<Destination>) -> (UnboundedSender<AnnouncerCommand>, 
 
 /// The datagrams since the last call: `up` or `down`, and the port each came from.
 fn received(listener: &UdpSocket) -> Vec<(String, u16)> {
+    wait_for_delivery();
     let next = || {
         let mut bytes = [0; 256];
         let (length, source) = listener.recv_from(&mut bytes).ok()?;

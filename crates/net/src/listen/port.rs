@@ -362,6 +362,7 @@ mod tests {
 
     use super::*;
     use crate::inbox::Inbox;
+    use crate::loopback::wait_for_delivery;
 
     /// A port with one listener, in virtual time.
     struct Fixture {
@@ -393,6 +394,7 @@ mod tests {
             let bytes = datagram.replace(' ', "\t");
             let to = (Ipv4Addr::LOCALHOST, port);
             socket.send_to(bytes.as_bytes(), to).unwrap();
+            wait_for_delivery();
         }
 
         /// How many brokers there are some ms later.

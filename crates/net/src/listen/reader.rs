@@ -256,15 +256,16 @@ mod tests {
     use std::net::UdpSocket;
 
     use super::*;
+    use crate::loopback::wait_for_delivery;
 
     const MS: Duration = Duration::from_millis(1);
     const ONE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-    const OTHER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
     fn send(reader: &Reader, datagram: &[u8]) {
         let sender = UdpSocket::bind((ONE, 0)).unwrap();
         let port = reader.address().port();
         sender.send_to(datagram, (ONE, port)).unwrap();
+        wait_for_delivery();
     }
 
     /// Reads everything. Returns each datagram with whether it is late.
@@ -312,11 +313,15 @@ mod tests {
         let to = (ONE, reader.address().port());
         (0..100).for_each(|_| drop(sender.send_to(b"up", to)));
         for is_first in [true, false] {
+            wait_for_delivery();
             let (mut count, mut late) = (0, 0);
             // Two more datagrams come for each one that is read.
             let flood = reader.read(|datagram| {
                 (0..2).for_each(|_| drop(sender.send_to(b"up", to)));
                 count += 1;
+                if count % 50 == 0 {
+                    wait_for_delivery();
+                }
                 late += usize::from(datagram.is_late);
             });
             assert_eq!(flood.await.unwrap().has_missed, is_first);
@@ -375,10 +380,12 @@ mod tests {
             let own = reader.sockets.iter().skip(1);
             own.map(|(address, _)| *address).collect::<Vec<_>>()
         };
-        assert_eq!(bound(&[ONE, OTHER]), [ONE, OTHER]);
-        assert_eq!(bound(&[OTHER]), [OTHER]);
+        // A host may have no address but 127.0.0.1. A socket can always be bound to a multicast group.
+        let many: Vec<_> = (1..=100).map(|n| IpAddr::from([239, 255, 64, n])).collect();
+        let other = many[0];
+        assert_eq!(bound(&[ONE, other]), [ONE, other]);
+        assert_eq!(bound(&[other]), [other]);
         assert!(bound(&[]).is_empty());
-        let many: Vec<_> = (1..=100).map(|n| IpAddr::from([127, 0, 1, n])).collect();
         assert_eq!(bound(&many).len(), MAX_ADDRESSES);
     }
 }

@@ -119,17 +119,25 @@ mod tests {
         let socket = Socket::bind(Ipv4Addr::UNSPECIFIED.into(), 0).unwrap();
         let port = socket.address().unwrap().port();
         let sender = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        // macOS refuses a datagram that is longer than the send buffer, which has 9 kB by default.
+        socket2::SockRef::from(&sender)
+            .set_send_buffer_size(128 * 1024)
+            .unwrap();
         for datagram in [&b"imq"[..], b"", &[b'a'; 65_507]] {
-            sender.send_to(datagram, ("127.0.0.7", port)).unwrap();
+            sender
+                .send_to(datagram, (Ipv4Addr::LOCALHOST, port))
+                .unwrap();
         }
+        loopback::wait_for_delivery();
         let mut buffers = Buffers::new();
         let mut lengths = Vec::new();
         while lengths.len() < 3 {
             socket.receive(&mut buffers).unwrap();
             lengths.extend(buffers.datagrams().map(|(arrival, bytes)| {
                 assert_eq!(arrival.source, sender.local_addr().unwrap());
-                assert_eq!(arrival.destination, Some([127, 0, 0, 7].into()));
-                assert!(arrival.interface.is_some());
+                assert_eq!(arrival.destination, Some(Ipv4Addr::LOCALHOST.into()));
+                // For IPv4, quinn-udp does not report the interface on macOS.
+                assert!(arrival.interface.is_some() || cfg!(target_os = "macos"));
                 bytes.len()
             }));
         }
