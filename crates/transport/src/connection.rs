@@ -185,7 +185,7 @@ impl Connection {
         }
     }
 
-    /// About how many bytes the peer has acknowledged. Outside Linux: how many the system has taken.
+    /// About how many bytes the peer has acknowledged. On Windows: how many the system has taken.
     pub(crate) fn delivered(&self) -> u64 {
         self.written.saturating_sub(self.send_queue.bytes())
     }

@@ -34,25 +34,45 @@ pub(crate) async fn into_stream(
 }
 
 /// The bytes that the system has taken for a socket, and that the peer has not acknowledged.
-pub(crate) struct SendQueue(#[cfg(target_os = "linux")] std::os::fd::RawFd);
+pub(crate) struct SendQueue(
+    #[cfg(any(target_os = "linux", target_os = "macos"))] std::os::fd::RawFd,
+);
 
-#[cfg(target_os = "linux")]
+#[cfg(any(target_os = "linux", target_os = "macos"))]
 impl SendQueue {
     /// The result must not outlive the socket.
     pub(crate) fn of(socket: &TcpStream) -> Self {
         Self(std::os::fd::AsRawFd::as_raw_fd(socket))
     }
 
+    #[cfg(target_os = "linux")]
     pub(crate) fn bytes(&self) -> u64 {
         let mut bytes: libc::c_int = 0;
         // SAFETY: this request writes one `int`.
         unsafe { libc::ioctl(self.0, libc::TIOCOUTQ, &raw mut bytes) };
         bytes as u64
     }
+
+    #[cfg(target_os = "macos")]
+    pub(crate) fn bytes(&self) -> u64 {
+        let mut bytes: libc::c_int = 0;
+        let mut length = size_of_val(&bytes) as libc::socklen_t;
+        // SAFETY: the system writes at most `length` bytes to `bytes`, which is that long.
+        unsafe {
+            libc::getsockopt(
+                self.0,
+                libc::SOL_SOCKET,
+                libc::SO_NWRITE,
+                (&raw mut bytes).cast(),
+                &raw mut length,
+            )
+        };
+        bytes as u64
+    }
 }
 
-/// Only Linux tells the length of the queue.
-#[cfg(not(target_os = "linux"))]
+/// Only Linux and macOS tell the length of the queue.
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
 impl SendQueue {
     pub(crate) fn of(_: &TcpStream) -> Self {
         Self()
