@@ -64,6 +64,11 @@ async function main(address) {
     const binary = Object.keys(require.cache).find(file =>
         /imqueue-udp-cluster\.[\w-]+\.node$/.test(file),
     );
+    // The runners of GitHub have this library, so the calls would work there even if the binary needed it.
+    assert.ok(
+        process.platform !== 'win32' || !/vcruntime\d+\.dll/i.test(readFileSync(binary, 'latin1')),
+        `${binary} needs the Visual C++ Redistributable: see .cargo/config.toml`,
+    );
     console.log(`${basename(binary)} works with Node.js ${process.version}`);
 }
 
