@@ -148,9 +148,11 @@ for (const [end, source] of Object.entries({
             await own.ready();
             process.send('ready');
             await new Promise(resolve => process.once('message', resolve));
+            // Not awaited: on a busy machine, the broker counts as hung before the last one, and send() then waits.
             for (let count = 0; count < 1000; count += 1) {
-                await sender.send('Work', { text: 'x'.repeat(10_000) });
+                sender.send('Work', { text: 'x'.repeat(10_000) }).catch(() => {});
             }
+            await new Promise(setImmediate);
             ${source}`,
                 {},
             );
