@@ -6,11 +6,9 @@
 /** @typedef {import('../index.js').ClusterStats & { isReady: boolean }} Snapshot */
 /** @typedef {[value: number, labels?: Record<string, string>]} Sample */
 
-/**
- * A name that ends in `_total` is a counter, and any other name is a gauge.
- *
- * @type {{ name: string, help: string, labelNames?: string[], read(stats: Snapshot): Sample[] }[]}
- */
+/** @typedef {{ name: string, help: string, labelNames?: string[], read(stats: Snapshot): Sample[] }} Metric */
+
+/** A name that ends in `_total` is a counter, and any other name is a gauge. @type {Metric[]} */
 const METRICS = [
     {
         name: 'ready',
@@ -82,17 +80,19 @@ const METRICS = [
     },
 ];
 
-/** @type {(field: Exclude<keyof import('../index.js').BrokerStats, 'circuit' | 'lastError' | 'state'>, name: string, help: string) => any} */
+/** @type {(field: Exclude<keyof import('../index.js').BrokerStats, 'circuit' | 'lastError' | 'state'>, name: string, help: string) => Metric} */
 function perBroker(field, name, help) {
-    const read = (/** @type {Snapshot} */ { brokers }) =>
+    /** @type {Metric['read']} */
+    const read = ({ brokers }) =>
         Object.entries(brokers).map(([broker, stats]) => [stats[field], { broker }]);
 
     return { name: `broker_${name}`, help, labelNames: ['broker'], read };
 }
 
-/** @type {(field: keyof import('../index.js').QueueStats, name: string, help: string, factor?: number) => any} */
+/** @type {(field: keyof import('../index.js').QueueStats, name: string, help: string, factor?: number) => Metric} */
 function perQueue(field, name, help, factor = 1) {
-    const read = (/** @type {Snapshot} */ { queues }) =>
+    /** @type {Metric['read']} */
+    const read = ({ queues }) =>
         Object.entries(queues).map(([queue, stats]) => [factor * stats[field], { queue }]);
 
     return { name: `queue_${name}`, help, labelNames: ['queue'], read };

@@ -101,6 +101,7 @@ function isMusl() {
  * @returns {string[]}
  */
 function librariesOfReport() {
+    // The types of Node.js lack `excludeNetwork` and the fields of a report.
     const report = /** @type {any} */ (process.report);
     const { excludeNetwork } = report;
 

@@ -141,7 +141,8 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// The broker for which credentials are wanted, as its source knows it. That stays so if its name moves.
+/// The broker for which credentials are wanted, as the list or the heartbeat names that broker. An address that
+/// a name has left keeps the query of that name.
 #[derive(Clone, Debug)]
 pub struct CredentialsQuery {
     /// A name, or an address without brackets.

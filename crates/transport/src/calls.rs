@@ -58,7 +58,7 @@ impl Broker {
             let opened = self
                 .open(context, &addresses, queue, "writer", &cmd("INFO"))
                 .await;
-            // That one address has a replica says more than that the next address is closed.
+            // If an earlier address had a replica, that refusal explains more than the error of this attempt.
             let (mut connection, info) =
                 opened.map_err(|error| first_refusal.take().unwrap_or(error))?;
             let Some(refusal) = refusal_of_replica(context, &mut connection, &info).await? else {
@@ -70,11 +70,11 @@ impl Broker {
             if self.writer.borrow().is_none() {
                 self.probe_refusal.replace(Some(refusal));
             }
-            let count = addresses.len();
-            addresses.retain(|address| *address != connection.peer);
-            if addresses.len() == count {
-                addresses.clear();
-            }
+            // Each round removes one address, so the last round fails for want of any.
+            let tried = addresses
+                .iter()
+                .position(|address| *address == connection.peer);
+            addresses.remove(tried.unwrap_or_default());
         }
     }
 

@@ -105,9 +105,10 @@ impl Connection {
             .then(load_tls)
             .transpose()
             .map_err(io::Error::other)?;
-        let token = target.login.for_new_connection().await?;
         let connect = connect_to_any(target.addresses);
         let socket = within(CONNECT_TIMEOUT, "no answer", connect).await?;
+        // Only now, so that the retries for a dead broker cost no tokens, and a slow provider cannot hide its death.
+        let token = target.login.for_new_connection().await?;
 
         within(HANDSHAKE_TIMEOUT, "not ready", async {
             let mut connection = Self {

@@ -1,6 +1,6 @@
 'use strict';
 
-// A primary and its replica swap their roles. __test__/network/dns.spec.js has a name that moves.
+// A primary and its replica swap their roles, and servers that are no usable primary. __test__/network/dns.spec.js has a name that moves.
 
 const { freeTcpPort } = require('../../../../testing/ports.js');
 const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
@@ -143,6 +143,20 @@ exports['failover: a message for a Redis that stays a replica fails, and its err
         },
         { brokers: 1 },
     );
+
+exports['a Redis without BLMOVE is named as too old for safeDelivery'] = scenario(
+    async world => {
+        const queue = await world.queue(SAFE);
+        const whyNotReady = () =>
+            world.manager.ready({ signal: AbortSignal.timeout(1) }).catch(String);
+
+        await world.expect('the log', () => /"safeDelivery" needs.*6\.2/.test(world.warnings));
+        await world.expect('the error of ready()', async () => /6\.2/.test(await whyNotReady()));
+        await world.destroy(queue);
+        await world.send(await world.queue());
+    },
+    { args: ['--rename-command', 'BLMOVE', ''], brokers: 1 },
+);
 
 exports['the port of a Sentinel is named as such'] = scenario(async world => {
     const info = 'redis_mode:sentinel\r\n';

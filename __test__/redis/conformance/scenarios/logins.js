@@ -174,7 +174,7 @@ exports['credentials: each open connection logs in again before its token expire
         await world.service(SAFE);
         const [client, queue] = [await world.client(), world.createQueue()];
 
-        // Its reply queue stays idle, so its pops block for as long as they may.
+        // This client makes no call, so the pops on its reply queue block for the longest time.
         await world.client();
         await queue.subscribe('News', world.receive);
         await world.call(client);
@@ -246,6 +246,17 @@ for (const [fault, [fail, line]] of Object.entries({
         { ...LOCKED, brokers: 1 },
     );
 }
+
+exports['credentials: a dead broker costs no token'] = scenario(async (world, dead, living) => {
+    const asked = [];
+    const credentials = ({ port }) => asked.push(port) && { password: 'admin' };
+
+    await dead.kill();
+    useList(world, [dead.address, living.address], { credentials });
+    await world.send(await world.queue({ brokers: [living] }));
+    await world.expect('an attempt', () => /ECONNREFUSED/.test(world.warnings));
+    world.check('only for the living broker', !asked.includes(dead.port));
+}, LOCKED);
 
 exports['credentials: a refused renewal is logged, and closes nothing'] = scenario(
     async (world, broker) => {

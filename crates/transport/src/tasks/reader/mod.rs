@@ -240,32 +240,31 @@ impl Reader {
         if !self.has_ended() {
             self.deliverer.link.is_reading.set(refusal.is_none());
         }
-        if let Some(error) = refusal {
-            if self.has_failed_over(&error).await? {
-                return None;
-            }
-            let step = if self.has_leases {
-                "OnReadSafe"
-            } else {
-                "OnReadUnsafe"
-            };
-            let needs_newer_redis = self.has_leases && error.contains("unknown command");
-            let hint = if needs_newer_redis {
-                " (\"safeDelivery\" needs BLMOVE and LMOVE, which Redis has from 6.2)"
-            } else {
-                ""
-            };
-            self.report(
-                step,
-                "cannot read",
-                &format!(
-                    "{}{hint}",
-                    error.split(", with args").next().unwrap_or(&error)
-                ),
-            );
-            self.unless_ended(sleep(RETRY_DELAY)).await?;
+        match refusal {
+            Some(error) => self.on_refused_pop(&error).await,
+            None => Some(()),
         }
-        Some(())
+    }
+
+    /// Reports the refusal, and waits before the next pop. Returns `None` if this reader has to end.
+    async fn on_refused_pop(&self, error: &str) -> Option<()> {
+        if self.has_failed_over(error).await? {
+            return None;
+        }
+        let step = if self.has_leases {
+            "OnReadSafe"
+        } else {
+            "OnReadUnsafe"
+        };
+        if self.has_leases && error.starts_with("ERR unknown command") {
+            let cause = "Redis lacks BLMOVE or LMOVE. \"safeDelivery\" needs both, and so Redis 6.2 or newer";
+            self.report(step, "cannot read", cause);
+        } else {
+            self.report(step, "cannot read", error);
+        }
+        self.unless_ended(sleep(RETRY_DELAY)).await?;
+        // The writer has the primary, but a proxy has led this connection to a replica. A new one may do better.
+        (!is_not_primary(error)).then_some(())
     }
 
     /// Whether a refused pop comes from a failover, which is no error of this queue. The probe makes the writer
