@@ -82,13 +82,35 @@ describe('a sidecar in a Kubernetes cluster', () => {
         expect(await sidecar.metric('pods')).toBe(1);
     });
 
-    it('should not be ready once it has given up all addresses', async () => {
-        api.setPod('web-1', { ip: '127.0.0.2' });
-        const { sidecar } = await start(['--pods-max-age', '1', '--pods-timeout', '1']);
-        await fixture.recorder.up();
-        api.fail('all', { code: 500 });
-        api.destroySockets();
-        await waitFor(async () => (await sidecar.get('/readyz')).status === 503);
+    describe.each([
+        ['has a service', ['127.0.0.2']],
+        ['is empty', []],
+    ])('in a namespace that %s', (_, ips) => {
+        async function startReady(args = []) {
+            ips.forEach(ip => api.setPod('web-1', { ip }));
+            const { sidecar } = await start(args);
+            await waitFor(async () => (await sidecar.get('/readyz')).status === 200);
+            return sidecar;
+        }
+
+        it('should stay ready when the API begins to refuse it', async () => {
+            const sidecar = await startReady();
+            api.forbid('all');
+            api.destroySockets();
+            await sidecar.logged(/ERROR .*may not list pods/);
+            expect(await sidecar.get('/readyz')).toMatchObject({ status: 200 });
+        });
+
+        it('should not be ready while the last answer is older than --pods-max-age', async () => {
+            const sidecar = await startReady(['--pods-max-age', '1', '--pods-timeout', '1']);
+            api.fail('all', { code: 500 });
+            api.destroySockets();
+            await waitFor(async () => (await sidecar.get('/readyz')).status === 503);
+            expect((await sidecar.get('/readyz')).body).toContain('older than --pods-max-age');
+
+            api.restore();
+            await waitFor(async () => (await sidecar.get('/readyz')).status === 200);
+        });
     });
 
     it.each([

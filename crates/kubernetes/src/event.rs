@@ -28,6 +28,7 @@ pub struct PodsStatus {
     /// How long ago the API last confirmed the pods. While nothing changes, each new watch request confirms
     /// them. `None`: never.
     pub age: Option<Duration>,
-    /// Whether the API has answered, and does not fail now.
-    pub api_works: bool,
+    /// Whether the API fails, and its last answer is older than
+    /// [`PodsOptions::max_age`](crate::PodsOptions::max_age). That answer may have had no pods.
+    pub is_expired: bool,
 }

@@ -3,6 +3,7 @@
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use imqueue_udp_net::{panic_text, spawn_without_signals};
 use tokio::runtime::{Builder, Runtime};
@@ -23,6 +24,7 @@ use crate::watcher::Watcher;
 #[derive(Debug)]
 pub struct Pods {
     snapshot: Arc<Mutex<Snapshot>>,
+    max_age: Option<Duration>,
     /// Dropping it ends the thread.
     running: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -40,6 +42,7 @@ impl Pods {
         on_event: impl Fn(PodsEvent) + Send + 'static,
     ) -> Result<Self, PodsError> {
         options.check()?;
+        let max_age = options.max_age;
         let snapshot = Arc::default();
         let state = WatchState::new(
             &options,
@@ -55,6 +58,7 @@ impl Pods {
         let thread = spawn_without_signals("imq-kubernetes", work).map_err(PodsError::Thread)?;
         Ok(Self {
             snapshot,
+            max_age,
             running: Some(running),
             thread: Some(thread),
         })
@@ -64,10 +68,12 @@ impl Pods {
     #[must_use]
     pub fn status(&self) -> PodsStatus {
         let snapshot = *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let age = snapshot.confirmed.map(|at| at.elapsed());
+        let is_too_old = self.max_age.is_some_and(|max_age| age >= Some(max_age));
         PodsStatus {
             pods: snapshot.pods,
-            age: snapshot.confirmed.map(|at| at.elapsed()),
-            api_works: snapshot.api_works,
+            age,
+            is_expired: is_too_old && !snapshot.api_works,
         }
     }
 }
@@ -112,7 +118,6 @@ fn run(runtime: Runtime, mut watcher: Watcher<Api>, mut stopped: oneshot::Receiv
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
-    use std::time::Duration;
 
     use imqueue_udp_net::Level;
 

@@ -202,11 +202,14 @@ impl Sidecar {
         let pods = self.pods.as_ref().map(Pods::status);
         let not_ready_reason = match (&*self.desired.borrow(), pods) {
             (DesiredState::Withdrawn(status), _) => Some(status.to_string()),
+            // A new broker that cannot learn its services must halt a rollout.
             (_, Some(pods)) if pods.age.is_none() => {
                 Some("the Kubernetes API has not answered yet".to_owned())
             }
-            (_, Some(pods)) if pods.pods == 0 && !pods.api_works => {
-                Some("the Kubernetes API does not answer, and no pod is known".to_owned())
+            // Until it expires, the last answer holds, also if it had no pods. Otherwise an empty
+            // namespace would take a working broker from the services of all other namespaces.
+            (_, Some(pods)) if pods.is_expired => {
+                Some("the last answer of the Kubernetes API is older than --pods-max-age".into())
             }
             _ => self.announcer.not_ready_reason(),
         };
