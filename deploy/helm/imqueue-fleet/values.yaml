@@ -1,3 +1,5 @@
+# README.md explains each value.
+
 # The images imq-announcer and imqueue-cli.
 image:
   # Required: their registry and owner, such as registry.example.com/team.
@@ -6,9 +8,17 @@ image:
   tag: ""
   # By the name of the image, such as {imq-announcer: "sha256:..."}.
   digests: {}
+  # For all containers, also Redis. Default: that of Kubernetes.
+  pullPolicy: ""
 
-# Brokers announce themselves to the pods with the label imqueue-fleet=NAME. Default: the name of the release.
-# Two releases with the same name and Secret are one fleet.
+# Objects are named RELEASE-broker and so on. An upgrade cannot change these values.
+# With nameOverride, they are named RELEASE-NAME-broker, and have the label app.kubernetes.io/name=NAME.
+nameOverride: ""
+# With fullnameOverride, they are named FULLNAME-broker.
+fullnameOverride: ""
+
+# Brokers announce themselves to the pods with the label imqueue-fleet=NAME. Default: the name of the release,
+# with the overrides above. Two releases with the same name and Secret are one fleet.
 fleetName: ""
 
 redis:
@@ -53,10 +63,28 @@ autoscaling:
 # Seconds that a stopping broker has to move its messages.
 drainTimeout: 75
 
+# Seconds that a new broker must be ready before a rollout stops the next old one.
+# If services find the brokers by `dns+`, add the time for which your DNS caches.
+minReadySeconds: 5
+
+# How many brokers a node drain may evict at once.
+podDisruptionBudget:
+  enabled: true
+  # A number, or a share such as 25%. The other brokers must have room for their messages.
+  maxUnavailable: 1
+  # IfHealthyBudget or AlwaysAllow. Default: that of Kubernetes.
+  unhealthyPodEvictionPolicy: ""
+
 auth:
   # A Secret with `password`, `keys` and, for the dashboard, `dashboard-password`.
   # Default: the chart generates RELEASE-auth once, and never changes or deletes it.
   existingSecret: ""
+  # The names of the keys in the existing Secret.
+  keyNames:
+    password: password
+    secondPassword: second-password
+    keys: keys
+    dashboardPassword: dashboard-password
 
 # AOF on a volume for each broker. An upgrade cannot change these values.
 persistence:
@@ -72,6 +100,11 @@ tls:
   existingSecret: ""
   # A DNS name of the certificate. It need not resolve.
   serverName: ""
+  # The names of the keys in that Secret.
+  keyNames:
+    certificate: tls.crt
+    privateKey: tls.key
+    ca: ca.crt
 
 # Other namespaces with services. Each adds a sidecar to the brokers, and gets a copy of the generated Secret.
 serviceNamespaces: []
@@ -93,6 +126,18 @@ podMonitor:
 alerts:
   enabled: false
   labels: {}
+
+# That of the brokers.
+serviceAccount:
+  annotations: {}
+
+# For the pods of the brokers, as in a pod spec. Redis and the sidecars get the variables and the mounts.
+extraEnv: []
+extraVolumeMounts: []
+extraVolumes: []
+extraInitContainers: []
+# Such as redis_exporter. The PodMonitor scrapes a port with the name `metrics`.
+extraContainers: []
 
 # For the brokers. The default affinity prefers a node without a broker.
 affinity: {}

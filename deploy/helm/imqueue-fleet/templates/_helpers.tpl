@@ -1,6 +1,11 @@
-{{/* Selects all pods of the release. */}}
+{{/* The name of each object starts with this. */}}
+{{- define "fleet.fullname" -}}
+{{ .Values.fullnameOverride | default (list .Release.Name .Values.nameOverride | compact | join "-") }}
+{{- end }}
+
+{{/* Selects all pods of the release. Kubernetes refuses to change a selector, so it has no version. */}}
 {{- define "fleet.selector" -}}
-app.kubernetes.io/name: imqueue-fleet
+app.kubernetes.io/name: {{ .Values.nameOverride | default .Chart.Name | quote }}
 app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}
 
@@ -9,18 +14,32 @@ app.kubernetes.io/instance: {{ quote .Release.Name }}
 app.kubernetes.io/component: broker
 {{- end }}
 
-{{- define "fleet.labels" -}}
-{{ merge (include "fleet.selector" . | fromYaml) (.Values.commonLabels | default dict) | toYaml }}
+{{/* Any text, as a valid value of a label. */}}
+{{- define "fleet.labelValue" -}}
+{{ regexReplaceAll "[^A-Za-z0-9._-]" . "_" | trunc 63 | trimAll "._-" }}
 {{- end }}
 
+{{/* The version is the tag of the images, so this label changes only when the pods change anyway. */}}
+{{- define "fleet.sharedLabels" -}}
+{{- $version := include "fleet.labelValue" (.Values.image.tag | default .Chart.AppVersion) }}
+{{- $standard := dict "app.kubernetes.io/version" $version "app.kubernetes.io/managed-by" .Release.Service -}}
+{{ merge (include "fleet.selector" . | fromYaml) (.Values.commonLabels | default dict) $standard | toYaml }}
+{{- end }}
+
+{{- define "fleet.labels" -}}
+{{- $chart := include "fleet.labelValue" (print .Chart.Name "-" .Chart.Version) -}}
+{{ merge (include "fleet.sharedLabels" . | fromYaml) (dict "helm.sh/chart" $chart) | toYaml }}
+{{- end }}
+
+{{/* Without helm.sh/chart: each new version of the chart would restart and drain all brokers. */}}
 {{- define "fleet.podLabels" -}}
-{{ merge (include "fleet.selector" . | fromYaml) (.Values.podLabels | default dict) (.Values.commonLabels | default dict) | toYaml }}
+{{ merge (include "fleet.selector" . | fromYaml) (.Values.podLabels | default dict) (include "fleet.sharedLabels" . | fromYaml) | toYaml }}
 {{- end }}
 
 {{/* Takes a list: the root context, the component, and optionally another namespace. */}}
 {{- define "fleet.metadata" -}}
 {{- $root := first . -}}
-name: {{ $root.Release.Name }}-{{ index . 1 }}
+name: {{ include "fleet.fullname" $root }}-{{ index . 1 }}
 namespace: {{ index (append . $root.Release.Namespace) 2 | quote }}
 labels:
   {{- include "fleet.labels" $root | nindent 2 }}
@@ -28,7 +47,7 @@ labels:
 {{- end }}
 
 {{- define "fleet.name" -}}
-{{ .Values.fleetName | default .Release.Name }}
+{{ .Values.fleetName | default (include "fleet.fullname" .) }}
 {{- end }}
 
 {{/* Brokers announce themselves to the pods with this label. They have it too, for `drain`. */}}
@@ -50,18 +69,50 @@ imqueue-fleet: {{ include "fleet.name" . | quote }}
 {{- end }}
 
 {{- define "fleet.secretName" -}}
-{{ .Values.auth.existingSecret | default (print .Release.Name "-auth") }}
+{{ .Values.auth.existingSecret | default (print (include "fleet.fullname" .) "-auth") }}
 {{- end }}
 
 {{/* What a running fleet cannot change: old brokers could not drain into new ones, or would all stop at once. */}}
 {{- define "fleet.immutable" -}}
 persistence={{ .Values.persistence.enabled }} secret={{ include "fleet.secretName" . }} fleetName={{ include "fleet.name" . }} tls=
 {{- with .Values.tls }}{{ ternary (print .existingSecret "/" .serverName) "false" .enabled }}{{ end }}
+{{- with .Values.auth.keyNames }}{{ if or (ne .password "password") (ne .keys "keys") }} auth.keyNames={{ .password }}/{{ .keys }}{{ end }}{{ end }}
+{{- with .Values.tls }}{{ if and .enabled (ne .keyNames.ca "ca.crt") }} tls.keyNames.ca={{ .keyNames.ca }}{{ end }}{{ end }}
+{{- with .Values.nameOverride }} nameOverride={{ . }}{{ end }}
+{{- with .Values.fullnameOverride }} fullnameOverride={{ . }}{{ end }}
+{{- end }}
+
+{{/* Finds the Service of a running fleet after a change of its name. A parent chart can have several fleets, each with an alias. */}}
+{{- define "fleet.owner" -}}
+{{ .Release.Name }}/{{ .Chart.Name }}
 {{- end }}
 
 {{/* A size such as 640mb or 4Gi, in MiB. */}}
 {{- define "fleet.mebibytes" -}}
 {{ mul (regexFind "[0-9]+" .) (ternary 1024 1 (contains "g" (lower .))) }}
+{{- end }}
+
+{{/* A quantity of Kubernetes, such as 200m, 1.5Gi or 1e9, as a plain number. Takes a list: the name of the value, and the value. */}}
+{{- define "fleet.quantity" -}}
+{{- $units := dict "" 1 "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 0x400 "Mi" 0x100000 "Gi" 0x40000000 "Ti" 0x10000000000 }}
+{{- $text := toString (last .) }}
+{{- $number := regexFind `^([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?` $text }}
+{{- $unit := trimPrefix $number $text }}
+{{- if not (and $number (hasKey $units $unit)) }}
+  {{- fail (printf "%s is %q. It must be a quantity of Kubernetes, such as 512Mi or 200m." (first .) $text) }}
+{{- end -}}
+{{ mulf $number (get $units $unit) }}
+{{- end }}
+
+{{/* Redis needs memory beyond maxmemory: for buffers and fragmentation, and for the fork that rewrites the AOF. In MiB. */}}
+{{- define "fleet.redisHeadroom" -}}
+{{ div (include "fleet.mebibytes" .Values.redis.maxmemory) (ternary 1 2 .Values.persistence.enabled) }}
+{{- end }}
+
+{{/* The resources of Redis, as JSON. The default memory has 64 MiB for `drain`, which runs in the same container. */}}
+{{- define "fleet.redisResources" -}}
+{{- $memory := printf "%dMi" (add (include "fleet.mebibytes" .Values.redis.maxmemory) (include "fleet.redisHeadroom" .) 64) -}}
+{{ merge (.Values.redis.resources | default dict | deepCopy) (dict "requests" (dict "memory" $memory) "limits" (dict "memory" $memory)) | toJson }}
 {{- end }}
 
 {{/* Takes a list: the root context, and the name of an image. */}}
@@ -78,8 +129,26 @@ securityContext: {{ toJson .Values.podSecurityContext }}
 {{ pick .Values "imagePullSecrets" "nodeSelector" "priorityClassName" "tolerations" | toYaml }}
 {{- end }}
 
-{{- define "fleet.restricted" -}}
+{{- define "fleet.containerSettings" -}}
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+{{- with .Values.image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
+{{- end }}
+
+{{/* The user's containers, with our settings unless they have their own. Takes a list: the root context, and the containers. */}}
+{{- define "fleet.extraContainers" -}}
+{{- $settings := include "fleet.containerSettings" (first .) | fromYaml }}
+{{- range last . }}
+- {{ merge (deepCopy .) (omit $settings (ternary "securityContext" "" (hasKey . "securityContext"))) | toJson }}
+{{- end }}
+{{- end }}
+
+{{/* Whether one of the user's containers has a port named `metrics`, as an exporter for Prometheus has. */}}
+{{- define "fleet.hasExporter" -}}
+{{- range concat (.Values.extraInitContainers | default list) (.Values.extraContainers | default list) }}
+  {{- range .ports }}{{ if eq (toString .name) "metrics" }}true{{ end }}{{ end }}
+{{- end }}
 {{- end }}
 
 {{/* The volume of each member. It has no private key of TLS. */}}
@@ -87,14 +156,18 @@ securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true,
 - name: imqueue
   projected:
     sources:
-      - secret: {name: {{ include "fleet.secretName" . | quote }}, items: [{key: keys, path: keys}]}
+      - secret: {name: {{ include "fleet.secretName" . | quote }}, items: [{key: {{ quote .Values.auth.keyNames.keys }}, path: keys}]}
       {{- if .Values.tls.enabled }}
-      - secret: {name: {{ quote .Values.tls.existingSecret }}, items: [{key: ca.crt, path: ca.crt}]}
+      - secret: {name: {{ quote .Values.tls.existingSecret }}, items: [{key: {{ quote .Values.tls.keyNames.ca }}, path: ca.crt}]}
       {{- end }}
 {{- end }}
 
 {{- define "fleet.password" -}}
-valueFrom: {secretKeyRef: {name: {{ include "fleet.secretName" . | quote }}, key: password}}
+valueFrom: {secretKeyRef: {name: {{ include "fleet.secretName" . | quote }}, key: {{ quote .Values.auth.keyNames.password }}}}
+{{- end }}
+
+{{- define "fleet.dashboardPassword" -}}
+valueFrom: {secretKeyRef: {name: {{ include "fleet.secretName" . | quote }}, key: {{ quote .Values.auth.keyNames.dashboardPassword }}}}
 {{- end }}
 
 {{- define "fleet.tlsEnv" -}}
@@ -119,7 +192,7 @@ volumeMounts:
 {{- define "fleet.cli" -}}
 image: {{ include "fleet.image" (list . "imqueue-cli") }}
 resources: {{ toJson .Values.cli.resources }}
-{{ include "fleet.restricted" . }}
+{{ include "fleet.containerSettings" . }}
 {{- end }}
 
 {{/* The same settings for the sidecar, the module and `drain`. */}}
@@ -136,30 +209,32 @@ resources: {{ toJson .Values.cli.resources }}
 {{- end }}
 {{- end }}
 
+{{- define "fleet.redisEnv" -}}
+{{ include "fleet.announcerEnv" . }}
+- name: REDISCLI_AUTH
+  {{ include "fleet.password" . }}
+- name: SECOND_PASSWORD
+  valueFrom: {secretKeyRef: {name: {{ include "fleet.secretName" . | quote }}, key: {{ quote .Values.auth.keyNames.secondPassword }}, optional: true}}
+{{- if include "fleet.hasDashboard" . }}
+- name: DASHBOARD_PASSWORD
+  {{ include "fleet.dashboardPassword" . }}
+{{- end }}
+{{- end }}
+
 {{- define "fleet.announcer" -}}
 image: {{ include "fleet.image" (list . "imq-announcer") }}
 resources: {{ toJson .Values.announcer.resources }}
-{{ include "fleet.restricted" . }}
+{{ include "fleet.containerSettings" . }}
 {{- end }}
 
-{{/* The pod of a hook, up to its command. It joins the fleet as a service does. Takes a list: the root context, the name, the events. */}}
-{{- define "fleet.hookPod" -}}
+{{/* The spec of the pod of a hook, up to its command. Takes a list: the root context, and the name of the container. */}}
+{{- define "fleet.hookSpec" -}}
 {{- $root := first . -}}
-apiVersion: v1
-kind: Pod
-metadata:
-  name: {{ $root.Release.Name }}-{{ index . 1 }}
-  namespace: {{ quote $root.Release.Namespace }}
-  labels:
-    {{- include "fleet.podLabels" $root | nindent 4 }}
-    {{ include "fleet.memberLabel" $root }}
-  annotations: {{ merge (dict "helm.sh/hook" (last .) "helm.sh/hook-output-log-policy" "hook-failed") ($root.Values.podAnnotations | default dict) | toJson }}
-spec:
-  {{- include "fleet.podSettings" $root | nindent 2 }}
-  restartPolicy: Never
-  volumes: {{- include "fleet.volume" $root | nindent 4 }}
-  containers:
-    - name: {{ index . 1 }}
-      {{- include "fleet.cli" $root | nindent 6 }}
-      {{- include "fleet.client" $root | nindent 6 }}
+{{ include "fleet.podSettings" $root }}
+restartPolicy: Never
+volumes: {{- include "fleet.volume" $root | nindent 2 }}
+containers:
+  - name: {{ last . }}
+    {{- include "fleet.cli" $root | nindent 4 }}
+    {{- include "fleet.client" $root | nindent 4 }}
 {{- end }}

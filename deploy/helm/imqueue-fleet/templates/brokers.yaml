@@ -2,8 +2,6 @@
 {{- $module := eq .Values.announcer.mode "module" }}
 {{- $server := ternary "valkey" "redis" (contains "valkey" .Values.redis.image) }}
 {{- $cli := print $server "-cli" (ternary " --tls --insecure" "" .Values.tls.enabled) }}
-{{- $maxmemory := include "fleet.mebibytes" .Values.redis.maxmemory }}
-{{- $memory := dict "memory" (printf "%dMi" (add 64 $maxmemory (div $maxmemory (ternary 1 2 $persistent)))) }}
 {{- $selector := dict "matchLabels" (include "fleet.brokerSelector" . | fromYaml) -}}
 apiVersion: apps/v1
 kind: {{ include "fleet.workloadKind" . }}
@@ -12,9 +10,9 @@ spec:
   # No `replicas`: a rollback would restore an old size, and stop many brokers at once.
   selector: {{ toJson $selector }}
   # Services find a new broker before an old one leaves.
-  minReadySeconds: 5
+  minReadySeconds: {{ int .Values.minReadySeconds }}
   {{- if $persistent }}
-  serviceName: {{ .Release.Name }}-broker
+  serviceName: {{ include "fleet.fullname" . }}-broker
   podManagementPolicy: Parallel
   volumeClaimTemplates:
     - metadata: {name: data}
@@ -40,7 +38,7 @@ spec:
             | merge dict (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "fleet.podSettings" . | nindent 6 }}
-      serviceAccountName: {{ .Release.Name }}-broker
+      serviceAccountName: {{ include "fleet.fullname" . }}-broker
       terminationGracePeriodSeconds: {{ add .Values.drainTimeout 15 }}
       affinity:
         {{- with .Values.affinity }}
@@ -61,6 +59,7 @@ spec:
           {{- include "fleet.announcer" . | nindent 10 }}
           command: [cp, -f, /usr/local/bin/imq-announcer, /usr/local/lib/unicaster.so, /imqueue/]
           volumeMounts: [{name: programs, mountPath: /imqueue}]
+        {{- include "fleet.extraContainers" (list . .Values.extraInitContainers) | indent 8 }}
         {{- /* An announcer watches one namespace. The module takes that of the release. */}}
         {{- range $index, $namespace := include "fleet.namespaces" . | fromJsonArray }}
         {{- if or $index (not $module) }}
@@ -70,20 +69,23 @@ spec:
           # A native sidecar stops after Redis, so it announces `down` during the drain.
           restartPolicy: Always
           args: [kubernetes, --health-port={{ $port }}{{ if $index }}, --namespace={{ $namespace }}{{ end }}]
-          env: {{- include "fleet.announcerEnv" $ | nindent 12 }}
+          env:
+            {{- include "fleet.announcerEnv" $ | nindent 12 }}
+            {{- with $.Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports: [{name: http{{ with $index }}-{{ . }}{{ end }}, containerPort: {{ $port }}}]
           readinessProbe: {httpGet: {path: /readyz, port: {{ $port }}}, initialDelaySeconds: 3, periodSeconds: 3, timeoutSeconds: 3}
           livenessProbe: {httpGet: {path: /healthz, port: {{ $port }}}, initialDelaySeconds: 5, timeoutSeconds: 5}
           volumeMounts:
             - {name: imqueue, mountPath: /etc/imqueue, readOnly: true}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+            {{- with $.Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
         {{- end }}
         {{- end }}
       containers:
         - name: redis
           image: {{ quote .Values.redis.image }}
-          resources: {{ merge (deepCopy .Values.redis.resources) (dict "requests" $memory "limits" $memory) | toJson }}
-          {{- include "fleet.restricted" . | nindent 10 }}
+          resources: {{ include "fleet.redisResources" . }}
+          {{- include "fleet.containerSettings" . | nindent 10 }}
           # Redis does not start in an image that cannot run `drain`.
           # Without an RDB preamble, each version of Redis and Valkey can read the AOF.
           command:
@@ -111,15 +113,8 @@ spec:
             - sh
           args: {{ toStrings .Values.redis.extraArgs | toJson }}
           env:
-            {{- include "fleet.announcerEnv" . | nindent 12 }}
-            - name: REDISCLI_AUTH
-              {{ include "fleet.password" . }}
-            - name: SECOND_PASSWORD
-              valueFrom: {secretKeyRef: {name: {{ include "fleet.secretName" . | quote }}, key: second-password, optional: true}}
-            {{- if include "fleet.hasDashboard" . }}
-            - name: DASHBOARD_PASSWORD
-              valueFrom: {secretKeyRef: {name: {{ include "fleet.secretName" . | quote }}, key: dashboard-password}}
-            {{- end }}
+            {{- include "fleet.redisEnv" . | nindent 12 }}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports: [{name: redis, containerPort: 6379}]
           {{- if $module }}
           readinessProbe:
@@ -159,11 +154,18 @@ spec:
             {{- if $module }}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+        {{- include "fleet.extraContainers" (list . .Values.extraContainers) | indent 8 }}
       volumes:
         {{- include "fleet.volume" . | nindent 8 }}
         - {name: programs, emptyDir: {}}
         {{- if .Values.tls.enabled }}
-        - {name: tls, secret: {secretName: {{ quote .Values.tls.existingSecret }}}}
+        - name: tls
+          secret:
+            secretName: {{ quote .Values.tls.existingSecret }}
+            items:
+              - {key: {{ quote .Values.tls.keyNames.certificate }}, path: tls.crt}
+              - {key: {{ quote .Values.tls.keyNames.privateKey }}, path: tls.key}
         {{- end }}
         # The token, only for the containers that announce.
         - name: api-access
@@ -172,3 +174,4 @@ spec:
               - serviceAccountToken: {path: token}
               - configMap: {name: kube-root-ca.crt}
               - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}

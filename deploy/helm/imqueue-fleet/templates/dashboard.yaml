@@ -18,10 +18,10 @@ spec:
         - name: dashboard
           {{- include "fleet.cli" . | nindent 10 }}
           # It takes the brokers from the DNS. With the signing key, it could get the password of the services.
-          args: [serve, "--http=[::]:8080", "--brokers=dns+{{ .Release.Name }}-broker:6379", --username=dashboard]
+          args: [serve, "--http=[::]:8080", "--brokers=dns+{{ include "fleet.fullname" . }}-broker:6379", --username=dashboard]
           env:
             - name: REDIS_PASSWORD
-              valueFrom: {secretKeyRef: {name: {{ include "fleet.secretName" . | quote }}, key: dashboard-password}}
+              {{ include "fleet.dashboardPassword" . }}
             {{- if .Values.tls.enabled }}
             {{- include "fleet.tlsEnv" . | nindent 12 }}
             {{- end }}
@@ -31,7 +31,7 @@ spec:
           volumeMounts: [{name: ca, mountPath: /etc/imqueue, readOnly: true}]
       volumes:
         - name: ca
-          secret: {secretName: {{ quote .Values.tls.existingSecret }}, items: [{key: ca.crt, path: ca.crt}]}
+          secret: {secretName: {{ quote .Values.tls.existingSecret }}, items: [{key: {{ quote .Values.tls.keyNames.ca }}, path: ca.crt}]}
       {{- end }}
 ---
 apiVersion: v1

@@ -4,7 +4,7 @@ apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata: {{- include "fleet.metadata" (list $ "broker") | nindent 2 }}
 spec:
-  scaleTargetRef: {apiVersion: apps/v1, kind: {{ include "fleet.workloadKind" $ }}, name: {{ $.Release.Name }}-broker}
+  scaleTargetRef: {apiVersion: apps/v1, kind: {{ include "fleet.workloadKind" $ }}, name: {{ include "fleet.fullname" $ }}-broker}
   minReplicas: {{ .minReplicas }}
   maxReplicas: {{ .maxReplicas }}
   metrics:

@@ -18,7 +18,7 @@ spec:
             matchExpressions:
               - {key: kubernetes.io/metadata.name, operator: In, values: {{ include "fleet.namespaces" . }}}
     {{- with .Values.networkPolicy.monitoringFrom }}
-    - ports: [{port: 63001, protocol: TCP}, {port: 8080, protocol: TCP}]
+    - ports: [{port: 63001, protocol: TCP}, {port: 8080, protocol: TCP}{{ if include "fleet.hasExporter" $ }}, {port: metrics, protocol: TCP}{{ end }}]
       from: {{ toJson . }}
     {{- end }}
 {{- end }}

@@ -1,7 +1,14 @@
+{{- with .Values.podDisruptionBudget }}
+{{- if .enabled -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata: {{- include "fleet.metadata" (list . "broker") | nindent 2 }}
+metadata: {{- include "fleet.metadata" (list $ "broker") | nindent 2 }}
 spec:
-  maxUnavailable: 1
+  maxUnavailable: {{ toJson .maxUnavailable }}
+  {{- with .unhealthyPodEvictionPolicy }}
+  unhealthyPodEvictionPolicy: {{ . }}
+  {{- end }}
   selector:
-    matchLabels: {{- include "fleet.brokerSelector" . | nindent 6 }}
+    matchLabels: {{- include "fleet.brokerSelector" $ | nindent 6 }}
+{{- end }}
+{{- end }}

@@ -4,24 +4,24 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "fleet.fullname" . | quote }}
   namespace: {{ quote .Release.Namespace }}
   labels: {{- merge dict $labels (.Values.podMonitor.labels | default dict) | toYaml | nindent 4 }}
 spec:
   selector:
     matchLabels: {{- include "fleet.selector" . | nindent 6 }}
-  podMetricsEndpoints: [{port: http}]
+  podMetricsEndpoints: [{port: http}{{ if include "fleet.hasExporter" . }}, {port: metrics}{{ end }}]
 {{- end }}
 {{- if .Values.alerts.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "fleet.fullname" . | quote }}
   namespace: {{ quote .Release.Namespace }}
   labels: {{- merge dict $labels (.Values.alerts.labels | default dict) | toYaml | nindent 4 }}
 {{- /* Each rule sees only this fleet. The operator names the job after the PodMonitor. */}}
-{{- $job := printf "job=\"%s/%s\"" .Release.Namespace .Release.Name }}
+{{- $job := printf "job=\"%s/%s\"" .Release.Namespace (include "fleet.fullname" .) }}
 {{- $alerts := .Files.Get "files/alerts.yaml" | fromYaml }}
 {{- range $alerts.groups }}
   {{- range .rules }}

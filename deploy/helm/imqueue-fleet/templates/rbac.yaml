@@ -1,7 +1,11 @@
-{{- $name := print .Release.Name "-broker" -}}
+{{- $name := print (include "fleet.fullname" .) "-broker" -}}
 apiVersion: v1
 kind: ServiceAccount
-metadata: {{- include "fleet.metadata" (list . "broker") | nindent 2 }}
+metadata:
+  {{- include "fleet.metadata" (list . "broker") | nindent 2 }}
+  {{- with .Values.serviceAccount.annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 {{- range include "fleet.namespaces" . | fromJsonArray }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -1,6 +1,8 @@
 {{- if not .Values.auth.existingSecret }}
 {{- $name := include "fleet.secretName" . }}
-{{- if not (lookup "v1" "Secret" .Release.Namespace "") }}
+{{- if not (deepEqual .Values.auth.keyNames (dict "password" "password" "secondPassword" "second-password" "keys" "keys" "dashboardPassword" "dashboard-password")) }}
+  {{- fail "auth.keyNames needs auth.existingSecret: the generated Secret has the default names." }}
+{{- else if not (lookup "v1" "Secret" .Release.Namespace "") }}
   {{- fail "Set auth.existingSecret, or use --dry-run=server. Helm cannot read the cluster here, so each run would generate a new password." }}
 {{- end }}
 {{- $generated := dict }}

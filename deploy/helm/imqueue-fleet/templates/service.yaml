@@ -5,6 +5,7 @@ metadata:
   {{- include "fleet.metadata" (list . "broker") | nindent 2 }}
   annotations:
     imqueue-fleet/immutable: {{ include "fleet.immutable" . }}
+    imqueue-fleet/owner: {{ include "fleet.owner" . }}
 spec:
   clusterIP: None
   selector: {{- include "fleet.brokerSelector" . | nindent 4 }}
