@@ -30,6 +30,7 @@ const LIST_IDS = `
             collectgarbage()
         end
     end
+    table.insert(ids, 'END')
     return ids`;
 
 /** A release of the chart. Values are written as for `--set`. */
@@ -108,16 +109,32 @@ class Fleet {
         return replies.flatMap(reply => reply.split('\n')).filter(Boolean);
     }
 
+    /**
+     * The ids of the backlog of all brokers. If its connection is reset, `kubectl exec` can succeed
+     * without all of its output. That would look like lost messages, so such a list is read again.
+     */
+    async #listBacklog() {
+        const command = [...this.redisCli, 'EVAL', LIST_IDS, 0];
+        const listOnce = async pod => {
+            const lines = (await this.namespace.kubectl('exec', pod, '--', ...command)).split('\n');
+
+            expect(lines.splice(-2)).toEqual(['END', '']);
+            return lines;
+        };
+        const list = pod => eventually(() => listOnce(pod), 60_000);
+
+        return (await Promise.all((await this.brokers()).map(list))).flat();
+    }
+
     /** Fills each broker, runs the operation, and expects each message exactly once afterwards. */
     async expectBacklogKept(share, operation) {
         const count = Math.ceil((share * MAXMEMORY_MB * 1024) / 4);
-        const list = () => this.redis(() => ['EVAL', LIST_IDS, 0]);
 
         try {
             await this.redis(pod => ['EVAL', FILL, 0, `${pod}/`, count, Date.now() + 86_400_000]);
-            const before = await list();
+            const before = await this.#listBacklog();
             await operation();
-            const after = await list();
+            const after = await this.#listBacklog();
             const kept = new Set(after);
             const duplicated = after.length - kept.size;
             const lost = before.filter(id => !kept.has(id)).length;

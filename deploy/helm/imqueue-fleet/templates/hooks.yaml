@@ -1,6 +1,6 @@
 {{- /* `helm uninstall` deletes no hooks, so each hook has to go by itself. */}}
 {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-output-log-policy" "hook-failed" }}
-{{- /* An older Helm would delete the pod before `helm test --logs` reads it, and then fail. */}}
+{{- /* Helm 3 would delete the pod before `helm test --logs` reads it, and then fail. Helm 4.1.0 is known to wait. */}}
 {{- if semverCompare ">=4.1.0-0" .Capabilities.HelmVersion.Version }}
   {{- $_ := set $hook "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded,hook-failed" }}
 {{- end -}}
