@@ -2,7 +2,7 @@
 
 // The chart without a cluster. The project `kubernetes` runs it, and tests its upgrades.
 
-const { execFileSync } = require('node:child_process');
+const { execFileSync, spawnSync } = require('node:child_process');
 const { cpSync, mkdtempSync, readFileSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
@@ -357,6 +357,29 @@ it('has no hook that stays after it has run', () => {
         expect(policies).toContain('hook-succeeded');
         expect(policies.includes('hook-failed') || spec.ttlSecondsAfterFinished > 0).toBe(true);
     }
+});
+
+it.each([
+    ['refuses a fleet that holds too much', [[55, 55, 55, 55]], 1],
+    ['counts silent brokers with the average of the others', [[55, 55, null, null]], 1],
+    ['asks again if it finds no broker, or gets no answer', [[], [null], [55, 55, 55, 55]], 1],
+    ['keeps its best answer', [[55, 55, 55, null], []], 1],
+    ['passes a fleet that fits', [[40, 40, 40, null]], 0],
+    ['passes a fleet that never answers', [[null, null, null, null]], 0],
+])('has a capacity hook that %s', (_, mebibytesByAttempt, exitCode) => {
+    const [job] = ofKind(render('redis.maxmemory=64mb,autoscaling.maxReplicas=3'), 'Job');
+    const [program, ...args] = job.spec.template.spec.containers[0].command;
+    const cwd = newFolder();
+    const replies = mebibytesByAttempt.map(sizes => ({
+        brokers: sizes.map(size => ({ usedBytes: size && size * 2 ** 20 })),
+    }));
+
+    writeFileSync(join(cwd, 'replies.json'), JSON.stringify(replies));
+    cpSync(join(__dirname, '../fixtures/scripted-cli.js'), join(cwd, 'cli/index.js'));
+    expect(spawnSync(program, args, { cwd, encoding: 'utf8' })).toMatchObject({
+        status: exitCode,
+        stdout: expect.stringContaining('room for 163 MiB'),
+    });
 });
 
 it('lets brokers only list and watch pods, in the namespaces of services', () => {

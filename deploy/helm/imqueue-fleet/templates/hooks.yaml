@@ -19,7 +19,8 @@ spec:
       args: [doctor, --no-queues, --expect={{ .Values.autoscaling.minReplicas }}, --wait=60]
 ---
 # Above maxReplicas, the autoscaler stops all extra brokers at once. So this hook refuses an upgrade or a
-# rollback if the messages would not fit. A fleet that does not answer passes, so that you can repair it.
+# rollback if the messages would not fit. It asks up to three times, and a broker that stays silent counts
+# with the average of the others. A fleet that does not answer at all passes, so that you can repair it.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -44,12 +45,22 @@ spec:
             - sh
             - -c
             - |
-              node cli/index.js brokers --json --brokers=dns+{{ include "fleet.fullname" . }}-broker:6379 | node -e '
-                const { brokers } = JSON.parse(fs.readFileSync(0));
+              node -e '
+                const args = ["cli/index.js", "brokers", "--json", "--brokers=dns+{{ include "fleet.fullname" . }}-broker:6379"];
+                let [brokers, answering] = [[], []];
+                for (let attempt = 0; attempt < 3 && (answering.length === 0 || answering.length < brokers.length); attempt++) {
+                  const { stdout } = child_process.spawnSync("node", args, { stdio: ["ignore", "pipe", "inherit"] });
+                  const found = JSON.parse(stdout).brokers;
+                  const answered = found.filter(broker => broker.usedBytes !== null);
+                  if (answered.length >= answering.length) {
+                    [brokers, answering] = [found, answered];
+                  }
+                }
                 const size = {{ ternary .Values.autoscaling.maxReplicas "brokers.length" .Values.autoscaling.enabled }};
                 const room = Math.floor(0.85 * size * {{ include "fleet.mebibytes" .Values.redis.maxmemory }});
-                const used = Math.ceil(brokers.reduce((sum, broker) => sum + broker.usedBytes, 0) / 2 ** 20);
-                console.log(`${brokers.length} brokers were found, and hold ${used} MiB. This revision has room for ${room} MiB.`);
+                const average = answering.reduce((sum, broker) => sum + broker.usedBytes / answering.length, 0);
+                const used = Math.ceil(average * brokers.length / 2 ** 20);
+                console.log(`${answering.length} of ${brokers.length} brokers answered. All hold about ${used} MiB. This revision has room for ${room} MiB.`);
                 if (used > room) {
                   console.log("After a refused rollback, roll back to the revision that runs. Until then, Helm refuses upgrades.");
                   process.exit(1);
