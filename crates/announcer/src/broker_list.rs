@@ -5,8 +5,8 @@ use std::collections::HashMap;
 
 use imqueue_redis::{ConnectionAddr, InvalidUrl, REDIS_PORT, RedisUrl};
 
+use crate::address::host_and_port;
 use crate::drain::{ListEntry, Login};
-use crate::settings::host_and_port;
 
 const EXPECTED: &str = "expected host:port, dns+name:port, redis://user:password@host:port or rediss://... \
                         Percent-encode the user and the password: a comma is %2C";

@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod address;
 mod broker_list;
 mod cli;
 mod drain;

@@ -8,9 +8,10 @@ use imqueue_broker::settings::{DEFAULT_INTERVAL, port};
 use imqueue_kubernetes::{ApiServer, PodsOptions};
 use imqueue_redis::{ConnectionAddr, ConnectionInfo, Password, RedisUrl, TlsOptions};
 use imqueue_udp_core::{Announcement, FleetConfig, Signatures, Transport};
-use imqueue_udp_net::{Destination, DestinationError, KeyFile, ListenerOptions};
+use imqueue_udp_net::{Destination, KeyFile, ListenerOptions};
 use thiserror::Error;
 
+use crate::address::{destination, host_and_port};
 use crate::broker_list;
 use crate::cli::{Command, DrainArgs, FleetArgs, PodArgs, RedisArgs, SidecarArgs};
 use crate::drain::{Discovery, DrainOptions};
@@ -267,27 +268,4 @@ fn refuse_url(flag: &'static str, text: &str) -> Result<(), ConfigError> {
         true => Err(invalid(flag, "expected host or host:port, not a URL")),
         false => Ok(()),
     }
-}
-
-/// Parses `host` or `host:port`.
-fn destination(text: &str, default_port: u16) -> Result<Destination, DestinationError> {
-    let has_port = text
-        .rsplit_once(':')
-        .is_some_and(|(_, last)| !last.ends_with(']'));
-    Ok(match text.parse()? {
-        destination if has_port => destination,
-        Destination::Address(address) => Destination::Address((address.ip(), default_port).into()),
-        Destination::Name(name, _) => Destination::Name(name, default_port),
-    })
-}
-
-/// Like [`destination`], for the address of a Redis.
-pub(crate) fn host_and_port(
-    text: &str,
-    default_port: u16,
-) -> Result<(String, u16), DestinationError> {
-    Ok(match destination(text, default_port)? {
-        Destination::Address(address) => (address.ip().to_string(), address.port()),
-        Destination::Name(name, port) => (name.to_string(), port),
-    })
 }
