@@ -884,7 +884,8 @@ export declare class Announcer {
  * @param options - of the manager
  * @returns `{ clusterManagers }` with a new manager. `REDIS_CLUSTER`, such as `10.0.0.5:6379,dns+redis:6379`, is its option
  * `brokers`. If `DISABLE_CLUSTER_MANAGER` is on (1, true, yes or on), it uses only that list, and opens no UDP port. If that variable
- * is off (0, false, no or off), it ignores the list. If it is not set, it uses both the list and heartbeats
+ * is off (0, false, no or off), it ignores the list. If it is not set, it uses both the list and heartbeats. But with a
+ * `rediss://` entry or with `credentials`, it listens only if you pass `port`, since anybody who sends a heartbeat would get the login
  * @throws `Error` with `code` `ERR_DISABLE_CLUSTER_MANAGER` if that variable is neither on nor off
  * @throws `Error` with `code` `ERR_REDIS_CLUSTER` if the list is needed, and is empty or malformed
  *

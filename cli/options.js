@@ -64,11 +64,13 @@ function queueName(/** @type {string} */ text) {
 function hideUrls(message, args) {
     const values = args.map(arg => arg.replace(/^--[\w-]+=/, ''));
     const urls = values.filter(value => /:\/\/|:.*@/s.test(value));
+    // Other tools have flags such as `--password=...` and `-a...`.
+    const withoutFlagValues = message.replace(/(unknown option '(?:--[^=']*=|-[^-])).+'/, "$1***'");
 
     // The longest first, since one URL may begin with another.
     return urls
         .sort((a, b) => b.length - a.length)
-        .reduce((text, url) => text.replaceAll(url, '(a URL)'), message);
+        .reduce((text, url) => text.replaceAll(url, '(a URL)'), withoutFlagValues);
 }
 
 /**

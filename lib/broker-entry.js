@@ -32,6 +32,9 @@ const URL_PARTS =
 /** A colon that does not stand between a host and its port, and all that follows. */
 const NO_PORT = /(^:|:(?!\d{1,5}(\/\d*)?(\?|$))).*/s;
 
+/** Some tools write `host:port:password`. */
+const AFTER_PORT = /^([^:[]+:\d+:).*/s;
+
 const ANY_FORM =
     "'host:port' (IPv6 in brackets), 'dns+name:port', or a URL with redis:// or rediss://";
 const URL_FORM =
@@ -114,8 +117,8 @@ function withoutSecrets(/** @type {string} */ text) {
     const rest = text.slice(scheme.length);
     const loginEnd = rest.lastIndexOf('@');
 
-    // The "@" may be a part of a password in the query.
-    if (/\?.*=.*@/s.test(rest)) {
+    // The "@" may be a part of a password in the query, or in a piece of a connection string.
+    if ((scheme ? /\?.*=.*@/s : /=.*@/s).test(rest)) {
         return `${scheme}***`;
     }
     const address = rest.slice(loginEnd + 1).replace(/([?#=]).*/s, '$1***');
@@ -124,7 +127,9 @@ function withoutSecrets(/** @type {string} */ text) {
         return `${scheme}***@${address}`;
     }
     // Without its host, a URL has the password where the port should be.
-    return scheme ? scheme + address.replace(NO_PORT, ':***') : address;
+    return scheme
+        ? scheme + address.replace(NO_PORT, ':***')
+        : address.replace(AFTER_PORT, '$1***');
 }
 
 /**
@@ -147,7 +152,7 @@ function checkEntries(texts, label) {
             throw new RangeError(`${label} has ${address} twice, with different logins or schemes`);
         }
         accessByEndpoint.set(address, access);
-    })(texts, label);
+    })(typeof texts === 'string' ? withoutSecrets(texts) : texts, label);
 }
 
 /**

@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
 
-const { readBrokerList } = require('./broker-entry.js');
+const { parseEntry, readBrokerList } = require('./broker-entry.js');
 const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS } = require('./options.js');
 const { readFlag } = require('./validate.js');
 
@@ -19,18 +19,19 @@ function createClusterOptions(ClusterManager) {
     return function clusterOptions(env = process.env, options) {
         const isDisabled = readSwitch(env);
         const hasList = isDisabled ?? Boolean(env.REDIS_CLUSTER?.trim());
-        // A list may only be the fallback of a fleet. So heartbeats count until they are switched off.
-        const port = isDisabled
-            ? undefined
-            : (options?.port ?? DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS.port);
+        if (!hasList) {
+            return { clusterManagers: [new ClusterManager(options)] };
+        }
+        const brokers = readCluster(env);
+        // Anybody who sends a heartbeat gets the login, without TLS. So a list for managed Redis does not listen unasked.
+        const isManaged =
+            options?.credentials ||
+            brokers.some(entry => parseEntry(entry, 'REDIS_CLUSTER').usesTls);
+        // Any other list may only be the fallback of a fleet. So heartbeats count until they are switched off.
+        const defaultPort = isManaged ? undefined : DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS.port;
+        const port = isDisabled ? undefined : (options?.port ?? defaultPort);
 
-        return {
-            clusterManagers: [
-                new ClusterManager(
-                    hasList ? { ...options, brokers: readCluster(env), port } : options,
-                ),
-            ],
-        };
+        return { clusterManagers: [new ClusterManager({ ...options, brokers, port })] };
     };
 }
 

@@ -47,10 +47,14 @@ function readCredentials(result) {
         return 'has returned an "expiresAt" that is neither a Date nor a number';
     }
     const lifetime = end - Date.now();
+    const looksLikeSeconds = end < Date.now() / 100;
 
-    return lifetime > 0
-        ? { ...login, lifetime }
-        : 'has returned an "expiresAt" in the past. A number must be in ms since 1970, not in seconds';
+    if (lifetime > 0) {
+        return { ...login, lifetime };
+    }
+    return looksLikeSeconds
+        ? 'has returned an "expiresAt" in the past. A number must be in ms since 1970, not in seconds'
+        : 'has returned an "expiresAt" in the past. If it caches tokens, it must replace them before they expire';
 }
 
 exports.askForCredentials = askForCredentials;

@@ -48,6 +48,8 @@ describe('an entry of a list of brokers', () => {
         ['app:hunter2@cache:1', '***@cache:1'],
         ['redis://app:123,hunter2,x@cache', '***@cache'],
         ['cache:6380,password=hunter2,ssl=True', 'password=***'],
+        ['cache:6380,password=hun@ter2', '***'],
+        ['cache:1:hunter2', 'cache:1:***'],
     ])('should name the bad entry %s without its password', (text, shown) => {
         expect(() => readBrokerList(text, 'x')).toThrow(`got '${shown}`);
         expect(errorOf(() => readBrokerList(text, 'x'))).not.toMatch(/hun|ter2|1234/);
@@ -73,6 +75,8 @@ describe('an entry of a list of brokers', () => {
         { brokers: `redis://:${'hunter2'.repeat(30)}@cache` },
         { brokers: [new URL('redis://:hunter2@cache')] },
         { credentials: 'hunter2' },
+        { brokers: ':hunter2@cache:1' },
+        { brokers: 'redis://app:hunter2' },
         { brokers: [{ host: 'cache', password: 'hunter2' }] },
     ])('should hide the password in options of the wrong shape: %#', options => {
         expect(() => readManagerOptions(options)).toThrow(TypeError);

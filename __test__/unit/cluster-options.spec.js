@@ -47,6 +47,19 @@ describe('clusterOptions', () => {
         expect([listOf(options), harness.listener.options.port]).toEqual([list, 63000]);
     });
 
+    it.each([
+        ['rediss://a', {}],
+        ['a:6379', { credentials() {} }],
+    ])(
+        'should offer the login for %s to no announcer, unless it gets a port',
+        (REDIS_CLUSTER, options) => {
+            expect(listOf(clusterOptions({ REDIS_CLUSTER }, options))).toEqual(['a 6379']);
+            expect(harness.binding.listeners).toHaveLength(0);
+            listOf(clusterOptions({ REDIS_CLUSTER }, { ...options, port: 63001 }));
+            expect(harness.listener.options.port).toBe(63001);
+        },
+    );
+
     it.each(['please', 'ture', '2'])('should throw if DISABLE_CLUSTER_MANAGER is %j', value => {
         const env = { DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'redis:6380' };
 
@@ -104,7 +117,7 @@ describe('clusterOptions', () => {
         ['redis:65536', 'redis:65536'],
         ['redis:6379abc', 'redis:6379abc'],
         ['redis:-1', 'redis:-1'],
-        ['redis:1:2', 'redis:1:2'],
+        ['redis:1:2', 'redis:1:***'],
         ['fd00::1:6379', 'fd00::1:6379'],
         ['[fd00::1]', '[fd00::1]'],
         ['[fd00::1:6379', '[fd00::1:6379'],

@@ -2,6 +2,7 @@
 
 const { once } = require('node:events');
 const { connect, createServer } = require('node:net');
+const { setTimeout: sleep } = require('node:timers/promises');
 
 /** The network between services and a broker, with the faults that loopback does not have. */
 class TcpProxy {
@@ -12,6 +13,8 @@ class TcpProxy {
     latency = 0;
     /** The most bytes a second that each connection carries to the broker. */
     uplink = Infinity;
+    /** What is sent to the broker arrives in pieces of this size, 10 ms apart. */
+    pieceBytes = Infinity;
     isPartitioned = false;
 
     /** Takes the broker, and where to listen. */
@@ -73,6 +76,19 @@ class TcpProxy {
         this.#links.forEach(({ client, server }) => [client, server].map(one => one.destroy()));
     }
 
+    #forward(link, data) {
+        if (this.pieceBytes === Infinity) {
+            link.server.write(data);
+            return;
+        }
+        link.forwarded = Promise.resolve(link.forwarded).then(async () => {
+            for (let start = 0; start < data.length; start += this.pieceBytes) {
+                link.server.write(data.subarray(start, start + this.pieceBytes));
+                await sleep(10);
+            }
+        });
+    }
+
     #accept(client) {
         const server = connect(this.#target);
         const link = { client, held: [], isHalfOpen: false, server };
@@ -91,7 +107,7 @@ class TcpProxy {
                 client.write(link.refusal);
                 return;
             }
-            pass(() => (link.isHalfOpen ? client.resetAndDestroy() : server.write(data)));
+            pass(() => (link.isHalfOpen ? client.resetAndDestroy() : this.#forward(link, data)));
             if (this.uplink < Infinity) {
                 client.pause();
                 setTimeout(() => client.resume(), (1000 * data.length) / this.uplink);

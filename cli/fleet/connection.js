@@ -12,6 +12,7 @@ const { withTimeout } = require('../../lib/time.js');
  * @typedef {object} Endpoint
  * @property {string} host
  * @property {number} port
+ * @property {string} [primaryAddress] - if `host` is a name with several addresses: the one that leads to the primary
  * @property {string} [serverName] - the name in its certificate, if that is not `host`
  * @property {import('../../lib/broker-entry.js').Login} [login] - of its URL. It replaces the common login as a whole
  * @property {boolean} [usesTls] - whether its URL has the scheme `rediss`
@@ -98,7 +99,7 @@ class Connection {
     #error;
 
     constructor(/** @type {Endpoint} */ endpoint, /** @type {Access} */ { tls }) {
-        const { host, port, serverName = host, usesTls } = endpoint;
+        const { host, port, primaryAddress, serverName = host, usesTls } = endpoint;
         // Providers tell their servers apart by this name (SNI). Node.js sends none by itself.
         const servername = isIP(serverName) ? undefined : serverName;
 
@@ -106,7 +107,7 @@ class Connection {
         this.client = new Redis({
             disableClientInfo: true,
             enableReadyCheck: false,
-            host,
+            host: primaryAddress ?? host,
             lazyConnect: true,
             port,
             retryStrategy: null,

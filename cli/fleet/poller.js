@@ -2,6 +2,7 @@
 'use strict';
 
 const { randomUUID } = require('node:crypto');
+const { lookup } = require('node:dns/promises');
 
 const { probeTcp } = require('./probe-tcp.js');
 const { now } = require('../../lib/time.js');
@@ -73,8 +74,40 @@ class BrokerPoller {
      * @returns {Promise<Reading>} never rejects
      */
     async poll(queues, mayConnect) {
+        await this.#pollOnce(queues, mayConnect);
+        if (!this.#last.pingMs) {
+            this.#endpoint.primaryAddress = undefined;
+        } else if (mayConnect && isStandby(this.#last)) {
+            await this.#findPrimary(queues);
+        }
+        return this.#last;
+    }
+
+    /** As services do, this tries the other addresses of a name that has led to a replica. */
+    async #findPrimary(/** @type {string[]} */ queues) {
+        const standby = this.#last;
+        const tried = this.#session?.connection.client.stream.remoteAddress;
+        const found = await lookup(this.#endpoint.host, { all: true }).catch(() => []);
+
+        for (const { address } of found.filter(other => other.address !== tried)) {
+            this.#endpoint.primaryAddress = address;
+            await this.#pollOnce(queues, true);
+            if (this.#last.pingMs && !isStandby(this.#last)) {
+                return;
+            }
+        }
+        this.#endpoint.primaryAddress = undefined;
+        this.#last = standby;
+    }
+
+    /** @type {(queues: string[], mayConnect: boolean) => Promise<void>} */
+    async #pollOnce(queues, mayConnect) {
         try {
-            const isBlocked = !this.#last.pingMs || this.#last.fault?.code === 'writesPaused';
+            // After a failover, only a new connection reaches the new primary.
+            const isBlocked =
+                !this.#last.pingMs ||
+                this.#last.fault?.code === 'writesPaused' ||
+                isStandby(this.#last);
 
             if (mayConnect && (isBlocked || !this.#session?.connection.isOpen)) {
                 this.close();
@@ -90,7 +123,6 @@ class BrokerPoller {
         } catch (error) {
             this.#last = { fault: toFault(error) };
         }
-        return this.#last;
     }
 
     /** Counts these queues now. Rejects if the first cannot be counted. */
@@ -171,6 +203,11 @@ class BrokerPoller {
 
         return now() - this.#listed.at > (isUrgent ? 1500 : 10_000) + 2 * connections;
     }
+}
+
+/** Whether another node is the primary for our keys. */
+function isStandby(/** @type {Reading} */ { fault }) {
+    return fault?.code === 'replica' || fault?.code === 'cluster';
 }
 
 /** An error that is no `BrokerError` comes from a reply of the wrong shape. */

@@ -104,11 +104,22 @@ fn parse_url(text: &str) -> Result<ListEntry, String> {
     })
 }
 
+/// Whether a text has the form `host:port:password`, which some tools use.
+fn has_text_after_port(text: &str) -> bool {
+    text.split(':').count() > 2 && !text.starts_with('[')
+}
+
 /// A text that may be a URL, even a malformed one, without each part that may belong to a password.
 pub(crate) fn without_login(text: &str) -> String {
+    // A piece of a connection string, such as `password=...`.
+    if let Some((name, _)) = text.split_once('=')
+        && !name.contains([':', '@', '?'])
+    {
+        return format!("{name}=***");
+    }
     let (scheme, rest) = match text.split_once("://") {
         Some((scheme, rest)) if !scheme.contains([':', '@']) => (format!("{scheme}://"), rest),
-        _ if text.contains(['@', '?']) => (String::new(), text),
+        _ if text.contains(['@', '?']) || has_text_after_port(text) => (String::new(), text),
         _ => return text.into(),
     };
     let (login, place) = match rest.rsplit_once('@') {
@@ -203,6 +214,18 @@ mod tests {
                 error.starts_with(&format!("entry 2, {expected}")),
                 "{error}"
             );
+        }
+    }
+
+    #[test]
+    fn hides_the_password_of_a_connection_string() {
+        for list in [
+            "b:6380,password=SECRET",
+            "b:6380,password=x@SECRET",
+            "b:1:SECRET",
+        ] {
+            let error = parse(list).err().unwrap();
+            assert!(!error.contains("SECRET"), "{error}");
         }
     }
 

@@ -81,8 +81,8 @@ pub(crate) struct Connection {
     renewal: Option<Renewal>,
     /// The unanswered AUTH of a renewal: the number of that command, and its token.
     pending_auth: Option<(u64, Token)>,
-    /// The channel that this connection has subscribed to. Its owner sets this.
-    pub(crate) subscription: Option<String>,
+    /// Whether Redis sends events on this connection, between its replies.
+    is_subscriber: bool,
     /// How many bytes the stream has taken.
     pub(crate) written: u64,
     /// How many bytes the stream has given.
@@ -125,7 +125,7 @@ impl Connection {
                 replies_received: 0,
                 renewal: None,
                 pending_auth: None,
-                subscription: None,
+                is_subscriber: args(first).next() == Some(b"SUBSCRIBE"),
                 written: 0,
                 received: 0,
             };
@@ -149,6 +149,11 @@ impl Connection {
         }
         self.send(&cmd("PING"));
         self.send(cmd("CLIENT").arg("SETNAME").arg(name));
+        // In RESP2, Redis refuses AUTH during a subscription. To unsubscribe for a moment would lose events.
+        let needs_resp3 = self.is_subscriber && token.as_ref().is_some_and(Token::expires);
+        if needs_resp3 {
+            self.send(&command("HELLO", 3));
+        }
         self.send(first);
 
         if let Some(token) = &token
@@ -165,6 +170,10 @@ impl Connection {
         }
         // An ACL may refuse the name.
         self.reply().await?;
+        if needs_resp3 {
+            // If Redis refuses RESP3, it also refuses each renewal, and the log says so then.
+            self.reply().await?;
+        }
         let reply = self.reply().await?;
         self.renewal = token.and_then(|token| Renewal::of(login, &token));
         Ok(reply)
@@ -177,54 +186,33 @@ impl Connection {
             .map_or(Duration::MAX, Renewal::longest_block_time)
     }
 
-    /// Sends the next token if that is due. The owner of the connection sees neither these commands nor their replies.
+    /// Sends the next token if that is due. The owner of the connection sees neither this AUTH nor its reply.
     fn renew_login_if_due(&mut self, context: &mut Context<'_>) {
         let renewal = self.renewal.as_mut();
         let Some(token) = renewal.and_then(|renewal| renewal.take_due_token(context)) else {
             return;
         };
-        // Redis refuses AUTH during a subscription. The three commands leave in one write, and Redis runs what it
-        // has read from one client without a break. So no event falls between them.
-        let channel = self.subscription.clone();
-        if let Some(channel) = &channel {
-            self.send(&command("UNSUBSCRIBE", channel));
-        }
-        let number = self.commands_sent;
+        self.pending_auth = Some((self.commands_sent, token.clone()));
         self.send(&token.auth_command());
-        self.pending_auth = Some((number, token));
-        if let Some(channel) = &channel {
-            self.send(&command("SUBSCRIBE", channel));
-        }
     }
 
     /// Takes in the replies that concern the login, and returns any other reply.
     fn filter_reply(&mut self, reply: Reply, context: &Context<'_>) -> io::Result<Option<Reply>> {
-        let is_subscriber = self.subscription.is_some();
-        if is_subscriber && reply.items().first().and_then(Reply::text) == Some("message") {
+        if self.is_subscriber && reply.items().first().and_then(Reply::text) == Some("message") {
             return Ok(Some(reply));
         }
         let number = self.replies_received;
         self.replies_received += 1;
 
-        if let Some((auth_number, token)) = &self.pending_auth {
-            let is_own = number.abs_diff(*auth_number) <= u64::from(is_subscriber);
-            if number == *auth_number {
-                self.renewal = self
-                    .renewal
-                    .take()
-                    .and_then(|renewal| renewal.after_reply(token, &reply));
-            } else if is_own && let Some(error) = reply.error() {
-                // The subscription may be gone. A new connection mends that, or reports why it cannot.
-                return Err(io::Error::other(error));
-            }
-            if number == auth_number + u64::from(is_subscriber) {
-                self.pending_auth = None;
-                // The next poll starts the timer of the next renewal.
-                context.waker().wake_by_ref();
-            }
-            if is_own {
-                return Ok(None);
-            }
+        if let Some((_, token)) = self
+            .pending_auth
+            .take_if(|(auth_number, _)| *auth_number == number)
+        {
+            let renewal = self.renewal.take();
+            self.renewal = renewal.and_then(|renewal| renewal.after_reply(&token, &reply));
+            // The next poll starts the timer of the next renewal.
+            context.waker().wake_by_ref();
+            return Ok(None);
         }
         match reply.error() {
             // Some providers end a login, but leave its connection open. Only a new connection logs in again.
@@ -291,9 +279,7 @@ impl Connection {
     }
 
     pub(crate) fn poll_reply(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Reply>> {
-        if self.pending_auth.is_none() {
-            self.renew_login_if_due(context);
-        }
+        self.renew_login_if_due(context);
         // After a failed write, the replies that have arrived still count. One may name the cause.
         let write_error = match self.poll_flush(context) {
             Poll::Ready(Err(error)) => Some(error),

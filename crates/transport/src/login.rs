@@ -73,6 +73,10 @@ impl Token {
             .then(|| without_password(error, &self.credentials.password))
     }
 
+    pub(crate) fn expires(&self) -> bool {
+        self.expires_at.is_some()
+    }
+
     fn has_expired(&self) -> bool {
         self.expires_at.is_some_and(|end| end <= Instant::now())
     }

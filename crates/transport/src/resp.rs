@@ -1,4 +1,4 @@
-//! The replies of Redis, in RESP2.
+//! The replies of Redis, in RESP2. A subscription may use RESP3, whose pushes and maps are read as arrays.
 //!
 //! The connections of the `redis` crate hide how far a request has got, and its parser for streams is not
 //! public. So that crate only encodes our commands.
@@ -9,8 +9,8 @@
 use bytes::{Buf, Bytes, BytesMut};
 
 const MAX_LINE_BYTES: usize = 4096;
-/// The reply to SCAN has two levels.
-const MAX_DEPTH: usize = 2;
+/// The reply to HELLO has four levels: a map with a list of modules, each a map with a list of arguments.
+const MAX_DEPTH: usize = 4;
 /// What each element of a reply costs beside its text.
 const ELEMENT_BYTES: usize = 128;
 /// What a reply may have beside its largest text, such as the rest of a batch.
@@ -131,7 +131,7 @@ impl Parser {
         let Some((&kind, rest)) = input.split_first() else {
             return Ok(Progress::NeedsInput);
         };
-        if !b"+-:$*".contains(&kind) {
+        if !b"+-:$*>%".contains(&kind) {
             return Err(Malformed);
         }
         let mut pairs = rest.windows(2).take(MAX_LINE_BYTES);
@@ -154,6 +154,7 @@ impl Parser {
             _ => match usize::try_from(number()?) {
                 Err(_) => Progress::Element(Reply::Nil),
                 Ok(length) if kind == b'$' => self.begin_text(length),
+                Ok(pairs) if kind == b'%' => self.begin_array(pairs.saturating_mul(2))?,
                 Ok(length) => self.begin_array(length)?,
             },
         };
@@ -316,6 +317,14 @@ mod tests {
     }
 
     #[test]
+    fn reads_the_pushes_and_maps_of_resp3_as_arrays() {
+        let pair = Reply::Array(vec![Reply::Integer(1), Reply::Integer(2)]);
+        for text in [">2\r\n:1\r\n:2\r\n", "%1\r\n:1\r\n:2\r\n"] {
+            assert_eq!(parse_all(text), Ok(Some(pair.clone())));
+        }
+    }
+
+    #[test]
     fn refuses_what_no_redis_sends() {
         let endless_line = "+".repeat(5000);
         let many_elements = format!(
@@ -325,7 +334,7 @@ mod tests {
         for text in [
             "HTTP",
             "*99999999999\r\n",
-            "*1\r\n*1\r\n*1\r\n",
+            "*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n",
             "$1\r\nabc",
             &endless_line,
             &many_elements,

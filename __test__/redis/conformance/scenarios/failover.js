@@ -144,6 +144,25 @@ exports['failover: a message for a Redis that stays a replica fails, and its err
         { brokers: 1 },
     );
 
+exports[
+    'failover: a message that nobody watches is written again, even after a pause beyond writeTimeout'
+] = scenario(
+    async (world, primary, replica) => {
+        await replicate(replica, primary);
+        useList(world, [primary.address, replica.address], { routing: { writeTimeout: 500 } });
+        const queue = await world.queue({ brokers: [primary] });
+
+        // FAILOVER pauses all writes until the replica has caught up.
+        replica.freeze();
+        await primary.call('SET', 'lag', 1);
+        await primary.call('FAILOVER');
+        await world.send(queue);
+        await world.expect('a timeout', () => /no reply in 500 ms/.test(world.warnings));
+        replica.resume();
+    },
+    { args: QUICK_SYNC, settleTimeout: 15_000 },
+);
+
 exports['a Redis without BLMOVE is named as too old for safeDelivery'] = scenario(
     async world => {
         const queue = await world.queue(SAFE);

@@ -17,6 +17,9 @@ const LOCKED = { args: ['--requirepass', 'admin'] };
 const addUser = (broker, name, password) =>
     broker.call('ACL', 'SETUSER', name, ...ALL_RIGHTS, `>${password}`);
 
+/** Sorted, since Redis rotates its list of clients. */
+const connectionIds = async (world, broker) => String((await world.connections(broker)).sort());
+
 /** Imitates a cloud provider. Each token is a user of Redis, and to delete that user closes its connections. */
 class TokenIssuer {
     #brokers;
@@ -179,7 +182,7 @@ exports['credentials: each open connection logs in again before its token expire
         await queue.subscribe('News', world.receive);
         await world.call(client);
         await world.connected([broker], ':leases:');
-        const before = await world.connections(broker);
+        const before = await connectionIds(world, broker);
 
         world.traffic(() => world.call(client));
         world.traffic(() => world.publish(queue));
@@ -193,13 +196,33 @@ exports['credentials: each open connection logs in again before its token expire
             );
         }
         world.stopTraffic();
-        world.check(
-            'the same connections',
-            String(await world.connections(broker)) === String(before),
-        );
+        world.check('the same connections', (await connectionIds(world, broker)) === before);
         world.check(`no warning: ${world.warnings}`, world.warnings.length === 0);
     },
     { ...LOCKED, brokers: 1 },
+);
+
+exports['credentials: a renewal loses no event, even if its AUTH arrives in pieces'] = scenario(
+    async (world, broker) => {
+        const token = 'x'.repeat(3000);
+        const proxy = await TcpProxy.start(broker);
+        const credentials = () => ({
+            expiresAt: Date.now() + 1000,
+            password: token,
+            username: 'app',
+        });
+
+        proxy.pieceBytes = 500;
+        world.defer(() => proxy.close());
+        await addUser(broker, 'app', token);
+        useList(world, [`127.0.0.1:${proxy.port}`], { credentials });
+        await world.createQueue().subscribe('News', world.receive);
+        await world.subscribed(broker);
+        world.traffic(() => broker.call('PUBLISH', 'imq:News', JSON.stringify(world.message())));
+        await world.flow(300);
+        world.check(`no refusal: ${world.warnings}`, !/refuses/.test(world.warnings));
+    },
+    { brokers: 1 },
 );
 
 for (const [fault, [fail, line]] of Object.entries({
@@ -268,7 +291,7 @@ exports['credentials: a refused renewal is logged, and closes nothing'] = scenar
         const queue = await world.queue();
 
         await queue.subscribe('News', world.receive);
-        const before = await world.connections(broker);
+        const before = await connectionIds(world, broker);
 
         password = 'secret';
         await world.expect('the log', () =>
@@ -277,10 +300,7 @@ exports['credentials: a refused renewal is logged, and closes nothing'] = scenar
         world.traffic(() => world.send(queue));
         world.traffic(() => world.publish(queue));
         await world.flow(400);
-        world.check(
-            'the same connections',
-            String(await world.connections(broker)) === String(before),
-        );
+        world.check('the same connections', (await connectionIds(world, broker)) === before);
     },
     { ...LOCKED, brokers: 1 },
 );

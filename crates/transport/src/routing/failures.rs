@@ -14,6 +14,10 @@ use super::{
 
 impl Router {
     pub(super) fn on_refused(&mut self, index: usize, mut batch: Batch, error: String, now: Time) {
+        batch.messages.append(&mut batch.timed_out);
+        if batch.messages.is_empty() {
+            return;
+        }
         let broker = &mut self.brokers[index];
         broker.counters.refused += batch.messages.len() as u64;
         batch.since = now;
@@ -216,7 +220,13 @@ impl Router {
         let old = self.brokers[index]
             .writes()
             .take_while(|(sent_at, _)| *sent_at < deadline);
-        let messages = old.flat_map(|(_, batch)| batch.extract(ends)).collect();
+        let mut messages = Vec::new();
+        for (_, batch) in old {
+            let ended = batch.extract(ends);
+            let unobserved = ended.iter().filter(|message| message.is_unobserved);
+            batch.timed_out.extend(unobserved.cloned());
+            messages.extend(ended);
+        }
         self.fail_unknown(
             index,
             messages,

@@ -161,6 +161,9 @@ pub(super) struct Batch {
     pub(super) is_forced: bool,
     /// Since when these replies wait for a broker that takes them.
     pub(super) stalled_at: Option<Time>,
+    /// Messages of this write that have timed out, and whose senders could not be told. If Redis refuses the write
+    /// after all, as at the end of a long failover, they are written again.
+    pub(super) timed_out: Vec<Rc<Message>>,
     /// When a replica first refused this batch. The batch then waits for a primary.
     pub(super) awaits_primary_since: Option<Time>,
 }

@@ -162,6 +162,9 @@ impl Router {
             self.actions.push(Action::CircuitClosed(id, cause));
         }
         match (kind, outcome) {
+            (RequestKind::Write(batch), Outcome::Refused(error)) => {
+                self.on_refused(index, batch, error, now)
+            }
             (RequestKind::Write(batch), _) if batch.messages.is_empty() => {}
             (RequestKind::Write(batch), Outcome::Written(length)) => {
                 broker.counters.written += batch.messages.len() as u64;
@@ -171,9 +174,6 @@ impl Router {
                 self.note_diverted_replies(id, &batch.messages);
                 self.keep(index, &batch, length, sent_at, now);
                 self.actions.push(Action::Confirmed(id, batch.messages));
-            }
-            (RequestKind::Write(batch), Outcome::Refused(error)) => {
-                self.on_refused(index, batch, error, now)
             }
             (RequestKind::Poll(name), Outcome::Polled(result)) => {
                 self.on_poll_result(index, &name, &result, sent_at, now);

@@ -84,8 +84,7 @@ impl Consumer {
                     reader::read(context, self, link, connection, id.integer()).await;
                     link.is_reading.set(false);
                 }
-                (Ok((mut connection, reply)), ConsumerKind::Subscriber(channel)) => {
-                    connection.subscription = Some(channel.clone());
+                (Ok((connection, reply)), ConsumerKind::Subscriber(_)) => {
                     if reply.error().is_none() && mem::replace(&mut has_subscribed, true) {
                         let problem = format!(
                             "the subscription of {} was cut, and is open again. Events of the time between are lost",
