@@ -1,6 +1,6 @@
 'use strict';
 
-const { readFileSync } = require('node:fs');
+const { readFileSync, readdirSync } = require('node:fs');
 const { join } = require('node:path');
 
 const binding = require('../../binding.js');
@@ -24,10 +24,13 @@ describe('a panic of a native function', () => {
     });
 
     it('should be caught in each function that JavaScript can call', () => {
-        const attributes = ['announcer', 'environment', 'listener', 'transport'].flatMap(file => {
-            const source = readFileSync(join(ROOT, 'src', `${file}.rs`), 'utf8');
-            return [...source.matchAll(/#\[napi(\([^\]]*\))?\]\s+pub fn (\w+)/g)];
-        });
+        const files = readdirSync(join(ROOT, 'src'), { recursive: true });
+        const attributes = files
+            .filter(file => file.endsWith('.rs'))
+            .flatMap(file => {
+                const source = readFileSync(join(ROOT, 'src', file), 'utf8');
+                return [...source.matchAll(/#\[napi(\([^\]]*\))?\]\s+pub fn (\w+)/g)];
+            });
 
         expect(attributes.length).toBeGreaterThan(10);
         expect(attributes.filter(([, how]) => !how?.includes('catch_unwind'))).toEqual([]);
