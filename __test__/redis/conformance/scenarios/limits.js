@@ -236,7 +236,8 @@ for (const [what, [start, ...parts]] of Object.entries(HOSTILE_REPLIES)) {
         async (world, broker) => {
             const hostile = await startFakeTcpServer(async socket => {
                 await once(socket, 'data').catch(() => {});
-                socket.write(`+PONG\r\n+OK\r\n$9\r\nrun_id:ab\r\n${start}`);
+                // It has to pass as a primary, or it would get neither writes nor readers.
+                socket.write(`+PONG\r\n+OK\r\n$22\r\nrun_id:ab\r\nrole:master\r\n${start}`);
                 for (let turn = 0; socket.writable; turn += 1) {
                     await new Promise(resolve => socket.write(parts[turn % parts.length], resolve));
                     await new Promise(setImmediate);

@@ -128,10 +128,11 @@ exports['redeliver: another sender writes between the polls'] = scenario(
 );
 
 exports['redeliver: a broker becomes a replica while its sender is idle'] = scenario(
-    async (world, broker) => {
+    async (world, broker, other) => {
         await sendBacklog(world);
         await broker.call('REPLICAOF', '127.0.0.1', 1);
-        await consume(world);
+        // A replica gets no reader.
+        await consume(world, { brokers: [other] });
     },
 );
 
