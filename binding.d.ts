@@ -24,22 +24,19 @@ export declare class Announcer {
 /**
  * One loaded copy of `lib/` in one JavaScript thread.
  *
- * Between its constructor and [`close`](Self::close) it holds a handle of the event loop.
+ * From its constructor until [`close`](Self::close), an environment holds a handle of the event loop.
  */
 export declare class Environment {
   /**
-   * Registers `wake`, which is called whenever a listener or an announcer of this environment
-   * has something to drain.
+   * Registers `wake`, which is called whenever a listener, an announcer or a transport of this environment has
+   * events.
    */
   constructor(wake: () => void)
   /** Keeps the event loop alive until [`unrefer`](Self::unrefer). */
   refer(): void
   /** Lets the event loop end even if there are listeners. */
   unrefer(): void
-  /**
-   * Ends every listener and announcer of this environment, and releases the handle. Calling it
-   * again does nothing.
-   */
+  /** Ends every native object of this environment, and releases the handle. A second call does nothing. */
   close(): void
 }
 
@@ -69,29 +66,34 @@ export declare class Listener {
 export declare class Transport {
   /** Starts without any broker. */
   constructor(environment: Environment, options: TransportOptions)
-  /** Passes on what the source says about a broker. The listener is the one that hears it, unless it is listed. */
+  /**
+   * Passes on what the source reports about a broker. `listener` is the listener that hears the broker's
+   * heartbeats. A listed broker has none.
+   */
   setBroker(broker: BrokerOptions, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned', listener?: Listener): void
   /** Answers `onCredentialsWanted`, with a login or with the reason why there is none. */
   provideCredentials(id: number, result: string | LoginOptions): void
   /**
-   * Returns whether the sender should wait for `onAccepted` or `onFailed`. Times are in ms.
+   * Sends a message. Returns whether the sender should wait for `onAccepted` or `onFailed`. `Outgoing` in api.rs
+   * explains the arguments. Times are in ms.
    *
-   * Only an rpc request has a `callTimeout`, which is 0 for no limit. Such a request and a delay need the id.
+   * Only an rpc request has a `callTimeout`, where 0 means no limit. An rpc request and a delayed message need the
+   * `id` of their packet.
    */
   send(sender: number, ticket: number, isTracked: boolean, key: string, packet: string, delay: number, id?: string | undefined | null, answers?: number | undefined | null, callTimeout?: number | undefined | null): boolean
-  /** A reply to this request has arrived. Returns false if it is a second one, which has to be dropped. */
+  /** A reply to this request has arrived. Returns false for a second reply, which the caller has to drop. */
   claimReply(requestId: string): boolean
   /** This turn of the event loop sends nothing more. */
   endTurn(): void
   /** Whether a message would be written now. */
   isAvailable(): boolean
-  /** Why it is not ready, if it is not. */
-  obstacle(): string | null
+  /** Says why the transport is not ready. Null if the transport is ready. */
+  notReadyReason(): string | null
   /** Claims the next message of a batch, and returns its id. Null if the rest of the batch has been requeued. */
   startNext(batch: number): number | null
   /** Answers `onMessages`: no more of this batch is started. */
   dispatched(batch: number, isFast: boolean): void
-  /** The handlers of a message have ended. That is urgent if the message has a lease or a slot. */
+  /** The handlers of a message have ended. `isUrgent` says whether the message holds a lease or a concurrency slot. */
   handlerEnded(message: number, how: HandlerOutcome, isUrgent: boolean): void
   /** The process has an uncaught exception. */
   uncaughtException(): void
@@ -103,7 +105,7 @@ export declare class Transport {
   subscribe(request: number, consumer: number, queue: string, channel: string): void
   /** Ends what `read` or `subscribe` has started. */
   closeConsumer(request: number, consumer: number): void
-  /** Waits for all earlier messages. */
+  /** Waits until all earlier messages are confirmed or have failed. */
   flush(request: number): void
   /** Waits for the earlier messages of a sender that ends. */
   closeSender(request: number, sender: number): void
@@ -115,13 +117,16 @@ export declare class Transport {
   clear(request: number, queue: string): void
   /** Ends all consumers, and flushes for at most `limit` ms. */
   shutDown(request: number, limit: number): void
-  /** Like `shutDown`, but it blocks. For a process that exits, with an error or without. */
+  /** Like `shutDown`, but blocks. A process that exits calls this, and says whether its exit code is an error. */
   shutDownNow(limit: number, isError: boolean): void
-  /** Calls a method of the sink for each of the next events. None of them may throw. Returns whether more are left. */
+  /**
+   * Calls a method of the sink for each of the next events. The methods must not throw. Returns whether more
+   * events are left.
+   */
   takeEvents(sink: import('./lib/native/types.js').TransportSink): boolean
   /** Calls `each` with every counter. The subject is the endpoint of a broker, or the name of a queue. */
   stats(each: (group: 'brokers' | 'outbox' | 'queues', subject: string, name: string, value: number | string) => void): void
-  /** Lets go of the transport. If it still runs, it shuts down in the background. */
+  /** Releases the transport. A transport that still runs shuts down in the background. */
   close(): void
 }
 
@@ -151,7 +156,7 @@ export interface BrokerOptions {
   host: string
   /** The TCP port. */
   port: number
-  /** The name in its certificate. */
+  /** The name that the broker's certificate must have. */
   serverName: string
   /** Whether each connection has to use TLS. */
   usesTls: boolean
@@ -164,11 +169,14 @@ export interface BrokerOptions {
 /** The text inside a zstd frame, unless that has more than `maxBytes`. */
 export declare function decompressZstd(frame: Uint8Array, maxBytes: number): string
 
+/** Switches the debug log on, for all transports of this process. Further calls do nothing. */
+export declare function enableDebugLog(): void
+
 /** How the handlers of a message have ended. */
 export declare const enum HandlerOutcome {
-  /** They have returned or thrown. */
+  /** The handlers have returned or thrown. */
   Finished = 0,
-  /** They have ended after `destroy()`, without a reply. */
+  /** The handlers have ended after `destroy()`, without a reply. */
   ReplyRefused = 1,
   /** The packet cannot be decoded. */
   Undecodable = 2,
@@ -208,27 +216,27 @@ export interface LoginOptions {
 
 /** How a queue is read. Times are in ms. */
 export interface ReadOptions {
-  /** Of all keys. */
+  /** The prefix of all keys. */
   prefix: string
-  /** Only with `safeDelivery`. */
+  /** The TTL of a lease. It is set only with `safeDelivery`. */
   leaseTtl?: number
   /** The most handlers that run at once. */
   concurrency?: number
   /** After this time, a handler loses its slot and its lease. */
   handlerTimeout: number
-  /** Only with `cleanup`. */
+  /** The pattern of the keys to clean up. It is set only with `cleanup`. */
   cleanupFilter?: string
-  /** Between two searches for abandoned leases and keys. */
+  /** The time between two searches for abandoned leases and keys. */
   sweepInterval: number
 }
 
-/** Certificates and keys are PEM. */
+/** The TLS settings. Certificates and keys are in PEM format. */
 export interface TlsOptions {
   /** The authorities to trust. */
   ca: string
-  /** Of this client. */
+  /** The certificate of this client. */
   cert?: string
-  /** Of this client, not encrypted. */
+  /** The private key of this client, without encryption. */
   key?: string
   /** The name in the certificates of all brokers. */
   servername?: string
@@ -244,13 +252,13 @@ export interface TlsOptions {
 export interface TransportOptions {
   /** This process, as `pid:N:host:NAME`. */
   owner: string
-  /** The key of the queue that the writers are named after. */
+  /** The key of a queue of this process. The writer connections carry that key in their client name. */
   firstQueue: string
-  /** For the brokers that use TLS. */
+  /** The settings for the brokers that use TLS. */
   tls?: TlsOptions
-  /** A larger message is not read into memory. */
+  /** The limit for one message, in bytes. A larger message is not read into memory. */
   maxMessageBytes: number
-  /** With it, messages are redelivered. */
+  /** The limit of the outbox, in bytes. It is set only with `redeliver`. */
   outboxBytes?: number
   /** The timings that differ from their defaults, in ms. index.d.ts explains them. */
   routing: Record<string, number>

@@ -840,5 +840,6 @@ module.exports.Environment = nativeBinding.Environment
 module.exports.Listener = nativeBinding.Listener
 module.exports.Transport = nativeBinding.Transport
 module.exports.decompressZstd = nativeBinding.decompressZstd
+module.exports.enableDebugLog = nativeBinding.enableDebugLog
 module.exports.HandlerOutcome = nativeBinding.HandlerOutcome
 module.exports.VERSION = nativeBinding.VERSION

@@ -92,7 +92,8 @@ impl Announcer {
     ) -> Result<()> {
         for notice in self.native.with(net::Announcer::take).unwrap_or_default() {
             let message = notice.to_string();
-            let (level, code) = (notice.level().as_str(), notice.code().as_str());
+            let level = notice.level().as_str();
+            let code = notice.code().as_str();
             on_notice.call((level, code, &*message).into())?;
         }
         Ok(())

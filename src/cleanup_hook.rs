@@ -1,16 +1,16 @@
 //! Cleans up when a JavaScript environment ends, for example with its worker thread.
 //!
-//! This calls Node directly: napi's own functions leak a little memory for each hook that is removed. That
-//! adds up in a service that creates and destroys managers all day.
+//! This file calls Node directly, because napi's own functions leak a little memory for each hook that is removed.
+//! The leak adds up in a service that creates and destroys managers all day.
 
 use std::ffi::c_void;
 use std::ptr;
 
 use napi::{Env, Result, check_status, sys};
 
-/// Node calls it with the id as the address of its argument. It must not unwind.
+/// A cleanup hook. Node passes the id of the environment in place of a pointer. The hook must not unwind.
 ///
-/// Keep it in a `static`: Node finds a hook by its address, and a function can have several.
+/// Keep the hook in a `static`: Node finds a hook by its address, and a Rust function can have several addresses.
 pub(crate) type Hook = extern "C" fn(*mut c_void);
 
 /// Adds a hook that runs when the JavaScript environment ends. The hook that was added last

@@ -18,7 +18,7 @@ use crate::cleanup_hook;
 
 /// One loaded copy of `lib/` in one JavaScript thread.
 ///
-/// Between its constructor and [`close`](Self::close) it holds a handle of the event loop.
+/// From its constructor until [`close`](Self::close), an environment holds a handle of the event loop.
 #[napi]
 #[derive(Debug)]
 pub struct Environment {
@@ -27,8 +27,8 @@ pub struct Environment {
 
 #[napi]
 impl Environment {
-    /// Registers `wake`, which is called whenever a listener or an announcer of this environment
-    /// has something to drain.
+    /// Registers `wake`, which is called whenever a listener, an announcer or a transport of this environment has
+    /// events.
     #[napi(constructor, catch_unwind)]
     pub fn new(env: &Env, wake: Function<'_, (), ()>) -> Result<Self> {
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
@@ -70,8 +70,7 @@ impl Environment {
             .map_or(Ok(()), |wake| wake.keep_alive(env, false))
     }
 
-    /// Ends every listener and announcer of this environment, and releases the handle. Calling it
-    /// again does nothing.
+    /// Ends every native object of this environment, and releases the handle. A second call does nothing.
     #[napi(catch_unwind)]
     pub fn close(&self, env: &Env) -> Result<()> {
         close_all(self.id);
@@ -80,14 +79,14 @@ impl Environment {
 }
 
 impl Environment {
-    /// What `net` calls on the network thread when there is something to drain.
+    /// The function that a native thread calls when it has events for JavaScript.
     pub(crate) fn waker(&self) -> net::Waker {
         let id = self.id;
         Arc::new(move || {
             if let Some(wake) = wake_functions().get_mut(&id)
                 && !wake.pending
             {
-                // Fails only while Node closes the function. JavaScript does not drain after that.
+                // The call fails only while Node closes the function. JavaScript takes no events after that.
                 let status = wake
                     .function
                     .call((), ThreadsafeFunctionCallMode::NonBlocking);
@@ -96,7 +95,7 @@ impl Environment {
         })
     }
 
-    /// Keeps a native object until it is ended, or until this environment ends.
+    /// Keeps a native object until JavaScript ends the object, or until this environment ends.
     pub(crate) fn own<T: 'static>(&self, native: T) -> Rc<Owned<T>> {
         let object = Rc::new(Owned(RefCell::new(Some(native))));
         let entry = Rc::downgrade(&object) as Weak<dyn End>;
@@ -139,7 +138,7 @@ type WakeFunction = ThreadsafeFunction<(), (), (), Status, false, true, 0>;
 
 struct Wake {
     function: WakeFunction,
-    /// JavaScript was called, and has not begun to drain yet.
+    /// Whether JavaScript was woken, and has not begun to take the events yet.
     pending: bool,
 }
 
@@ -159,9 +158,9 @@ impl Wake {
 
 /// Every live wake function of the process, by environment.
 ///
-/// The one rule that keeps Node from a use-after-free: the network thread calls a wake function only
-/// while it holds this lock, and a wake function is taken out of here and dropped only on its own
-/// JavaScript thread. A clone that outlived its environment would release freed memory.
+/// One rule keeps Node from a use-after-free. A native thread calls a wake function only while holding this lock, and
+/// only the function's own JavaScript thread removes and drops the function. A clone that outlived its environment
+/// would release freed memory.
 static WAKE_FUNCTIONS: Mutex<BTreeMap<u32, Wake>> = Mutex::new(BTreeMap::new());
 
 static NEXT_ID: AtomicU32 = AtomicU32::new(0);
@@ -177,7 +176,7 @@ fn wake_functions() -> MutexGuard<'static, BTreeMap<u32, Wake>> {
         .unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Call this when the wake function of an environment is about to run. News after that calls it again.
+/// Call this right before the wake function of an environment runs. Later events then wake JavaScript again.
 fn begin_draining(id: u32) {
     if let Some(wake) = wake_functions().get_mut(&id) {
         wake.pending = false;

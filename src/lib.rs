@@ -1,14 +1,15 @@
 //! The Node.js addon: translates between JavaScript and the crates, and decides nothing.
 //!
-//! JavaScript makes one [`Environment`] for each loaded copy of `lib/`, and gives it
-//! to every [`Listener`], [`Announcer`] and [`Transport`]. When one of them has news, its thread calls the
-//! environment's wake function. JavaScript then calls `takeEvents` on all of them.
+//! JavaScript makes one [`Environment`] for each loaded copy of `lib/`, and gives that environment to every
+//! [`Listener`], [`Announcer`] and [`Transport`]. When one of these objects has events, its thread calls the
+//! environment's wake function. JavaScript then calls `takeEvents` on each object.
 //!
-//! JavaScript creates the objects that users see: that is faster, and
-//! they belong to the right realm.
+//! JavaScript, not Rust, creates the objects that users see. That is faster, and the objects then belong to the
+//! user's realm, which matters in Jest and `vm`.
 
 mod announcer;
 mod cleanup_hook;
+mod debug_log;
 mod environment;
 mod error;
 mod listener;
@@ -18,6 +19,7 @@ mod transport;
 use napi_derive::napi;
 
 pub use announcer::Announcer;
+pub use debug_log::enable_debug_log;
 pub use environment::Environment;
 pub use listener::Listener;
 pub use transport::{

@@ -137,7 +137,8 @@ impl Listener {
             self.backlog.borrow_mut().extend(batch.changes);
             for notice in batch.notices {
                 let message = notice.to_string();
-                let (level, code) = (notice.level().as_str(), notice.code().as_str());
+                let level = notice.level().as_str();
+                let code = notice.code().as_str();
                 on_notice.call((level, code, &*message).into())?;
             }
         }
@@ -198,7 +199,10 @@ impl Listener {
     /// Who sent the last datagram that is not an announcement.
     #[napi(catch_unwind)]
     pub fn rejected_from(&self) -> Option<String> {
-        let source = self.native.with(|it| it.stats().rejected_from).flatten()?;
+        let source = self
+            .native
+            .with(|listener| listener.stats().rejected_from)
+            .flatten()?;
         Some(source.to_string())
     }
 

@@ -6,13 +6,14 @@ use napi::{Env, JsString, Result};
 
 pub(super) fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> {
     let text = |bytes: &[u8]| -> Result<JsString<'_>> {
-        // The strict check is much faster.
+        // The strict check of UTF-8 is much faster than the lossy conversion, so the strict check comes first.
         match str::from_utf8(bytes) {
             Ok(text) => env.create_string(text),
             Err(_) => env.create_string(String::from_utf8_lossy(bytes)),
         }
     };
-    let numbers = |tickets: Vec<u64>| Vec::from_iter(tickets.into_iter().map(|it| it as i64));
+    let numbers =
+        |tickets: Vec<u64>| Vec::from_iter(tickets.into_iter().map(|ticket| ticket as i64));
     match event {
         Event::Messages {
             consumer,
@@ -22,7 +23,7 @@ pub(super) fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> 
         } => {
             let packets = packets
                 .iter()
-                .map(|it| text(it))
+                .map(|packet| text(packet))
                 .collect::<Result<Vec<_>>>()?;
             call(
                 sink,

@@ -22,6 +22,7 @@ use napi_derive::napi;
 use self::events::deliver;
 use self::options::duration;
 pub use self::options::{BrokerOptions, LoginOptions, ReadOptions, TlsOptions, TransportOptions};
+use crate::debug_log;
 use crate::environment::{Environment, Owned};
 use crate::error::{failed, invalid};
 use crate::listener::Listener;
@@ -30,9 +31,9 @@ use crate::listener::Listener;
 #[napi]
 #[derive(Debug)]
 pub enum HandlerOutcome {
-    /// They have returned or thrown.
+    /// The handlers have returned or thrown.
     Finished,
-    /// They have ended after `destroy()`, without a reply.
+    /// The handlers have ended after `destroy()`, without a reply.
     ReplyRefused,
     /// The packet cannot be decoded.
     Undecodable,
@@ -62,7 +63,8 @@ impl Transport {
         })
     }
 
-    /// Passes on what the source says about a broker. The listener is the one that hears it, unless it is listed.
+    /// Passes on what the source reports about a broker. `listener` is the listener that hears the broker's
+    /// heartbeats. A listed broker has none.
     #[napi(
         catch_unwind,
         ts_args_type = "broker: BrokerOptions, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned', listener?: Listener"
@@ -100,9 +102,11 @@ impl Transport {
         self.command(Command::Credentials(id as u64, result));
     }
 
-    /// Returns whether the sender should wait for `onAccepted` or `onFailed`. Times are in ms.
+    /// Sends a message. Returns whether the sender should wait for `onAccepted` or `onFailed`. `Outgoing` in api.rs
+    /// explains the arguments. Times are in ms.
     ///
-    /// Only an rpc request has a `callTimeout`, which is 0 for no limit. Such a request and a delay need the id.
+    /// Only an rpc request has a `callTimeout`, where 0 means no limit. An rpc request and a delayed message need the
+    /// `id` of their packet.
     #[napi(catch_unwind)]
     pub fn send(
         &self,
@@ -120,7 +124,7 @@ impl Transport {
         let message = Outgoing {
             sender,
             ticket: ticket as u64,
-            answers: answers.map(|it| it as u64),
+            answers: answers.map(|message| message as u64),
             is_tracked,
             key,
             packet,
@@ -130,10 +134,12 @@ impl Transport {
                 timeout: unless_zero(ms),
             }),
         };
-        self.native.with(|it| it.send(message)).unwrap_or_default()
+        self.native
+            .with(|transport| transport.send(message))
+            .unwrap_or_default()
     }
 
-    /// A reply to this request has arrived. Returns false if it is a second one, which has to be dropped.
+    /// A reply to this request has arrived. Returns false for a second reply, which the caller has to drop.
     #[napi(catch_unwind)]
     pub fn claim_reply(&self, request_id: String) -> bool {
         self.native
@@ -155,12 +161,12 @@ impl Transport {
             .unwrap_or_default()
     }
 
-    /// Why it is not ready, if it is not.
+    /// Says why the transport is not ready. Null if the transport is ready.
     #[napi(catch_unwind)]
-    pub fn obstacle(&self) -> Option<String> {
+    pub fn not_ready_reason(&self) -> Option<String> {
         self.native
-            .with(transport::Transport::obstacle)
-            .unwrap_or_else(|| Some("it is closed".to_owned()))
+            .with(transport::Transport::not_ready_reason)
+            .unwrap_or_else(|| Some("the transport is closed".to_owned()))
     }
 
     /// Claims the next message of a batch, and returns its id. Null if the rest of the batch has been requeued.
@@ -179,7 +185,7 @@ impl Transport {
         self.command(Command::Dispatched { batch, is_fast });
     }
 
-    /// The handlers of a message have ended. That is urgent if the message has a lease or a slot.
+    /// The handlers of a message have ended. `isUrgent` says whether the message holds a lease or a concurrency slot.
     #[napi(catch_unwind)]
     pub fn handler_ended(&self, message: i64, how: HandlerOutcome, is_urgent: bool) {
         let how = match how {
@@ -213,7 +219,7 @@ impl Transport {
         let options = QueueOptions {
             prefix: options.prefix,
             lease_ttl: options.lease_ttl.map(duration),
-            concurrency: options.concurrency.map(|it| it as usize),
+            concurrency: options.concurrency.map(|limit| limit as usize),
             handler_timeout: duration(options.handler_timeout),
             cleanup_filter: options.cleanup_filter,
             sweep_interval: duration(options.sweep_interval),
@@ -239,7 +245,7 @@ impl Transport {
         self.request(request, Request::Close(consumer));
     }
 
-    /// Waits for all earlier messages.
+    /// Waits until all earlier messages are confirmed or have failed.
     #[napi(catch_unwind)]
     pub fn flush(&self, request: i64) {
         self.request(request, Request::Flush);
@@ -295,14 +301,16 @@ impl Transport {
         );
     }
 
-    /// Like `shutDown`, but it blocks. For a process that exits, with an error or without.
+    /// Like `shutDown`, but blocks. A process that exits calls this, and says whether its exit code is an error.
     #[napi(catch_unwind)]
     pub fn shut_down_now(&self, limit: f64, is_error: bool) {
         self.native
-            .with(|it| it.shut_down_now(duration(limit), is_error));
+            .with(|transport| transport.shut_down_now(duration(limit), is_error));
+        debug_log::flush();
     }
 
-    /// Calls a method of the sink for each of the next events. None of them may throw. Returns whether more are left.
+    /// Calls a method of the sink for each of the next events. The methods must not throw. Returns whether more
+    /// events are left.
     #[napi(
         catch_unwind,
         ts_args_type = "sink: import('./lib/native/types.js').TransportSink"
@@ -355,7 +363,8 @@ impl Transport {
             }
         }
         for broker in brokers {
-            let (endpoint, counters) = (broker.endpoint.to_string(), broker.counters);
+            let endpoint = broker.endpoint.to_string();
+            let counters = broker.counters;
             let circuit = match broker.circuit {
                 CircuitState::Closed => "closed",
                 CircuitState::Open => "open",
@@ -390,16 +399,17 @@ impl Transport {
         Ok(())
     }
 
-    /// Lets go of the transport. If it still runs, it shuts down in the background.
+    /// Releases the transport. A transport that still runs shuts down in the background.
     #[napi(catch_unwind)]
     pub fn close(&self) {
         self.native.end();
+        debug_log::flush();
     }
 }
 
 impl Transport {
     fn command(&self, command: Command) {
-        self.native.with(|it| it.command(command));
+        self.native.with(|transport| transport.command(command));
     }
 
     fn request(&self, id: i64, request: Request) {

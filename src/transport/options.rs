@@ -18,27 +18,27 @@ use crate::error::invalid;
 pub struct TransportOptions {
     /// This process, as `pid:N:host:NAME`.
     pub owner: String,
-    /// The key of the queue that the writers are named after.
+    /// The key of a queue of this process. The writer connections carry that key in their client name.
     pub first_queue: String,
-    /// For the brokers that use TLS.
+    /// The settings for the brokers that use TLS.
     pub tls: Option<TlsOptions>,
-    /// A larger message is not read into memory.
+    /// The limit for one message, in bytes. A larger message is not read into memory.
     pub max_message_bytes: u32,
-    /// With it, messages are redelivered.
+    /// The limit of the outbox, in bytes. It is set only with `redeliver`.
     pub outbox_bytes: Option<i64>,
     /// The timings that differ from their defaults, in ms. index.d.ts explains them.
     pub routing: HashMap<String, f64>,
 }
 
-/// Certificates and keys are PEM.
+/// The TLS settings. Certificates and keys are in PEM format.
 #[napi(object, object_to_js = false)]
 #[expect(missing_debug_implementations, reason = "it has a private key")]
 pub struct TlsOptions {
     /// The authorities to trust.
     pub ca: String,
-    /// Of this client.
+    /// The certificate of this client.
     pub cert: Option<String>,
-    /// Of this client, not encrypted.
+    /// The private key of this client, without encryption.
     pub key: Option<String>,
     /// The name in the certificates of all brokers.
     pub servername: Option<String>,
@@ -54,17 +54,17 @@ pub struct TlsOptions {
 #[napi(object, object_to_js = false)]
 #[derive(Debug)]
 pub struct ReadOptions {
-    /// Of all keys.
+    /// The prefix of all keys.
     pub prefix: String,
-    /// Only with `safeDelivery`.
+    /// The TTL of a lease. It is set only with `safeDelivery`.
     pub lease_ttl: Option<f64>,
     /// The most handlers that run at once.
     pub concurrency: Option<u32>,
     /// After this time, a handler loses its slot and its lease.
     pub handler_timeout: f64,
-    /// Only with `cleanup`.
+    /// The pattern of the keys to clean up. It is set only with `cleanup`.
     pub cleanup_filter: Option<String>,
-    /// Between two searches for abandoned leases and keys.
+    /// The time between two searches for abandoned leases and keys.
     pub sweep_interval: f64,
 }
 
@@ -76,7 +76,7 @@ pub struct BrokerOptions {
     pub host: String,
     /// The TCP port.
     pub port: u16,
-    /// The name in its certificate.
+    /// The name that the broker's certificate must have.
     pub server_name: String,
     /// Whether each connection has to use TLS.
     pub uses_tls: bool,

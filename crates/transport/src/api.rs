@@ -1,4 +1,7 @@
-//! What a [`Transport`](crate::Transport) takes, and what it answers. Its user chooses all ids.
+//! The commands that a [`Transport`](crate::Transport) takes, and the events with which it answers.
+//!
+//! The *user* of a transport is `lib/native/transport.js`, or the simulation. The user chooses the ids of senders,
+//! consumers and requests, and a *ticket* for each message that it sends.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,28 +22,30 @@ pub struct Settings {
     pub routing: Config,
     /// This process, as `pid:N:host:NAME`.
     pub owner: String,
-    /// The key of the queue that the writers are named after.
+    /// The key of a queue of this process. The writer connections carry that key in their client name, as in core.
     pub first_queue: String,
-    /// A larger message is not read into memory.
+    /// The limit for one message, in bytes. A larger message is skipped, and is not read into memory.
     pub max_message_bytes: usize,
-    /// For the brokers that use TLS. An error is the cause for which each such connection fails.
+    /// The TLS settings for the brokers that need TLS. If the settings could not be loaded, this holds the error, and
+    /// each TLS connection fails with that error.
     pub tls: Option<Result<Tls, String>>,
 }
 
 /// How a queue is read.
 #[derive(Debug)]
 pub struct QueueOptions {
-    /// The first part of all keys, without its colon.
+    /// The first part of all keys, such as `imq`, without the colon.
     pub prefix: String,
-    /// With `safeDelivery`: how long after a renewal a stock service may return a lease.
+    /// `None` without `safeDelivery`. Otherwise the time after a renewal at which a stock service may requeue a
+    /// lease.
     pub lease_ttl: Option<Duration>,
-    /// The most handlers that run at once. It does not apply to a reply queue.
+    /// The most handlers that run at once. The limit does not apply to a reply queue.
     pub concurrency: Option<usize>,
     /// A handler that runs longer loses its slot, and its lease is retried.
     pub handler_timeout: Duration,
-    /// With `cleanup`: the pattern of the keys, without the prefix.
+    /// `None` without `cleanup`. Otherwise the pattern of the keys to clean up, without the prefix.
     pub cleanup_filter: Option<String>,
-    /// Between two searches for abandoned leases and keys.
+    /// The time between two searches for abandoned leases and keys.
     pub sweep_interval: Duration,
 }
 
@@ -56,43 +61,44 @@ pub enum ConsumerKind {
 /// A message that is to be sent.
 #[derive(Debug)]
 pub struct Outgoing {
-    /// The id of its sender, for [`Request::CloseSender`].
+    /// The id of the queue that sends the message, for [`Request::CloseSender`].
     pub sender: u32,
-    /// Names it in events. It is higher than all earlier tickets and ids of requests.
+    /// Identifies the message in events. A ticket is higher than all earlier tickets and request ids.
     pub ticket: u64,
-    /// The id of the running message that this is the reply to.
+    /// For a reply: the id of the message whose handler sends this reply.
     pub answers: Option<u64>,
-    /// Whether its sender wants to know that it is confirmed.
+    /// Whether the sender wants [`Event::Confirmed`] or [`Event::Failed`] for this message.
     pub is_tracked: bool,
-    /// The key of its queue.
+    /// The Redis key of the target queue.
     pub key: String,
-    /// As it is written to Redis.
+    /// The encoded message, as it is written to Redis.
     pub packet: String,
-    /// The id inside the packet. Only a delayed message and a call need it.
+    /// The id inside the packet. Only a delayed message and an rpc request need this id.
     pub id: Option<String>,
-    /// The message is due after this time.
+    /// For a delayed message: the time until the message is due.
     pub delay: Option<Duration>,
-    /// Only for the request of an rpc client.
+    /// `Some` only for the request of an rpc client.
     pub call: Option<CallOptions>,
 }
 
 /// How an rpc client waits for a reply.
 #[derive(Clone, Copy, Debug)]
 pub struct CallOptions {
-    /// rpc's `callTimeout`. It counts from the moment that the sender stops waiting, and the delay is added.
+    /// rpc's `callTimeout`. The timeout starts when `send()` resolves, and the delay of the message is added.
     pub timeout: Option<Duration>,
 }
 
 /// An event that is to be published.
 #[derive(Debug)]
 pub struct Publication {
-    /// With its prefix.
+    /// The name of the channel, with its prefix.
     pub channel: String,
-    /// As it is written to Redis.
+    /// The encoded event, as it is written to Redis.
     pub payload: String,
-    /// Whether it goes to all brokers, instead of one.
+    /// Whether the event goes to all brokers, instead of one.
     pub fans_out: bool,
-    /// Brokers that are known for this time are preferred.
+    /// A broker that we have known for a shorter time is avoided, since subscribers may not have found that broker
+    /// yet.
     pub settle_time: Duration,
 }
 
@@ -103,13 +109,13 @@ pub struct BrokerAddress {
     pub host: String,
     /// The TCP port.
     pub port: u16,
-    /// The name in its certificate, unless the options of TLS have one.
+    /// The name that the broker's certificate must have, unless the TLS options give a name.
     pub server_name: String,
     /// Whether each connection has to use TLS.
     pub uses_tls: bool,
     /// What each connection sends in AUTH.
     pub login: Login,
-    /// `None` for a broker of a list.
+    /// Tells when the broker last announced itself. `None` for a broker of a fixed list or of the DNS.
     pub heartbeat_age: Option<HeartbeatAge>,
 }
 
@@ -118,20 +124,20 @@ pub struct BrokerAddress {
 pub enum Login {
     /// No AUTH is sent.
     None,
-    /// From a URL, or from the options of the queue.
+    /// A login from the broker's URL, or from the options of the queue.
     Fixed(Credentials),
-    /// Each connection asks by [`Event::CredentialsWanted`].
+    /// Each connection asks the user for a login, by [`Event::CredentialsWanted`].
     Provided(CredentialsQuery),
 }
 
 /// A user and a password or token.
 #[derive(Clone)]
 pub struct Credentials {
-    /// The ACL user. `None`: the default user.
+    /// The ACL user. `None` means the default user.
     pub user: Option<String>,
-    /// Empty for a user that needs none.
+    /// The password or token. It is empty for a user that needs no password.
     pub password: String,
-    /// How long a token is still valid. `None`: it does not expire.
+    /// How long a token is still valid. `None` means that the login does not expire.
     pub lifetime: Option<Duration>,
 }
 
@@ -141,8 +147,8 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// The broker for which credentials are wanted, as the list or the heartbeat names that broker. An address that
-/// a name has left keeps the query of that name.
+/// Names the broker for which credentials are wanted, as the list or the heartbeat names that broker. If a DNS name
+/// has moved to a new address, the old address still asks with that name.
 #[derive(Clone, Debug)]
 pub struct CredentialsQuery {
     /// A name, or an address without brackets.
@@ -153,7 +159,7 @@ pub struct CredentialsQuery {
     pub server_name: String,
 }
 
-/// Tells how long ago a broker last announced itself. It returns `None` if nobody listens for that any more.
+/// Returns how long ago a broker last announced itself, or `None` if the heartbeat listener has been closed.
 #[derive(Clone)]
 pub struct HeartbeatAge(pub Arc<dyn Fn() -> Option<Duration> + Send + Sync>);
 
@@ -163,26 +169,28 @@ impl fmt::Debug for HeartbeatAge {
     }
 }
 
-/// Commands take effect in their order.
+/// What the user tells a transport. Commands take effect in the order in which they are given.
 #[derive(Debug)]
 pub enum Command {
-    /// What the source says about a broker. An `Up` for a known broker checks its connection.
+    /// The *source* of brokers (heartbeats, a list or the DNS) reports on a broker. If the source reports `Up` for a
+    /// known broker, the transport checks the connection to that broker.
     Source(BrokerAddress, Presence),
-    /// Answers [`Event::Messages`]: the event loop starts no more of this batch. The rest goes back to the front
-    /// of its queue. No more is read from that broker before this.
+    /// Answers [`Event::Messages`]: the event loop starts no more messages of this batch. The rest of the batch is
+    /// requeued. The reader takes its next batch from that broker only after this command.
     Dispatched {
         /// The id of the batch.
         batch: u64,
-        /// Whether the next batch may be larger.
+        /// Whether the handlers were fast, so that the next batch may be larger.
         is_fast: bool,
     },
-    /// The handlers of a message have ended. Each message that was started needs this.
+    /// The handlers of a message have ended. The user must send this for each message that it has started.
     HandlerEnded {
         /// The id of the message.
         message: u64,
-        /// Decides about its lease.
+        /// How the handlers have ended, which decides what becomes of the lease.
         how: HandlerEnd,
-        /// Whether the message has a lease or a slot. Otherwise it is not worth waking the thread.
+        /// Whether the message holds a lease or a concurrency slot. Otherwise this command is not worth waking the
+        /// transport's thread.
         is_urgent: bool,
     },
     /// Answers the [`Event::CredentialsWanted`] with this id. An error continues the sentence "the function ...".
@@ -190,32 +198,33 @@ pub enum Command {
     /// The process has an uncaught exception. If the handlers that run now do not get to their end, that counts
     /// as a crash.
     UncaughtException,
-    /// [`Event::Done`] with this id follows, exactly once.
+    /// Begins a request with this id. Exactly one [`Event::Done`] with the same id follows.
     Request(u64, Request),
 }
 
-/// No request waits for a broker that is silent.
+/// A command whose end the user waits for. Each request stops waiting for a broker that stays silent.
 #[derive(Debug)]
 pub enum Request {
     /// Waits until the known brokers have a writer.
     Connect,
-    /// Starts the consumer with this id, for the queue with this key. Waits for its connections.
+    /// Starts the consumer with this id, for the queue with this key, and waits for the consumer's connections.
     Open(u32, String, ConsumerKind),
-    /// Ends a consumer. Waits until it has put back what was not dispatched.
+    /// Ends the consumer with this id, and waits until the messages that no handler has started are requeued.
     Close(u32),
     /// Waits until all earlier messages are confirmed or have failed.
     Flush,
-    /// The same for the messages of this sender, which then no longer wait for a silent broker.
+    /// Like `Flush`, for the messages of the sender with this id. From now on, these messages fail after
+    /// `write_timeout` instead of waiting for a broker.
     CloseSender(u32),
-    /// Fails with [`Failure::NoBroker`] if all brokers refuse it, and with [`Failure::OutcomeUnknown`] if
-    /// none confirms it.
+    /// Publishes an event. Fails with [`Failure::NoBroker`] if all brokers refuse the event, and with
+    /// [`Failure::OutcomeUnknown`] if no broker confirms the event.
     Publish(Publication),
     /// Counts the waiting messages of the queue with this key.
     Length(String),
     /// Deletes the waiting and the delayed messages of the queue with this key.
     Clear(String),
-    /// Ends all consumers, flushes, and returns the leases of unfinished handlers. The messages that are left
-    /// then fail.
+    /// Ends all consumers, waits for the unconfirmed messages, and requeues the leases of unfinished handlers.
+    /// Messages that are still unconfirmed then fail. `leases/shutdown.rs` has the rules.
     Shutdown {
         /// The longest time that this may take.
         limit: Duration,
@@ -224,7 +233,7 @@ pub enum Request {
     },
 }
 
-/// What has happened.
+/// What a transport tells its user.
 #[derive(Debug)]
 pub enum Event {
     /// A batch was read. Call [`start_next`](crate::Transport::start_next) before each message, and answer with
@@ -236,37 +245,38 @@ pub enum Event {
         batch: u64,
         /// The broker, as `host:port`.
         endpoint: Arc<str>,
-        /// Oldest first.
+        /// The encoded messages, oldest first.
         packets: Vec<Bytes>,
     },
     /// The handler of the message with this id has exceeded `handlerTimeout`. A late end or reply still counts.
     TimedOut(u64),
     /// The subscriber with this id got an event.
     Published(u32, Bytes),
-    /// The message with this ticket no longer waits: its first write begins.
+    /// The `send()` of the message with this ticket may resolve: the first write begins, or the outbox keeps the
+    /// message.
     Accepted(u64),
     /// The tracked messages with these tickets can no longer fail: a broker has confirmed them, or their calls are over.
     Confirmed(Vec<u64>),
     /// Messages were not confirmed, or were lost after that.
     Failed {
-        /// Of those that are tracked or still waited for.
+        /// The tickets of the failed messages that are tracked, or whose `send()` still waits.
         tickets: Vec<u64>,
-        /// The lowest of all their tickets.
+        /// The lowest ticket among all failed messages, tracked or not.
         first_ticket: u64,
-        /// How many they are.
+        /// The number of failed messages, tracked or not.
         count: usize,
-        /// Whether they may still arrive.
+        /// Says whether the messages may still arrive.
         failure: Failure,
-        /// Their queue, and their broker if they had one.
+        /// The queue of the messages, and their broker if one was chosen, for the text of the error.
         target: String,
-        /// For people.
+        /// The cause, for the text of the error.
         cause: String,
     },
     /// The request with this id has ended. Only the result of [`Request::Length`] has a meaning, and is
     /// [`Failure::NoBroker`] if no broker has replied.
     Done(u64, Result<u64, (Failure, String)>),
-    /// The Redis at this endpoint has ended, cannot be reached, or was banned. If the source still has it,
-    /// the transport tries it again.
+    /// The Redis at this endpoint has ended, cannot be reached, or was banned. While the source still has the broker,
+    /// the transport tries to connect again.
     Lost(Arc<str>),
     /// The circuit of the broker at this endpoint has opened (true) or closed (false).
     Circuit(Arc<str>, bool, Cause),
@@ -274,24 +284,24 @@ pub enum Event {
     CredentialsWanted(u64, CredentialsQuery),
     /// Redis refuses what a consumer needs.
     ConsumerFailed {
-        /// Its id.
+        /// The id of the consumer.
         consumer: u32,
         /// The name that core gives to this step in its `error` event.
         step: &'static str,
-        /// For people.
+        /// The text of the error.
         message: String,
     },
     /// A line for the log.
     Log {
-        /// How bad it is.
+        /// The log level.
         level: Level,
-        /// The kind of line, for programs.
+        /// Identifies the kind of line. docs/troubleshooting.md has a section for each code.
         code: &'static str,
         /// Lines with different subjects are throttled separately.
         subject: Arc<str>,
-        /// For people. It may contain any text of a broker.
+        /// The text of the line. The text may quote an error reply of a broker, with any characters.
         message: String,
-        /// How many messages the line is about, or 0. If lines are held back, the log adds these up.
+        /// How many messages the line is about, or 0. If the logger holds lines back, it adds up these counts.
         count: u64,
     },
 }
@@ -299,15 +309,15 @@ pub enum Event {
 /// The counters of a transport.
 #[derive(Debug, Default)]
 pub struct Stats {
-    /// In no particular order.
+    /// The counters of each broker, in no particular order.
     pub brokers: Vec<BrokerStats>,
-    /// All zero without an outbox.
+    /// The counters of the outbox. They are all 0 without `redeliver`.
     pub outbox: OutboxStats,
     /// The queues that are read, with their names. Reply queues are left out.
     pub queues: Vec<(String, QueueStats)>,
 }
 
-/// What a broker is good for now. index.d.ts explains each state.
+/// The state of a broker in `stats()`. index.d.ts explains each state, and `tasks/readiness.rs` derives it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[expect(missing_docs, reason = "see above")]
 pub enum BrokerState {
@@ -323,14 +333,14 @@ pub enum BrokerState {
 pub struct BrokerStats {
     /// `host:port`.
     pub endpoint: Arc<str>,
-    /// A summary of its state in the router, and of its last probe.
+    /// A summary of the connection, the health and the last probe of the broker.
     pub state: BrokerState,
-    /// For people. It stays after the broker has recovered.
+    /// The text of the last error. The text stays after the broker has recovered.
     pub last_error: Option<String>,
-    /// Whether it gets its share.
+    /// The state of the broker's circuit breaker.
     pub circuit: CircuitState,
-    /// How many requests wait for its reply.
+    /// How many requests wait for a reply of this broker.
     pub pending: usize,
-    /// What was sent to it.
+    /// Counts the messages that were sent to this broker.
     pub counters: Counters,
 }

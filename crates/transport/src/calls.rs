@@ -1,52 +1,59 @@
-//! How tasks call a broker, and wait for it.
+//! How tasks open connections to a broker, send commands on its writer, and wait for the replies.
+//!
+//! The *writer* is the one connection to a broker that all queues share. Readers, subscribers and leases have
+//! connections of their own, since their commands block or must not wait behind a large message.
 
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 use std::{io, slice};
 
-use backon::{BackoffBuilder, ExponentialBuilder};
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use imqueue_redis::keys::scratch_key;
 use redis::{Cmd, cmd};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
+use tracing::debug;
 
 use crate::broker::{Broker, Purpose};
 use crate::connection::{
-    Connection, HANDSHAKE_TIMEOUT, Target, args, command, even_if_full, within,
+    Connection, HANDSHAKE_TIMEOUT, Target, args, command, describe, even_if_full, within,
 };
 use crate::context::Context;
 use crate::resp::Reply;
-use crate::routing::{State, is_not_primary};
+use crate::routing::{ConnectionState, is_not_primary};
 use crate::system::random;
 
-/// A new connection replaces a silent one only if that stays silent for this time after the new one works.
+/// If a new connection to a broker works, an old silent connection gets this much more time before it is replaced.
+/// The broker may just have woken up, and the old reply may be on its way.
 pub(crate) const REPLACEMENT_GRACE: Duration = Duration::from_millis(500);
 
 /// Why a call has no replies.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum CallError {
+    /// The broker has no writer, so Redis has surely not run the commands.
     NotSent,
-    /// Redis may have run it.
+    /// The connection has closed, and Redis may or may not have run the commands.
     Unknown,
 }
 
 impl Broker {
-    /// Opens another connection to the Redis of its writer, with the reply to its first command.
+    /// Opens another connection to the Redis that the writer has reached. Returns the connection, and the reply to
+    /// the command `first`. `queue` and `role` become part of the client name.
     pub(crate) async fn connect(
         &self,
         context: &Context,
         queue: &str,
-        channel: &str,
+        role: &str,
         first: &Cmd,
     ) -> io::Result<(Connection, Reply)> {
         let address = self.address.get();
-        self.open(context, address.as_slice(), queue, channel, first)
+        self.open(context, address.as_slice(), queue, role, first)
             .await
     }
 
-    /// Looks up its name anew, and connects to the first address that leads to a primary. Returns the connection,
-    /// and the `run_id` of its Redis.
+    /// Looks up the broker's name, and connects to the first address that leads to a primary. Returns the connection,
+    /// and the `run_id` of that Redis.
     pub(crate) async fn open_writer(
         &self,
         context: &Context,
@@ -70,7 +77,7 @@ impl Broker {
             if self.writer.borrow().is_none() {
                 self.probe_refusal.replace(Some(refusal));
             }
-            // Each round removes one address, so the last round fails for want of any.
+            // Each round removes one address, so the loop ends when no address is left.
             let tried = addresses
                 .iter()
                 .position(|address| *address == connection.peer);
@@ -83,7 +90,7 @@ impl Broker {
         context: &Context,
         addresses: &[SocketAddr],
         queue: &str,
-        channel: &str,
+        role: &str,
         first: &Cmd,
     ) -> io::Result<(Connection, Reply)> {
         let server_name = self.server_name.borrow().clone();
@@ -93,14 +100,25 @@ impl Broker {
             uses_tls: self.uses_tls.get(),
             login: &self.login,
             queue,
-            channel,
+            role,
             large_replies: &self.large_replies,
         };
         // Boxed, so that the task that waits here stays small afterwards.
-        Box::pin(Connection::open(target, &context.settings, first)).await
+        let opened = Box::pin(Connection::open(target, &context.settings, first)).await;
+        let broker = &self.endpoint;
+        match &opened {
+            Ok((connection, _)) => {
+                debug!(%broker, %role, %queue, peer = %connection.peer, "connection opened")
+            }
+            Err(error) => {
+                debug!(%broker, %role, %queue, reason = describe(error), "connection failed")
+            }
+        }
+        opened
     }
 
-    /// Sends commands at once, and waits for their replies. It has no timeout.
+    /// Sends commands on the writer at once. The returned future waits for the replies, and has no timeout: use
+    /// [`unless_silent`](Self::unless_silent) for one.
     pub(crate) fn call(
         &self,
         context: &Context,
@@ -130,7 +148,8 @@ impl Broker {
         replies.pop().ok_or(CallError::Unknown)
     }
 
-    /// Runs a command that moves data of this list, even if Redis is full. It waits for a writer.
+    /// Waits for a writer, and runs a command that adds to this list. If Redis is out of memory, the command is
+    /// forced through: its data has just left the same Redis.
     pub(crate) async fn move_data(
         &self,
         context: &Context,
@@ -146,36 +165,39 @@ impl Broker {
         }
     }
 
-    /// Waits until it has a writer. Returns false if it is lost or gone instead.
+    /// Waits until the broker has a writer. Returns false if the broker is lost or gone instead.
     pub(crate) async fn connected(&self, context: &Context) -> bool {
         loop {
             match context.state(self) {
-                State::Connecting(_) => self.state_changed.notified().await,
+                ConnectionState::Connecting(_) => self.state_changed.notified().await,
                 state => return state.is_connected(),
             }
         }
     }
 
-    /// Waits until its writer has replied to this command, or until it is lost or gone.
+    /// Sends a command on the writer, and again on each new writer, until Redis replies or the broker is lost or
+    /// gone.
     pub(crate) async fn replied(&self, context: &Context, command: &Cmd) {
         while self.connected(context).await && self.call_one(context, command).await.is_err() {}
     }
 
-    /// Another connection to it that is still silent after this is broken.
-    pub(crate) async fn replied_a_while_ago(&self, context: &Context) {
+    /// Waits for the writer's reply to a probe, plus [`REPLACEMENT_GRACE`]. Any other connection to this broker that
+    /// is still silent then counts as broken.
+    pub(crate) async fn replied_and_grace_passed(&self, context: &Context) {
         self.replied(context, &probe(context)).await;
         sleep(REPLACEMENT_GRACE).await;
     }
 
-    /// Waits for some work on this broker, but gives up if the broker is silent for `limit`, or cannot be
-    /// reached.
+    /// Waits for `work`. Returns `None` instead if the broker is silent or disconnected for `limit`, or if an attempt
+    /// to connect has failed.
     pub(crate) async fn unless_silent<T>(
         &self,
         context: &Context,
         limit: Duration,
         work: impl Future<Output = T>,
     ) -> Option<T> {
-        let (mut work, mut connected_at) = (pin!(work), Instant::now());
+        let mut work = pin!(work);
+        let mut connected_at = Instant::now();
         loop {
             if let Ok(result) = timeout(context.settings.routing.tick_interval, &mut work).await {
                 return Some(result);
@@ -183,7 +205,9 @@ impl Broker {
             if context.state(self).is_connected() {
                 connected_at = Instant::now();
             }
-            if self.has_failed.get() || context.silence(self).max(connected_at.elapsed()) > limit {
+            if self.has_failed.get()
+                || context.health(self).silence.max(connected_at.elapsed()) > limit
+            {
                 return None;
             }
         }
@@ -220,22 +244,39 @@ async fn refusal_of_replica(
         .map(Into::into))
 }
 
-/// A connection that has lasted so long is reopened without a delay.
+/// A connection that has lasted this long was no failed attempt, so the next one is opened without a backoff.
 pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(1);
 
-/// The delays between attempts to connect: from 20 ms to 1 s. Jitter adds up to 100 %.
-pub(crate) fn backoff() -> impl Iterator<Item = Duration> {
-    ExponentialBuilder::new()
-        .with_min_delay(Duration::from_millis(20))
-        .with_max_delay(Duration::from_secs(1))
-        .with_jitter()
-        .with_jitter_seed(random())
-        .without_max_times()
-        .build()
+/// The first delay of a [`Backoff`]. It is short, since most closed connections can be opened again at once.
+const MIN_BACKOFF: Duration = Duration::from_millis(20);
+
+/// The longest delay of a [`Backoff`], before jitter. A broker that is back should be in use within two seconds.
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+
+/// The delays between the attempts to reach a broker. Each delay is twice the last, and jitter adds up to 100 %.
+pub(crate) struct Backoff(ExponentialBackoff);
+
+impl Backoff {
+    pub(crate) fn new() -> Self {
+        let delays = ExponentialBuilder::new()
+            .with_min_delay(MIN_BACKOFF)
+            .with_max_delay(MAX_BACKOFF)
+            .with_jitter()
+            .with_jitter_seed(random())
+            .without_max_times();
+        Self(delays.build())
+    }
+
+    /// Sleeps before the next attempt. `role` names the connection in the debug log.
+    pub(crate) async fn wait(&mut self, broker: &Broker, role: &str) {
+        let delay = self.0.next().unwrap_or(MAX_BACKOFF);
+        debug!(broker = %broker.endpoint, %role, delay_ms = delay.as_millis(), "retrying after a backoff");
+        sleep(delay).await;
+    }
 }
 
-/// A write that changes nothing, since it may only update a member that does not exist. Unlike PING, it waits
-/// during `CLIENT PAUSE WRITE`, and a full Redis refuses it.
+/// A command that tests whether Redis takes writes. The command changes nothing, since it may only update a member
+/// that does not exist. Unlike PING, the probe waits during `CLIENT PAUSE WRITE`, and a full Redis refuses the probe.
 pub(crate) fn probe(context: &Context) -> Cmd {
     command(
         "ZADD",

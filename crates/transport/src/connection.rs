@@ -1,5 +1,6 @@
-//! A pipelined connection to a Redis, which knows how far its bytes have got. It is never reopened, so no
-//! command is repeated.
+//! A pipelined connection to a Redis. The connection counts its bytes, so that its owner can tell a slow transfer
+//! from silence, and an unsent command from one that Redis may have run. A connection is never reopened, so no
+//! command is repeated behind the owner's back.
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
@@ -21,6 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::coop;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::PollSemaphore;
+use tracing::debug;
 
 use crate::Settings;
 use crate::login::{BrokerLogin, Renewal, Token};
@@ -28,19 +30,21 @@ use crate::resp::{Malformed, Parser, Reply};
 use crate::scripts::EVEN_IF_FULL;
 use crate::system::{SendQueue, TcpStream, into_stream};
 
-/// Enough for three attempts of TCP. A new connection is faster than its next ones.
+/// TCP sends its first packet at 0, 1 and 3 s. After that, TCP waits longer than a new attempt would take.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
-/// Between the attempts at two addresses of a name, as in RFC 8305.
+/// If a name has several addresses, the next attempt begins after this time, as in RFC 8305.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// The limit for TLS and the login together. These take several round trips, and Redis may be busy.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The most bytes in one read from a socket.
 const CHUNK_BYTES: usize = 128 * 1024;
 
-/// The limit of a text on a connection that reads no messages. CLIENT LIST has that for 20,000 clients.
+/// The longest string in a reply, on a connection that reads no messages. CLIENT LIST reaches this size with 20,000
+/// clients.
 pub(crate) const MAX_CONTROL_TEXT_BYTES: usize = 8_000_000;
 
-/// The limit of a text until the login is done.
+/// The longest string in a reply until the login is done.
 const MAX_GREETING_BYTES: usize = 256 * 1024;
 
 /// Anybody can announce a server that sends huge replies on each connection. So only `MAX_LARGE_REPLIES`
@@ -48,18 +52,26 @@ const MAX_GREETING_BYTES: usize = 256 * 1024;
 const LARGE_REPLY_BYTES: usize = 2_000_000;
 pub(crate) const MAX_LARGE_REPLIES: usize = 2;
 
-/// Where a connection leads, and its name there.
+/// Where a connection leads, how it logs in, and the parts of its client name.
 #[derive(Clone, Copy)]
 pub(crate) struct Target<'a> {
-    /// The first one that answers is used.
+    /// The first address that accepts the connection is used.
     pub(crate) addresses: &'a [SocketAddr],
     pub(crate) server_name: &'a str,
     pub(crate) uses_tls: bool,
     pub(crate) login: &'a Rc<BrokerLogin>,
     pub(crate) queue: &'a str,
-    pub(crate) channel: &'a str,
-    /// Has the [`MAX_LARGE_REPLIES`] permits of this broker.
+    pub(crate) role: &'a str,
+    /// The [`MAX_LARGE_REPLIES`] permits that all connections to this broker share.
     pub(crate) large_replies: &'a Arc<Semaphore>,
+}
+
+/// How many bytes have crossed a connection. While either count grows, the connection is not silent.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Progress {
+    /// About how many bytes the peer has acknowledged. On Windows: how many bytes the system has taken.
+    pub(crate) delivered: u64,
+    pub(crate) received: u64,
 }
 
 pub(crate) struct Connection {
@@ -77,15 +89,15 @@ pub(crate) struct Connection {
     commands_sent: u64,
     /// The number of replies that were parsed. Events of a subscription are no replies.
     replies_received: u64,
-    /// Only while the login of this connection has an end.
+    /// `Some` while the connection is logged in with a token that expires.
     renewal: Option<Renewal>,
     /// The unanswered AUTH of a renewal: the number of that command, and its token.
     pending_auth: Option<(u64, Token)>,
     /// Whether Redis sends events on this connection, between its replies.
     is_subscriber: bool,
-    /// How many bytes the stream has taken.
+    /// How many bytes were written to the socket.
     pub(crate) written: u64,
-    /// How many bytes the stream has given.
+    /// How many bytes were read from the socket.
     pub(crate) received: u64,
 }
 
@@ -107,7 +119,8 @@ impl Connection {
             .map_err(io::Error::other)?;
         let connect = connect_to_any(target.addresses);
         let socket = within(CONNECT_TIMEOUT, "no answer", connect).await?;
-        // Only now, so that the retries for a dead broker cost no tokens, and a slow provider cannot hide its death.
+        // The token is fetched only after TCP has connected. So the retries for a dead broker cost no tokens, and a
+        // slow token provider cannot hide that the broker is dead.
         let token = target.login.for_new_connection().await?;
 
         within(HANDSHAKE_TIMEOUT, "not ready", async {
@@ -129,7 +142,7 @@ impl Connection {
                 written: 0,
                 received: 0,
             };
-            let name = ClientName::format(target.queue, target.channel, &settings.owner);
+            let name = ClientName::format(target.queue, target.role, &settings.owner);
             let reply = connection.log_in(target.login, token, &name, first).await?;
             connection.parser.max_text_bytes = MAX_CONTROL_TEXT_BYTES;
             Ok((connection, reply))
@@ -168,7 +181,7 @@ impl Connection {
             Reply::Error(error) => return Err(io::Error::other(error)),
             _ => return Err(no_redis()),
         }
-        // An ACL may refuse the name.
+        // The reply to CLIENT SETNAME is ignored, since an ACL may forbid that command.
         self.reply().await?;
         if needs_resp3 {
             // If Redis refuses RESP3, it also refuses each renewal, and the log says so then.
@@ -192,11 +205,12 @@ impl Connection {
         let Some(token) = renewal.and_then(|renewal| renewal.take_due_token(context)) else {
             return;
         };
+        debug!(peer = %self.peer, "renewing the login of a connection");
         self.pending_auth = Some((self.commands_sent, token.clone()));
         self.send(&token.auth_command());
     }
 
-    /// Takes in the replies that concern the login, and returns any other reply.
+    /// Consumes the replies to a renewal's AUTH and to an ignored command. Returns any other reply.
     fn filter_reply(&mut self, reply: Reply, context: &Context<'_>) -> io::Result<Option<Reply>> {
         if self.is_subscriber && reply.items().first().and_then(Reply::text) == Some("message") {
             return Ok(Some(reply));
@@ -222,12 +236,13 @@ impl Connection {
         }
     }
 
-    /// A longer text in a reply is skipped. At first, the limit is [`MAX_CONTROL_TEXT_BYTES`].
+    /// Sets the longest string that a reply may have. A longer string is skipped. At first, the limit is
+    /// [`MAX_CONTROL_TEXT_BYTES`].
     pub(crate) fn set_max_text_bytes(&mut self, bytes: usize) {
         self.parser.max_text_bytes = bytes;
     }
 
-    /// Buffers a command. It leaves while somebody waits for a reply.
+    /// Buffers a command. The buffer is written to the socket only while somebody waits for a reply.
     pub(crate) fn send(&mut self, command: &Cmd) {
         let packed = Bytes::from(command.get_packed_command());
         self.commands_sent += 1;
@@ -268,19 +283,21 @@ impl Connection {
         }
     }
 
-    /// About how many bytes the peer has acknowledged. On Windows: how many the system has taken.
-    pub(crate) fn delivered(&self) -> u64 {
-        self.written.saturating_sub(self.send_queue.bytes())
+    pub(crate) fn progress(&self) -> Progress {
+        Progress {
+            delivered: self.written.saturating_sub(self.send_queue.bytes()),
+            received: self.received,
+        }
     }
 
-    /// The next reply. If the future is dropped, nothing is lost.
+    /// Waits for the next reply. The future may be dropped at any time without losing bytes.
     pub(crate) async fn reply(&mut self) -> io::Result<Reply> {
         poll_fn(|context| self.poll_reply(context)).await
     }
 
     pub(crate) fn poll_reply(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Reply>> {
         self.renew_login_if_due(context);
-        // After a failed write, the replies that have arrived still count. One may name the cause.
+        // After a failed write, the replies that have arrived still count. One of those replies may name the cause.
         let write_error = match self.poll_flush(context) {
             Poll::Ready(Err(error)) => Some(error),
             _ => None,
@@ -308,7 +325,8 @@ impl Connection {
             if self.parser.reply_bytes() > LARGE_REPLY_BYTES && self.large_reply_permit.is_none() {
                 self.large_reply_permit = ready!(self.large_replies.poll_acquire(context));
             }
-            // A buffer that grows step by step would leave as much garbage again.
+            // Reserve the whole size at once. A buffer that grows step by step would leave as much garbage behind as
+            // it holds.
             let wanted = self.parser.wanted_input_bytes();
             if wanted > self.input.capacity().max(CHUNK_BYTES) {
                 self.input.reserve(wanted + CHUNK_BYTES - self.input.len());
@@ -320,7 +338,7 @@ impl Connection {
                 chunk.filled(),
             ) {
                 (Poll::Pending, _) => {
-                    return write_error.map_or(Poll::Pending, |it| Poll::Ready(Err(it)));
+                    return write_error.map_or(Poll::Pending, |error| Poll::Ready(Err(error)));
                 }
                 (_, []) => return Poll::Ready(Err(io::Error::other("the connection was closed"))),
                 (_, bytes) => {
@@ -352,18 +370,19 @@ pub(crate) fn command(name: &str, args: impl redis::ToRedisArgs) -> Cmd {
 }
 
 pub(crate) fn args(command: &Cmd) -> impl Iterator<Item = &[u8]> {
-    command.args_iter().filter_map(|it| match it {
+    command.args_iter().filter_map(|arg| match arg {
         redis::Arg::Simple(bytes) => Some(bytes),
         _ => None,
     })
 }
 
-/// A command in a form that a full Redis accepts. The ACL has to allow the keys of this queue.
+/// Wraps a command in a script, so that a Redis that is out of memory accepts the command. The script uses a scratch
+/// key of this queue, which the ACL has to allow.
 pub(crate) fn even_if_full(queue: &str, refused: &Cmd) -> Cmd {
     EVEN_IF_FULL.call(scratch_key(queue), Vec::from_iter(args(refused)))
 }
 
-/// Names an error as users of Node.js know it.
+/// Describes an error for the log, with the names that users of Node.js know.
 pub(crate) fn describe(error: &io::Error) -> String {
     match error.kind() {
         ErrorKind::ConnectionRefused => "ECONNREFUSED".into(),
@@ -382,17 +401,16 @@ async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     if addresses.is_empty() {
         return Err(ErrorKind::AddrNotAvailable.into());
     }
-    Ok(
-        select_ok(addresses.iter().zip(0..).map(|it| Box::pin(attempt(it))))
-            .await?
-            .0,
-    )
+    let attempts = addresses.iter().zip(0..).map(attempt).map(Box::pin);
+    let (socket, _slower_attempts) = select_ok(attempts).await?;
+    Ok(socket)
 }
 
 fn no_redis() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "this is no Redis, or it uses TLS")
 }
 
+/// Runs `step` with a timeout. The error for a timeout says "PROBLEM in TIME".
 pub(crate) async fn within<T>(
     time: Duration,
     problem: &str,

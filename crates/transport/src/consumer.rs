@@ -12,38 +12,41 @@ use crate::leases::ConcurrencyLimiter;
 
 pub(crate) struct Consumer {
     pub(crate) id: u32,
-    /// The key of its queue.
+    /// The Redis key of the queue that the consumer belongs to.
     pub(crate) queue: Rc<str>,
     pub(crate) kind: ConsumerKind,
-    /// Whether it reads the replies to an rpc client.
+    /// Whether the consumer reads the replies to an rpc client.
     pub(crate) is_reply_queue: bool,
-    /// For a reader with the option `concurrency`.
+    /// `Some` for a reader with the option `concurrency`.
     pub(crate) limiter: Option<ConcurrencyLimiter>,
-    /// Cancelled when the user closes it.
+    /// Cancelled when the user closes the consumer.
     pub(crate) closed: CancellationToken,
     pub(crate) links: RefCell<Vec<Rc<Link>>>,
 }
 
-/// One consumer on one Redis.
+/// Connects one consumer with one run of one Redis. A link outlives its connections, which `tasks/link.rs` reopens.
 pub(crate) struct Link {
     pub(crate) broker: Rc<Broker>,
     /// Cancelled when that Redis is lost.
-    pub(crate) life: CancellationToken,
-    /// Whether a reader has a connection, on which Redis has not refused its last pop.
+    pub(crate) redis_lost: CancellationToken,
+    /// Whether a reader has a connection, and Redis has not refused the last pop.
     pub(crate) is_reading: Cell<bool>,
-    /// Cancelled when its first connection works, or has failed.
+    /// Cancelled when the first attempt to connect has succeeded or failed.
     pub(crate) ready: CancellationToken,
+    /// Cancelled when the task of this link has ended.
     pub(crate) done: CancellationToken,
 }
 
 impl Consumer {
+    /// Whether the consumer reads from any broker that `is_good` accepts. A closed consumer needs no broker, so the
+    /// answer is then true.
     pub(crate) fn reads_from(&self, is_good: impl Fn(&Broker) -> bool) -> bool {
         self.closed.is_cancelled()
             || self
                 .links
                 .borrow()
                 .iter()
-                .any(|it| it.is_reading.get() && is_good(&it.broker))
+                .any(|link| link.is_reading.get() && is_good(&link.broker))
     }
 
     /// Whether this is the reader of a reply queue that cannot get replies from this broker now.
@@ -53,7 +56,7 @@ impl Consumer {
             && !self.reads_from(|source| source.id == broker.id)
     }
 
-    /// Waits for some work, unless the consumer or the Redis ends first.
+    /// Waits for `work`. Returns `None` instead if the consumer is closed, or the Redis of the link is lost.
     pub(crate) async fn unless_ended<T>(
         &self,
         link: &Link,
@@ -62,7 +65,7 @@ impl Consumer {
         select! {
             biased;
             () = self.closed.cancelled() => None,
-            () = link.life.cancelled() => None,
+            () = link.redis_lost.cancelled() => None,
             result = work => Some(result),
         }
     }

@@ -25,17 +25,19 @@ use crate::consumer::Consumer;
 use crate::leases::{self, LeaseId, LeaseTable};
 use crate::login::CredentialsProvider;
 use crate::mailbox::Mailbox;
-use crate::routing::{Action, BrokerId, Message, Router, State, Time};
+use crate::routing::{Action, BrokerId, ConnectionState, Health, Message, Router, Time};
 use crate::system::random;
 use crate::{BrokerAddress, Event, Settings};
 
-/// After a panic, a task starts again after this time.
+/// After a panic, a task starts again after this time. Without a delay, a lasting bug would use a whole CPU.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// Does what the router has decided, which can start tasks.
+/// Executes an action of the router. This is always `worker::actions::execute`, which starts tasks. The tasks need
+/// the context, so a direct call would be an import cycle.
 type Execute = fn(&Rc<Context>, Action);
 
-/// The state of one transport. No borrow lasts across an `await`.
+/// The state of one transport. All tasks run on one thread, so cells are enough, but no borrow may last across an
+/// `await`.
 pub(crate) struct Context {
     pub(crate) settings: Settings,
     pub(crate) mailbox: Arc<Mailbox>,
@@ -45,20 +47,23 @@ pub(crate) struct Context {
     pub(crate) started_at: Instant,
     pub(crate) router: RefCell<Router>,
     pub(crate) brokers: RefCell<BTreeMap<BrokerId, Rc<Broker>>>,
-    /// By endpoint: the brokers that are tried again if they are lost.
+    /// The brokers that the source still has, by endpoint. If such a broker is lost, the transport tries to connect
+    /// again.
     pub(crate) wanted: RefCell<BTreeMap<String, BrokerAddress>>,
     pub(crate) consumers: RefCell<BTreeMap<u32, Rc<Consumer>>>,
     pub(crate) lease_table: RefCell<LeaseTable>,
     /// The batches that the event loop has not answered. Each answer says whether the batch was fast.
     pub(crate) batches: RefCell<BTreeMap<u64, oneshot::Sender<bool>>>,
-    /// Events wait here for a broker, in their order.
+    /// Published events wait at this lock for a broker. The lock is fair, so the events keep their order.
     pub(crate) event_queue: Mutex<()>,
     pub(crate) waiting_event_bytes: Cell<usize>,
-    /// The events that are neither confirmed nor given up.
+    /// The number of published events that are neither confirmed nor given up.
     pub(crate) unsettled_events: Cell<u64>,
     forbidden_commands: RefCell<BTreeSet<&'static str>>,
     pub(crate) last_failure: RefCell<Option<String>>,
-    pub(crate) watchers: RefCell<Vec<mpsc::Sender<()>>>,
+    /// Dropping these senders releases the callers of `shut_down_now`.
+    pub(crate) shutdown_waiters: RefCell<Vec<mpsc::Sender<()>>>,
+    /// Cancelled when the transport's thread may drop all tasks of this transport.
     pub(crate) ended: CancellationToken,
 }
 
@@ -86,12 +91,12 @@ impl Context {
             unsettled_events: Cell::new(0),
             forbidden_commands: RefCell::default(),
             last_failure: RefCell::default(),
-            watchers: RefCell::default(),
+            shutdown_waiters: RefCell::default(),
             ended: CancellationToken::new(),
         })
     }
 
-    /// Starts a task. After a panic, it is logged and starts again.
+    /// Starts a task. If the task panics, the panic is logged, and the task starts again.
     pub(crate) fn spawn(self: &Rc<Self>, mut task: impl AsyncFnMut(&Rc<Self>) + 'static) {
         let context = Rc::clone(self);
         spawn_local(async move {
@@ -107,17 +112,18 @@ impl Context {
         broker: &Rc<Broker>,
         task: impl AsyncFn(&Rc<Self>, &Broker) + 'static,
     ) {
-        let (life, broker) = (broker.life.borrow().clone(), Rc::clone(broker));
+        let redis_lost = broker.redis_lost.borrow().clone();
+        let broker = Rc::clone(broker);
         self.spawn(async move |context| {
             select! {
                 biased;
-                () = life.cancelled() => {}
+                () = redis_lost.cancelled() => {}
                 () = task(context, &broker) => {}
             }
         });
     }
 
-    /// Starts a task that cannot start again.
+    /// Starts a task that is not started again after a panic.
     pub(crate) fn spawn_once(self: &Rc<Self>, task: impl Future<Output = ()> + 'static) {
         let context = Rc::clone(self);
         spawn_local(async move { context.catch_panic(task).await });
@@ -135,7 +141,7 @@ impl Context {
         result.map_err(report).ok()
     }
 
-    /// Calls the router, and executes what it decides.
+    /// Calls the router with the current time, and then executes the router's actions.
     pub(crate) fn route<T>(&self, call: impl FnOnce(&mut Router, Time) -> T) -> T {
         let mut router = self.router.borrow_mut();
         let result = call(&mut router, self.started_at.elapsed());
@@ -149,7 +155,7 @@ impl Context {
         result
     }
 
-    /// Calls the lease table, and executes what the table decides.
+    /// Calls the lease table with the current time, and then executes the table's actions.
     pub(crate) fn leases<T>(&self, call: impl FnOnce(&mut LeaseTable, Time) -> T) -> T {
         let mut table = self.lease_table.borrow_mut();
         let result = call(&mut table, self.started_at.elapsed());
@@ -183,12 +189,12 @@ impl Context {
         result
     }
 
-    pub(crate) fn state(&self, broker: &Broker) -> State {
+    pub(crate) fn state(&self, broker: &Broker) -> ConnectionState {
         self.router.borrow().state(broker.id)
     }
 
-    pub(crate) fn silence(&self, broker: &Broker) -> Duration {
-        self.router.borrow().silence(broker.id)
+    pub(crate) fn health(&self, broker: &Broker) -> Health {
+        self.router.borrow().health(broker.id)
     }
 
     pub(crate) fn broker(&self, id: BrokerId) -> Option<Rc<Broker>> {
@@ -240,10 +246,10 @@ impl Context {
         }
     }
 
-    /// Sends messages of the transport itself.
+    /// Sends messages that have no sender in JavaScript, such as messages that could not be requeued on their broker.
     pub(crate) fn send(&self, messages: impl Iterator<Item = Message>) {
         let messages = Vec::from_iter(messages.map(Rc::new));
-        let bytes = messages.iter().map(|it| it.packet.len()).sum();
+        let bytes = messages.iter().map(|message| message.packet.len()).sum();
         self.mailbox.unsent_bytes.fetch_add(bytes, Relaxed);
         self.route(|router, now| router.send(messages, now));
     }
@@ -252,7 +258,7 @@ impl Context {
         self.mailbox.emit(event);
     }
 
-    /// `count` is the number of messages that the line is about.
+    /// Writes a line to the user's log. `count` is the number of messages that the line is about.
     pub(crate) fn log(&self, level: Level, code: &'static str, message: String, count: u64) {
         self.emit(Event::Log {
             level,
@@ -263,7 +269,8 @@ impl Context {
         });
     }
 
-    /// Warns once for each feature, since an ACL is usually the same on all brokers, and stays as it is.
+    /// Warns that an ACL forbids these commands. Each warning appears only once, since an ACL is usually the same on
+    /// all brokers, and rarely changes.
     pub(crate) fn warn_of_forbidden(
         &self,
         broker: &Broker,
@@ -285,7 +292,7 @@ impl Context {
         }
     }
 
-    /// The parser has skipped a message or an event.
+    /// Logs that the parser has skipped a message or an event that exceeds `maxMessageBytes`.
     pub(crate) fn log_too_large(
         &self,
         broker: &Broker,
@@ -301,6 +308,7 @@ impl Context {
         self.log(Level::Error, "messageTooLarge", message, 1);
     }
 
+    /// Writes a line about one broker to the user's log. The lines of different brokers are throttled separately.
     pub(crate) fn log_about(
         &self,
         broker: &Broker,
@@ -326,7 +334,7 @@ impl Context {
         self.log_about(broker, Level::Warn, "connectionFailed", problem);
     }
 
-    /// Why no broker can be used.
+    /// Says why no broker can be used, for the text of an error.
     pub(crate) fn last_failure(&self) -> String {
         let unknown = if self.brokers.borrow().is_empty() {
             "no broker is known"
@@ -346,6 +354,7 @@ impl Context {
             .has_usable_broker(self.started_at.elapsed())
     }
 
+    /// Copies the router's view into the mailbox, where `send()` reads it without a lock.
     pub(crate) fn update_availability(&self) {
         self.mailbox
             .is_available
@@ -370,7 +379,6 @@ mod tests {
             owner: String::new(),
             first_queue: String::new(),
             max_message_bytes: 0,
-
             tls: None,
         };
         let context = Context::new(settings, Arc::new(Mailbox::new(Arc::new(|| {}))), |_, _| {});

@@ -1,5 +1,8 @@
-//! Moves due messages from the sorted set of a queue into its list. Any number of processes may do that at
-//! once: the sender does it on time, and a reader does it in case the sender has ended.
+//! The commands for delayed messages. A delayed message waits in a sorted set, with its due date as the score, until
+//! a script moves the message into the list of its queue.
+//!
+//! Any number of processes may run that script at once. The sender runs the script on time (`tasks/timer.rs`). Each
+//! reader runs the script too, in case the sender has ended.
 
 use std::cell::Cell;
 
@@ -12,7 +15,8 @@ use crate::resp::Reply;
 use crate::scripts::MOVE_DUE;
 use crate::system::unix_millis;
 
-/// The reply has the whole packet. So a caller that asks again soon should give the latest date that matters.
+/// Asks when the next delayed message is due. The reply includes the whole packet. So a caller that will ask again
+/// soon should give the `latest` date that matters, in ms since 1970.
 pub(crate) fn ask_next_due(queue: &str, latest: Option<u64>) -> Cmd {
     let latest = latest.map_or("+inf".into(), |date| date.to_string());
     command(
@@ -29,7 +33,7 @@ pub(crate) fn ask_next_due(queue: &str, latest: Option<u64>) -> Cmd {
     )
 }
 
-/// The reply is that of [`ask_next_due`].
+/// Moves the due messages into the queue. The reply has the same form as the reply to [`ask_next_due`].
 pub(crate) fn move_due(queue: &str) -> Cmd {
     MOVE_DUE.call((delayed_key(queue), queue), unix_millis())
 }
@@ -54,7 +58,7 @@ pub(crate) fn next_due(reply: &Reply) -> Option<u64> {
     }
 }
 
-/// When the delayed messages that we have sent to one queue on one broker are due.
+/// The due dates of the delayed messages that we have sent to one queue on one broker, in ms since 1970.
 #[derive(Default)]
 pub(crate) struct Timer {
     pub(crate) first: Cell<u64>,

@@ -1,4 +1,4 @@
-//! The side of a transport that its user sees.
+//! The methods that the user calls on its own thread. They pass mail to the transport's thread (`mailbox.rs`).
 
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,16 +11,17 @@ use crate::mailbox::{Mail, Mailbox};
 use crate::routing::CallId;
 use crate::{Command, Event, Outgoing, Request, Settings, Stats, system, worker};
 
-/// Above so many bytes that wait for their first write, senders should wait.
+/// If more bytes than this wait for their first write, `send()` waits. That is the backpressure on a fast sender.
 const MAX_UNSENT_BYTES: usize = 16_000_000;
 
-/// How long a transport that is dropped may flush.
+/// How long a dropped transport may go on writing its last messages. Nobody waits for that, so the limit is generous.
 const DROP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long the user waits for an answer of the thread, beyond the time that the work may take.
+/// How long a blocking method waits for the transport's thread, beyond the time that the work itself may take. The
+/// limit keeps a bug in that thread from freezing the event loop.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The connections to a fleet, with one login. If it is dropped, it shuts down in the background.
+/// The connections to a fleet of brokers. When the value is dropped, the transport shuts down in the background.
 #[derive(Debug)]
 pub struct Transport(Arc<Mailbox>);
 
@@ -37,10 +38,11 @@ impl Transport {
         Ok(Self(mailbox))
     }
 
-    /// Hands a message to the thread. It is written at [`end_turn`](Self::end_turn), or after about 1 ms.
+    /// Hands a message to the transport's thread, which writes the message at [`end_turn`](Self::end_turn), or after
+    /// about 1 ms.
     ///
-    /// Returns true if no broker is usable, or too much is unsent. The message is still taken, but its
-    /// sender should wait for [`Event::Accepted`] or [`Event::Failed`].
+    /// Returns true if no broker is usable, or if too many bytes are unsent. The transport still takes the message,
+    /// but the sender should wait for [`Event::Accepted`] or [`Event::Failed`].
     ///
     /// A call with a timeout waits only for the very first broker. rpc starts its timer when `send()` resolves,
     /// so each further wait would be added to the timeout.
@@ -59,7 +61,8 @@ impl Transport {
         is_awaited
     }
 
-    /// Hands a command to the thread. Only [`Command::HandlerEnded`] waits for the end of the turn.
+    /// Hands a command to the transport's thread. [`Command::HandlerEnded`] waits for the end of the turn, so that
+    /// the command travels with the handler's reply. All other commands wake the thread at once.
     pub fn command(&self, command: Command) {
         match command {
             Command::HandlerEnded {
@@ -84,7 +87,7 @@ impl Transport {
         CallId::try_parse(request_id).map_or(true, |call| self.0.claim_reply(call))
     }
 
-    /// The user has nothing more to send for now.
+    /// Ends a *turn* of the user's event loop. The messages of one turn are written together, in batches.
     pub fn end_turn(&self) {
         self.0.end_turn();
     }
@@ -94,31 +97,33 @@ impl Transport {
         self.0.is_available.load(Relaxed)
     }
 
-    /// The next events, oldest first, and whether more are left. No wakeup comes for those.
+    /// Returns the next events, oldest first, and whether more are left. The waker is not called again for the events
+    /// that are left.
     pub fn take_events(&self) -> (Vec<Event>, bool) {
         self.0.take_events()
     }
 
-    /// Asks the thread, and blocks until it answers.
+    /// Returns the counters. Blocks until the transport's thread answers.
     pub fn stats(&self) -> Stats {
         let (sender, receiver) = sync_mpsc::channel();
         self.0.post(Mail::Stats(sender), true);
         receiver.recv_timeout(ANSWER_TIMEOUT).unwrap_or_default()
     }
 
-    /// Why it cannot write to a broker, or cannot read one of its queues. It blocks until the thread answers.
-    pub fn obstacle(&self) -> Option<String> {
+    /// Says why the transport cannot write to any broker, or cannot read one of its queues. Returns `None` if the
+    /// transport is ready. Blocks until the transport's thread answers.
+    pub fn not_ready_reason(&self) -> Option<String> {
         let (sender, receiver) = sync_mpsc::channel();
-        self.0.post(Mail::Obstacle(sender), true);
+        self.0.post(Mail::NotReadyReason(sender), true);
         receiver
             .recv_timeout(ANSWER_TIMEOUT)
             .unwrap_or_else(|_| Some("the transport does not answer".to_owned()))
     }
 
-    /// Like [`Request::Shutdown`], but it blocks. For a process that exits.
+    /// Like [`Request::Shutdown`], but blocks. A process that exits has no event loop to wait in.
     pub fn shut_down_now(&self, limit: Duration, is_error: bool) {
         let (sender, receiver) = sync_mpsc::channel();
-        self.0.post(Mail::Watch(sender), false);
+        self.0.post(Mail::ShutdownWaiter(sender), false);
         self.command(Command::Request(0, Request::Shutdown { limit, is_error }));
         receiver.recv_timeout(limit + ANSWER_TIMEOUT).ok();
     }

@@ -1,7 +1,10 @@
 //! Carries the messages of @imqueue services over a fleet of Redis brokers, on a thread of its own.
 //!
-//! A [`Transport`] takes [`Command`]s, and answers with [`Event`]s. It does not know where its brokers come
-//! from: a source tells it by [`Command::Source`]. docs/protocol.md has the format in Redis.
+//! A [`Transport`] takes [`Command`]s, and answers with [`Event`]s. The transport does not find brokers itself: a
+//! *source* (heartbeats, a list or the DNS) reports them by [`Command::Source`]. docs/concepts.md explains the terms,
+//! docs/architecture.md follows one message through the files, and docs/protocol.md has the format in Redis.
+//!
+//! # The files
 //!
 //! Each row uses only the rows below it.
 //!
@@ -21,6 +24,28 @@
 //! | `scripts/`, `system/` | Lua scripts, and all that comes from the operating system |
 //!
 //! `simulation/` tests all of this together, under faults and in virtual time.
+//!
+//! # Where the retry delays are set
+//!
+//! | what is tried again | the delay |
+//! | --- | --- |
+//! | A message whose consumer has crashed | `MAX_BACKOFF` in `leases/retry.lua` |
+//! | A connection, or a round of lease commands | `Backoff` in `calls.rs` |
+//! | A broker that is lost | `worker/sources.rs`: its next heartbeat, or `LISTED_RETRY_DELAY` |
+//! | A broker whose circuit is open | `open_for` in `routing/config.rs` |
+//! | A write that one broker has refused | none: the write goes to another broker at once |
+//! | A reply or a redelivery that all brokers have refused | `retry_after` in `routing/config.rs` |
+//! | The messages of a hung or disconnected broker, with `redeliver` | `hung_after` and `reconnect_within` in `routing/config.rs` |
+//! | The open calls of a lost broker, with `redeliver` | `resend_after` in `routing/config.rs` |
+//! | A pop that Redis has refused | `REFUSED_POP_DELAY` in `tasks/reader/mod.rs` |
+//! | A lease command that Redis has refused | `REPEAT_INTERVAL` in `leases/outcomes.rs` |
+//! | The renewal of a token | `renewal_delay` in `login.rs` |
+//!
+//! # The debug log
+//!
+//! Each change of a broker, a connection or a lease is a `tracing::debug!` event, and so is each retry. An event must
+//! not include a packet, a payload or a login. Log an error text as a plain string field, which escapes control
+//! characters. The addon's `src/debug_log.rs` writes the events.
 
 mod api;
 mod broker;

@@ -29,20 +29,21 @@ use crate::mailbox::Mailbox;
 use crate::resp::Reply;
 use crate::{Credentials, CredentialsQuery, Event, Login};
 
-/// After this time without an answer, the function counts as hung. That leaves room for a request to a cloud provider.
+/// After this time without an answer, the call of the function fails. That leaves room for a request to a cloud
+/// provider.
 const PROVIDER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// After this time without an answer, a new connection uses the last token. It is far below the five missed
-/// heartbeats after which other consumers would retry our leases.
+/// After this time without an answer, a new connection uses the last token. The wait is far shorter than the five
+/// missed heartbeats after which other consumers would retry our leases.
 const LAST_TOKEN_AFTER: Duration = Duration::from_secs(1);
 
 /// A function with a cache may return the same token until that expires. Renewals then pause for at least this time.
 const MIN_RENEWAL_DELAY: Duration = Duration::from_millis(250);
 
-/// Between two renewals on a connection that Redis has left open, although its token has expired.
+/// The time between two renewals on a connection that Redis has left open, although its token has expired.
 const EXPIRED_RENEWAL_DELAY: Duration = Duration::from_secs(5);
 
-/// Credentials, with their end on our clock.
+/// Credentials, with their expiry on our clock.
 #[derive(Clone)]
 pub(crate) struct Token {
     credentials: Credentials,
@@ -82,7 +83,7 @@ impl Token {
     }
 }
 
-/// Calls the function `credentials` in the event loop. A transport has one of these.
+/// Calls the user's function `credentials` in the event loop. Each transport has one provider.
 pub(crate) struct CredentialsProvider {
     mailbox: Arc<Mailbox>,
     last_id: Cell<u64>,
@@ -204,7 +205,7 @@ impl BrokerLogin {
 /// Keeps one open connection logged in. The connection sends the commands, and reports the reply.
 pub(crate) struct Renewal {
     login: Rc<BrokerLogin>,
-    /// The end of the token that Redis has last accepted on this connection.
+    /// The expiry of the token that Redis has last accepted on this connection.
     expires_at: Instant,
     /// Resolves with the next token, when that is due. `None` while an AUTH is unanswered.
     next_token: Option<LocalBoxFuture<'static, Token>>,

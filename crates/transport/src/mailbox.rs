@@ -1,4 +1,7 @@
-//! How commands and events cross between the user's thread and that of the transport.
+//! How commands and events cross between the user's thread and the transport's thread.
+//!
+//! Waking a thread costs more than a message does. So mail is collected during one *turn* of the user's event loop,
+//! and the transport's thread takes the whole turn at once. The messages of one turn become one batch.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -11,17 +14,17 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::leases::LeaseId;
-use crate::recent::Recent;
+use crate::recent::RecentMap;
 use crate::routing::CallId;
 use crate::{BrokerAddress, Command, Event, Outgoing, Stats};
 
-/// If a turn of the user's event loop takes longer, the thread goes ahead with what it has.
+/// If a turn of the user's event loop takes longer, the transport's thread goes ahead with the mail so far.
 const TURN_TIMEOUT: Duration = Duration::from_millis(1);
 
-/// A flood of events must leave the user's event loop time for other work.
+/// The most events in one turn. A flood of events must leave the user's event loop time for other work.
 const MAX_EVENTS_IN_TURN: usize = 500;
 
-/// From the user to the thread.
+/// What the transport's thread receives. Nearly all mail comes from the user.
 #[derive(Debug)]
 pub(crate) enum Mail {
     Send {
@@ -34,24 +37,27 @@ pub(crate) enum Mail {
     /// The event loop has the reply to this call.
     Answered(CallId),
     Stats(sync_mpsc::Sender<Stats>),
-    Obstacle(sync_mpsc::Sender<Option<String>>),
-    /// From a task: a name has left this Redis, which has this `run_id`. It is read until it is empty.
+    NotReadyReason(sync_mpsc::Sender<Option<String>>),
+    /// From a task: a DNS name no longer leads to the Redis at this address, which has this `run_id`. That Redis is
+    /// read until its queues are empty.
     Abandoned(BrokerAddress, Option<String>),
-    /// It is dropped when the next shutdown is done.
-    Watch(sync_mpsc::Sender<()>),
-    /// Flushes for at most this time, and closes all connections.
+    /// The user blocks on the other end of this channel. The sender is dropped when the next shutdown is done.
+    ShutdownWaiter(sync_mpsc::Sender<()>),
+    /// The transport was dropped. Shuts down within this time, and closes all connections.
     End(Duration),
 }
 
+/// What waits for the transport's thread.
 #[derive(Default)]
 struct Incoming {
     mail: Vec<Mail>,
-    /// Whether the thread has been woken for this mail.
+    /// Whether the transport's thread has been woken for this mail.
     is_announced: bool,
     is_turn_open: bool,
     is_closed: bool,
 }
 
+/// What waits for the user's thread.
 #[derive(Default)]
 struct Outbound {
     events: VecDeque<Event>,
@@ -64,11 +70,14 @@ pub(crate) struct Mailbox {
     incoming: Mutex<Incoming>,
     has_mail: Notify,
     outbound: Mutex<Outbound>,
-    /// By batch: the messages that the event loop may still start. Either thread can take a message out, but
-    /// only one does. So no message is both started and requeued.
+    /// For each batch: the messages that the event loop may still start. The event loop takes a message out to start
+    /// it, and the transport takes the rest out to requeue it. The lock ensures that no message is both started and
+    /// requeued.
     offers: Mutex<HashMap<u64, vec::IntoIter<LeaseId>>>,
-    answered_calls: Mutex<Recent<CallId, ()>>,
+    /// The calls whose reply the client has got, so that a second reply can be dropped.
+    answered_calls: Mutex<RecentMap<CallId, ()>>,
     waker: Waker,
+    /// The size of the messages that wait for their first write.
     pub(crate) unsent_bytes: AtomicUsize,
     pub(crate) is_available: AtomicBool,
     /// Whether any broker has ever worked.
@@ -96,6 +105,7 @@ impl Mailbox {
         }
     }
 
+    /// Posts mail. The first mail of a turn wakes the transport's thread, which then waits for the end of the turn.
     pub(crate) fn post(&self, mail: Mail, ends_turn: bool) {
         let mut incoming = lock(&self.incoming);
         if incoming.is_closed {
@@ -110,7 +120,8 @@ impl Mailbox {
         }
     }
 
-    /// For mail that is not worth waking the thread. It goes with the next mail, or with [`remind`](Self::remind).
+    /// Posts mail without waking the transport's thread. The mail travels with the next mail, or with
+    /// [`remind`](Self::remind).
     pub(crate) fn post_quietly(&self, mail: Mail) {
         let mut incoming = lock(&self.incoming);
         if !incoming.is_closed {
@@ -124,7 +135,8 @@ impl Mailbox {
         }
     }
 
-    /// Waits for the mail of one turn. If no batch is expected, it does not wait for the end of the turn.
+    /// Waits for the mail of one turn. Without `expects_batch`, the first mail is returned at once, so that a lone
+    /// call is not delayed.
     pub(crate) async fn receive(&self, expects_batch: bool) -> Vec<Mail> {
         self.has_mail.notified().await;
         if expects_batch && lock(&self.incoming).is_turn_open {
@@ -164,12 +176,13 @@ impl Mailbox {
         (events, has_more)
     }
 
-    /// Confirmations are not urgent. They go with the next event, or with [`remind`](Self::remind).
+    /// Queues confirmations without waking the user. They travel with the next event, or with
+    /// [`remind`](Self::remind).
     pub(crate) fn confirm(&self, tickets: impl Iterator<Item = u64>) {
         lock(&self.outbound).confirmed.extend(tickets);
     }
 
-    /// Wakes either thread for what was not urgent.
+    /// Wakes each thread for which mail or confirmations were queued quietly. Each tick calls this.
     pub(crate) fn remind(&self) {
         if !lock(&self.incoming).mail.is_empty() {
             self.has_mail.notify_one();
@@ -179,7 +192,7 @@ impl Mailbox {
         }
     }
 
-    /// The bytes of the published events that the user has not taken.
+    /// The size of the published events that the user has not taken yet, in bytes.
     pub(crate) fn published_bytes(&self) -> usize {
         lock(&self.outbound).published_bytes
     }
@@ -207,7 +220,7 @@ impl Mailbox {
         is_first
     }
 
-    /// Ends an offer. Returns how many of its messages, counted from the last, were not started.
+    /// Ends the offer of a batch. Returns how many messages at the end of the batch were not started.
     pub(crate) fn withdraw(&self, batch: u64) -> usize {
         lock(&self.offers)
             .remove(&batch)

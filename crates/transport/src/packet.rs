@@ -21,16 +21,17 @@ use crate::system::random;
 /// packet. Nothing may follow gzip, so there the mark is the first byte of the unused date in the header.
 pub(crate) type Mark = u8;
 
-/// Further copies keep this mark. It has to be a character of ASCII.
+/// The highest mark, which all further copies keep. The mark has to be an ASCII character in a gzip header.
 const MAX_MARK: Mark = 127;
 
-/// Redis' own default limit for a string.
+/// The limit for a decompressed packet, which is Redis' own default limit for a string.
 const MAX_REQUEST_BYTES: u64 = 512 << 20;
 
 const GZIP_START: &[u8] = b"\x1f";
 const ZSTD_START: &[u8] = b"Z";
 
-/// The date is the fifth byte of gzip, but the second byte needs two bytes of UTF-8.
+/// The position of the mark in a gzip packet. The date is the fifth byte of gzip, but core writes each byte as a
+/// character, and the second byte takes two bytes in UTF-8.
 const GZIP_MARK_INDEX: usize = 5;
 
 pub(crate) fn mark(packet: &[u8]) -> Mark {
@@ -49,7 +50,7 @@ pub(crate) fn without_mark(packet: &[u8]) -> &[u8] {
     &packet[..packet.len() - usize::from(mark(packet))]
 }
 
-/// The next copy of a request.
+/// Returns a copy of a request, with a mark that is higher by one.
 pub(crate) fn with_next_mark(packet: &Bytes) -> Bytes {
     if mark(packet) >= MAX_MARK {
         return packet.clone();
@@ -117,7 +118,7 @@ struct Request {
     method: String,
 }
 
-/// It reads a stream, so the arguments of the request are never in memory.
+/// The packet is parsed as a stream, so the arguments of the request are never in memory.
 fn decode_request(packet: &[u8]) -> Option<Envelope> {
     let parse = |json: &mut dyn Read| {
         serde_json::from_reader(BufReader::new(json.take(MAX_REQUEST_BYTES))).ok()

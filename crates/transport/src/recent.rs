@@ -4,17 +4,17 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::mem;
 
-/// A map remembers at least so many entries, and at most twice as many.
+/// A map remembers at least this many entries, and at most twice as many.
 const CAPACITY: usize = 50_000;
 
 #[derive(Debug)]
-pub(crate) struct Recent<Key, Value> {
+pub(crate) struct RecentMap<Key, Value> {
     /// When `newer` is full, it replaces `older`.
     newer: HashMap<Key, Value>,
     older: HashMap<Key, Value>,
 }
 
-impl<Key, Value> Default for Recent<Key, Value> {
+impl<Key, Value> Default for RecentMap<Key, Value> {
     fn default() -> Self {
         Self {
             newer: HashMap::new(),
@@ -23,7 +23,7 @@ impl<Key, Value> Default for Recent<Key, Value> {
     }
 }
 
-impl<Key: Eq + Hash, Value> Recent<Key, Value> {
+impl<Key: Eq + Hash, Value> RecentMap<Key, Value> {
     pub(crate) fn get(&self, key: &Key) -> Option<&Value> {
         self.newer.get(key).or_else(|| self.older.get(key))
     }

@@ -1,4 +1,5 @@
-//! The addresses of one broker. A slow answer of the DNS still counts, and a failed lookup removes nothing.
+//! Looks up the addresses of one broker. An answer of the DNS that comes late is still kept for the next attempt, and
+//! a failed lookup never removes the broker.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -53,7 +54,9 @@ impl Resolver {
     async fn look_up(self: Rc<Self>) {
         let result = lookup_host((self.host.clone(), self.port)).await;
         if result.is_ok() || self.found.borrow().is_err() {
-            *self.found.borrow_mut() = result.map(Vec::from_iter).map_err(|it| it.to_string());
+            *self.found.borrow_mut() = result
+                .map(Vec::from_iter)
+                .map_err(|error| error.to_string());
         }
         self.is_running.set(false);
         self.ended.notify_waiters();

@@ -24,7 +24,7 @@ pub(crate) enum Reply {
     Integer(i64),
     /// A simple string or a bulk string.
     Text(Bytes),
-    /// A bulk string with so many bytes, which the parser has skipped.
+    /// A bulk string that the parser has skipped, with its length in bytes.
     TooLarge(usize),
     Error(String),
     Array(Vec<Self>),
@@ -37,7 +37,7 @@ pub(crate) struct Malformed;
 /// Reads the replies of one connection. After [`Malformed`], the connection has to be closed.
 #[derive(Debug)]
 pub(crate) struct Parser {
-    /// A longer text is skipped.
+    /// The longest string that is kept. A longer string is skipped, and becomes [`Reply::TooLarge`].
     pub(crate) max_text_bytes: usize,
     /// The unfinished arrays, outermost first, each with its announced length.
     arrays: Vec<(Vec<Reply>, usize)>,
@@ -54,7 +54,7 @@ enum Expected {
 
 enum Progress {
     Element(Reply),
-    /// It has read the line that announces an array or a text.
+    /// The parser has read the line that announces an array or a string.
     Header,
     NeedsInput,
 }
@@ -149,7 +149,7 @@ impl Parser {
         };
         let progress = match kind {
             b'+' => Progress::Element(Reply::Text(Bytes::copy_from_slice(line))),
-            b'-' => Progress::Element(Reply::Error(String::from_utf8_lossy(line).into_owned())),
+            b'-' => Progress::Element(Reply::Error(without_arguments(line))),
             b':' => Progress::Element(Reply::Integer(number()?)),
             _ => match usize::try_from(number()?) {
                 Err(_) => Progress::Element(Reply::Nil),
@@ -187,7 +187,8 @@ impl Parser {
         Ok(Progress::Header)
     }
 
-    /// Returns the whole reply if this was its last element.
+    /// Adds an element to the innermost unfinished array. Returns the whole reply if that was the reply's last
+    /// element.
     fn add_to_arrays(&mut self, mut element: Reply) -> Option<Reply> {
         while let Some((items, length)) = self.arrays.last_mut() {
             items.push(element);
@@ -208,8 +209,18 @@ fn end_of_text(input: &mut BytesMut, text: Reply) -> Result<Progress, Malformed>
     Ok(Progress::Element(text))
 }
 
+/// The text of an error reply. For an unknown or renamed command, Redis repeats the arguments, which may be a payload.
+/// Errors go to the log, so the arguments are cut off.
+fn without_arguments(error: &[u8]) -> String {
+    let mut text = String::from_utf8_lossy(error).into_owned();
+    if let Some(arguments) = text.find(", with args beginning with") {
+        text.truncate(arguments);
+    }
+    text
+}
+
 impl Reply {
-    /// About how much memory it takes.
+    /// About how much memory the reply takes, in bytes.
     pub(crate) fn size(&self) -> usize {
         ELEMENT_BYTES
             + match self {
@@ -242,7 +253,7 @@ impl Reply {
     }
 
     pub(crate) fn is_out_of_memory(&self) -> bool {
-        self.error().is_some_and(|it| it.starts_with("OOM"))
+        self.error().is_some_and(|error| error.starts_with("OOM"))
     }
 
     /// A field in the reply to INFO.
@@ -267,12 +278,12 @@ impl Reply {
         }
     }
 
-    /// `None` also if it is not UTF-8.
+    /// The reply as a string. `None` if the reply is no string, or is not UTF-8.
     pub(crate) fn text(&self) -> Option<&str> {
         str::from_utf8(self.bytes()?).ok()
     }
 
-    /// Empty if it is no array.
+    /// The elements of the reply. The slice is empty if the reply is no array.
     pub(crate) fn items(&self) -> &[Self] {
         if let Self::Array(items) = self {
             items
@@ -322,6 +333,17 @@ mod tests {
         for text in [">2\r\n:1\r\n:2\r\n", "%1\r\n:1\r\n:2\r\n"] {
             assert_eq!(parse_all(text), Ok(Some(pair.clone())));
         }
+    }
+
+    #[test]
+    fn an_error_reply_does_not_repeat_a_payload() {
+        let reply = parse_all(
+            "-ERR unknown command 'LPUSH', with args beginning with: 'imq:Work' '{secret}' \r\n",
+        );
+        assert_eq!(
+            reply,
+            Ok(Some(Reply::Error("ERR unknown command 'LPUSH'".into())))
+        );
     }
 
     #[test]

@@ -15,6 +15,7 @@ use crate::scripts::{FORCE_REPLIES, POSITIONS};
 use crate::system::unix_millis;
 
 impl Broker {
+    /// Writes a batch: one LPUSH, or a ZADD for a delayed message, which is alone in its batch.
     pub(crate) fn write(&self, messages: &[Rc<Message>]) {
         let first = &messages[0];
         let Some(delay) = &first.delay else {
@@ -25,7 +26,8 @@ impl Broker {
             }
             return self.request(&[push], Purpose::Write);
         };
-        // The second command is only for stock services. A consumer finds the message without it.
+        // The SET is only for stock services, which wait for that key to expire. Our readers find the message without
+        // the key.
         let time_left = delay.score.saturating_sub(unix_millis()).max(1);
         let commands = [
             command(
@@ -37,16 +39,20 @@ impl Broker {
         self.request(&commands, Purpose::Write);
     }
 
+    /// Writes replies although Redis is out of memory. `scripts/force_replies.lua` limits how many.
     pub(crate) fn force(&self, replies: &[Rc<Message>]) {
-        let packets = Vec::from_iter(replies.iter().map(|it| &it.packet[..]));
+        let packets = Vec::from_iter(replies.iter().map(|reply| &reply.packet[..]));
         self.request(
             &[FORCE_REPLIES.call((&*replies[0].key, scratch_key(&replies[0].key)), packets)],
             Purpose::Write,
         );
     }
 
+    /// Asks which of these delayed messages the broker has.
     pub(crate) fn search(&self, messages: &[Rc<Message>]) {
-        let ask = |it: &Rc<Message>| command("ZSCORE", (delayed_key(&it.key), &it.packet[..]));
+        let ask = |message: &Rc<Message>| {
+            command("ZSCORE", (delayed_key(&message.key), &message.packet[..]))
+        };
         self.request(&Vec::from_iter(messages.iter().map(ask)), Purpose::Search);
     }
 
@@ -55,6 +61,7 @@ impl Broker {
         self.request(&commands, Purpose::DrainState);
     }
 
+    /// Asks how far the consumers have got in a queue. `routing/backlog.rs` explains the questions.
     pub(crate) fn poll(&self, poll: &routing::Poll) {
         let routing::Poll {
             key,
@@ -63,7 +70,7 @@ impl Broker {
         } = poll;
         let mut commands = Vec::from_iter(asks_next_due.then(|| delay::ask_next_due(key, None)));
         if !packets.is_empty() {
-            let packets = Vec::from_iter(packets.iter().map(|it| &it[..]));
+            let packets = Vec::from_iter(packets.iter().map(|packet| &packet[..]));
             commands.push(POSITIONS.call(&**key, packets));
         }
         commands.extend([command("INFO", "replication"), command("LLEN", &**key)]);
@@ -98,9 +105,9 @@ pub(crate) fn poll_result(replies: &[Reply], asks_next_due: bool) -> PollResult 
             .collect(),
         next_due: next_due.first().and_then(delay::next_due),
         received_bytes: next_due.iter().map(Reply::size).sum(),
-        length: length.integer().map(|it| it as u64),
+        length: length.integer().map(|length| length as u64),
         is_replica: replication
             .text()
-            .is_some_and(|it| it.contains("role:slave")),
+            .is_some_and(|info| info.contains("role:slave")),
     }
 }

@@ -1,4 +1,4 @@
-//! A broker: what we know of its Redis, and the requests that wait for its replies.
+//! The I/O side of a broker: its address and login, its writer connection, and the requests that wait for replies.
 
 pub(crate) mod commands;
 
@@ -6,6 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
 use std::mem;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Waker;
@@ -16,9 +17,10 @@ use redis::Cmd;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tracing::debug;
 
 use crate::BrokerAddress;
-use crate::connection::{Connection, MAX_LARGE_REPLIES};
+use crate::connection::{Connection, MAX_LARGE_REPLIES, Progress};
 use crate::delay::Timer;
 use crate::login::{BrokerLogin, CredentialsProvider};
 use crate::resolver::Resolver;
@@ -29,64 +31,72 @@ use crate::routing::BrokerId;
 /// our writes for ever.
 const MAX_REPLY_TIME: Duration = Duration::from_secs(30);
 
-/// One broker. Its state is in the router.
+/// One broker, as the tasks see it. The router keeps the matching `BrokerRecord`, with the connection state and the
+/// health.
 pub(crate) struct Broker {
     pub(crate) id: BrokerId,
     pub(crate) endpoint: Arc<str>,
     pub(crate) resolver: Rc<Resolver>,
-    /// The name in its certificate.
+    /// The name that the broker's certificate must have.
     pub(crate) server_name: RefCell<String>,
     pub(crate) uses_tls: Cell<bool>,
     pub(crate) login: Rc<BrokerLogin>,
-    /// Where its last writer has led. All other connections go there, so that they reach the same Redis.
+    /// The address that the last writer has reached. All other connections use this address, so that they reach the
+    /// same Redis.
     pub(crate) address: Cell<Option<SocketAddr>>,
-    /// Of the Redis of its last writer, if that tells it.
+    /// The `run_id` of the Redis that the last writer has reached. `None` if an ACL forbids INFO.
     pub(crate) run_id: RefCell<Option<String>>,
-    /// Whether we use its Redis under another address.
+    /// Whether the same Redis is already in use as another broker, under another address.
     pub(crate) is_duplicate: Cell<bool>,
-    /// The error reply to its last probe, on the writer or on a connection that was to become the writer.
+    /// The error reply to the last probe, on the writer or on a connection that was to become the writer.
     pub(crate) probe_refusal: RefCell<Option<String>>,
-    /// When an ACL has refused its last write.
+    /// If an ACL has refused the last write: the time of that refusal.
     pub(crate) denied_at: Cell<Option<Instant>>,
     pub(crate) last_error: RefCell<Option<String>>,
-    /// Cancelled when its Redis is lost. The next Redis at this address gets a new one.
-    pub(crate) life: RefCell<CancellationToken>,
+    /// Cancelled when the Redis is lost, which ends the tasks of this broker. The next Redis at this address gets a
+    /// new token.
+    pub(crate) redis_lost: RefCell<CancellationToken>,
     pub(crate) state_changed: Notify,
     /// Whether the last attempt to open a writer has failed.
     pub(crate) has_failed: Cell<bool>,
     pub(crate) writer: RefCell<Option<Writer>>,
-    /// Its connections share these permits to read a large reply.
+    /// The connections to this broker share these permits to read a large reply.
     pub(crate) large_replies: Arc<Semaphore>,
-    /// For the delayed messages that we have sent, by queue.
+    /// For each queue: the timer for the delayed messages that we have sent to this broker.
     pub(crate) timers: RefCell<HashMap<Rc<str>, Rc<Timer>>>,
-    /// Wakes its lease manager.
+    /// Wakes the lease manager of this broker.
     pub(crate) has_lease_work: Notify,
-    /// Each is dropped when the next round of the lease manager is done.
+    /// Callers that wait for the lease manager. Each sender is dropped when the manager has no more steps to execute.
     pub(crate) lease_waiters: RefCell<Vec<oneshot::Sender<()>>>,
 }
 
+/// The connection to a broker that all queues share. `tasks/writer.rs` reads its replies.
 pub(crate) struct Writer {
     pub(crate) connection: Connection,
-    /// In step with the requests that the router has for this broker.
+    /// The unanswered requests, oldest first. The router has a list with the same entries in the same order, so each
+    /// request must be added to both lists.
     pub(crate) pending: VecDeque<Pending>,
-    /// Those of the oldest request, so far.
+    /// The replies to the oldest request that have arrived so far.
     pub(crate) replies: Vec<Reply>,
-    /// The sum of their sizes.
+    /// The total size of `replies`.
     pub(crate) reply_bytes: usize,
     /// When the first bytes of those replies were seen.
     pub(crate) replying_since: Option<Instant>,
-    /// At the last check for progress: the bytes that were delivered, and received.
-    pub(crate) seen: (u64, u64),
+    /// The counters of the connection at the last check for progress.
+    pub(crate) progress: Progress,
     pub(crate) waker: Waker,
 }
 
+/// A request on the writer: one or more commands, each of which gets one reply.
 pub(crate) struct Pending {
     pub(crate) commands: usize,
-    /// Where its bytes begin and end in the stream.
-    pub(crate) span: (u64, u64),
+    /// Where the bytes of the request begin and end, among all bytes of the connection.
+    pub(crate) span: Range<u64>,
     pub(crate) purpose: Purpose,
 }
 
+/// Why a request was sent, which decides who gets the replies. `Call` is for a task, and all others are for the
+/// router.
 pub(crate) enum Purpose {
     Write,
     Poll { asks_next_due: bool },
@@ -99,24 +109,24 @@ pub(crate) enum Purpose {
 impl Broker {
     pub(crate) fn new(
         id: BrokerId,
-        place: BrokerAddress,
+        address: BrokerAddress,
         provider: Rc<CredentialsProvider>,
     ) -> Self {
-        let endpoint = Arc::from(endpoint(&place));
+        let endpoint = Arc::from(endpoint(&address));
         Self {
             id,
-            uses_tls: Cell::new(place.uses_tls),
-            login: BrokerLogin::new(Arc::clone(&endpoint), place.login, provider),
+            uses_tls: Cell::new(address.uses_tls),
+            login: BrokerLogin::new(Arc::clone(&endpoint), address.login, provider),
             endpoint,
-            resolver: Resolver::new(place.host, place.port),
-            server_name: RefCell::new(place.server_name),
+            resolver: Resolver::new(address.host, address.port),
+            server_name: RefCell::new(address.server_name),
             address: Cell::new(None),
             run_id: RefCell::default(),
             is_duplicate: Cell::new(false),
             probe_refusal: RefCell::default(),
             denied_at: Cell::new(None),
             last_error: RefCell::default(),
-            life: RefCell::default(),
+            redis_lost: RefCell::default(),
             state_changed: Notify::new(),
             has_failed: Cell::new(false),
             writer: RefCell::new(None),
@@ -131,12 +141,14 @@ impl Broker {
         self.last_error.replace(Some(error.to_owned()));
     }
 
-    /// Sends a request that the router knows of.
+    /// Sends a request on the writer. The router must already have this request in its list.
     pub(crate) fn request(&self, commands: &[Cmd], purpose: Purpose) {
         if let Some(writer) = &mut *self.writer.borrow_mut() {
             let start = writer.connection.queued();
-            commands.iter().for_each(|it| writer.connection.send(it));
-            let span = (start, writer.connection.queued());
+            commands
+                .iter()
+                .for_each(|command| writer.connection.send(command));
+            let span = start..writer.connection.queued();
             writer.pending.push_back(Pending {
                 commands: commands.len(),
                 span,
@@ -146,48 +158,41 @@ impl Broker {
         }
     }
 
-    /// Whether bytes of the oldest request have left, or bytes of its reply have come, since the last call.
-    /// Later requests do not count: the kernel of a frozen Redis still takes them.
+    /// Whether bytes of the oldest request have left, or bytes of its reply have come, since the last call. Later
+    /// requests do not count, because the kernel of a frozen Redis still accepts their bytes.
     pub(crate) fn has_progressed(&self) -> bool {
         let mut writer = self.writer.borrow_mut();
-        let Some(Writer {
-            connection,
-            pending,
-            seen,
-            replying_since,
-            ..
-        }) = &mut *writer
-        else {
+        let Some(writer) = &mut *writer else {
             return false;
         };
-        let Some(oldest) = pending.front() else {
+        let Some(oldest) = writer.pending.front() else {
             return false;
         };
-        let before = mem::replace(seen, (connection.delivered(), connection.received));
-        let is_replying = seen.1 > before.1
-            && replying_since.get_or_insert_with(Instant::now).elapsed() < MAX_REPLY_TIME;
-        seen.0.min(oldest.span.1) > before.0.max(oldest.span.0) || is_replying
+        let now = writer.connection.progress();
+        let before = mem::replace(&mut writer.progress, now);
+        let is_sending =
+            now.delivered.min(oldest.span.end) > before.delivered.max(oldest.span.start);
+        let is_replying = now.received > before.received
+            && writer
+                .replying_since
+                .get_or_insert_with(Instant::now)
+                .elapsed()
+                < MAX_REPLY_TIME;
+        is_sending || is_replying
     }
 
     /// Closes the writer. Returns how many of its requests have surely not reached Redis.
-    pub(crate) fn disconnect(&self) -> usize {
-        self.writer.take().map_or(
-            0,
-            |Writer {
-                 connection,
-                 pending,
-                 ..
-             }| {
-                pending
-                    .iter()
-                    .filter(|it| it.span.0 >= connection.written)
-                    .count()
-            },
-        )
+    pub(crate) fn disconnect(&self, reason: &str) -> usize {
+        let Some(writer) = self.writer.take() else {
+            return 0;
+        };
+        debug!(broker = %self.endpoint, role = %"writer", reason, "connection closed");
+        let is_unsent = |request: &&Pending| request.span.start >= writer.connection.written;
+        writer.pending.iter().filter(is_unsent).count()
     }
 }
 
 /// `host:port`, with an IPv6 address in brackets.
-pub(crate) fn endpoint(place: &BrokerAddress) -> String {
-    ConnectionAddr::Tcp(place.host.clone(), place.port).to_string()
+pub(crate) fn endpoint(address: &BrokerAddress) -> String {
+    ConnectionAddr::Tcp(address.host.clone(), address.port).to_string()
 }

@@ -8,7 +8,7 @@ use redis::Cmd;
 
 use super::lease::Verdict;
 use super::outcomes::{KeyOutcome, Outcome};
-use super::peers::Heartbeat;
+use super::peers::ConsumerHeartbeat;
 use super::steps::{Step, Task};
 use crate::connection::command;
 use crate::packet::ErrorReply;
@@ -134,7 +134,7 @@ impl Step {
             Task::ReadHeartbeats => {
                 let heartbeats = items.chunks_exact(2).filter_map(|pair| {
                     let score = pair[1].text()?.parse::<f64>().ok()?;
-                    Some((pair[0].text()?.to_owned(), Heartbeat(score as i64)))
+                    Some((pair[0].text()?.to_owned(), ConsumerHeartbeat(score as i64)))
                 });
                 Outcome::Heartbeats(heartbeats.collect())
             }

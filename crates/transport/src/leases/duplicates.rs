@@ -6,18 +6,18 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::LeaseId;
 use crate::packet::{Mark, without_mark};
-use crate::recent::Recent;
+use crate::recent::RecentMap;
 
 /// Core begins a plain packet with `{"id":"UUID"`.
 const ID_FIELD: &[u8] = br#"{"id":""#;
 const ID_END: usize = ID_FIELD.len() + 36;
 
-/// The same for all copies of a message in one queue.
+/// A hash that is the same for all copies of a message in one queue.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub(super) struct Fingerprint(u64, u64);
 
 impl Fingerprint {
-    /// Returns `None` for a packet without an id: two of those may be equal, and still be two messages.
+    /// Returns `None` for a packet without an id. Two such packets may be equal, and still be two messages.
     pub(super) fn of(queue: &str, packet: &[u8]) -> Option<Self> {
         let is_compressed = !packet.starts_with(b"{");
         let identity = if packet.starts_with(ID_FIELD) && packet.get(ID_END) == Some(&b'"') {
@@ -39,22 +39,22 @@ impl Fingerprint {
 /// What this process did with the first copy of a message.
 #[derive(Debug, Eq, PartialEq)]
 pub(super) enum FirstCopy {
-    /// There was none, or it was requeued or retried.
+    /// There was no first copy, or the first copy was requeued or retried.
     None,
     InProgress(LeaseId),
-    /// Its handler has ended, and its reply is confirmed.
+    /// The handler of the first copy has ended, and the reply is confirmed.
     Done,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Duplicates {
     in_progress: HashMap<Fingerprint, LeaseId>,
-    /// With the highest mark that the reply has answered.
-    done: Recent<Fingerprint, Mark>,
+    /// The messages that are done, each with the highest mark that its reply has answered.
+    done: RecentMap<Fingerprint, Mark>,
 }
 
 impl Duplicates {
-    /// If there is no first copy, this lease becomes the first copy.
+    /// Looks for the first copy of a message. If there is none, this lease becomes the first copy.
     ///
     /// A higher mark means that the client has sent the request again after that reply, which may thus be lost.
     pub(super) fn judge(&mut self, message: Fingerprint, mark: Mark, lease: LeaseId) -> FirstCopy {

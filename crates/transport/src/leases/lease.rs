@@ -10,14 +10,17 @@
 //!  └▶ InDoubt ─────────────────────────────────────┘
 //! ```
 
+use std::mem;
 use std::rc::Rc;
+
+use tracing::{debug, field};
 
 use super::duplicates::Fingerprint;
 use super::{Endpoint, LeaseId, Slot, Time};
 use crate::packet::Mark;
 
 #[derive(Debug)]
-pub(super) enum State {
+pub(super) enum LeaseState {
     /// A pop is under way that may move a message into the key.
     Reserved,
     /// The reply to that pop was lost. Redis may have filled the key, or may still do so.
@@ -38,6 +41,22 @@ pub(super) enum State {
     Ended { since: Time, verdict: Verdict },
 }
 
+impl LeaseState {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Reserved => "Reserved",
+            Self::InDoubt { .. } => "InDoubt",
+            Self::Read { .. } => "Read",
+            Self::Running { .. } => "Running",
+            Self::TimedOut { .. } => "TimedOut",
+            Self::Replying => "Replying",
+            Self::Duplicate => "Duplicate",
+            Self::Abandoned => "Abandoned",
+            Self::Ended { .. } => "Ended",
+        }
+    }
+}
+
 /// What becomes of a message.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Verdict {
@@ -45,7 +64,7 @@ pub(crate) enum Verdict {
     Acknowledge,
     /// Puts the message at the front of its queue.
     Requeue,
-    /// Counts a crash. `retry.lua` decides the rest.
+    /// Counts a crash. `retry.lua` then requeues the message, delays it, or makes it a dead letter.
     Retry,
     /// Moves the message to the dead letters.
     DeadLetter,
@@ -54,11 +73,11 @@ pub(crate) enum Verdict {
 /// How the handlers of a message have ended.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum HandlerEnd {
-    /// They have returned or thrown.
+    /// The handlers have returned or thrown.
     Finished,
-    /// They have ended after `destroy()`, without a reply. From version 3.5.2, core refuses such a reply.
+    /// The handlers have ended after `destroy()`, without a reply. From version 3.5.2, core refuses such a reply.
     ReplyRefused,
-    /// They were not called, because the packet cannot be decoded.
+    /// The handlers were not called, because the packet cannot be decoded.
     Undecodable,
 }
 
@@ -76,14 +95,13 @@ pub(super) struct StoredKey {
 pub(super) enum Protection {
     /// The message has no lease, or its verdict has been executed.
     NotNeeded,
+    /// Redis has a key with the message.
     Held,
     /// A round that has failed may have acknowledged the message. So a missing key is no loss. But a drain may
     /// have moved the key, and the table must then still know that the message is done.
     ProbablyAcknowledged,
     /// The key is gone, or its broker is. A drain may be moving the key.
-    Missing {
-        since: Time,
-    },
+    Missing { since: Time },
     /// The key has been missing for so long that the log has said so.
     Lost,
 }
@@ -91,14 +109,17 @@ pub(super) enum Protection {
 #[derive(Debug)]
 pub(super) struct Lease {
     pub(super) queue: Rc<str>,
-    pub(super) state: State,
-    /// Usually one, and none without `safeDelivery`. After a drain, both brokers may have a key for a moment.
+    pub(super) state: LeaseState,
+    /// The keys that hold the message: usually one, and none without `safeDelivery`. After a drain, both brokers may
+    /// have a key for a moment.
     pub(super) keys: Vec<StoredKey>,
     pub(super) protection: Protection,
-    /// Only if duplicates of the message are recognised.
+    /// `Some` if duplicates of the message have to be recognised.
     pub(super) fingerprint: Option<Fingerprint>,
-    /// The highest mark among the copies of the message, and the broker of that copy. The client expects its reply there.
+    /// The highest mark among the copies of the message. A mark counts how often the client has sent its request
+    /// again.
     pub(super) mark: Mark,
+    /// The broker of the copy with the highest mark. The client expects the reply there.
     pub(super) reply_broker: Option<Endpoint>,
     pub(super) has_replied: bool,
     /// The leases in the state `Duplicate` that wait for this one.
@@ -106,7 +127,8 @@ pub(super) struct Lease {
     /// The replies that the handler has sent, and that no broker has confirmed.
     pub(super) pending_replies: u32,
     pub(super) has_failed_reply: bool,
-    /// When another broker than `reply_broker` has confirmed the reply. That reply is pending until its client takes it.
+    /// The time at which a broker other than `reply_broker` confirmed the reply. Such a reply stays pending until its
+    /// client has taken it.
     pub(super) diverted_at: Option<Time>,
     /// Whether the process had an uncaught exception while the handler ran.
     pub(super) has_seen_exception: bool,
@@ -116,7 +138,7 @@ impl Lease {
     pub(super) fn new(queue: &Rc<str>, keys: Vec<StoredKey>) -> Self {
         Self {
             queue: Rc::clone(queue),
-            state: State::Reserved,
+            state: LeaseState::Reserved,
             keys,
             protection: Protection::NotNeeded,
             fingerprint: None,
@@ -131,18 +153,44 @@ impl Lease {
         }
     }
 
+    /// Changes the state, and writes the change to the debug log.
+    pub(super) fn set_state(&mut self, id: LeaseId, state: LeaseState, reason: &str) {
+        let before = mem::replace(&mut self.state, state);
+        // The log leaves out the messages without `safeDelivery`, and the empty pops of an idle reader.
+        let is_leased = self.protection != Protection::NotNeeded;
+        if is_leased || matches!(self.state, LeaseState::InDoubt { .. }) {
+            debug!(
+                lease = id,
+                queue = %self.queue,
+                broker = self.keys.first().map(|key| field::display(&key.broker)),
+                from = %before.name(),
+                to = %self.state.name(),
+                verdict = self.verdict().map(field::debug),
+                reason,
+                "lease changed"
+            );
+        }
+    }
+
+    /// Notes whether Redis still has a key of this lease, and writes a change to the debug log.
+    pub(super) fn set_protection(&mut self, id: LeaseId, protection: Protection) {
+        if mem::replace(&mut self.protection, protection) != protection {
+            debug!(lease = id, queue = %self.queue, to = ?protection, "protection of a lease changed");
+        }
+    }
+
     /// What Redis has to do with the message. `None` while this process needs the lease.
     pub(super) fn verdict(&self) -> Option<Verdict> {
         match self.state {
-            State::TimedOut { .. } => Some(Verdict::Retry),
-            State::Ended { verdict, .. } => Some(verdict),
+            LeaseState::TimedOut { .. } => Some(Verdict::Retry),
+            LeaseState::Ended { verdict, .. } => Some(verdict),
             _ => None,
         }
     }
 
     /// Whether the table has no more use for this lease.
     pub(super) fn is_finished(&self) -> bool {
-        matches!(self.state, State::Ended { .. })
+        matches!(self.state, LeaseState::Ended { .. })
             && self.keys.is_empty()
             && self.protection == Protection::NotNeeded
     }

@@ -1,8 +1,9 @@
 //! Owns each message from the moment it is read until it is done or back in Redis.
 //!
-//! With `safeDelivery`, a pop does not delete a message. The pop moves the message to a key of its own: a
-//! *lease*. Each consumer lists its leases in an *index*, and sends a *heartbeat* every second. If the
-//! heartbeat stops, another consumer returns the leases in that index. docs/protocol.md has the keys.
+//! With `safeDelivery`, a pop does not delete a message. The pop moves the message to a key of its own: a *lease*.
+//! Each consumer lists its leases in an *index*, and writes a *consumer heartbeat* to Redis every second. (That
+//! heartbeat has nothing to do with the UDP heartbeats of brokers.) If the consumer heartbeat stops, another consumer
+//! takes over the leases in that index. docs/protocol.md has the keys.
 //!
 //! | event | the message is | counts as a crash |
 //! | --- | --- | --- |
@@ -15,9 +16,9 @@
 //! | The handler exceeds `handlerTimeout`, or no broker takes its reply | retried | yes |
 //! | The packet cannot be decoded | a dead letter | |
 //!
-//! To *requeue* is to put a message at the front of its queue. To *retry* is to count a crash first, which can
-//! mean a backoff or a dead letter: `retry.lua` decides that. The caller of such a dead letter gets an error. Each rule acts on one message, and none pauses
-//! a queue.
+//! To *requeue* is to put a message at the front of its queue. To *retry* is to count a crash first, which can mean a
+//! backoff or a dead letter: `retry.lua` decides that, and has the delays. The caller of such a dead letter gets an
+//! error. Each rule acts on one message, and no rule pauses a queue.
 //!
 //! A message without `safeDelivery` goes through the same states, but has no key in Redis. So `concurrency`,
 //! `handlerTimeout`, duplicates and `stats()` have the same owner in each setting.
@@ -27,7 +28,9 @@
 //! | file | what it has |
 //! | --- | --- |
 //! | `lease.rs` | the states of a lease |
-//! | `table.rs` | what readers, handlers and replies do to a lease |
+//! | `table.rs` | the table, and what readers do to a lease |
+//! | `handlers.rs` | what a handler and its reply do to a lease |
+//! | `shutdown.rs` | what SIGTERM and the end of the process do to a lease |
 //! | `timeouts.rs` | what the passing of time does to a lease |
 //! | `steps.rs`, `outcomes.rs` | what has to be done on a broker, and what its answers mean |
 //! | `commands.rs`, `*.lua` | those steps as commands of Redis |
@@ -38,11 +41,13 @@
 
 mod commands;
 mod duplicates;
+mod handlers;
 mod lease;
 mod notice;
 mod outcomes;
 mod peers;
 mod queue;
+mod shutdown;
 mod steps;
 mod table;
 #[cfg(test)]

@@ -18,7 +18,7 @@ pub(crate) enum Notice {
     Lost,
     /// The transport ends, and could not return these leases.
     LeftBehind,
-    /// The count is that of the slots.
+    /// All concurrency slots stay busy. The count is the number of slots, not of messages.
     AllSlotsBusy,
 }
 

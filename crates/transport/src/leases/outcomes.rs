@@ -5,25 +5,26 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use imqueue_redis::keys;
+use tracing::debug;
 
 use super::lease::{Protection, StoredKey, Verdict};
-use super::peers::Heartbeat;
+use super::peers::ConsumerHeartbeat;
 use super::steps::{LeaseKey, Step, Task};
 use super::{Endpoint, LeaseTable, Notice, Time};
 
-/// Between two tries of a step that Redis refuses, and between two looks at a key that is in doubt.
+/// The delay before a step that Redis has refused is tried again, and between two checks of a key that is in doubt.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What Redis has answered to a step.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// For each key of the step.
+    /// One outcome for each key of the step.
     Keys(Vec<KeyOutcome>),
-    Heartbeats(Vec<(String, Heartbeat)>),
+    Heartbeats(Vec<(String, ConsumerHeartbeat)>),
     /// The keys in an index.
     Index(Vec<String>),
     Done,
-    /// An error reply.
+    /// Redis has answered with an error.
     Refused,
 }
 
@@ -49,7 +50,8 @@ impl LeaseTable {
         }
     }
 
-    /// Ends a round of which any part may have run.
+    /// Ends a round whose connection has failed. Redis may have run any part of the round, so the next round repeats
+    /// the steps, and begins an audit.
     pub(crate) fn on_round_failed(&mut self, broker: &Endpoint, steps: &[Step], now: Time) {
         let Some(work) = self.brokers.get_mut(broker) else {
             return;
@@ -89,6 +91,10 @@ impl LeaseTable {
         match (task, outcome) {
             (Task::End { verdict, keys, .. }, Outcome::Keys(outcomes)) => {
                 for (key, outcome) in keys.into_iter().zip(outcomes) {
+                    // Each empty pop is acknowledged too, which would flood the log.
+                    if verdict != Verdict::Acknowledge {
+                        debug!(%broker, %queue, lease = key.lease, key = key.name, ?verdict, ?outcome, "verdict executed");
+                    }
                     self.report_end(&queue, verdict, &key, outcome);
                     self.drop_key(broker, &key, outcome);
                 }
@@ -111,7 +117,8 @@ impl LeaseTable {
             (Task::End { keys, .. } | Task::Recover { keys }, _) => {
                 self.postpone(broker, &keys, now + REPEAT_INTERVAL)
             }
-            // If Redis refuses our heartbeat, it also refuses those of the other consumers.
+            // If Redis refuses our heartbeat, Redis also refuses the heartbeats of the other consumers. So those
+            // consumers must not count as dead.
             (Task::SendHeartbeat(_) | Task::ReadHeartbeats, Outcome::Refused) => {
                 if let Some(work) = self.brokers.get_mut(broker) {
                     work.peers.remove(&queue);
@@ -186,7 +193,7 @@ impl LeaseTable {
         &mut self,
         broker: &Endpoint,
         queue: &Rc<str>,
-        mut heartbeats: Vec<(String, Heartbeat)>,
+        mut heartbeats: Vec<(String, ConsumerHeartbeat)>,
     ) {
         let Some(work) = self.brokers.get_mut(broker) else {
             return;
@@ -199,6 +206,7 @@ impl LeaseTable {
             } else {
                 Verdict::Retry
             };
+            debug!(%broker, %queue, consumer, ?verdict, "taking over from a dead consumer");
             let task = Task::TakeOver(verdict);
             self.add_step(
                 broker,

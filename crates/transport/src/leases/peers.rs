@@ -7,19 +7,20 @@
 use std::collections::BTreeMap;
 use std::mem;
 
+/// Five seconds outlast a reconnect, and are short enough for a caller that waits for the retry.
 const MAX_MISSED_HEARTBEATS: u32 = 5;
 
 /// The score of a consumer in the sorted set of heartbeats.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Heartbeat(pub(crate) i64);
+pub(crate) struct ConsumerHeartbeat(pub(crate) i64);
 
-impl Heartbeat {
-    /// The last heartbeat of a consumer that exits with an error. Its peers need not wait for five more.
-    /// No count gets so high, and Redis stores this number exactly.
+impl ConsumerHeartbeat {
+    /// The last heartbeat of a consumer that exits with an error. The other consumers take over at once, without
+    /// waiting for five missed heartbeats. No regular count gets this high, and Redis stores the number exactly.
     pub(super) const CRASHED: Self = Self(1 << 50);
 
-    /// `count` is not 0. A consumer that has stopped reading sends a negative number. If it vanishes after that,
-    /// as by SIGKILL at the end of a grace period, its messages are not to blame.
+    /// Makes a heartbeat from a count above 0. A consumer that has stopped reading sends the negative count. If that
+    /// consumer vanishes afterwards, as by SIGKILL at the end of a grace period, its messages count no crash.
     pub(super) fn new(count: i64, has_stopped: bool) -> Self {
         Self(if has_stopped { -count } else { count })
     }
@@ -31,7 +32,7 @@ impl Heartbeat {
 
 #[derive(Debug)]
 struct Peer {
-    last: Heartbeat,
+    last: ConsumerHeartbeat,
     missed: u32,
 }
 
@@ -40,11 +41,11 @@ struct Peer {
 pub(super) struct Peers(BTreeMap<String, Peer>);
 
 impl Peers {
-    /// Takes the heartbeats that Redis has now. Returns those of the dead consumers.
+    /// Takes the heartbeats that Redis has now. Returns the dead consumers, each with its last heartbeat.
     pub(super) fn observe(
         &mut self,
-        heartbeats: Vec<(String, Heartbeat)>,
-    ) -> Vec<(String, Heartbeat)> {
+        heartbeats: Vec<(String, ConsumerHeartbeat)>,
+    ) -> Vec<(String, ConsumerHeartbeat)> {
         let before = mem::take(&mut self.0);
         let mut dead = Vec::new();
         for (id, last) in heartbeats {
@@ -52,7 +53,7 @@ impl Peers {
                 Some(peer) if peer.last == last => peer.missed + 1,
                 _ => 0,
             };
-            if missed >= MAX_MISSED_HEARTBEATS || last == Heartbeat::CRASHED {
+            if missed >= MAX_MISSED_HEARTBEATS || last == ConsumerHeartbeat::CRASHED {
                 dead.push((id.clone(), last));
             }
             self.0.insert(id, Peer { last, missed });

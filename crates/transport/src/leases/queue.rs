@@ -12,10 +12,11 @@ pub(crate) struct QueueSettings {
     /// The name for `stats()`: the key without its prefix.
     pub(crate) name: String,
     pub(crate) prefix: Rc<str>,
-    /// Whether an rpc client gets its replies here. Such a queue has no concurrency limit and no dead letters.
-    /// It has no heartbeat and no index either, since no other process takes over from its client.
+    /// Whether an rpc client gets its replies here. A reply queue has no concurrency limit and no dead letters. A
+    /// reply queue has no heartbeat and no index either, since no other process takes over from its client.
     pub(crate) is_reply_queue: bool,
-    /// With `safeDelivery`: how long after a renewal a stock service may return a lease.
+    /// `None` without `safeDelivery`. Otherwise the time after a renewal at which a stock service may requeue a
+    /// lease.
     pub(crate) lease_ttl: Option<Duration>,
     pub(crate) concurrency: Option<usize>,
     pub(crate) handler_timeout: Duration,
@@ -36,12 +37,12 @@ pub struct QueueStats {
 /// The table keeps a queue after its last reader, while the queue has leases or a counter that is not 0.
 #[derive(Debug)]
 pub(super) struct Queue {
-    /// Those of the newest reader.
+    /// The settings of the newest reader.
     pub(super) settings: QueueSettings,
     pub(super) limiter: Option<ConcurrencyLimiter>,
     pub(super) readers: usize,
     pub(super) leases: usize,
-    /// Only the counts. The running handlers are found in the table.
+    /// The counters for `stats()`. The fields about running handlers stay 0 here, and are computed from the leases.
     pub(super) counters: QueueStats,
     /// Whether the process is exiting, and has abandoned leases of this queue.
     pub(super) has_crashed: bool,
@@ -72,7 +73,7 @@ impl Queue {
     }
 }
 
-/// The right to run one handler. To drop it frees the slot.
+/// The right to run one handler. Dropping the value frees the slot.
 pub(crate) type Slot = OwnedSemaphorePermit;
 
 /// The option `concurrency`. All readers of a queue share the slots, and get them in turn, so no broker starves.

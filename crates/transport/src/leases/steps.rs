@@ -1,4 +1,4 @@
-//! What has to be done on a broker. `outcomes.rs` has what the answers of that broker mean.
+//! Plans the steps that have to be executed on a broker. `outcomes.rs` says what the broker's answers mean.
 //!
 //! The work goes in *rounds*. The owner of the table takes the [next steps](LeaseTable::next_steps) for a broker,
 //! executes them in their order, and reports the outcomes or a failure. Only then does the next round begin.
@@ -15,12 +15,15 @@ use std::time::Duration;
 
 use imqueue_redis::keys;
 
-use super::lease::{State, Verdict};
-use super::peers::{Heartbeat, Peers};
+use super::lease::{LeaseState, Verdict};
+use super::peers::{ConsumerHeartbeat, Peers};
 use super::queue::Queue;
 use super::{Action, Endpoint, LeaseId, LeaseTable, Time};
 
+/// The time between two consumer heartbeats. Five missed heartbeats mean a dead consumer (`peers.rs`), so this sets
+/// how soon the messages of a crashed process run again.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between two regular audits. An audit reads the whole index, so it is rarer than a heartbeat.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A Lua script takes only a few thousand arguments, and blocks Redis while it runs.
@@ -46,7 +49,8 @@ pub(crate) enum Task {
         keys: Vec<LeaseKey>,
         is_indexed: bool,
         crash_count_ttl: Duration,
-        /// Of the queue. The reply queue of a caller has the same one.
+        /// The prefix of the queue. The error for the caller of a dead letter goes to a reply queue with the same
+        /// prefix.
         prefix: Option<Rc<str>>,
     },
     /// Requeues what these keys hold, and leaves the keys in the index.
@@ -57,7 +61,7 @@ pub(crate) enum Task {
         key: LeaseKey,
         new_name: String,
     },
-    SendHeartbeat(Heartbeat),
+    SendHeartbeat(ConsumerHeartbeat),
     ReadHeartbeats,
     /// Reads our own index.
     Audit,
@@ -84,9 +88,10 @@ pub(crate) struct LeaseKey {
 pub(super) struct BrokerWork {
     /// The leases whose key on this broker needs a step.
     due: BTreeSet<LeaseId>,
-    /// Steps about leases that are not in this table. If their round fails, their cause is found again.
+    /// The steps about leases that are not in this table. If their round fails, the steps are dropped: the next sweep
+    /// or heartbeat finds their cause again.
     steps: Vec<Step>,
-    /// The queues whose heartbeat has changed its meaning, and must not wait for the next second.
+    /// The queues whose heartbeat must not wait for the next second, because a reader has started or stopped.
     urgent_heartbeats: BTreeSet<Rc<str>>,
     /// The queues for which this broker may have our heartbeat.
     pub(super) listed: BTreeSet<Rc<str>>,
@@ -154,7 +159,7 @@ impl LeaseTable {
         steps
     }
 
-    /// Has all keys of a lease looked at in the next round.
+    /// Makes all keys of a lease due, so that the next round renews the keys or executes the verdict.
     pub(super) fn schedule(&mut self, id: LeaseId, now: Time) {
         if let Some(lease) = self.leases.get_mut(&id) {
             lease.keys.iter_mut().for_each(|key| key.due_at = now);
@@ -162,7 +167,7 @@ impl LeaseTable {
         }
     }
 
-    /// Has the due keys of a lease looked at in the next round.
+    /// Adds a lease to the next round of each broker on which one of its keys is due.
     pub(super) fn add_to_work(&mut self, id: LeaseId, now: Time) {
         for key in self.leases[&id].keys.iter().filter(|key| key.due_at <= now) {
             if let Some(work) = self.brokers.get_mut(&key.broker) {
@@ -194,7 +199,7 @@ impl LeaseTable {
             .extend(due.map(|(broker, _)| Action::Wake(Endpoint::clone(broker))));
     }
 
-    /// Has each broker audited with its next heartbeat.
+    /// Lets the next heartbeat round on each broker include an audit.
     pub(super) fn audit_soon(&mut self) {
         for work in self.brokers.values_mut() {
             work.next_audit_at = Time::ZERO;
@@ -211,7 +216,7 @@ impl LeaseTable {
         let mut steps = Vec::new();
         let mut ended = BTreeMap::<_, Vec<_>>::new();
         let mut in_doubt = BTreeMap::<_, Vec<_>>::new();
-        // The newest first: each requeued message goes in front of the one before.
+        // The newest lease comes first, because each requeued message goes in front of the one before.
         for id in due.iter().rev() {
             let Some(lease) = self.leases.get(id) else {
                 continue;
@@ -228,9 +233,9 @@ impl LeaseTable {
                     (Some(verdict), _) => {
                         ended.entry((&lease.queue, verdict)).or_default().push(key)
                     }
-                    (None, State::Reserved) => {}
+                    (None, LeaseState::Reserved) => {}
                     (None, _) if stored.due_at > now => {}
-                    (None, State::InDoubt { .. }) => {
+                    (None, LeaseState::InDoubt { .. }) => {
                         in_doubt.entry(&lease.queue).or_default().push(key)
                     }
                     (None, _) if self.has_index(&lease.queue) => {
@@ -286,9 +291,9 @@ impl LeaseTable {
             };
             self.heartbeats_sent += 1;
             let heartbeat = match queue.has_crashed {
-                true if self.is_closing => Heartbeat::CRASHED,
-                true => Heartbeat::new(self.heartbeats_sent, false),
-                false => Heartbeat::new(self.heartbeats_sent, queue.readers == 0),
+                true if self.is_closing => ConsumerHeartbeat::CRASHED,
+                true => ConsumerHeartbeat::new(self.heartbeats_sent, false),
+                false => ConsumerHeartbeat::new(self.heartbeats_sent, queue.readers == 0),
             };
             work.listed.insert(Rc::clone(&key));
             tasks.push((Rc::clone(&key), Task::SendHeartbeat(heartbeat)));
@@ -342,7 +347,8 @@ impl LeaseTable {
         )
     }
 
-    /// The sweep finds only queues that have the same prefix as one of ours.
+    /// Returns the prefix of a queue. The sweep also finds queues that we do not read, but only with the prefix of a
+    /// queue that we do read.
     fn prefix_of(&self, queue: &str) -> Option<Rc<str>> {
         let has_same_prefix = |other: &&Queue| {
             queue

@@ -1,4 +1,4 @@
-//! What readers, handlers and replies do to a lease.
+//! The lease table, and what readers do to a lease. The other files of this folder add the remaining rules.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -6,15 +6,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use imqueue_redis::keys;
+use tracing::debug;
 
 use super::duplicates::{Duplicates, Fingerprint, FirstCopy};
-use super::lease::{HandlerEnd, Lease, Protection, State, StoredKey, Verdict};
+use super::lease::{Lease, LeaseState, Protection, StoredKey, Verdict};
 use super::queue::{ConcurrencyLimiter, Queue, QueueSettings, QueueStats, Slot};
 use super::steps::BrokerWork;
 use super::{Action, Endpoint, LeaseId, Notice, Time};
 use crate::packet::{self, Mark};
 
-/// A shorter lease could expire between two renewals.
+/// The shortest TTL of a lease. A shorter lease could expire between two renewals.
 const MIN_LEASE_TTL: Duration = Duration::from_secs(3);
 
 /// An empty key, into which a pop may move a message.
@@ -27,11 +28,13 @@ pub(crate) struct Reservation {
 /// All leases of a transport. After each call, the owner has to [take the actions](Self::take_actions).
 #[derive(Debug)]
 pub(crate) struct LeaseTable {
-    /// The same for all queues and brokers. So this consumer finds its leases wherever they turn up.
+    /// Identifies this process as a consumer. The id is the same for all queues and brokers, so the table finds its
+    /// leases wherever a drain has moved them.
     pub(super) consumer_id: String,
     /// This process, as `pid:N:host:NAME`.
     owner: String,
-    /// With `redeliver`, any message may come twice. Otherwise only a leased one may.
+    /// Whether each message is checked for duplicates. With `redeliver`, any message may come twice. Otherwise only a
+    /// leased message may.
     expects_duplicates: bool,
     next_id: LeaseId,
     pub(super) leases: BTreeMap<LeaseId, Lease>,
@@ -82,7 +85,8 @@ impl LeaseTable {
         mem::take(&mut self.actions)
     }
 
-    /// Returns the concurrency limit of the queue, which includes the handlers of earlier readers.
+    /// A reader of this queue has started. Returns the concurrency limit of the queue, which also counts the running
+    /// handlers of earlier readers.
     pub(crate) fn open_reader(
         &mut self,
         queue: &Rc<str>,
@@ -94,15 +98,17 @@ impl LeaseTable {
         settings.lease_ttl = settings.lease_ttl.or(state.settings.lease_ttl);
         state.settings = settings;
         state.readers += 1;
+        debug!(%queue, "reader started");
         let limiter = state.limiter.clone();
         self.send_heartbeat_now(queue);
         limiter
     }
 
-    /// The reader takes no more messages. Its handlers go on.
+    /// A reader takes no more messages, as after `stop()`. Its running handlers go on, and keep their leases.
     pub(crate) fn close_reader(&mut self, queue: &Rc<str>) {
         if let Some(state) = self.queues.get_mut(queue) {
             state.readers -= 1;
+            debug!(%queue, "reader stopped");
             self.send_heartbeat_now(queue);
         }
     }
@@ -133,13 +139,17 @@ impl LeaseTable {
             // No index lists the key, so Redis has nothing to clean up.
             lease.keys.clear();
         }
-        self.end(id, Verdict::Acknowledge, now);
+        self.end(id, Verdict::Acknowledge, "the queue was empty", now);
     }
 
     /// The connection was closed or given up before the reply to the pop had come.
     pub(crate) fn on_pop_unanswered(&mut self, id: LeaseId, now: Time) {
         if let Some(lease) = self.leases.get_mut(&id) {
-            lease.state = State::InDoubt { since: now };
+            lease.set_state(
+                id,
+                LeaseState::InDoubt { since: now },
+                "the pop got no reply",
+            );
             self.schedule(id, now);
         }
     }
@@ -171,7 +181,11 @@ impl LeaseTable {
         }
         match first_copy {
             FirstCopy::None => {
-                lease.state = State::Read { slot: None };
+                lease.set_state(
+                    id,
+                    LeaseState::Read { slot: None },
+                    "a pop has taken a message",
+                );
                 lease.fingerprint = fingerprint;
                 lease.mark = mark;
                 lease.reply_broker = Some(Endpoint::clone(broker));
@@ -179,16 +193,23 @@ impl LeaseTable {
             }
             // The first copy may have lost its lease. Then only this lease protects the message.
             FirstCopy::InProgress(original) if reserved.is_some() => {
-                lease.state = State::Duplicate;
+                lease.set_state(id, LeaseState::Duplicate, "the first copy still runs");
                 self.leases.get_mut(&original)?.duplicates.push(id);
             }
-            FirstCopy::InProgress(_) | FirstCopy::Done => self.end(id, Verdict::Acknowledge, now),
+            FirstCopy::InProgress(_) | FirstCopy::Done => self.end(
+                id,
+                Verdict::Acknowledge,
+                "this process already had the message",
+                now,
+            ),
         }
         None
     }
 
-    /// A request with a higher mark needs a reply on its own broker. If the first copy has not replied yet, that
-    /// reply will do. Otherwise the handler has to run again.
+    /// Finds out what this process did with an earlier copy of a message.
+    ///
+    /// A request with a higher mark needs a reply on the broker of the new copy. If the first copy has not replied
+    /// yet, its reply is sent there. Otherwise the handler has to run again.
     fn judge_copy(
         &mut self,
         message: Fingerprint,
@@ -214,7 +235,7 @@ impl LeaseTable {
     /// The message keeps this slot until its handler ends.
     pub(crate) fn assign_slot(&mut self, id: LeaseId, slot: Slot) {
         if let Some(Lease {
-            state: State::Read { slot: place },
+            state: LeaseState::Read { slot: place },
             ..
         }) = self.leases.get_mut(&id)
         {
@@ -222,9 +243,14 @@ impl LeaseTable {
         }
     }
 
-    /// No handler has got this message, and none will.
+    /// Requeues a message that no handler has started, and that no handler will start.
     pub(crate) fn on_not_started(&mut self, id: LeaseId, now: Time) {
-        self.end(id, Verdict::Requeue, now);
+        self.end(
+            id,
+            Verdict::Requeue,
+            "no handler has started the message",
+            now,
+        );
     }
 
     /// Whether a broker may still have this message under its lease.
@@ -243,130 +269,7 @@ impl LeaseTable {
         held.any(|lease| lease.keys.iter().any(|key| key.broker == *broker))
     }
 
-    pub(crate) fn on_handler_started(&mut self, id: LeaseId, now: Time) {
-        if let Some(lease) = self.leases.get_mut(&id)
-            && let State::Read { slot } = &mut lease.state
-        {
-            lease.state = State::Running {
-                since: now,
-                _slot: slot.take(),
-            };
-        }
-    }
-
-    pub(crate) fn on_handler_ended(&mut self, id: LeaseId, how: HandlerEnd, now: Time) {
-        let Some(lease) = self.leases.get_mut(&id) else {
-            return;
-        };
-        if !matches!(lease.state, State::Running { .. } | State::TimedOut { .. }) {
-            return;
-        }
-        match how {
-            HandlerEnd::Finished => {
-                lease.state = State::Replying;
-                self.end_if_answered(id, now);
-            }
-            HandlerEnd::ReplyRefused if lease.has_seen_exception => {
-                self.end(id, Verdict::Retry, now)
-            }
-            HandlerEnd::ReplyRefused => self.end(id, Verdict::Requeue, now),
-            HandlerEnd::Undecodable => self.end(id, Verdict::DeadLetter, now),
-        }
-    }
-
-    /// The handler has sent a reply. The lease lasts until [`on_reply_ended`](Self::on_reply_ended).
-    ///
-    /// Returns the broker on which the client expects the reply.
-    pub(crate) fn on_reply_sent(&mut self, id: LeaseId) -> Option<Endpoint> {
-        let lease = self.leases.get_mut(&id)?;
-        lease.pending_replies += 1;
-        lease.has_replied = true;
-        lease.reply_broker.clone()
-    }
-
-    /// A broker has confirmed the reply, but the client would not notice the loss of that broker. If this process
-    /// died with that broker, only the lease could save the call.
-    pub(crate) fn on_reply_diverted(&mut self, id: LeaseId, now: Time) {
-        if let Some(lease) = self.leases.get_mut(&id) {
-            lease.diverted_at.get_or_insert(now);
-        }
-    }
-
-    /// Stops waiting for the client to take a diverted reply. That client has probably ended.
-    pub(super) fn end_diverted_replies(&mut self, diverted_by: Time, now: Time) {
-        let is_due = |lease: &Lease| {
-            matches!(lease.state, State::Replying)
-                && lease.diverted_at.is_some_and(|at| at <= diverted_by)
-        };
-        for id in self.ids_where(is_due) {
-            self.on_reply_ended(id, true, now);
-        }
-    }
-
-    /// The reply is safe, or the router has given up on the reply.
-    pub(crate) fn on_reply_ended(&mut self, id: LeaseId, is_confirmed: bool, now: Time) {
-        if let Some(lease) = self.leases.get_mut(&id) {
-            lease.pending_replies = lease.pending_replies.saturating_sub(1);
-            lease.has_failed_reply |= !is_confirmed;
-            self.end_if_answered(id, now);
-        }
-    }
-
-    /// Many services answer an uncaught exception with an orderly shutdown. If that counted as no crash, a message
-    /// that throws would end one process after the other, for ever.
-    pub(crate) fn on_uncaught_exception(&mut self) {
-        for lease in self.leases.values_mut() {
-            lease.has_seen_exception |= matches!(lease.state, State::Running { .. });
-        }
-    }
-
-    /// The process ends, so no running handler will finish. Call this before the readers are closed.
-    ///
-    /// An exit with an error is a crash, but only for the queues that were not stopped before. After a crash, the
-    /// retry is left to a living consumer. A backoff that began now could pass while no process runs, and then
-    /// would not separate the messages.
-    pub(crate) fn abandon_handlers(&mut self, is_error: bool, now: Time) {
-        for id in self.ids_where(|lease| matches!(lease.state, State::Running { .. })) {
-            if let Some(lease) = self.leases.get_mut(&id)
-                && let Some(queue) = self.queues.get_mut(&lease.queue)
-                && queue.has_index()
-                && (lease.has_seen_exception || (is_error && queue.readers > 0))
-            {
-                lease.state = State::Abandoned;
-                queue.has_crashed = true;
-            } else {
-                self.end(id, Verdict::Requeue, now);
-            }
-        }
-    }
-
-    /// The transport ends, and waits for no more replies.
-    pub(crate) fn close(&mut self, now: Time) {
-        self.is_closing = true;
-        self.end_diverted_replies(now, now);
-        for id in self.ids_where(|lease| matches!(lease.state, State::Replying)) {
-            self.end(id, Verdict::Requeue, now);
-        }
-        self.resolve_doubts(now);
-        for queue in Vec::from_iter(self.queues.keys().cloned()) {
-            self.send_heartbeat_now(&queue);
-        }
-    }
-
-    /// Logs the leases that Redis has not taken back after [`close`](Self::close).
-    pub(crate) fn report_leftovers(&mut self) {
-        for id in self.ids_where(|lease| lease.protection != Protection::NotNeeded) {
-            if let Some(lease) = self.remove(id)
-                && lease
-                    .verdict()
-                    .is_some_and(|verdict| verdict != Verdict::Acknowledge)
-            {
-                self.log(&lease.queue, Notice::LeftBehind, 1);
-            }
-        }
-    }
-
-    /// By the name of each queue, without the reply queues.
+    /// Returns the counters of each queue, with the queue's name. Reply queues are left out.
     pub(crate) fn stats(&self, now: Time) -> Vec<(String, QueueStats)> {
         let running = self.running_handlers();
         let queues = self
@@ -384,48 +287,28 @@ impl LeaseTable {
         stats.collect()
     }
 
-    fn end_if_answered(&mut self, id: LeaseId, now: Time) {
-        let lease = &self.leases[&id];
-        if !matches!(lease.state, State::Replying) || lease.pending_replies > 0 {
-            return;
-        }
-        match lease.fingerprint {
-            // An earlier run that had timed out may have ended as done.
-            Some(message) if lease.has_failed_reply => self.duplicates.forget_done(message),
-            Some(message) => self.duplicates.remember_done(message, lease.mark),
-            None => {}
-        }
-        let verdict = if lease.has_failed_reply {
-            Verdict::Retry
-        } else {
-            Verdict::Acknowledge
+    /// Gives a lease its final verdict. `reason` is for the debug log.
+    pub(super) fn end(&mut self, id: LeaseId, verdict: Verdict, reason: &str, now: Time) {
+        let ended = LeaseState::Ended {
+            since: now,
+            verdict,
         };
-        self.end(id, verdict, now);
+        self.decide(id, ended, reason, now);
     }
 
-    pub(super) fn end(&mut self, id: LeaseId, verdict: Verdict, now: Time) {
-        self.decide(
-            id,
-            State::Ended {
-                since: now,
-                verdict,
-            },
-            now,
-        );
-    }
-
-    /// Moves a lease to a state that has a verdict. That frees its slot, and ends its duplicates in the same way.
-    pub(super) fn decide(&mut self, id: LeaseId, state: State, now: Time) {
+    /// Moves a lease to a state that has a verdict. That frees the lease's concurrency slot, and gives the same
+    /// verdict to the duplicates that wait for this lease.
+    pub(super) fn decide(&mut self, id: LeaseId, state: LeaseState, reason: &str, now: Time) {
         let Some(lease) = self.leases.get_mut(&id) else {
             return;
         };
-        lease.state = state;
+        lease.set_state(id, state, reason);
         if let Some(message) = lease.fingerprint {
             self.duplicates.release(message, id);
         }
         if let Some(verdict) = lease.verdict() {
             for duplicate in mem::take(&mut lease.duplicates) {
-                self.end(duplicate, verdict, now);
+                self.end(duplicate, verdict, "the first copy has ended", now);
             }
         }
         self.schedule(id, now);
@@ -474,7 +357,8 @@ impl LeaseTable {
         }
     }
 
-    /// The key of a lease that is renewed at this date.
+    /// The name of the key of a lease that is taken or renewed at this date, in ms since 1970. The name includes the
+    /// expiry, so each renewal renames the key.
     pub(super) fn key_name(&self, queue: &str, id: LeaseId, date: u64) -> String {
         let key = keys::Lease {
             queue,
@@ -485,6 +369,7 @@ impl LeaseTable {
         key.to_string()
     }
 
+    /// A third of the TTL, so that a lease survives one failed renewal.
     pub(super) fn renewal_interval(&self, queue: &str) -> Duration {
         self.lease_ttl(queue) / 3
     }

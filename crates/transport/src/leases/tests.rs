@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::lease::Verdict;
 use super::outcomes::KeyOutcome;
-use super::peers::Heartbeat;
+use super::peers::ConsumerHeartbeat;
 use super::steps::Task;
 use super::{
     Action, Endpoint, HandlerEnd, LeaseId, LeaseTable, Notice, Outcome, QueueSettings, QueueStats,
@@ -22,9 +22,9 @@ struct World {
     broker: Endpoint,
     now: Time,
     index: Vec<String>,
-    own_heartbeat: Option<Heartbeat>,
+    own_heartbeat: Option<ConsumerHeartbeat>,
     /// What the broker has for other consumers.
-    peer_heartbeat: Option<Heartbeat>,
+    peer_heartbeat: Option<ConsumerHeartbeat>,
     /// Since the last call of `verdicts`.
     verdicts: Vec<Verdict>,
     takeovers: Vec<(Time, Verdict)>,
@@ -223,7 +223,10 @@ fn an_exit_requeues_a_running_message_unless_it_is_a_crash() {
             world.verdicts(),
             Vec::from_iter((!is_crash).then_some(Verdict::Requeue))
         );
-        assert_eq!(world.own_heartbeat == Some(Heartbeat::CRASHED), is_crash);
+        assert_eq!(
+            world.own_heartbeat == Some(ConsumerHeartbeat::CRASHED),
+            is_crash
+        );
     }
 }
 
@@ -393,8 +396,8 @@ fn a_lease_that_a_drain_has_moved_is_acknowledged_although_the_first_try_has_fai
 #[test]
 fn a_peer_is_dead_after_five_seconds_however_many_rounds_there_are() {
     for (heartbeat, verdict) in [
-        (Heartbeat(7), Verdict::Retry),
-        (Heartbeat(-7), Verdict::Requeue),
+        (ConsumerHeartbeat(7), Verdict::Retry),
+        (ConsumerHeartbeat(-7), Verdict::Requeue),
     ] {
         let mut world = World::new(None);
         world.peer_heartbeat = Some(heartbeat);

@@ -4,27 +4,28 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::lease::{Lease, Protection, State, Verdict};
+use super::lease::{Lease, LeaseState, Protection, Verdict};
 use super::{Action, LeaseTable, Notice, QueueStats, Time};
 
-/// How often all leases are looked at. Each timeout can be this much late.
+/// How often all leases are checked. Each timeout can be late by this much.
 const SCAN_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A pop whose connection we have closed can still reach Redis, if a proxy has held it. For this time, whatever
-/// arrives in its key is requeued.
+/// How long a lease stays in doubt. A pop whose connection we have closed can still reach Redis, if a proxy has held
+/// the command. During this time, any message that arrives in the reserved key is requeued.
 const DOUBT_TIME: Duration = Duration::from_secs(60);
 
-/// By this time, a pop that had reached Redis has stopped blocking. A transport that ends cannot wait longer.
+/// Replaces [`DOUBT_TIME`] while the transport ends, and cannot wait a minute. By this time, a pop that had reached
+/// Redis has stopped blocking.
 const SHORTEST_DOUBT_TIME: Duration = Duration::from_secs(2);
 
-/// The longest time for which a diverted reply holds its lease.
+/// The longest time for which a diverted reply holds its lease. A living client takes its reply much sooner.
 const DIVERTED_REPLY_TIME: Duration = Duration::from_secs(60);
 
 /// A lease that stays missing for this time is lost. A drain moves a lease much faster.
 const LOST_AFTER: Duration = Duration::from_secs(5);
 
-/// For this time, the table waits for the broker of an ended lease, and for a handler that has timed out.
-/// If the key turns up later, its message is requeued.
+/// How long the table remembers an ended lease whose broker is away, or a handler that has timed out. The limit
+/// bounds the memory. If the key of a forgotten lease turns up later, its message is requeued.
 const FORGET_AFTER: Duration = Duration::from_secs(3600);
 
 /// The log warns if all slots of a queue are busy, and none was freed for this time.
@@ -58,7 +59,7 @@ impl LeaseTable {
     fn time_out_handlers(&mut self, now: Time) {
         let timeout = |lease: &Lease| Some(self.queues.get(&lease.queue)?.settings.handler_timeout);
         let overdue = self.leases.iter().filter_map(|(id, lease)| {
-            let State::Running { since, .. } = lease.state else {
+            let LeaseState::Running { since, .. } = lease.state else {
                 return None;
             };
             let after = timeout(lease).filter(|timeout| now - since >= *timeout)?;
@@ -70,35 +71,45 @@ impl LeaseTable {
             ))
         });
         for (id, queue, notice) in Vec::from_iter(overdue) {
-            self.decide(id, State::TimedOut { since: now }, now);
+            self.decide(
+                id,
+                LeaseState::TimedOut { since: now },
+                "handlerTimeout has passed",
+                now,
+            );
             self.count(&queue, |counters| &mut counters.timeouts);
             self.log(&queue, notice, 1);
             self.actions.push(Action::TimedOut(id));
         }
     }
 
+    /// Ends the leases that have been in doubt for long enough.
     pub(super) fn resolve_doubts(&mut self, now: Time) {
         let limit = if self.is_closing {
             SHORTEST_DOUBT_TIME
         } else {
             DOUBT_TIME
         };
-        let is_over =
-            |lease: &Lease| matches!(lease.state, State::InDoubt { since } if now - since >= limit);
+        let is_over = |lease: &Lease| matches!(lease.state, LeaseState::InDoubt { since } if now - since >= limit);
         for id in self.ids_where(is_over) {
-            self.end(id, Verdict::Requeue, now);
+            self.end(
+                id,
+                Verdict::Requeue,
+                "the unanswered pop can no longer arrive",
+                now,
+            );
         }
     }
 
     fn notice_lost_leases(&mut self, now: Time) {
         let mut lost = Vec::new();
         let mut is_any_missing = false;
-        for lease in self.leases.values_mut() {
+        for (id, lease) in &mut self.leases {
             let has_key = lease
                 .keys
                 .iter()
                 .any(|key| self.brokers.contains_key(&key.broker));
-            lease.protection = match lease.protection {
+            let protection = match lease.protection {
                 Protection::NotNeeded | Protection::ProbablyAcknowledged => continue,
                 _ if has_key => Protection::Held,
                 Protection::Held => Protection::Missing { since: now },
@@ -108,6 +119,7 @@ impl LeaseTable {
                 }
                 unchanged => unchanged,
             };
+            lease.set_protection(*id, protection);
             is_any_missing |= matches!(lease.protection, Protection::Missing { .. });
         }
         for queue in lost {
@@ -121,7 +133,9 @@ impl LeaseTable {
 
     fn forget_old_leases(&mut self, now: Time) {
         let is_old = |lease: &Lease| match lease.state {
-            State::Ended { since, .. } | State::TimedOut { since } => now - since >= FORGET_AFTER,
+            LeaseState::Ended { since, .. } | LeaseState::TimedOut { since } => {
+                now - since >= FORGET_AFTER
+            }
             _ => false,
         };
         for id in self.ids_where(is_old) {
@@ -165,7 +179,7 @@ impl LeaseTable {
     pub(super) fn running_handlers(&self) -> BTreeMap<Rc<str>, RunningHandlers> {
         let mut queues = BTreeMap::new();
         for lease in self.leases.values() {
-            let State::Running { since, .. } = lease.state else {
+            let LeaseState::Running { since, .. } = lease.state else {
                 continue;
             };
             let handlers = queues

@@ -1,17 +1,20 @@
-//! The messages of one sender that may still be in one list of one broker.
+//! Finds out which of our messages the consumers have taken, so that the outbox can discard their copies. A *backlog*
+//! holds our messages that may still be in one list of one broker.
 //!
-//! A list is FIFO. So if it has the length L, only our last L messages can be in it. That says little if
-//! others share a long list. Then each poll locates our newest message, the marker. How far it has moved
-//! by the next poll is how far all older ones have moved. Another sender's message would make a simpler
-//! marker, but it could be huge.
+//! Consumers do not tell us what they take, so we poll the list. A list is first in, first out. If the list has the
+//! length L, only our last L messages can still be there.
+//!
+//! That rule says little if other senders share a long list. Then each poll also locates our newest message, the
+//! *marker*. By the next poll, all older messages have moved as far as the marker has. Another sender's message would
+//! make a simpler marker, but could be huge.
 //!
 //! ```text
 //! poll 1:  head [ . B . . A . ] tail    A has position 2. B, the marker, has 5
 //! poll 2:  head [ C . . B . ] tail      B has 2, so 3 were popped, and A is gone. C is the marker
 //! ```
 //!
-//! Delayed messages wait in a sorted set, and enter the list in their own order. So they need a backlog
-//! of their own.
+//! Delayed messages wait in a sorted set, and enter the list in the order of their due dates. So delayed messages
+//! need a backlog of their own.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -26,47 +29,50 @@ use super::{Config, Message, Time};
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub(super) enum Loss {
     Certain,
-    /// It is silent, and may come back.
+    /// The broker is silent or disconnected, and may come back with its messages.
     Suspected,
 }
 
-/// A question about one queue.
+/// What the router asks a broker about one queue.
 #[derive(Debug)]
 pub(crate) struct Poll {
     pub(crate) key: Rc<str>,
-    /// Where in the list are these?
+    /// The packets whose positions in the list are wanted.
     pub(crate) packets: Vec<Bytes>,
-    /// When is the next delayed message due?
+    /// Whether to ask when the next delayed message is due.
     pub(crate) asks_next_due: bool,
 }
 
-/// A part is missing if it was not asked, or if Redis refused it.
+/// The answers to a [`Poll`]. A part is missing if we did not ask for it, or if Redis refused the command.
 #[derive(Debug, Default)]
 pub(crate) struct PollResult {
-    /// For each packet, at one instant: after how many pops it is taken. 0 if it is not in the list.
+    /// For each packet of the poll: the number of pops until a consumer has the packet, or 0 if the packet is not in
+    /// the list. One script reads all positions at the same instant.
     pub(crate) positions: Vec<i64>,
-    /// The lowest score. `u64::MAX` if there is no delayed message.
+    /// The due date of the next delayed message, or `u64::MAX` if there is none.
     pub(crate) next_due: Option<u64>,
-    /// Redis tells that score only together with its packet, which may be large.
+    /// The size of the answer about the due date. Redis tells that date only together with the packet, which may be
+    /// large.
     pub(crate) received_bytes: usize,
-    /// Asked last.
+    /// The length of the list. This is asked last, so it is the newest of the answers.
     pub(crate) length: Option<u64>,
-    /// Nobody can read from a replica, and its first sync deletes all that it has.
+    /// Whether the broker has become a replica. Nobody can pop from a replica, and its first sync deletes all of its
+    /// data.
     pub(crate) is_replica: bool,
 }
 
 #[derive(Clone, Debug)]
 struct Entry {
     message: Rc<Message>,
-    /// It is taken after so many more pops, at the latest.
+    /// A consumer has the message after at most this many more pops.
     position: i64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    /// In the order of the sorted set.
+    /// The delayed messages that are not yet in the list, in the order of the sorted set.
     delayed: VecDeque<Rc<Message>>,
-    /// Those that we have not seen leave the list, oldest first.
+    /// The messages that we have not seen leave the list, oldest first.
     entries: VecDeque<Entry>,
     marker: Option<Entry>,
     /// The newest message when the pending poll was sent.
@@ -76,7 +82,7 @@ pub(super) struct Backlog {
     polled_at: Time,
     /// The messages that may be on their way to a consumer, each with the time at which we saw its pop.
     popped: VecDeque<(Time, Rc<Message>)>,
-    /// `None` while a poll is pending.
+    /// When the next poll is due. `None` while a poll is pending.
     pub(super) poll_at: Option<Time>,
 }
 
@@ -97,8 +103,8 @@ impl Backlog {
 
     /// The messages to write again, now that the broker is lost.
     ///
-    /// A request that no poll has seen waiting has probably started. If the broker is only silent, a copy would run
-    /// the call twice. So such a request is left to `open_calls.rs`.
+    /// A request that no poll has seen waiting has probably reached its handler. If the broker is only silent, a copy
+    /// would run the call twice. So `open_calls.rs` decides about such a request.
     pub(super) fn into_lost_messages(self, loss: Loss) -> impl Iterator<Item = Rc<Message>> {
         let may_have_started = move |message: &Message| {
             message
@@ -112,19 +118,20 @@ impl Backlog {
         popped.chain(listed).chain(self.delayed)
     }
 
-    /// Whether we would know the order of the list. Not if a delayed message sorts before one that is due
-    /// already: that one may have left the sorted set first.
+    /// Whether this backlog would still know the order of the list after adding a delayed message. That order is
+    /// unknown if the new message sorts before a message that is already due, because the due message may have left
+    /// the sorted set first.
     pub(super) fn can_order(&self, message: &Message, now: Time) -> bool {
         let next = self.delayed.get(self.rank(message));
-        next.and_then(|it| it.delay.as_ref())
-            .is_none_or(|it| it.due_at > now)
+        next.and_then(|next| next.delay.as_ref())
+            .is_none_or(|delay| delay.due_at > now)
     }
 
     pub(super) fn add_delayed(&mut self, message: Rc<Message>) {
         self.delayed.insert(self.rank(&message), message);
     }
 
-    /// LPUSH has put these into a list that then had this length.
+    /// Adds messages that one LPUSH has stored. `length` is the reply to that LPUSH.
     pub(super) fn add(&mut self, messages: &[Rc<Message>], length: u64) {
         // Others share the list, so the next poll needs a marker.
         if length as usize > self.entries.len() + messages.len() {
@@ -135,26 +142,30 @@ impl Backlog {
             .iter()
             .cloned()
             .zip(positions)
-            .filter(|(it, _)| it.is_kept());
+            .filter(|(message, _)| message.is_kept());
         self.entries
             .extend(kept.map(|(message, position)| Entry { message, position }));
     }
 
-    /// Lets go of the messages that the outbox has forgotten.
+    /// Drops the messages that the outbox has forgotten.
     pub(super) fn prune(&mut self) {
         self.popped.retain(|(_, message)| message.is_kept());
-        self.delayed.retain(|it| it.is_kept());
-        self.entries.retain(|it| it.message.is_kept());
+        self.delayed.retain(|message| message.is_kept());
+        self.entries.retain(|entry| entry.message.is_kept());
     }
 
-    /// Asks for the marker, and for the newest entry if that is another one.
+    /// Begins a poll. The poll asks for the position of the marker, and for that of the newest entry, which becomes
+    /// the next marker.
     pub(super) fn poll(&mut self, key: Rc<str>) -> Poll {
         let newest = self.entries.back().filter(|_| self.polled_length > 0);
         let mut asked = Vec::from_iter(newest.and(self.marker.as_ref()).into_iter().chain(newest));
         asked.dedup_by(|a, b| Rc::ptr_eq(&a.message, &b.message));
-        let packets = asked.iter().map(|it| it.message.packet.clone()).collect();
+        let packets = asked
+            .iter()
+            .map(|entry| entry.message.packet.clone())
+            .collect();
 
-        self.next_marker = newest.map(|it| Rc::clone(&it.message));
+        self.next_marker = newest.map(|entry| Rc::clone(&entry.message));
         self.poll_at = None;
         Poll {
             key,
@@ -163,8 +174,8 @@ impl Backlog {
         }
     }
 
-    /// Returns the delayed messages that have gone before their time. Call [`release`](Self::release)
-    /// afterwards, if the result has a length.
+    /// Takes the answers to a poll. Returns the delayed messages that have vanished before they were due. If the
+    /// result has a length, call [`release`](Self::release) afterwards.
     pub(super) fn on_poll_result(
         &mut self,
         result: &PollResult,
@@ -192,12 +203,15 @@ impl Backlog {
             self.follow_marker(*first);
             self.set_marker(Entry { message, position });
         }
-        // These have left the sorted set. If they were due, they are in the list, or were.
+        // These messages have left the sorted set. The due ones have entered the list, and may have been popped
+        // since.
         let gone = self
             .delayed
-            .partition_point(|it| Some(score(it)) < result.next_due);
-        let (due, early): (Vec<_>, _) =
-            self.delayed.drain(..gone).partition(|it| it.is_due_by(now));
+            .partition_point(|message| Some(score(message)) < result.next_due);
+        let (due, early): (Vec<_>, _) = self
+            .delayed
+            .drain(..gone)
+            .partition(|message| message.is_due_by(now));
         let position = length as i64;
         self.entries
             .extend(due.into_iter().map(|message| Entry { message, position }));
@@ -206,7 +220,8 @@ impl Backlog {
         early
     }
 
-    /// A command from `sent_at` has returned this length of the list.
+    /// Discards the copies of the messages that consumers have taken. A command from `sent_at` has returned `length`
+    /// as the length of the list.
     ///
     /// Redis may die after a pop, and before the message has reached its consumer. So the outbox discards a
     /// message only if Redis still replies `poll_interval` after we saw the pop.
@@ -239,24 +254,25 @@ impl Backlog {
         self.popped.extend(plain.map(|message| (now, message)));
     }
 
-    /// Its place in the sorted set.
+    /// The index that a delayed message has in the sorted set, among our own messages.
     fn rank(&self, message: &Message) -> usize {
         let place = (score(message), &message.packet);
         self.delayed
-            .partition_point(|it| (score(it), &it.packet) < place)
+            .partition_point(|other| (score(other), &other.packet) < place)
     }
 
     fn index(&self, message: &Rc<Message>) -> Option<usize> {
         self.entries
             .iter()
-            .rposition(|it| Rc::ptr_eq(&it.message, message))
+            .rposition(|entry| Rc::ptr_eq(&entry.message, message))
     }
 
-    /// The entries up to the marker have moved as far as it has.
+    /// The marker now has this position. Moves the entries up to the marker by the same number of pops.
     fn follow_marker(&mut self, position: i64) {
         let Some(marker) = &self.marker else { return };
         let pops = marker.position - position;
-        // A drain or a consumer can put messages back in front of ours. That moves all of them.
+        // If the marker has moved back, a drain or a consumer has put messages in front of ours. That moves all of
+        // our entries back.
         let count = match pops {
             ..0 => usize::MAX,
             _ => self.index(&marker.message).map_or(0, |index| index + 1),
@@ -264,7 +280,7 @@ impl Backlog {
         self.entries
             .iter_mut()
             .take(count)
-            .for_each(|it| it.position -= pops);
+            .for_each(|entry| entry.position -= pops);
     }
 
     fn set_marker(&mut self, marker: Entry) {
@@ -276,10 +292,10 @@ impl Backlog {
                 self.entries[index].position = self.entries[index].position.min(limit);
             }
         }
-        self.marker = Some(marker).filter(|it| it.position > 0);
+        self.marker = Some(marker).filter(|marker| marker.position > 0);
     }
 }
 
 fn score(message: &Message) -> u64 {
-    message.delay.as_ref().map_or(0, |it| it.score)
+    message.delay.as_ref().map_or(0, |delay| delay.score)
 }

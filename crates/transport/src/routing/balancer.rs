@@ -1,15 +1,15 @@
-//! Picks a broker: round-robin, without those that lag or refuse writes, as in Kafka's adaptive
-//! partitioner (KIP-794).
+//! Picks the broker for a batch or an event.
 //!
-//! Lag is relative. If a request sent at 100 ms has its reply, a broker that still owes one from 70 ms
-//! lags by 30 ms. So a slow network counts against no broker.
+//! The brokers take turns. A broker that lags or refuses writes is skipped, as in Kafka's adaptive partitioner
+//! (KIP-794). If no broker is healthy, the least bad one gets the batch. `health.rs` defines the terms.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
-use super::broker::Broker;
+use super::broker_record::BrokerRecord;
+use super::health::HealthMonitor;
 use super::message::Batch;
-use super::{BrokerId, Config, Presence, State, Time};
+use super::{BrokerId, Config, ConnectionState, Presence, Time};
 
 /// How good a broker is for the next batch, best first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -17,22 +17,21 @@ enum Rank {
     Healthy,
     Lagging,
     CircuitOpen,
-    Silent,
+    /// Consumers may not read this broker: its heartbeats have stopped, or we cannot read replies there.
+    PossiblyUnread,
+    /// The broker has announced `down` a while ago, and still works.
     Leaving,
-    Hung,
+    Suspect,
+    /// The broker has no writer, or has just announced `down`.
     Unusable,
 }
 
 #[derive(Debug)]
 pub(super) struct Balancer {
     config: Config,
+    /// The index of the broker whose turn is next.
     turn: usize,
-    /// When the newest request that has a reply was sent, to any broker, and how long it took.
-    newest: (Time, Duration),
-    /// A healthy broker has replied to all that was sent before this time.
-    due_before: Time,
-    /// Silence counts up to here, not up to now: after a stall of this process, replies wait unread.
-    pub(super) previous_tick: Time,
+    pub(super) monitor: HealthMonitor,
 }
 
 impl Balancer {
@@ -40,26 +39,17 @@ impl Balancer {
         Self {
             config,
             turn,
-            newest: (Time::ZERO, Duration::ZERO),
-            due_before: Time::ZERO,
-            previous_tick: Time::ZERO,
+            monitor: HealthMonitor::new(config),
         }
     }
 
-    pub(super) fn on_reply(&mut self, sent_at: Time, now: Time) {
-        if sent_at >= self.newest.0 {
-            self.newest = (sent_at, now - sent_at);
-            self.advance(now);
-        }
-    }
-
-    /// What was sent more than a round trip ago is due. So lags also grow while nobody replies.
-    pub(super) fn advance(&mut self, now: Time) {
-        self.due_before = self.due_before.max(now.saturating_sub(self.newest.1));
-    }
-
-    /// The index of the broker for a batch.
-    pub(super) fn pick(&mut self, brokers: &[Broker], batch: &Batch, now: Time) -> Option<usize> {
+    /// Returns the index of the broker that gets a batch, or `None` if no broker can take the batch.
+    pub(super) fn pick(
+        &mut self,
+        brokers: &[BrokerRecord],
+        batch: &Batch,
+        now: Time,
+    ) -> Option<usize> {
         if let Some(index) = self.preferred(brokers, batch) {
             return Some(index);
         }
@@ -69,11 +59,12 @@ impl Balancer {
         if brokers[first].length(batch.key()) == 0 {
             return Some(first);
         }
-        // Its queue is long. Compare with the next few, which keep their turn.
+        // The queue is long on that broker. Compare with the next few brokers, which keep their turn.
         let turn = self.turn;
         let others =
             (1..self.config.choices).filter_map(|_| self.next_healthy(brokers, batch, now));
-        let depth = |broker: &Broker| broker.length(batch.key()) + broker.requests.len() as u64;
+        let depth =
+            |broker: &BrokerRecord| broker.length(batch.key()) + broker.requests.len() as u64;
         let best = [first]
             .into_iter()
             .chain(others)
@@ -86,15 +77,16 @@ impl Balancer {
     /// events of a channel keep their order, and different channels spread over the fleet. A full broker still takes events.
     pub(super) fn pick_for_event(
         &self,
-        brokers: &[Broker],
+        brokers: &[BrokerRecord],
         channel: &str,
         settle_time: Duration,
         tried: &[BrokerId],
         now: Time,
     ) -> Option<BrokerId> {
         let hasher = BuildHasherDefault::<DefaultHasher>::new();
-        // Subscribers may not have found a new broker yet. Those that we have found at our own start are probably old.
-        let is_new = |broker: &Broker| {
+        // Subscribers may not have found a new broker yet. The brokers that we found at our own start are probably
+        // old.
+        let is_new = |broker: &BrokerRecord| {
             broker.known_since > self.config.discovery_time
                 && now < broker.known_since + settle_time
         };
@@ -102,57 +94,54 @@ impl Balancer {
             .iter()
             .filter(|broker| broker.state.is_connected() && !tried.contains(&broker.id));
         let best = usable.min_by_key(|broker| {
+            let health = self.monitor.health(broker);
             (
-                self.is_hung(broker),
+                health.is_suspect,
                 broker.state.presence() != Some(Presence::Up),
                 is_new(broker).then_some(broker.known_since),
-                self.lag(broker) > self.config.skip_after,
+                health.is_lagging,
                 hasher.hash_one((channel, broker.id)),
             )
         });
         best.map(|broker| broker.id)
     }
 
-    pub(super) fn is_usable(&self, broker: &Broker, now: Time) -> bool {
-        self.rank(broker, now) < Rank::Hung
+    pub(super) fn is_usable(&self, broker: &BrokerRecord, now: Time) -> bool {
+        self.rank(broker, now) < Rank::Suspect
     }
 
-    /// Whether another broker would take the messages of this one.
-    pub(super) fn has_alternative(&self, brokers: &[Broker], id: BrokerId, now: Time) -> bool {
-        let works = |it| self.rank(it, now) < Rank::Hung && it.circuit_allows_write(now);
-        brokers.iter().any(|it| it.id != id && works(it))
+    /// Whether another broker would take the messages of the broker with this id.
+    pub(super) fn has_alternative(
+        &self,
+        brokers: &[BrokerRecord],
+        id: BrokerId,
+        now: Time,
+    ) -> bool {
+        let works = |broker| self.is_usable(broker, now) && broker.circuit_allows_write(now);
+        brokers
+            .iter()
+            .any(|broker| broker.id != id && works(broker))
     }
 
-    /// Stricter than a lag, which all brokers can have at once: another one has answered a later request.
-    pub(super) fn is_slow(&self, broker: &Broker) -> bool {
-        let (sent_at, round_trip) = self.newest;
-        broker.waiting_since().is_some_and(|since| {
-            sent_at > since && self.previous_tick > since + round_trip + self.config.slow_after
-        })
-    }
-
-    pub(super) fn silence(&self, broker: &Broker) -> Duration {
-        broker.silence(self.previous_tick, &self.config)
-    }
-
-    /// Its silence, beyond the round trip that the fleet has now.
-    pub(super) fn overdue(&self, broker: &Broker) -> Duration {
-        self.silence(broker).saturating_sub(self.newest.1)
-    }
-
-    /// The broker of a request gets the reply, unless that broker has failed or leaves. To be slow is not enough:
-    /// the client would not notice if another broker lost the reply.
-    fn preferred(&self, brokers: &[Broker], batch: &Batch) -> Option<usize> {
+    /// For a batch of replies: the broker of their requests, unless that broker has failed or leaves. A slow broker
+    /// still gets the replies, because the client watches only that broker, and would not notice if another broker
+    /// lost them.
+    fn preferred(&self, brokers: &[BrokerRecord], batch: &Batch) -> Option<usize> {
         let id = batch.messages.first()?.preferred_broker?;
         brokers.iter().position(|broker| {
             broker.id == id
-                && broker.state == State::Connected(Presence::Up)
-                && !self.is_hung(broker)
+                && broker.state == ConnectionState::Connected(Presence::Up)
+                && !self.monitor.health(broker).is_suspect
                 && !batch.refused_by.contains(&id)
         })
     }
 
-    fn next_healthy(&mut self, brokers: &[Broker], batch: &Batch, now: Time) -> Option<usize> {
+    fn next_healthy(
+        &mut self,
+        brokers: &[BrokerRecord],
+        batch: &Batch,
+        now: Time,
+    ) -> Option<usize> {
         (0..brokers.len()).find_map(|_| {
             let index = self.take_turn(brokers);
             let broker = &brokers[index];
@@ -161,11 +150,11 @@ impl Balancer {
         })
     }
 
-    /// By rank, then by lag, then in turn.
-    fn least_bad(&mut self, brokers: &[Broker], batch: &Batch, now: Time) -> Option<usize> {
+    /// Picks among the unhealthy brokers: by rank, then by lag, and then in turn.
+    fn least_bad(&mut self, brokers: &[BrokerRecord], batch: &Batch, now: Time) -> Option<usize> {
         // A redelivery can wait for a broker that replies.
         let too_bad = if batch.losses > 0 {
-            Rank::Hung
+            Rank::Suspect
         } else {
             Rank::Unusable
         };
@@ -173,45 +162,42 @@ impl Balancer {
         (start..brokers.len())
             .chain(0..start)
             .map(|index| (index, &brokers[index]))
-            .filter(|(_, it)| self.rank(it, now) < too_bad && !batch.refused_by.contains(&it.id))
-            .min_by_key(|(_, it)| {
+            .filter(|(_, broker)| {
+                self.rank(broker, now) < too_bad && !batch.refused_by.contains(&broker.id)
+            })
+            .min_by_key(|(_, broker)| {
                 // Small lags count as equal.
-                let lag = self.lag(it).max(self.config.skip_after);
-                (self.rank(it, now), it.is_window_full(&self.config), lag)
+                let lag = self.monitor.health(broker).lag.max(self.config.skip_after);
+                (
+                    self.rank(broker, now),
+                    broker.is_window_full(&self.config),
+                    lag,
+                )
             })
             .map(|(index, _)| index)
     }
 
-    fn take_turn(&mut self, brokers: &[Broker]) -> usize {
+    fn take_turn(&mut self, brokers: &[BrokerRecord]) -> usize {
         let index = self.turn % brokers.len();
         self.turn = index + 1;
         index
     }
 
-    fn lag(&self, broker: &Broker) -> Duration {
-        let since = broker.waiting_since().unwrap_or(Time::MAX);
-        self.due_before.saturating_sub(since)
-    }
-
-    pub(super) fn is_hung(&self, broker: &Broker) -> bool {
-        self.silence(broker)
-            > self.newest.1.min(self.config.redeliver_after) + self.config.slow_after
-    }
-
-    fn rank(&self, broker: &Broker, now: Time) -> Rank {
-        let State::Connected(presence) = broker.state else {
+    fn rank(&self, broker: &BrokerRecord, now: Time) -> Rank {
+        let ConnectionState::Connected(presence) = broker.state else {
             return Rank::Unusable;
         };
+        let health = self.monitor.health(broker);
         match presence {
             Presence::Down if now < broker.presence_since + self.config.leaving_grace => {
                 Rank::Unusable
             }
-            _ if self.is_hung(broker) => Rank::Hung,
+            _ if health.is_suspect => Rank::Suspect,
             Presence::Down => Rank::Leaving,
-            Presence::Silent | Presence::Unlisted => Rank::Silent,
-            _ if broker.is_unreadable => Rank::Silent,
+            Presence::Silent | Presence::Unlisted => Rank::PossiblyUnread,
+            _ if broker.is_unreadable => Rank::PossiblyUnread,
             _ if !broker.circuit_allows_write(now) => Rank::CircuitOpen,
-            _ if self.lag(broker) > self.config.skip_after => Rank::Lagging,
+            _ if health.is_lagging => Rank::Lagging,
             _ if broker.is_window_full(&self.config) => Rank::Lagging,
             _ => Rank::Healthy,
         }

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use super::{Config, Time};
 
-/// Whether a broker gets its share of the messages.
+/// The state of a circuit breaker, which decides whether a broker gets its share of the messages.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum CircuitState {
-    /// It does.
+    /// The broker gets its share.
     Closed,
-    /// It gets messages only if all others are worse.
+    /// The broker gets messages only if all other brokers are worse.
     Open,
-    /// The next request decides.
+    /// The broker gets one request as a trial. The reply closes the circuit, or opens it again.
     HalfOpen,
 }
 
@@ -24,10 +24,11 @@ pub enum Cause {
     Slow(Duration),
 }
 
-/// One failure opens it. The time until its next trial grows as in Envoy's outlier detection.
+/// One failure opens the circuit. The time until the next trial doubles with each failure, as in Envoy's outlier
+/// detection.
 #[derive(Debug, Default)]
 pub(super) struct CircuitBreaker {
-    /// Why it is not closed.
+    /// Why the circuit has opened. `None` while the circuit is closed.
     pub(super) cause: Option<Cause>,
     closed_at: Option<Time>,
     open_for: Duration,
@@ -43,7 +44,7 @@ impl CircuitBreaker {
         }
     }
 
-    /// Returns whether it was closed. A failed trial is no change.
+    /// Opens the circuit. Returns true if the circuit was closed before, and false after a failed trial.
     pub(super) fn on_failure(&mut self, cause: &Cause, now: Time, config: &Config) -> bool {
         let state = self.state(now);
         if state != CircuitState::Open {
@@ -61,7 +62,8 @@ impl CircuitBreaker {
         state == CircuitState::Closed
     }
 
-    /// Returns the cause if the circuit closes. A request from before the trial proves nothing.
+    /// Closes the circuit if the request was a trial, and returns why the circuit had opened. A request from before
+    /// the trial proves nothing.
     pub(super) fn on_success(&mut self, sent_at: Time, now: Time) -> Option<Cause> {
         let cause = self.cause.take_if(|_| sent_at >= self.trial_at)?;
         self.closed_at = Some(now);

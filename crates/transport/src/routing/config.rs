@@ -1,91 +1,124 @@
-//! All timings and limits of routing.
+//! The timings and limits of routing, each with the reason for its default.
+//!
+//! Users can set the timings that [`Config::timing`] names. `lib.rs` lists the retry delays of the other parts.
 
 use std::time::Duration;
 
-/// The timings and limits of routing. A timeout measures silence: it starts again whenever bytes leave
-/// or a reply comes.
+/// The timings and limits of routing.
+///
+/// A timeout measures silence, not duration: the timeout starts again whenever bytes leave or a reply comes. So a
+/// large message on a slow link does not time out. `health.rs` explains *lag*, *silence* and *hung*.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
-    /// How often the timeouts are checked. They are up to two ticks late.
+    /// How often the timeouts are checked. A timeout can be two ticks late.
     pub tick_interval: Duration,
-    /// An idle broker gets a PING after this time.
+    /// An idle broker gets a PING after this time, so that its failure shows before a message is written there.
     pub ping_interval: Duration,
 
-    /// A broker that lags so far behind the others is skipped until it replies.
+    /// A broker with this lag is skipped until the broker replies. To skip a broker costs nothing, so this is short.
     pub skip_after: Duration,
-    /// If it lags so far, its circuit opens.
+    /// A broker with this lag gets an open circuit. The default outlasts one retransmission of TCP (200 ms).
     pub slow_after: Duration,
-    /// With an outbox: after this silence, its messages are written again. It doubles for each copy.
-    pub redeliver_after: Duration,
-    /// After this silence, a broker without heartbeats is dropped, and nothing but writes waits for any.
+    /// After this silence plus a round trip, a broker is hung. With an outbox, its messages are then written to
+    /// another broker. A shorter time makes more duplicates, and a longer time makes calls wait.
+    pub hung_after: Duration,
+    /// After this silence, a broker whose heartbeats have stopped is dropped. Two signs of a failure agree here, so
+    /// this is shorter than `write_timeout`.
     pub ping_timeout: Duration,
-    /// After this silence, the senders of unconfirmed messages get an error.
+    /// After this silence, the senders of unconfirmed messages get [`OutcomeUnknown`](crate::Failure::OutcomeUnknown).
+    /// Such an error may cause a duplicate, so the default outlasts the usual pauses of Redis, such as a fork.
     pub write_timeout: Duration,
-    /// How long a message waits while no broker takes any.
+    /// After this silence, the connection of a reader, of a subscriber or for leases counts as broken. The default
+    /// leaves time for a new connection before a consumer has missed five heartbeats.
+    pub read_timeout: Duration,
+    /// How long `start()`, `stop()`, `clear()` and `cleanup` wait for a silent broker, and `publish()` for any
+    /// broker. The default is longer than `discovery_time`.
+    pub request_timeout: Duration,
+    /// How long a message waits while no broker takes any. The default outlasts a restart or a failover of Redis.
     pub send_timeout: Duration,
-    /// If no write has made progress for `write_timeout`, the messages beyond so many bytes fail without waiting.
+    /// Limits the memory during an outage. If no write has made progress for `write_timeout`, the waiting messages
+    /// beyond this many bytes fail at once.
     pub max_waiting_bytes: usize,
-    /// A proxy may still hold bytes that have left this host. Silence starts when they would have passed
+    /// A proxy may still hold bytes that have left this host. Silence starts when those bytes would have passed
     /// at this many bytes a second.
     pub proxy_rate: usize,
     /// The most bytes that a proxy is assumed to hold.
     pub proxy_bytes: usize,
 
-    /// Redis usually exits right after its `down`. After this time, it is better than no broker.
+    /// Redis usually exits right after its `down`, so the broker gets no writes for this time. A Redis that still
+    /// works afterwards is better than no broker.
     pub leaving_grace: Duration,
-    /// A new process has heard of all brokers after this time.
+    /// A new process has heard of all brokers after this time, since each broker announces itself once a second.
     pub discovery_time: Duration,
 
-    /// How long a circuit stays open. It doubles each time, up to `max_open_for`.
+    /// How long a circuit stays open before one write tests the broker. The time doubles after each failed test.
     pub open_for: Duration,
-    /// See `open_for`.
+    /// The limit of that doubling, so that a broker that has recovered soon gets its share again.
     pub max_open_for: Duration,
-    /// A circuit that stays closed so long starts with `open_for` again.
+    /// After a circuit has stayed closed for this time, its next opening lasts only `open_for` again.
     pub reset_after: Duration,
 
-    /// If a queue has more messages, the shortest among `choices` brokers gets the next batch.
+    /// A queue with more messages is *long* on its broker. Its next batch goes to a broker with a shorter queue.
     pub long_queue: u64,
-    /// See `long_queue`.
+    /// How many brokers are compared for a long queue. If all senders compared all brokers, they would rush to one.
     pub choices: usize,
-    /// How long the length of a queue is remembered.
+    /// How long the length of a queue is remembered. Consumers soon make an older length meaningless.
     pub length_ttl: Duration,
 
-    /// The most messages in one LPUSH.
+    /// The most messages in one LPUSH. Larger batches would spread less evenly over the brokers.
     pub batch_len: usize,
     /// The most bytes in one LPUSH. A larger message goes alone.
     pub batch_bytes: usize,
-    /// A broker with so many unconfirmed bytes gets no more, so that a faster one can take the rest.
+    /// A broker with this many unconfirmed bytes gets no more, so that a faster broker can take the rest.
     pub window_bytes: usize,
 
-    /// The limit of the outbox. `None`: messages are not redelivered, and the rest does not apply.
+    /// The limit of the outbox. `None` means no `redeliver`, and the fields below then do not apply.
     pub outbox_bytes: Option<usize>,
-    /// If a client could read no reply from a broker for this time, it sends the open calls of that broker again.
-    /// The default outlasts a cut of 10 s, and the 2 s that new connections can take afterwards.
+    /// If a client could read no reply from a broker for this time, the client sends the open calls of that broker
+    /// again. The default outlasts a network cut of 10 s, and the 2 s that new connections can take afterwards.
     pub resend_after: Duration,
-    /// Between two polls of a queue, and from the pop of a message until the outbox discards the message.
-    /// Duplicates after a crash grow with it.
+    /// The time between two polls of a queue, and from the pop of a message until the outbox discards the message.
+    /// A longer interval costs Redis less, but repeats more messages after a crash.
     pub poll_interval: Duration,
-    /// Polls slow down to stay below so many bytes for each ms.
+    /// Polls slow down so that they send and receive at most this many bytes for each ms.
     pub poll_byte_rate: u64,
-    /// Polls slow down to stay below so many scanned messages for each ms.
+    /// Polls slow down so that Redis scans at most this many messages for each ms.
     pub poll_scan_rate: u64,
-    /// The most polls of one broker in one tick.
+    /// The most polls of one broker in one tick, so that a process with many queues causes no bursts.
     pub poll_batch: usize,
-    /// A broker that stays disconnected so long has lost its messages.
+    /// The messages of a broker that stays disconnected for this time are written again. The default allows for
+    /// several attempts to connect.
     pub reconnect_within: Duration,
-    /// A delayed message whose place is unknown is searched after this time, which is enough for a drain.
+    /// A delayed message whose broker is unknown is searched after this time, which is enough for a drain.
     pub search_after: Duration,
-    /// If it is due earlier, it is searched so long before that.
+    /// If the message is due earlier, the search begins this long before the message is due.
     pub search_ahead: Duration,
-    /// A drain begins to move messages before its `down` is announced, but at most so long before.
+    /// A drain begins to move messages at most this long before we hear its `down`.
     pub down_within: Duration,
-    /// The backoff if all brokers refuse a redelivery or a reply.
+    /// The backoff after all brokers have refused a redelivery or a reply, or after a replica has refused twice.
     pub retry_after: Duration,
-    /// A message that is lost so often in a row may be the cause. Its next unconfirmed write fails.
+    /// A message that is lost this often in a row may itself be the cause. Its next unconfirmed write fails.
     pub max_losses: u32,
 }
 
 impl Config {
+    /// How long an event waits for a second broker, after no subscriber has got the event on the first. The
+    /// event already counts as published, so a slow broker is not worth the wait.
+    pub(crate) fn second_publish_timeout(&self) -> Duration {
+        self.slow_after
+    }
+
+    /// How long a transport that shuts down waits for a silent broker to requeue leases. If the wait ends too
+    /// early, another consumer requeues the leases a few seconds later.
+    pub(crate) fn final_requeue_timeout(&self) -> Duration {
+        self.slow_after
+    }
+
+    /// How long `stop()` waits for a reader to requeue its messages. A requeue is a write, so it gets the time of one.
+    pub(crate) fn reader_close_timeout(&self) -> Duration {
+        self.write_timeout
+    }
+
     /// A timing that users can set, by its name in the option `routing`.
     pub fn timing(&mut self, name: &str) -> Option<&mut Duration> {
         Some(match name {
@@ -95,8 +128,10 @@ impl Config {
             "maxOpenFor" => &mut self.max_open_for,
             "pingTimeout" => &mut self.ping_timeout,
             "writeTimeout" => &mut self.write_timeout,
+            "readTimeout" => &mut self.read_timeout,
+            "requestTimeout" => &mut self.request_timeout,
             "sendTimeout" => &mut self.send_timeout,
-            "redeliverAfter" => &mut self.redeliver_after,
+            "hungAfter" => &mut self.hung_after,
             "resendAfter" => &mut self.resend_after,
             "pollInterval" => &mut self.poll_interval,
             _ => return None,
@@ -112,9 +147,11 @@ impl Default for Config {
             ping_interval: ms(1000),
             skip_after: ms(10),
             slow_after: ms(300),
-            redeliver_after: ms(1000),
+            hung_after: ms(1000),
             ping_timeout: ms(2000),
             write_timeout: ms(5000),
+            read_timeout: ms(2000),
+            request_timeout: ms(2000),
             send_timeout: ms(30_000),
             max_waiting_bytes: 64_000_000,
             proxy_rate: 1_000_000,

@@ -1,18 +1,25 @@
 //! What the router does if a broker refuses a write, is silent, or closes its connection.
+//!
+//! The question is always whether Redis may have stored the messages. After a refusal, Redis has not, so the batch
+//! goes to another broker. After silence or a closed connection, nobody knows. The sender then gets an error, unless
+//! the outbox has a copy and a duplicate is acceptable.
 
 use std::mem;
 use std::rc::Rc;
 
 use imqueue_redis::keys::is_reply_queue;
+use tracing::debug;
 
 use super::backlog::Loss;
-use super::broker::{Broker, Request, RequestKind};
+use super::broker_record::{BrokerRecord, PendingRequest, RequestKind};
 use super::message::Batch;
 use super::{
-    Action, BrokerId, Cause, Failure, Input, Message, PollResult, Presence, Router, State, Time,
+    Action, BrokerId, Cause, ConnectionState, Failure, Message, PollResult, Presence, Router,
+    StateInput, Time,
 };
 
 impl Router {
+    /// A broker has answered a write with an error, so the batch can go to another broker without a duplicate.
     pub(super) fn on_refused(&mut self, index: usize, mut batch: Batch, error: String, now: Time) {
         batch.messages.append(&mut batch.timed_out);
         if batch.messages.is_empty() {
@@ -20,9 +27,11 @@ impl Router {
         }
         let broker = &mut self.brokers[index];
         broker.counters.refused += batch.messages.len() as u64;
+        debug!(broker = %broker.endpoint, queue = %batch.key(), messages = batch.messages.len(), reason = error, "write refused");
         batch.since = now;
         if is_not_primary(&error) {
-            // The owner connects anew, so this broker may soon take the batch. Until then, the broker gets no writes.
+            // The writer connects again, and may then reach the new primary. So this broker does not count as having
+            // refused the batch.
             if batch.awaits_primary_since.is_some() {
                 batch.retry_at = now + self.config.retry_after;
             }
@@ -40,6 +49,7 @@ impl Router {
     fn open_circuit(&mut self, index: usize, cause: Cause, now: Time) {
         let broker = &mut self.brokers[index];
         if broker.circuit.on_failure(&cause, now, &self.config) {
+            debug!(broker = %broker.endpoint, ?cause, "circuit opened");
             broker.counters.circuit_opens += 1;
             self.actions.push(Action::CircuitOpened(broker.id, cause));
         }
@@ -51,7 +61,8 @@ impl Router {
         }
     }
 
-    /// Writes a batch, fails it, or keeps it for later.
+    /// Writes a refused or lost batch to another broker. If no broker can take the batch, each message either
+    /// fails or waits in `retries`.
     fn retry_one(&mut self, mut batch: Batch, now: Time) {
         self.fail_ended_calls(&mut batch, now);
         if batch.messages.is_empty() {
@@ -59,58 +70,71 @@ impl Router {
         }
         if now >= batch.retry_at {
             if let Some(index) = self.balancer.pick(&self.brokers, &batch, now) {
+                debug!(
+                    broker = %self.brokers[index].endpoint,
+                    queue = %batch.key(),
+                    messages = batch.messages.len(),
+                    reason = batch.refusal.as_deref().unwrap_or("the earlier broker has failed"),
+                    "retrying write"
+                );
                 return self.write(index, batch, now);
             }
-            if let Some(refusal) = batch
-                .refusal
-                .clone()
-                .filter(|_| !batch.refused_by.is_empty())
+            if !batch.refused_by.is_empty()
+                && let Some(refusal) = batch.refusal.clone()
             {
                 // Nobody can send a reply again, and its caller would wait for ever.
                 let is_reply = is_reply_queue(batch.key()) && batch.messages[0].delay.is_none();
                 if is_reply && !batch.is_forced && refusal.starts_with("OOM") {
-                    (batch.is_forced, batch.refused_by) = (true, Vec::new());
+                    batch.is_forced = true;
+                    batch.refused_by.clear();
                     return self.retry_one(batch, now);
                 }
                 if is_reply && batch.stalled_at.is_none() && !is_fault_of_request(&refusal) {
                     batch.stalled_at = Some(now);
-                    let (replies, is_full) = (batch.messages.clone(), batch.is_forced);
-                    self.actions.push(Action::Stalled {
-                        replies,
+                    self.actions.push(Action::RepliesStalled {
+                        replies: batch.messages.clone(),
                         cause: refusal,
-                        is_full,
+                        is_full: batch.is_forced,
                     });
                 }
+                // A redelivery or a reply gets a new round over all brokers, after a backoff.
                 if batch.losses > 0 || batch.stalled_at.is_some() {
                     batch.retry_at = now + self.config.retry_after;
-                    (batch.is_forced, batch.refused_by) = (false, Vec::new());
+                    batch.is_forced = false;
+                    batch.refused_by.clear();
                 }
             }
         }
-        // The sender of a refused request is told, so that it can back off.
+        self.fail_or_keep_waiting(batch, now);
+    }
+
+    /// Decides about each message of a batch that no broker can take now.
+    fn fail_or_keep_waiting(&mut self, mut batch: Batch, now: Time) {
+        // The sender of a refused request gets an error, so that the sender can back off.
         let is_rejected =
             batch.losses == 0 && batch.stalled_at.is_none() && !batch.refused_by.is_empty();
         let waits_since = batch
             .stalled_at
             .or(batch.awaits_primary_since.filter(|_| !is_rejected));
-        let is_over = match waits_since {
+        let has_waited_enough = match waits_since {
             Some(since) => now > since + self.config.send_timeout,
             None if batch.losses > 0 => true,
             None => {
-                // A broker that has not refused it may be about to connect.
-                let is_untried =
-                    |it: &Broker| it.state != State::Lost && !batch.refused_by.contains(&it.id);
+                // A broker that has not refused the batch may be about to connect.
+                let is_untried = |broker: &BrokerRecord| {
+                    broker.state != ConnectionState::Lost && !batch.refused_by.contains(&broker.id)
+                };
                 let may_come =
                     now < self.config.discovery_time || self.brokers.iter().any(is_untried);
                 !may_come || now > batch.since + self.config.write_timeout
             }
         };
-        // Nothing holds back the senders of refused replies, so only the outbox can limit how many of those wait.
+        // Nothing holds back the senders of refused replies, so only the outbox can limit how many replies wait.
         let is_stalled = batch.stalled_at.is_some();
         let failed = batch.extract(|message| {
             let may_wait =
                 !is_rejected && self.may_wait(message) && (message.is_kept() || !is_stalled);
-            (is_over && !may_wait) || self.is_closing_overdue(message)
+            (has_waited_enough && !may_wait) || self.is_closing_overdue(message)
         });
         self.fail_unwritten(failed, batch.losses, batch.refusal.clone());
         if !batch.messages.is_empty() {
@@ -118,7 +142,7 @@ impl Router {
         }
     }
 
-    /// Takes the requests out of an unwritten batch whose callers have their reply, or have given up.
+    /// Takes each request out of an unwritten batch whose caller has its reply, or has given up.
     pub(super) fn fail_ended_calls(&mut self, batch: &mut Batch, now: Time) {
         if batch.messages.iter().any(|message| message.has_ended(now)) {
             let ended = batch.extract(|message| message.has_ended(now));
@@ -126,7 +150,7 @@ impl Router {
         }
     }
 
-    /// The same for all batches that wait for their first write.
+    /// Applies [`fail_ended_calls`](Self::fail_ended_calls) to all batches that wait for their first write.
     pub(super) fn drop_ended_calls(&mut self, now: Time) {
         for mut batch in mem::take(&mut self.waiting) {
             let bytes = batch.bytes();
@@ -140,10 +164,10 @@ impl Router {
         }
     }
 
-    /// Waiting messages fail only while no write at all makes progress: after `send_timeout`, or at once beyond
-    /// `max_waiting_bytes`.
+    /// Fails the messages that have waited too long for their first write. That happens only while no write at all
+    /// makes progress: after `send_timeout`, or sooner for the messages beyond `max_waiting_bytes`.
     pub(super) fn expire_waiting(&mut self) {
-        let time = self.balancer.previous_tick;
+        let time = self.balancer.monitor.previous_tick;
         let timeout = self.config.send_timeout;
         if time <= self.progress_at + timeout.min(self.config.write_timeout) {
             return;
@@ -160,11 +184,17 @@ impl Router {
                         self.may_wait(message) && (message.is_kept() || !is_beyond_limit);
                     (is_over && !may_wait) || self.is_closing_overdue(message)
                 });
-                if is_over && batch.messages.iter().any(|it| it.is_awaited.get()) {
-                    self.actions.push(Action::Kept(batch.messages.clone()));
+                if is_over
+                    && batch
+                        .messages
+                        .iter()
+                        .any(|message| message.is_awaited.get())
+                {
+                    self.actions
+                        .push(Action::KeptInOutbox(batch.messages.clone()));
                 }
                 self.actions.push(Action::Dequeued(
-                    failed.iter().map(|it| it.packet.len()).sum(),
+                    failed.iter().map(|message| message.packet.len()).sum(),
                 ));
                 self.fail_unwritten(failed, 0, None);
             }
@@ -174,20 +204,27 @@ impl Router {
         }
     }
 
-    /// A message waits for as long as its place in the outbox lasts. So does a message whose sender could not be told
-    /// of a failure: a reply, or a message without an error handler whose `send()` has resolved.
+    /// Whether a message may wait for a broker beyond `send_timeout`. A message in the outbox may. So may a message
+    /// whose sender could not be told of a failure: a reply, or a message without an error handler whose `send()` has
+    /// resolved.
     fn may_wait(&self, message: &Message) -> bool {
         self.has_connected && (message.is_kept() || message.is_unobserved)
     }
 
+    /// Whether the sender of the message is being destroyed, and has waited for `write_timeout`.
     fn is_closing_overdue(&self, message: &Message) -> bool {
         let since = self.closing.get(&message.sender);
-        since.is_some_and(|since| self.balancer.previous_tick > *since + self.config.write_timeout)
+        since.is_some_and(|since| {
+            self.balancer.monitor.previous_tick > *since + self.config.write_timeout
+        })
     }
 
-    pub(super) fn check_health(&mut self, index: usize, now: Time) {
+    /// Pings an idle broker, and draws the consequences that the table in `health.rs` lists.
+    pub(super) fn act_on_health(&mut self, index: usize, now: Time) {
+        let health = self.health_at(index);
         let broker = &mut self.brokers[index];
-        let (id, state, silence) = (broker.id, broker.state, self.balancer.silence(broker));
+        let id = broker.id;
+        let state = broker.state;
         broker.forget_old_lengths(now, &self.config);
         if state.is_connected()
             && broker.requests.is_empty()
@@ -196,15 +233,15 @@ impl Router {
             broker.begin(RequestKind::Other, 0, now);
             self.actions.push(Action::Ping(id));
         }
-        if self.balancer.is_slow(broker) {
+        if health.is_slow {
             self.open_circuit(index, Cause::Slow(self.config.slow_after), now);
         }
-        if silence > self.config.ping_timeout
+        if health.has_missed_ping
             && matches!(state.presence(), Some(Presence::Silent | Presence::Down))
         {
-            self.lose_backlogs(index, Loss::Suspected, now);
-            self.transition(id, Input::Dead, now);
-        } else if silence > self.config.write_timeout {
+            self.lose_backlogs(index, Loss::Suspected, "no heartbeat and no reply", now);
+            self.transition(id, StateInput::Dead, now);
+        } else if health.has_timed_out {
             self.time_out_writes(index);
             if !self.balancer.has_alternative(&self.brokers, id, now) {
                 self.actions.push(Action::AllHung(id));
@@ -212,11 +249,13 @@ impl Router {
         }
     }
 
-    /// A message in the outbox has no timeout while its sender lives: it waits for this broker, or another.
+    /// Fails the writes that a broker has not confirmed within `write_timeout`. A message in the outbox is spared
+    /// while its sender lives: that message waits for this broker, or goes to another.
     fn time_out_writes(&mut self, index: usize) {
         let timeout = self.config.write_timeout;
-        let deadline = self.balancer.previous_tick.saturating_sub(timeout);
-        let ends = |it: &Message| !it.is_kept() || self.closing.contains_key(&it.sender);
+        let deadline = self.balancer.monitor.previous_tick.saturating_sub(timeout);
+        let ends =
+            |message: &Message| !message.is_kept() || self.closing.contains_key(&message.sender);
         let old = self.brokers[index]
             .writes()
             .take_while(|(sent_at, _)| *sent_at < deadline);
@@ -234,9 +273,11 @@ impl Router {
         );
     }
 
+    /// The writer is gone, so no pending request gets a reply. The newest `unsent` requests have not left this host,
+    /// and their batches are simply retried.
     pub(super) fn end_requests(&mut self, index: usize, unsent: usize, cause: &str, now: Time) {
         let mut unwritten = Vec::new();
-        while let Some(Request { kind, sent_at, .. }) = self.brokers[index].end_oldest() {
+        while let Some(PendingRequest { kind, sent_at, .. }) = self.brokers[index].end_oldest() {
             match kind {
                 RequestKind::Write(batch) if self.brokers[index].requests.len() < unsent => {
                     unwritten.push(batch);
@@ -249,19 +290,24 @@ impl Router {
                 RequestKind::DrainState | RequestKind::Other => {}
             }
         }
-        for mut batch in unwritten.into_iter().filter(|it| !it.messages.is_empty()) {
+        for mut batch in unwritten
+            .into_iter()
+            .filter(|batch| !batch.messages.is_empty())
+        {
             batch.since = now;
             self.retries.push(batch);
         }
     }
 
-    /// Most such messages did arrive, so a second write would be a duplicate.
+    /// The outcome of this write is unknown. The messages in the outbox are written again. The others fail, because
+    /// most such messages did arrive, and the user has not agreed to duplicates.
     pub(super) fn on_unknown(&mut self, index: usize, mut batch: Batch, cause: &str, now: Time) {
         if batch.losses < self.config.max_losses {
             self.redeliver(
                 Some(index),
                 batch.extract(Message::is_kept),
                 batch.losses,
+                cause,
                 now,
             );
         }
@@ -280,7 +326,8 @@ impl Router {
         );
     }
 
-    /// After a loss, an earlier write may have arrived.
+    /// Fails messages that no broker has now. If the messages were lost before, that earlier write may have arrived,
+    /// so their outcome is unknown.
     pub(super) fn fail_unwritten(
         &mut self,
         messages: Vec<Rc<Message>>,
@@ -302,14 +349,15 @@ impl Router {
         cause: Option<String>,
         broker: Option<BrokerId>,
     ) {
-        // A reply can overtake the confirmation of its request.
+        // A reply can overtake the confirmation of its request. Such a call has succeeded, and gets no error.
         let (answered, messages): (Vec<_>, Vec<_>) = messages
             .into_iter()
             .partition(|message| message.is_answered());
         if !answered.is_empty() {
-            self.actions.push(Action::Closed(answered));
+            self.actions.push(Action::Completed(answered));
         }
-        if !messages.is_empty() {
+        if let Some(first) = messages.first() {
+            debug!(queue = %first.key, messages = messages.len(), ?failure, reason = cause, "send failed");
             messages
                 .iter()
                 .for_each(|message| self.outbox.remove(message));
@@ -331,7 +379,8 @@ pub(crate) fn is_not_primary(error: &str) -> bool {
         .any(|code| error.starts_with(code))
 }
 
-/// Whether an error reply is about this key or this packet, so that the broker may take all others.
+/// Whether an error reply is about this key or this packet only. The broker may still take other writes, so its
+/// circuit stays closed.
 pub(crate) fn is_fault_of_request(error: &str) -> bool {
     error.starts_with("WRONGTYPE")
         || error.starts_with("ERR Protocol error")

@@ -13,41 +13,46 @@ use crate::packet;
 /// The id in the packet of a request, which its reply names.
 pub(crate) type CallId = uuid::Uuid;
 
-/// A packet for a queue. It is the same on any broker, and so is the id of its call.
+/// An outgoing message. Its packet is the same on any broker, so a retry needs no new encoding.
 #[derive(Debug, Default)]
 pub(crate) struct Message {
     pub(crate) key: Rc<str>,
     pub(crate) packet: Bytes,
     pub(crate) delay: Option<Box<Delay>>,
-    /// Only for the request of an rpc client.
+    /// `Some` only for the request of an rpc client.
     pub(crate) call: Option<Box<Call>>,
     /// For a reply with `redeliver`: the broker of its request. The client expects the reply there.
     pub(crate) preferred_broker: Option<BrokerId>,
-    /// The id of the queue that sent it.
+    /// The id of the queue that has sent the message.
     pub(crate) sender: u32,
-    /// The sender's name for it. A later message has a higher one, and those of the transport itself have 0.
+    /// Identifies the message for its sender. A later message has a higher ticket. The transport's own messages have
+    /// 0.
     pub(crate) ticket: u64,
-    /// Whether the sender still wants to learn its outcome.
+    /// Whether the sender still wants to learn the outcome of the message.
     pub(crate) is_tracked: Cell<bool>,
-    /// Whether nobody could be told of its failure. With an outbox, it is always false.
+    /// Whether a failure of the message could be reported to nobody. Such a message waits for a broker instead of
+    /// failing. With an outbox, this is always false.
     pub(crate) is_unobserved: bool,
-    /// The id of the message whose lease waits for this reply.
+    /// For a reply: the id of the incoming message whose lease waits for this reply.
     pub(crate) answers: Cell<Option<u64>>,
-    /// Whether this is a reply that another broker than that of its request has confirmed.
+    /// Whether this is a *diverted* reply: a reply that was stored on another broker than its request. See
+    /// `open_calls.rs`.
     pub(crate) is_diverted: Cell<bool>,
-    /// Whether the sender waits until it is first written.
+    /// Whether the sender's `send()` waits for the first write of the message.
     pub(crate) is_awaited: Cell<bool>,
-    /// Its place in the outbox, while it has one.
+    /// The message's place in the outbox, while the outbox keeps the message.
     pub(crate) outbox_slot: Cell<Option<u64>>,
 }
 
 impl Message {
+    /// Whether the outbox has a copy of this message.
     pub(crate) fn is_kept(&self) -> bool {
         self.outbox_slot.get().is_some()
     }
 
+    /// Whether consumers may take the message at this time. Only a delayed message can be not due.
     pub(super) fn is_due_by(&self, time: Time) -> bool {
-        self.delay.as_ref().is_none_or(|it| it.due_at <= time)
+        self.delay.as_ref().is_none_or(|delay| delay.due_at <= time)
     }
 
     /// Whether this is a request that the outbox keeps until its reply arrives.
@@ -82,7 +87,8 @@ impl Message {
         }
     }
 
-    /// The next copy of a request. It takes over the place in the outbox, and all that the sender is owed.
+    /// Makes the next copy of a request, with a higher mark. The copy takes over the place in the outbox, and the
+    /// duty to tell the sender of the outcome.
     pub(super) fn hand_over_to_marked_copy(&self, call: &Call) -> Self {
         let call = Call {
             location: Cell::new(None),
@@ -132,7 +138,7 @@ impl Call {
 pub(super) struct Location {
     pub(super) redis: RedisId,
     pub(super) confirmed_at: Time,
-    /// From this time on, a drain may have put them on any other broker.
+    /// From this time on, a drain may have moved the request, the lease or the reply to any other broker.
     pub(super) may_have_moved_since: Option<Time>,
 }
 
@@ -140,7 +146,7 @@ pub(super) struct Location {
 pub(crate) struct Delay {
     /// When the message is due, in ms since 1970.
     pub(crate) score: u64,
-    /// The same on our clock.
+    /// The same moment on the router's clock.
     pub(crate) due_at: Time,
     pub(crate) timer_key: String,
 }
@@ -149,20 +155,21 @@ pub(crate) struct Delay {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Batch {
     pub(super) messages: Vec<Rc<Message>>,
-    /// When it was sent, refused or lost.
+    /// When the batch was made, or was last refused or lost.
     pub(super) since: Time,
-    /// How often in a row it was lost. Only a message in the outbox survives that.
+    /// How often in a row a broker has lost the batch. Only messages in the outbox survive a loss.
     pub(super) losses: u32,
     pub(super) refused_by: Vec<BrokerId>,
     /// The last error reply.
     pub(super) refusal: Option<String>,
+    /// The end of the backoff before the next write.
     pub(super) retry_at: Time,
-    /// Whether all brokers were too full for these replies.
+    /// Whether the next write forces these replies through, since all brokers were out of memory.
     pub(super) is_forced: bool,
-    /// Since when these replies wait for a broker that takes them.
+    /// Since when all brokers have refused these replies.
     pub(super) stalled_at: Option<Time>,
-    /// Messages of this write that have timed out, and whose senders could not be told. If Redis refuses the write
-    /// after all, as at the end of a long failover, they are written again.
+    /// The messages of this write that have timed out, and whose senders could not be told. If Redis refuses the
+    /// write after all, as at the end of a long failover, these messages are written again.
     pub(super) timed_out: Vec<Rc<Message>>,
     /// When a replica first refused this batch. The batch then waits for a primary.
     pub(super) awaits_primary_since: Option<Time>,
@@ -182,15 +189,17 @@ impl Batch {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.messages.iter().map(|it| it.packet.len()).sum()
+        self.messages
+            .iter()
+            .map(|message| message.packet.len())
+            .sum()
     }
 
     /// Takes out the messages that match.
     pub(super) fn extract(&mut self, matches: impl Fn(&Message) -> bool) -> Vec<Rc<Message>> {
-        let matching;
-        (matching, self.messages) = mem::take(&mut self.messages)
-            .into_iter()
-            .partition(|it| matches(it));
+        let messages = mem::take(&mut self.messages).into_iter();
+        let (matching, rest) = messages.partition(|message| matches(message));
+        self.messages = rest;
         matching
     }
 }

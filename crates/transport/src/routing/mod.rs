@@ -1,4 +1,7 @@
-//! Decides which broker gets a message. It does no I/O, and gets the time as an argument.
+//! Decides which broker gets a message, and what happens if that broker fails.
+//!
+//! The [`Router`] does no I/O. Its owner (`worker/`) reports what has happened, with the current time. The router
+//! answers with [`Action`]s, which the owner executes. So tests can run the router in virtual time.
 //!
 //! | what happens to a write | what the router does |
 //! | --- | --- |
@@ -7,47 +10,50 @@
 //! | The reply is later than those of other brokers | skips the broker, and later opens its circuit |
 //! | The broker is silent, or the connection closes | reports an unknown outcome. Only a message in the outbox is written again |
 //!
-//! `router.rs` is the first row of this table, and `failures.rs` the others.
-//! `balancer.rs` picks brokers, and `state.rs` says whether one is usable.
-//! The rest matters only with `redeliver`, when the sender keeps its messages in an outbox (`outbox.rs`).
-//! `redelivery.rs`, `backlog.rs` and `strays.rs` keep a message until a consumer has taken it. `open_calls.rs` then
-//! keeps an rpc request until its reply has arrived.
+//! `router.rs` implements the first row of this table, and `failures.rs` the others. `balancer.rs` picks brokers,
+//! `health.rs` judges how well a broker replies, `state.rs` tracks its connection, and `config.rs` has all timings.
+//!
+//! The other files matter only with `redeliver`, when the sender keeps a copy of each message in an outbox
+//! (`outbox.rs`). `redelivery.rs`, `backlog.rs` and `unlocated.rs` keep a message until a consumer has taken it.
+//! `open_calls.rs` keeps an rpc request longer, until its reply has arrived.
 
 mod backlog;
 mod balancer;
-mod broker;
+mod broker_record;
 mod circuit;
 mod config;
 mod failures;
+mod health;
 mod message;
 mod open_calls;
 mod outbox;
 mod redelivery;
 mod router;
 mod state;
-mod strays;
 #[cfg(test)]
 mod tests;
+mod unlocated;
 
 use std::rc::Rc;
 use std::sync::Arc;
 
 pub(crate) use backlog::{Poll, PollResult};
-pub use broker::Counters;
+pub use broker_record::Counters;
 pub use circuit::{Cause, CircuitState};
 pub use config::Config;
 pub(crate) use failures::{is_fault_of_request, is_not_primary};
+pub(crate) use health::Health;
 pub(crate) use message::{Call, CallId, Delay, Message};
 pub(crate) use open_calls::DrainState;
 pub use outbox::OutboxStats;
 pub(crate) use router::Router;
 pub use state::Presence;
-pub(crate) use state::{Input, State};
+pub(crate) use state::{ConnectionState, StateInput};
 
 /// The time since the router was made.
 pub(crate) type Time = std::time::Duration;
 
-/// It is never used again for another broker.
+/// Identifies a broker in the router. An id is never used again for another broker.
 pub(crate) type BrokerId = u64;
 
 /// Names one run of a Redis server, under whichever address.
@@ -56,37 +62,41 @@ pub(crate) type RedisId = u64;
 /// Why a message was not confirmed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Failure {
-    /// It was not written, so it is safe to send it again.
+    /// The message was not written, so the user can send it again without a duplicate.
     NoBroker,
-    /// It may still arrive.
+    /// The message was written, but not confirmed. The message may have arrived, or may still arrive.
     OutcomeUnknown,
 }
 
-/// What the owner of a router has to do, in this order. Each of the first six is one request.
+/// What the owner of a router has to do, in the order of the list. Each of the first six variants is one request to a
+/// broker, whose reply the owner reports by [`Router::on_reply`].
 #[derive(Debug)]
 pub(crate) enum Action {
     Write(BrokerId, Vec<Rc<Message>>),
-    /// Replies, which even a full broker has to take if their client keeps reading.
-    Force(BrokerId, Vec<Rc<Message>>),
+    /// Writes replies that all brokers have refused for lack of memory. The write is forced while the client keeps
+    /// reading.
+    ForceReplies(BrokerId, Vec<Rc<Message>>),
     Poll(BrokerId, Poll),
-    /// Which of these delayed messages does it have?
+    /// Asks which of these delayed messages the broker has.
     Search(BrokerId, Vec<Rc<Message>>),
     Ping(BrokerId),
     AskDrainState(BrokerId),
-    /// These go on waiting, in the outbox. Their senders need not wait with them.
-    Kept(Vec<Rc<Message>>),
-    /// All brokers refuse these replies, which wait. If the brokers are full, only the end of a lease helps.
-    Stalled {
+    /// These messages go on waiting for a broker, in the outbox. Their `send()` may resolve.
+    KeptInOutbox(Vec<Rc<Message>>),
+    /// All brokers refuse these replies, which wait for a retry. If the brokers are full, only the end of a lease
+    /// makes room.
+    RepliesStalled {
         replies: Vec<Rc<Message>>,
         cause: String,
         is_full: bool,
     },
-    /// So many bytes no longer wait for their first write.
+    /// This many bytes no longer wait for their first write.
     Dequeued(usize),
     Confirmed(BrokerId, Vec<Rc<Message>>),
-    /// Calls that are over, so their senders need no error any more. And diverted replies that their clients have taken.
-    Closed(Vec<Rc<Message>>),
-    /// So many open calls are sent again, because the Redis at this endpoint is lost.
+    /// These messages have left the outbox for good: requests whose calls are over, and diverted replies that their
+    /// clients have taken.
+    Completed(Vec<Rc<Message>>),
+    /// This many open calls are sent again, because the Redis at this endpoint is lost.
     Resent(Arc<str>, usize),
     Failed {
         messages: Vec<Rc<Message>>,
@@ -95,21 +105,21 @@ pub(crate) enum Action {
         cause: Option<String>,
         broker: Option<BrokerId>,
     },
-    StateChanged(BrokerId, State),
+    StateChanged(BrokerId, ConnectionState),
     CircuitOpened(BrokerId, Cause),
     CircuitClosed(BrokerId, Cause),
-    /// This broker has been silent for `write_timeout`, and no other one works.
+    /// The writes to this broker have timed out, and no other broker works.
     AllHung(BrokerId),
-    /// The outbox was full, and has forgotten so many messages.
-    Forgotten(u64),
+    /// The outbox was full, and has dropped its copies of this many messages.
+    OutboxOverflowed(u64),
 }
 
 /// How a broker has answered its oldest request.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// With the reply to LPUSH, or any number for a delayed message.
+    /// The write has succeeded. The number is the new length of the list, and has no meaning for a delayed message.
     Written(u64),
-    /// A write got this error reply, so it surely did not happen.
+    /// The write got this error reply, so Redis has surely not stored the messages.
     Refused(String),
     Polled(PollResult),
     Found(Vec<bool>),

@@ -20,16 +20,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::broker::{Broker, RequestKind};
+use super::broker_record::{BrokerRecord, RequestKind};
 use super::message::{CallId, Location};
 use super::{Action, BrokerId, Message, Presence, RedisId, Router, Time};
 
-/// How often the open calls are looked at, and brokers are asked about drains. A drain waits several times as long
-/// before it lets its Redis stop.
+/// How often the open calls are checked, and the brokers are asked about drains. A drain waits several times as long
+/// before its Redis may stop, so no drain goes unnoticed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A drain reports success a moment after its last scan. A request that arrives in between is not saved.
-/// The requests that are saved are older than this, since a drain waits for 6 s of quiet.
+/// A drain reports success a moment after its last scan, and does not move a request that arrives in between. So a
+/// request counts as moved only if the request is at least this much older than the report. A drain waits for 6 s
+/// without writes, so each moved request is.
 const DRAIN_REPORT_TIME: Duration = Duration::from_secs(3);
 
 /// What the keys of `imq-announcer drain` say about a Redis.
@@ -46,21 +47,21 @@ pub(crate) enum DrainState {
 
 /// One run of a Redis server. The router forgets a broker that is cut off, but must recognise its Redis afterwards.
 #[derive(Debug, Default)]
-pub(super) struct Redis {
+pub(super) struct RedisRun {
     endpoint: Arc<str>,
     unreadable_since: Option<Time>,
-    /// Whether its outage has already had its effect on the calls.
+    /// Whether the calls of this Redis were already sent again in the current outage.
     is_given_up: bool,
-    /// When it last confirmed a request.
+    /// When this Redis last confirmed a request.
     written_at: Time,
-    /// When it was last seen without a drain.
+    /// When this Redis was last seen without a drain.
     idle_at: Time,
-    /// When it was last seen without a successful drain.
+    /// When this Redis was last seen without a successful drain.
     undrained_at: Time,
     is_drained: bool,
 }
 
-impl Redis {
+impl RedisRun {
     /// Whether a drain has moved all of our calls away, so that the end of this Redis loses nothing.
     fn is_emptied(&self) -> bool {
         self.is_drained && self.written_at + DRAIN_REPORT_TIME < self.undrained_at
@@ -107,7 +108,8 @@ impl Router {
         }
     }
 
-    /// This broker has confirmed the replies among these messages.
+    /// A broker has confirmed these messages. Marks each reply among them as diverted if the request came from
+    /// another broker.
     pub(super) fn note_diverted_replies(&self, broker: BrokerId, messages: &[Rc<Message>]) {
         if self.config.outbox_bytes.is_some() {
             for reply in messages
@@ -121,7 +123,7 @@ impl Router {
         }
     }
 
-    /// This broker has the requests among these messages.
+    /// A broker has confirmed these messages. Notes for each rpc request among them which Redis has the request.
     pub(super) fn locate(&mut self, index: usize, messages: &[Rc<Message>], now: Time) {
         let Some(redis) = self.brokers[index].redis else {
             return;
@@ -165,7 +167,11 @@ impl Router {
             .requests()
             .filter_map(|request| request.call.as_ref())
         {
-            if let Some(mut location) = call.location.get().filter(|place| place.redis == redis) {
+            if let Some(mut location) = call
+                .location
+                .get()
+                .filter(|location| location.redis == redis)
+            {
                 let earliest_move = location.confirmed_at.max(server.idle_at);
                 location.may_have_moved_since.get_or_insert(earliest_move);
                 call.location.set(Some(location));
@@ -176,7 +182,7 @@ impl Router {
     }
 
     /// Whether this broker has confirmed a call that is still open.
-    pub(super) fn has_open_calls(&self, broker: &Broker) -> bool {
+    pub(super) fn has_open_calls(&self, broker: &BrokerRecord) -> bool {
         let mut locations = self
             .outbox
             .requests()
@@ -184,7 +190,7 @@ impl Router {
         locations.any(|location| Some(location.redis) == broker.redis)
     }
 
-    /// Nobody waits for the replies to these calls any more.
+    /// Removes the matching requests from the outbox, since nobody waits for their replies any more.
     pub(super) fn close_calls(&mut self, matches: impl Fn(&Message) -> bool) {
         let closed = self.outbox.requests().filter(|request| matches(request));
         for request in Vec::from_iter(closed.cloned()) {
@@ -201,10 +207,11 @@ impl Router {
         }
         let closed = self.outbox.take_closed();
         if !closed.is_empty() {
-            self.actions.push(Action::Closed(closed));
+            self.actions.push(Action::Completed(closed));
         }
     }
 
+    /// Gives up each Redis from which no reply could be read for `resend_after`.
     fn watch_outages(&mut self, now: Time) {
         // If the readers fail on all brokers, a copy would fare no better than the first request.
         let is_any_read = self
@@ -216,17 +223,16 @@ impl Router {
             let mut brokers = self.brokers.iter();
             let broker =
                 brokers.find(|broker| broker.redis == Some(*redis) && broker.state.is_connected());
-            let silence = broker.map(|broker| self.balancer.silence(broker));
-            let is_answering =
-                silence.is_some_and(|silence| silence <= self.config.redeliver_after);
+            let health = broker.map(|broker| self.balancer.monitor.health(broker));
+            let is_answering = health.is_some_and(|health| !health.is_hung);
             if is_answering && broker.is_some_and(|broker| broker.reads_replies || !is_any_read) {
                 server.unreadable_since = None;
                 server.is_given_up = false;
                 continue;
             }
-            let began_at = now.saturating_sub(silence.unwrap_or_default());
+            let began_at = now.saturating_sub(health.unwrap_or_default().silence);
             let since = *server.unreadable_since.get_or_insert(began_at);
-            if self.balancer.previous_tick > since + self.config.resend_after {
+            if self.balancer.monitor.previous_tick > since + self.config.resend_after {
                 lost.push(*redis);
             }
         }
@@ -245,6 +251,7 @@ impl Router {
         }
     }
 
+    /// Sends the calls of this Redis again, once for each outage, unless a drain has moved the calls away.
     fn give_up(&mut self, redis: RedisId, now: Time) {
         if let Some(server) = self.servers.get_mut(&redis)
             && !std::mem::replace(&mut server.is_given_up, true)
@@ -279,11 +286,18 @@ impl Router {
             .iter()
             .position(|broker| lost.is_some() && broker.redis == lost);
         for batch in self.batches(affected, now) {
-            self.redeliver(index, batch.messages, 0, now);
+            self.redeliver(
+                index,
+                batch.messages,
+                0,
+                "the Redis of the calls has restarted or cannot be read",
+                now,
+            );
         }
     }
 
-    /// A client whose calls are all quick asks nothing.
+    /// Asks each broker whether a drain runs, but only while a call has been open for a while. So quick calls cause
+    /// no extra commands.
     fn ask_about_drains(&mut self, now: Time) {
         let is_old = |location: Location| now >= location.confirmed_at + CHECK_INTERVAL;
         if !self

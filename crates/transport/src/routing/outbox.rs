@@ -1,5 +1,8 @@
-//! Holds the messages that are kept for redelivery. Above its limit, it forgets the oldest, and the
-//! large ones first: a few of those must not cost thousands of small calls their protection.
+//! The outbox holds the copies of the messages that may have to be redelivered.
+//!
+//! Above its limit, the outbox forgets the oldest copies. A forgotten message is still delivered, unless its broker
+//! is lost. Large copies are forgotten first: a few large messages must not cost thousands of small calls their
+//! protection.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;
@@ -8,10 +11,10 @@ use std::rc::Rc;
 use super::{CallId, Message};
 use crate::packet::without_mark;
 
-/// What a message needs beside its packet, in bytes.
+/// The memory that a message needs beside its packet, in bytes.
 const OVERHEAD: usize = 800;
 
-/// A message that needs more counts as large.
+/// A message that needs more memory than this counts as large.
 const LARGE_BYTES: usize = 100_000;
 
 /// The counters of an outbox. index.d.ts explains them.
@@ -26,13 +29,14 @@ pub struct OutboxStats {
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    /// By slot, which is their order.
+    /// The messages by their slot numbers, which rise with each new message.
     messages: BTreeMap<u64, Rc<Message>>,
     next_slot: u64,
     large_slots: BTreeSet<u64>,
     /// The slots of the rpc requests.
     calls: HashMap<CallId, u64>,
-    /// The confirmed requests and replies that have left since the last tick, and whose end somebody waits for.
+    /// The confirmed requests and diverted replies that have left the outbox since the last tick. A sender or a lease
+    /// waits to hear of their end.
     closed: Vec<Rc<Message>>,
     pub(super) stats: OutboxStats,
 }
@@ -83,7 +87,8 @@ impl Outbox {
         }
     }
 
-    /// What to write instead of a message that may be lost: a marked copy of a request, or else the message itself.
+    /// Returns what to write in place of a message that may be lost: a marked copy of an rpc request, or else the
+    /// message itself.
     pub(super) fn next_copy(&mut self, message: Rc<Message>) -> Rc<Message> {
         let (Some(call), Some(slot)) = (&message.call, message.outbox_slot.get()) else {
             return message;
@@ -103,7 +108,7 @@ impl Outbox {
             .messages
             .values()
             .filter(|message| message.call.is_some());
-        // A service has many replies here, and should not walk them for nothing.
+        // Stop after the last request. The outbox of a service holds many replies, and no requests at all.
         requests.take(self.calls.len())
     }
 
@@ -112,7 +117,7 @@ impl Outbox {
     }
 }
 
-/// The same for all copies of a request.
+/// The memory that a message counts for. The mark is left out, so all copies of a request count the same.
 fn cost(message: &Message) -> usize {
     OVERHEAD + without_mark(&message.packet).len()
 }

@@ -1,5 +1,6 @@
-//! At-least-once delivery: the router keeps each message until a consumer has taken it, and writes it again
-//! if its broker is lost. This is "upstream backup" (Hwang et al., ICDE 2005).
+//! At-least-once delivery, with the option `redeliver`. The router keeps a copy of each message until a consumer has
+//! taken the message, and writes the copy to another broker if the first is lost. This is "upstream backup" (Hwang et
+//! al., ICDE 2005).
 //!
 //! ```text
 //! send ──▶ write ── confirmed ──▶ backlog of its broker ── taken ──▶ done
@@ -13,13 +14,15 @@
 use std::mem;
 use std::rc::Rc;
 
+use tracing::{debug, field};
+
 use super::backlog::{Backlog, Loss, PollResult};
-use super::broker::{BacklogName, RequestKind};
+use super::broker_record::{BacklogName, RequestKind};
 use super::message::Batch;
-use super::{Action, BrokerId, Message, Router, State, Time};
+use super::{Action, BrokerId, ConnectionState, Message, Router, Time};
 
 impl Router {
-    /// Notes that a broker has these messages. `length` is the reply to LPUSH.
+    /// Adds a confirmed batch to the backlog of its broker. `length` is the reply to LPUSH.
     pub(super) fn keep(
         &mut self,
         index: usize,
@@ -28,18 +31,22 @@ impl Router {
         sent_at: Time,
         now: Time,
     ) {
-        if !batch.messages.iter().any(|it| it.is_kept()) {
+        if !batch.messages.iter().any(|message| message.is_kept()) {
             return;
         }
         self.locate(index, &batch.messages, now);
-        let (first, backlogs) = (&batch.messages[0], &mut self.brokers[index].backlogs);
-        let mut name = (Rc::clone(&first.key), u32::from(first.delay.is_some()));
-        // Rarely, a delayed message needs a further backlog.
+        let first = &batch.messages[0];
+        let backlogs = &mut self.brokers[index].backlogs;
+        let mut name = BacklogName {
+            queue: Rc::clone(&first.key),
+            number: u32::from(first.delay.is_some()),
+        };
+        // A backlog must know the order of its messages. Rarely, a delayed message needs a further backlog for that.
         while backlogs
             .get(&name)
-            .is_some_and(|it| !it.can_order(first, now))
+            .is_some_and(|backlog| !backlog.can_order(first, now))
         {
-            name.1 += 1;
+            name.number += 1;
         }
         let poll_at = now + self.config.poll_interval;
         let backlog = backlogs
@@ -53,23 +60,35 @@ impl Router {
         }
     }
 
-    /// A consumer has put these back at the front of their queue, in this order.
+    /// A reader of this process has requeued these messages, in this order. Their senders may have discarded their
+    /// copies, so our outbox protects the messages from now on.
     pub(crate) fn adopt(&mut self, id: BrokerId, messages: Vec<Rc<Message>>, now: Time) {
         let Some(limit) = self.config.outbox_bytes else {
             return;
         };
-        messages.iter().for_each(|it| self.outbox.add(it, limit));
+        messages
+            .iter()
+            .for_each(|message| self.outbox.add(message, limit));
         let Some(index) = self
             .index(id)
-            .filter(|it| self.brokers[*it].state != State::Lost)
+            .filter(|index| self.brokers[*index].state != ConnectionState::Lost)
         else {
-            return self.redeliver(None, messages, 0, now);
+            return self.redeliver(
+                None,
+                messages,
+                0,
+                "the broker was lost after a requeue",
+                now,
+            );
         };
-        // They are ahead of older messages, so they need a backlog of their own.
+        // Requeued messages are ahead of older ones, so they need a backlog of their own.
         let backlogs = &mut self.brokers[index].backlogs;
-        let mut name = (Rc::clone(&messages[0].key), u32::MAX);
+        let mut name = BacklogName {
+            queue: Rc::clone(&messages[0].key),
+            number: u32::MAX,
+        };
         while backlogs.contains_key(&name) {
-            name.1 -= 1;
+            name.number -= 1;
         }
         let backlog = backlogs.entry(name).or_insert(Backlog::new(now));
         backlog.add(&messages, messages.len() as u64);
@@ -84,18 +103,19 @@ impl Router {
         now: Time,
     ) {
         if result.is_replica {
-            self.lose_backlogs(index, Loss::Certain, now);
+            self.lose_backlogs(index, Loss::Certain, "the broker has become a replica", now);
         } else if let Some(backlog) = self.brokers[index].backlogs.get_mut(name) {
             let vanished = backlog.on_poll_result(result, sent_at, now, &self.config);
             if let Some(length) = result.length {
                 backlog.release(length, sent_at, now, &self.config, &mut self.outbox);
             }
-            self.add_strays(vanished, self.brokers[index].id, now);
+            self.add_unlocated(vanished, self.brokers[index].id, now);
         }
     }
 
-    /// The confirmed messages that this broker may still have are written again.
-    pub(super) fn lose_backlogs(&mut self, index: usize, loss: Loss, now: Time) {
+    /// Writes the confirmed messages again that this broker may still have. After a suspected loss, a delayed message
+    /// that is not due soon is first searched on the other brokers (`unlocated.rs`).
+    pub(super) fn lose_backlogs(&mut self, index: usize, loss: Loss, reason: &str, now: Time) {
         let broker = &mut self.brokers[index];
         if broker.backlogs.is_empty() {
             return;
@@ -108,25 +128,30 @@ impl Router {
         let messages = mem::take(&mut broker.backlogs)
             .into_values()
             .flat_map(|backlog| backlog.into_lost_messages(loss));
-        let is_urgent = |it: &Rc<Message>| {
-            loss == Loss::Certain || it.is_due_by(now + self.config.search_ahead)
+        let is_urgent = |message: &Rc<Message>| {
+            loss == Loss::Certain || message.is_due_by(now + self.config.search_ahead)
         };
-        let (urgent, later): (Vec<_>, _) = messages.filter(|it| it.is_kept()).partition(is_urgent);
-        self.add_strays(later, self.brokers[index].id, now);
+        let (urgent, later): (Vec<_>, _) = messages
+            .filter(|message| message.is_kept())
+            .partition(is_urgent);
+        self.add_unlocated(later, self.brokers[index].id, now);
         for batch in self.batches(urgent, now) {
-            self.redeliver(Some(index), batch.messages, 0, now);
+            self.redeliver(Some(index), batch.messages, 0, reason, now);
         }
     }
 
-    /// A broker has lost a batch that was already lost so often.
+    /// Plans another write of messages that the broker at `index` may have lost. `losses` says how often the messages
+    /// were lost before, and `reason` is for the debug log.
     pub(super) fn redeliver(
         &mut self,
         index: Option<usize>,
         messages: Vec<Rc<Message>>,
         losses: u32,
+        reason: &str,
         now: Time,
     ) {
-        if !messages.is_empty() {
+        if let Some(first) = messages.first() {
+            debug!(from = index.map(|index| field::display(&self.brokers[index].endpoint)), queue = %first.key, messages = messages.len(), reason, "redelivering");
             if let Some(index) = index {
                 self.brokers[index].counters.redelivered += messages.len() as u64;
             }
@@ -147,12 +172,15 @@ impl Router {
         let forgotten = self.outbox.stats.forgotten - self.reported_forgotten;
         if forgotten > 0 {
             self.reported_forgotten += forgotten;
-            self.actions.push(Action::Forgotten(forgotten));
-            self.strays.retain(|it| it.message.is_kept());
+            self.actions.push(Action::OutboxOverflowed(forgotten));
+            self.unlocated.retain(|missing| missing.message.is_kept());
         }
         self.advance_search(now);
-        // While no broker is connected, the fault may be ours. That time does not count.
-        let is_cut_off = !self.brokers.iter().any(|it| it.state.is_connected());
+        // While no broker is connected, the fault may be in our own network. That time counts against no broker.
+        let is_cut_off = !self
+            .brokers
+            .iter()
+            .any(|broker| broker.state.is_connected());
 
         for index in 0..self.brokers.len() {
             let broker = &mut self.brokers[index];
@@ -164,51 +192,47 @@ impl Router {
                 broker.connected_at = now;
             }
             if broker.state.is_connected() {
-                self.give_up_if_silent(index, now);
+                self.redeliver_if_hung(index, now);
                 self.poll(index, now);
-            } else if self.balancer.previous_tick
+            } else if self.balancer.monitor.previous_tick
                 > broker.connected_at + self.config.reconnect_within
             {
-                self.lose_backlogs(index, Loss::Suspected, now);
+                self.lose_backlogs(index, Loss::Suspected, "the broker stays disconnected", now);
             }
         }
     }
 
-    /// Copies slow each other down, so each one has more time than the last.
-    fn give_up_if_silent(&mut self, index: usize, now: Time) {
-        let silence = self.balancer.overdue(&self.brokers[index]);
-        if silence <= self.config.redeliver_after
-            || !self
-                .balancer
-                .has_alternative(&self.brokers, self.brokers[index].id, now)
-        {
+    /// Writes the messages of a hung broker to other brokers, if another broker works.
+    fn redeliver_if_hung(&mut self, index: usize, now: Time) {
+        const REASON: &str = "no reply";
+
+        let health = self.health_at(index);
+        let id = self.brokers[index].id;
+        if !health.is_hung || !self.balancer.has_alternative(&self.brokers, id, now) {
             return;
         }
-        self.lose_backlogs(index, Loss::Suspected, now);
-        let patience = |losses: u32| self.config.redeliver_after * (1 << losses.min(3));
-        let soon = now + self.config.search_ahead;
-        let overdue = self.brokers[index]
-            .writes()
-            .filter(|(_, it)| silence > patience(it.losses))
-            .filter(|(_, it)| {
-                it.messages[0].is_due_by(soon) || silence > self.config.write_timeout
-            });
-        let lost = Vec::from_iter(overdue.map(|(_, it)| (it.extract(Message::is_kept), it.losses)));
-        for (messages, losses) in lost {
-            self.on_unknown(
-                index,
-                Batch {
-                    messages,
-                    losses,
-                    ..Batch::default()
-                },
-                "no reply",
-                now,
-            );
+        self.lose_backlogs(index, Loss::Suspected, REASON, now);
+
+        let config = &self.config;
+        let is_overdue = |batch: &Batch| {
+            // Copies slow each other down, so each copy gets twice the time of the last, up to eight times.
+            let timeout = config.hung_after * (1 << batch.losses.min(3));
+            // A delayed message that is not due soon can wait longer for its confirmation.
+            let is_urgent = batch.messages[0].is_due_by(now + config.search_ahead);
+            health.overdue > timeout && (is_urgent || health.overdue > config.write_timeout)
+        };
+        let writes = self.brokers[index].writes().map(|(_, batch)| batch);
+        let lost = writes.filter(|batch| is_overdue(batch)).map(|batch| Batch {
+            messages: batch.extract(Message::is_kept),
+            losses: batch.losses,
+            ..Batch::default()
+        });
+        for batch in Vec::from_iter(lost) {
+            self.on_unknown(index, batch, REASON, now);
         }
     }
 
-    /// Polls the queues of a broker that have waited longest.
+    /// Polls those backlogs of a broker whose polls are most overdue.
     fn poll(&mut self, index: usize, now: Time) {
         let broker = &mut self.brokers[index];
         let due = broker.backlogs.iter().filter_map(|(name, backlog)| {
@@ -218,7 +242,7 @@ impl Router {
         due.sort();
         for (_, name) in due.into_iter().take(self.config.poll_batch) {
             if let Some(backlog) = broker.backlogs.get_mut(&name) {
-                let poll = backlog.poll(Rc::clone(&name.0));
+                let poll = backlog.poll(Rc::clone(&name.queue));
                 let bytes = poll.packets.iter().map(bytes::Bytes::len).sum();
                 broker.begin(RequestKind::Poll(name), bytes, now);
                 self.actions.push(Action::Poll(broker.id, poll));

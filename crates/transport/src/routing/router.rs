@@ -1,4 +1,7 @@
-//! Each message is written once, or its sender gets one error.
+//! The router's state, and the usual path of a message: into a batch, to a broker, and confirmed.
+//!
+//! Without an outbox, each message is stored at most once. If no broker confirms the message, its sender gets exactly
+//! one error.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
@@ -6,45 +9,50 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tracing::debug;
+
 use super::backlog::Loss;
 use super::balancer::Balancer;
-use super::broker::{Broker, Request, RequestKind};
+use super::broker_record::{BrokerRecord, PendingRequest, RequestKind};
 use super::message::Batch;
-use super::open_calls::Redis;
+use super::open_calls::RedisRun;
 use super::outbox::Outbox;
-use super::strays::{Search, Stray};
+use super::unlocated::{Search, UnlocatedMessage};
 use super::{
-    Action, BrokerId, Cause, CircuitState, Config, Counters, Input, Message, OutboxStats, Outcome,
-    RedisId, State, Time,
+    Action, BrokerId, Cause, CircuitState, Config, ConnectionState, Counters, Health, Message,
+    OutboxStats, Outcome, RedisId, StateInput, Time,
 };
 
-/// Bounds the work of each search for a batch that can be written.
+/// How many waiting batches a later batch may overtake. The limit bounds the work of each search for a batch that can
+/// be written.
 const MAX_OVERTAKEN_BATCHES: usize = 256;
 
-/// After each call, the owner has to take and execute the [`actions`](Self::actions).
+/// Decides where and when each message is written. After each call of a method, the owner has to take and execute the
+/// [`actions`](Self::actions).
 #[derive(Debug)]
 pub(crate) struct Router {
     pub(super) config: Config,
-    /// In the order of their ids.
-    pub(super) brokers: Vec<Broker>,
+    /// The brokers, sorted by id.
+    pub(super) brokers: Vec<BrokerRecord>,
     next_id: BrokerId,
     pub(super) balancer: Balancer,
-    /// Batches before their first write, oldest first.
+    /// The batches that wait for their first write, oldest first.
     pub(super) waiting: VecDeque<Batch>,
-    /// Batches that were refused or lost.
+    /// The batches that a broker has refused or lost, and that wait for another write.
     pub(super) retries: Vec<Batch>,
     /// When any write last made progress.
     pub(super) progress_at: Time,
     /// The senders that are being destroyed, and since when.
     pub(super) closing: HashMap<u32, Time>,
-    /// Until a broker has worked, the cause is probably a wrong setting.
+    /// Whether any broker has ever worked. Until then, a failure is probably a wrong setting, so messages fail
+    /// instead of waiting.
     pub(crate) has_connected: bool,
     pub(super) outbox: Outbox,
     pub(super) reported_forgotten: u64,
-    pub(super) strays: Vec<Stray>,
+    pub(super) unlocated: Vec<UnlocatedMessage>,
     pub(super) search: Search,
     /// With an outbox: the Redis servers that may have open calls.
-    pub(super) servers: BTreeMap<RedisId, Redis>,
+    pub(super) servers: BTreeMap<RedisId, RedisRun>,
     /// When a Redis was last given up without a successful drain, and its endpoint.
     pub(super) last_loss: Option<(Time, Arc<str>)>,
     pub(super) next_call_check_at: Time,
@@ -66,7 +74,7 @@ impl Router {
             outbox: Outbox::default(),
             reported_forgotten: 0,
             has_connected: false,
-            strays: Vec::new(),
+            unlocated: Vec::new(),
             search: Search::default(),
             servers: BTreeMap::new(),
             last_loss: None,
@@ -75,54 +83,59 @@ impl Router {
         }
     }
 
-    /// The new broker is up, and connecting.
-    pub(crate) fn add_broker(&mut self, now: Time) -> BrokerId {
+    /// Adds a broker that the source reports as up, and that has no writer yet.
+    pub(crate) fn add_broker(&mut self, endpoint: Arc<str>, now: Time) -> BrokerId {
         let id = self.next_id;
         self.next_id += 1;
-        self.brokers.push(Broker::new(id, now));
+        debug!(broker = %endpoint, "broker added");
+        self.brokers.push(BrokerRecord::new(id, endpoint, now));
         id
     }
 
     /// The only place where the state of a broker changes.
-    pub(crate) fn transition(&mut self, id: BrokerId, input: Input, now: Time) {
+    pub(crate) fn transition(&mut self, id: BrokerId, input: StateInput, now: Time) {
         let Some(index) = self.index(id) else { return };
         let broker = &mut self.brokers[index];
-        let (before, state) = (broker.state, broker.state.next(input));
+        let before = broker.state;
+        let state = before.next(input);
         if state == before {
             return;
         }
+        debug!(broker = %broker.endpoint, from = ?before, to = ?state, cause = ?input, "broker changed");
         broker.state = state;
         self.has_connected |= state.is_connected();
         if state.presence() != before.presence() {
             broker.presence_since = now;
         }
-        if before == State::Lost {
+        if before == ConnectionState::Lost {
             broker.known_since = now;
         }
         if state.presence().is_none() {
-            self.lose_backlogs(index, Loss::Certain, now);
+            self.lose_backlogs(index, Loss::Certain, "the broker was dropped", now);
             self.end_requests(index, 0, "the broker was dropped", now);
         }
         self.actions.push(Action::StateChanged(id, state));
-        if state == State::Gone {
+        if state == ConnectionState::Gone {
             self.brokers.remove(index);
         }
         self.retry(now);
         self.write_waiting(now);
     }
 
-    /// Messages for the same key and the same preferred broker keep their order, and share a batch.
+    /// Takes new messages. Messages for the same key and the same preferred broker keep their order, and share
+    /// batches.
     pub(crate) fn send(&mut self, messages: impl IntoIterator<Item = Rc<Message>>, now: Time) {
         let batches = self.batches(messages, now);
         if let Some(limit) = self.config.outbox_bytes {
-            let messages = batches.iter().flat_map(|it| &it.messages);
+            let messages = batches.iter().flat_map(|batch| &batch.messages);
             messages.for_each(|message| self.outbox.add(message, limit));
         }
         self.waiting.extend(batches);
         self.write_waiting(now);
     }
 
-    /// The owner has sent a request of its own. It counts for the health of the broker.
+    /// A task has sent a request of its own on the writer. That request counts for the health of the broker, like any
+    /// other.
     pub(crate) fn begin(&mut self, id: BrokerId, bytes: usize, now: Time) {
         if let Some(index) = self.index(id) {
             self.brokers[index].begin(RequestKind::Other, bytes, now);
@@ -134,7 +147,7 @@ impl Router {
         let Some(index) = self.index(id) else { return };
         let broker = &mut self.brokers[index];
         broker.progress_at = now;
-        if let Some(Request {
+        if let Some(PendingRequest {
             kind: RequestKind::Write(_),
             ..
         }) = broker.requests.front()
@@ -143,14 +156,15 @@ impl Router {
         }
     }
 
+    /// The broker has answered its oldest request.
     pub(crate) fn on_reply(&mut self, id: BrokerId, outcome: Outcome, now: Time) {
         self.on_progress(id, now);
         let Some(index) = self.index(id) else { return };
         let broker = &mut self.brokers[index];
-        let Some(Request { sent_at, kind, .. }) = broker.end_oldest() else {
+        let Some(PendingRequest { sent_at, kind, .. }) = broker.end_oldest() else {
             return;
         };
-        self.balancer.on_reply(sent_at, now);
+        self.balancer.monitor.on_reply(sent_at, now);
 
         // A full broker still replies to other commands, so only a write shows that it has room.
         let has_recovered = match outcome {
@@ -159,6 +173,7 @@ impl Router {
             _ => matches!(broker.circuit.cause, Some(Cause::Slow(_))),
         };
         if has_recovered && let Some(cause) = broker.circuit.on_success(sent_at, now) {
+            debug!(broker = %broker.endpoint, "circuit closed");
             self.actions.push(Action::CircuitClosed(id, cause));
         }
         match (kind, outcome) {
@@ -189,63 +204,68 @@ impl Router {
         self.write_waiting(now);
     }
 
-    /// The writer has closed. No byte of its newest `unsent` requests had left.
+    /// The writer of a broker has closed. No byte of the newest `unsent` requests had left, so those requests can
+    /// safely be sent again.
     pub(crate) fn on_closed(&mut self, id: BrokerId, unsent: usize, cause: &str, now: Time) {
         if let Some(index) = self.index(id) {
             self.end_requests(index, unsent, cause, now);
-            self.transition(id, Input::Disconnected, now);
+            self.transition(id, StateInput::Disconnected, now);
         }
     }
 
-    /// Applies the timeouts. The owner has to read its sockets between two calls.
+    /// Applies the timeouts. The owner has to read its sockets between two calls, or unread replies would count as
+    /// silence.
     pub(crate) fn tick(&mut self, now: Time) {
-        self.balancer.advance(now);
+        self.balancer.monitor.advance(now);
         if self.config.outbox_bytes.is_some() {
             self.tick_redelivery(now);
             self.tick_open_calls(now);
         }
-        // From the last, since a broker may go.
+        // Backwards, since a dead broker is removed from the list.
         for index in (0..self.brokers.len()).rev() {
-            self.check_health(index, now);
+            self.act_on_health(index, now);
         }
         self.retry(now);
         self.write_waiting(now);
         self.drop_ended_calls(now);
         self.expire_waiting();
-        self.balancer.previous_tick = now;
+        self.balancer.monitor.previous_tick = now;
     }
 
-    /// From now on, no message of this sender waits longer than `write_timeout` without progress. Returns
-    /// whether all its messages up to this ticket are confirmed or have failed. Call it until they are.
+    /// A sender is being destroyed. From now on, no message of that sender waits longer than `write_timeout`.
+    ///
+    /// Returns whether all messages of the sender up to this ticket are confirmed or have failed. Call this method
+    /// again until the result is true.
     pub(crate) fn close_sender(&mut self, sender: u32, ticket: u64, now: Time) -> bool {
-        let is_its = |it: &Message| it.sender == sender && it.ticket <= ticket;
-        let mut strays = self
-            .strays
+        let is_of_sender = |message: &Message| message.sender == sender && message.ticket <= ticket;
+        let mut unlocated = self
+            .unlocated
             .iter()
-            .chain(self.search.strays.iter().flatten());
-        let is_busy = strays.any(|it| is_its(&it.message)) || self.unconfirmed().any(is_its);
+            .chain(self.search.unlocated.iter().flatten());
+        let is_busy = unlocated.any(|missing| is_of_sender(&missing.message))
+            || self.unconfirmed().any(is_of_sender);
         if is_busy {
             self.closing.entry(sender).or_insert(now);
         } else {
             self.closing.remove(&sender);
-            self.close_calls(is_its);
+            self.close_calls(is_of_sender);
         }
         !is_busy
     }
 
     /// Whether all messages up to this ticket are confirmed or have failed.
     pub(crate) fn is_flushed(&mut self, ticket: u64) -> bool {
-        self.unconfirmed().all(|it| it.ticket > ticket)
+        self.unconfirmed().all(|message| message.ticket > ticket)
     }
 
     fn unconfirmed(&mut self) -> impl Iterator<Item = &Message> {
         let writes = self
             .brokers
             .iter_mut()
-            .flat_map(Broker::writes)
+            .flat_map(BrokerRecord::writes)
             .map(|(_, batch)| &*batch);
         let batches = writes.chain(&self.retries).chain(&self.waiting);
-        batches.flat_map(|it| &it.messages).map(|it| &**it)
+        batches.flat_map(|batch| &batch.messages).map(Rc::as_ref)
     }
 
     /// Fails all messages that are not confirmed.
@@ -260,20 +280,21 @@ impl Router {
         for index in 0..self.brokers.len() {
             let writes = self.brokers[index]
                 .writes()
-                .flat_map(|(_, it)| mem::take(&mut it.messages));
+                .flat_map(|(_, batch)| mem::take(&mut batch.messages));
             let messages = writes.collect();
             self.fail_unknown(index, messages, cause);
         }
     }
 
-    /// Whether a message would be written now, to a broker that does not hang.
+    /// Whether a message would be written now, to a broker that is not suspect.
     pub(crate) fn has_usable_broker(&self, now: Time) -> bool {
         self.brokers
             .iter()
-            .any(|it| self.balancer.is_usable(it, now))
+            .any(|broker| self.balancer.is_usable(broker, now))
     }
 
-    /// Whether it may have messages of the outbox, or no other broker works.
+    /// Whether the broker must not be dropped: the broker may still have messages of the outbox, or no other broker
+    /// works.
     pub(crate) fn is_needed(&self, id: BrokerId, now: Time) -> bool {
         let broker = self.index(id).map(|index| &self.brokers[index]);
         broker.is_some_and(|broker| !broker.backlogs.is_empty() || self.has_open_calls(broker))
@@ -297,16 +318,19 @@ impl Router {
             .is_some_and(|index| !self.brokers[index].is_window_full(&self.config))
     }
 
-    pub(crate) fn state(&self, id: BrokerId) -> State {
+    pub(crate) fn state(&self, id: BrokerId) -> ConnectionState {
         self.index(id)
-            .map_or(State::Gone, |index| self.brokers[index].state)
+            .map_or(ConnectionState::Gone, |index| self.brokers[index].state)
     }
 
-    /// For how long a broker has owed a reply without any progress.
-    pub(crate) fn silence(&self, id: BrokerId) -> Duration {
-        self.index(id).map_or(Duration::ZERO, |index| {
-            self.balancer.silence(&self.brokers[index])
-        })
+    /// A broker that the router has forgotten owes no reply.
+    pub(crate) fn health(&self, id: BrokerId) -> Health {
+        self.index(id)
+            .map_or_else(Health::default, |index| self.health_at(index))
+    }
+
+    pub(super) fn health_at(&self, index: usize) -> Health {
+        self.balancer.monitor.health(&self.brokers[index])
     }
 
     /// For each broker: its circuit, how many requests wait for its reply, and its counters.
@@ -315,7 +339,14 @@ impl Router {
         now: Time,
     ) -> impl Iterator<Item = (BrokerId, CircuitState, usize, Counters)> {
         let brokers = self.brokers.iter();
-        brokers.map(move |it| (it.id, it.circuit.state(now), it.requests.len(), it.counters))
+        brokers.map(move |broker| {
+            (
+                broker.id,
+                broker.circuit.state(now),
+                broker.requests.len(),
+                broker.counters,
+            )
+        })
     }
 
     pub(crate) fn outbox_stats(&self) -> OutboxStats {
@@ -323,9 +354,12 @@ impl Router {
     }
 
     pub(super) fn index(&self, id: BrokerId) -> Option<usize> {
-        self.brokers.binary_search_by_key(&id, |it| it.id).ok()
+        self.brokers
+            .binary_search_by_key(&id, |broker| broker.id)
+            .ok()
     }
 
+    /// Groups messages into batches, by queue and by preferred broker.
     pub(super) fn batches(
         &self,
         messages: impl IntoIterator<Item = Rc<Message>>,
@@ -357,6 +391,7 @@ impl Router {
         batches
     }
 
+    /// Writes waiting batches, oldest first, until no broker has room for the next one.
     fn write_waiting(&mut self, now: Time) {
         let mut position = 0;
         while let Some(batch) = self.waiting.get(position)
@@ -384,9 +419,10 @@ impl Router {
         if batch.messages.is_empty() {
             return;
         }
-        let (broker, bytes) = (&mut self.brokers[index], batch.bytes());
+        let broker = &mut self.brokers[index];
+        let bytes = batch.bytes();
         let action = if batch.is_forced {
-            Action::Force
+            Action::ForceReplies
         } else {
             Action::Write
         };

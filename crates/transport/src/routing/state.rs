@@ -1,55 +1,63 @@
-//! The state of a broker, and the one function that changes it.
+//! The connection state of a broker, and the one function that computes the next state.
+//!
+//! Two things feed the state: what the *source* of brokers reports (heartbeats, a fixed list or the DNS), and what
+//! happens to the writer connection. How well a connected broker replies is a separate question, for `health.rs`.
 
-/// What a source of brokers, such as their heartbeats, says about one of them.
+/// What the source of brokers reports about one broker.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Presence {
-    /// It belongs to the fleet.
+    /// The broker belongs to the fleet.
     Up,
-    /// Its heartbeats have stopped. New processes cannot know it, so it is the last resort for writes.
+    /// The broker's heartbeats have stopped. New processes cannot find the broker, so it is the last resort for
+    /// writes.
     Silent,
-    /// The DNS no longer has it. It is the last resort too, and is read until it is empty.
+    /// The DNS no longer has the broker. The broker is the last resort for writes, and is read until its queues are
+    /// empty.
     Unlisted,
-    /// It leaves the fleet. It is read while it replies.
+    /// The broker has announced that it leaves the fleet. The broker is still read for as long as it replies.
     Down,
-    /// It must not be used any more, even if it works.
+    /// The broker must not be used any more, even if its Redis works.
     Banned,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum State {
-    /// It has no writer. Its readers may still work.
+pub(crate) enum ConnectionState {
+    /// The broker has no writer. Its readers may still work.
     Connecting(Presence),
     Connected(Presence),
-    /// Its Redis has ended. Another Redis could take the address, so the broker waits for the next `Up` (`worker/sources.rs`).
+    /// The broker's Redis has ended. Another Redis could take the address, so the broker waits for the next `Up`
+    /// (`worker/sources.rs`).
     Lost,
-    /// It is forgotten.
+    /// The router has forgotten the broker.
     Gone,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Input {
+pub(crate) enum StateInput {
     Source(Presence),
     Connected,
     Disconnected,
-    /// Its port is closed, another Redis replies there, or both its heartbeats and its replies have stopped.
+    /// The broker's port is closed, another Redis replies there, or both the heartbeats and the replies have stopped.
     Dead,
 }
 
-impl State {
-    pub(crate) fn next(self, input: Input) -> Self {
+impl ConnectionState {
+    pub(crate) fn next(self, input: StateInput) -> Self {
+        use ConnectionState::{Connected, Connecting, Gone, Lost};
         use Presence::{Banned, Up};
-        use State::{Connected, Connecting, Gone, Lost};
 
         match (self, input) {
-            (Gone, _) | (_, Input::Source(Banned)) => Gone,
-            (Lost, Input::Source(Up)) => Connecting(Up),
-            (Lost, Input::Source(_)) => Gone,
-            (Lost, _) | (Connecting(Up) | Connected(Up), Input::Dead) => Lost,
-            (_, Input::Dead) => Gone,
-            (Connecting(_), Input::Source(presence)) => Connecting(presence),
-            (Connected(_), Input::Source(presence)) => Connected(presence),
-            (Connecting(presence) | Connected(presence), Input::Connected) => Connected(presence),
-            (Connecting(presence) | Connected(presence), Input::Disconnected) => {
+            (Gone, _) | (_, StateInput::Source(Banned)) => Gone,
+            (Lost, StateInput::Source(Up)) => Connecting(Up),
+            (Lost, StateInput::Source(_)) => Gone,
+            (Lost, _) | (Connecting(Up) | Connected(Up), StateInput::Dead) => Lost,
+            (_, StateInput::Dead) => Gone,
+            (Connecting(_), StateInput::Source(presence)) => Connecting(presence),
+            (Connected(_), StateInput::Source(presence)) => Connected(presence),
+            (Connecting(presence) | Connected(presence), StateInput::Connected) => {
+                Connected(presence)
+            }
+            (Connecting(presence) | Connected(presence), StateInput::Disconnected) => {
                 Connecting(presence)
             }
         }
@@ -59,7 +67,7 @@ impl State {
         matches!(self, Self::Connected(_))
     }
 
-    /// `None` if it is lost or gone.
+    /// What the source last reported. `None` if the broker is lost or gone.
     pub(crate) fn presence(self) -> Option<Presence> {
         match self {
             Self::Connecting(presence) | Self::Connected(presence) => Some(presence),

@@ -39,7 +39,9 @@ impl Packet {
     }
 
     pub(super) fn reply(&self, bytes: usize) -> String {
-        let (id, to, job) = (new_id(), &self.id, self.job());
+        let id = new_id();
+        let to = &self.id;
+        let job = self.job();
         let padding = "x".repeat(bytes);
         format!(
             r#"{{"id":"{id}","message":{{"to":"{to}","data":"{padding}","request":{{"method":"{job}"}}}},"from":"Work"}}"#

@@ -31,7 +31,7 @@ const MAX_RESUME_DELAY: Duration = Duration::from_millis(100);
 /// A message that has left its queue.
 pub(crate) struct Taken {
     pub(crate) packet: Bytes,
-    /// With `safeDelivery`.
+    /// The lease that holds the message. `None` without `safeDelivery`.
     pub(crate) lease: Option<LeaseId>,
 }
 
@@ -41,7 +41,7 @@ struct Accepted {
     packet: Bytes,
 }
 
-/// One consumer on one broker.
+/// Delivers the messages that one reader takes from one broker.
 pub(crate) struct Deliverer {
     pub(crate) context: Rc<Context>,
     pub(crate) consumer: Rc<Consumer>,
@@ -49,8 +49,11 @@ pub(crate) struct Deliverer {
 }
 
 impl Deliverer {
-    /// Takes messages, oldest first, and the slots that were reserved for them. Returns when the event loop is
-    /// ready for more: with the number of messages that were dealt with if that was fast, and otherwise with 0.
+    /// Offers messages to the event loop, oldest first, and requeues the messages that no handler starts. `slots` are
+    /// the concurrency slots that were reserved for the messages.
+    ///
+    /// Returns when the event loop is ready for more. The result sizes the next batch: the number of messages that
+    /// were dealt with if the handlers were fast, and otherwise 0.
     pub(crate) async fn deliver(&self, taken: Vec<Taken>, slots: Vec<Slot>) -> usize {
         let read_count = taken.len();
         let messages = self.without_duplicates(taken);
@@ -95,8 +98,9 @@ impl Deliverer {
         }
     }
 
-    /// Resolves when a message is better off in Redis than in this process. That needs another process that may
-    /// read the queue, and a broker that takes the message back.
+    /// Resolves when the waiting messages should be requeued: the event loop has not started them within
+    /// [`START_TIMEOUT`], and a broker could take them back. Never resolves for a reply queue, which no other process
+    /// reads.
     async fn start_is_overdue(&self) {
         sleep(START_TIMEOUT).await;
         while self.consumer.is_reply_queue || !self.context.is_available() {
@@ -120,7 +124,7 @@ impl Deliverer {
         })
     }
 
-    /// Returns how many of the messages may start.
+    /// Gives a concurrency slot to as many messages as possible. Returns how many messages may start.
     fn assign_slots(&self, messages: &[Accepted], mut slots: Vec<Slot>) -> usize {
         if self.consumer.closed.is_cancelled() {
             return 0;
@@ -138,7 +142,8 @@ impl Deliverer {
         count
     }
 
-    /// Puts messages at the front of their queue, in their order. If that fails, any broker will do.
+    /// Puts messages back at the front of their queue, in their order. If their own broker fails to do that, the
+    /// messages are sent to any broker.
     async fn requeue(&self, messages: &[Accepted]) {
         if messages.is_empty() {
             return;
@@ -157,7 +162,7 @@ impl Deliverer {
         let redelivers = config.outbox_bytes.is_some();
         let is_back = if is_leased {
             let limit = if redelivers {
-                config.redeliver_after
+                config.hung_after
             } else {
                 config.write_timeout
             };
@@ -165,9 +170,9 @@ impl Deliverer {
             let table = context.lease_table.borrow();
             Some(!messages.iter().any(|message| table.is_in_redis(message.id)))
         } else if redelivers {
-            // A duplicate is better than a wait.
-            let pushed =
-                broker.unless_silent(context, config.redeliver_after, self.push_back(messages));
+            // With `redeliver`, the user accepts duplicates. So we do not wait for a silent broker, and send the
+            // messages elsewhere.
+            let pushed = broker.unless_silent(context, config.hung_after, self.push_back(messages));
             Some(pushed.await == Some(Some(true)))
         } else {
             self.push_back(messages).await
@@ -179,7 +184,8 @@ impl Deliverer {
             ..Message::default()
         });
         match is_back {
-            // Their sender has seen them leave the queue, so the backup is now ours.
+            // The sender has seen the messages leave the queue, and discards its copies. So our outbox has to protect
+            // them now.
             Some(true) => context
                 .route(|router, now| router.adopt(broker.id, copies.map(Rc::new).collect(), now)),
             Some(false) => context.send(copies),
@@ -193,7 +199,8 @@ impl Deliverer {
         }
     }
 
-    /// Requeues messages that have no lease. Returns whether that has worked, or `None` if that is unknown.
+    /// Requeues messages that have no lease. Returns whether Redis has taken the messages, or `None` if the outcome
+    /// is unknown.
     async fn push_back(&self, messages: &[Accepted]) -> Option<bool> {
         let queue = &*self.consumer.queue;
         let newest_first = messages.iter().rev().map(|message| &message.packet[..]);

@@ -10,6 +10,8 @@ use crate::broker::Broker;
 use crate::connection::command;
 use crate::context::Context;
 
+/// How often Redis is asked for its count of evicted keys. The warning is not urgent, and each process asks each
+/// broker.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs for as long as the Redis of this broker lives.

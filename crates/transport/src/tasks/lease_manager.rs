@@ -1,9 +1,10 @@
-//! Executes the steps of the lease table on one broker. It decides nothing: the rules are in `leases/`.
+//! Executes the steps of the lease table on one broker. This task decides nothing: the rules are in `leases/`.
 //!
-//! The steps have a connection of their own, so that no large message holds back a heartbeat. While that
-//! connection is not open, as when Redis has reached `maxclients`, they use the writer.
+//! The steps have a connection of their own, so that no large message holds back a consumer heartbeat. While that
+//! connection is not open, as when Redis has reached `maxclients`, the steps use the writer.
 
 use std::cell::{Cell, RefCell};
+use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -11,17 +12,18 @@ use futures_util::future::join;
 use imqueue_udp_net::Level;
 use redis::{Cmd, cmd};
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
+use tracing::debug;
 
 use crate::broker::Broker;
-use crate::calls::backoff;
-use crate::connection::{Connection, MAX_CONTROL_TEXT_BYTES, even_if_full};
+use crate::calls::Backoff;
+use crate::connection::{Connection, MAX_CONTROL_TEXT_BYTES, describe, even_if_full};
 use crate::context::Context;
 use crate::leases::{Outcome, Step};
 use crate::resp::Reply;
 use crate::system::{random, unix_millis};
 
-/// While a round waits for the writer, so often it looks whether the own connection has opened.
+/// While a round waits on the writer, the round checks this often whether the connection for leases has opened.
 const SWITCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs for as long as the Redis of this broker lives.
@@ -33,7 +35,7 @@ pub(crate) async fn run(context: &Context, broker: &Broker) {
             broker,
             connection: RefCell::new(None),
             wants_connection: Notify::new(),
-            silence_limit: Cell::new(context.settings.routing.ping_timeout),
+            silence_limit: Cell::new(context.settings.routing.read_timeout),
         };
         join(manager.run_rounds(), manager.open_connections()).await;
     }
@@ -55,17 +57,18 @@ pub(crate) async fn flush(context: &Context, broker: &Broker, limit: Duration) {
 struct LeaseManager<'a> {
     context: &'a Context,
     broker: &'a Broker,
-    /// `None` also while a round uses it.
+    /// The connection for leases. `None` while that connection is not open, and while a round uses it.
     connection: RefCell<Option<Connection>>,
     wants_connection: Notify,
-    /// After this silence, the connection is replaced. It follows the round trip, as the timeout of TCP does.
+    /// After this silence, the connection is replaced. The limit grows with the last round trip, as the timeout of
+    /// TCP does.
     silence_limit: Cell<Duration>,
 }
 
 impl LeaseManager<'_> {
     async fn run_rounds(&self) {
         let endpoint = &self.broker.endpoint;
-        let mut delays = backoff();
+        let mut backoff = Backoff::new();
         loop {
             let waiters = self.broker.lease_waiters.take();
             let steps = self
@@ -80,20 +83,21 @@ impl LeaseManager<'_> {
             } else if let Some(outcomes) = self.execute(&steps).await {
                 self.context
                     .leases(|table, now| table.on_round_done(endpoint, steps, outcomes, now));
-                delays = backoff();
+                backoff = Backoff::new();
             } else {
+                debug!(broker = %endpoint, steps = steps.len(), "round of lease commands failed");
                 self.context
                     .leases(|table, now| table.on_round_failed(endpoint, &steps, now));
                 self.broker.lease_waiters.borrow_mut().extend(waiters);
-                sleep(delays.next().unwrap_or_default()).await;
+                backoff.wait(self.broker, "leases").await;
             }
         }
     }
 
-    /// Makes one attempt each time that a round has found no connection.
+    /// Makes one attempt to open the connection for leases, each time that a round has found none.
     async fn open_connections(&self) {
         let name = &self.context.settings.first_queue;
-        let mut delays = backoff();
+        let mut backoff = Backoff::new();
         loop {
             self.wants_connection.notified().await;
             if self.connection.borrow().is_some() {
@@ -106,17 +110,17 @@ impl LeaseManager<'_> {
             {
                 Ok((connection, _)) => {
                     self.connection.replace(Some(connection));
-                    delays = backoff();
+                    backoff = Backoff::new();
                 }
                 Err(error) => {
                     self.context.connection_failed(self.broker, &error);
-                    sleep(delays.next().unwrap_or_default()).await;
+                    backoff.wait(self.broker, "leases").await;
                 }
             }
         }
     }
 
-    /// Returns `None` if the connection has failed.
+    /// Executes the steps of one round. Returns `None` if the connection has failed.
     async fn execute(&self, steps: &[Step]) -> Option<Vec<Outcome>> {
         let fraction = || random() as f64 / u64::MAX as f64;
         let commands = steps
@@ -151,7 +155,7 @@ impl LeaseManager<'_> {
         Some(outcomes)
     }
 
-    /// Only this reply may be as large as a message.
+    /// Reads the packet of a lease. On this connection, only this reply may be as large as a message.
     async fn read_packet(&self, read: Cmd) -> Option<Reply> {
         let set_limit = |bytes| {
             if let Some(connection) = &mut *self.connection.borrow_mut() {
@@ -173,7 +177,8 @@ impl LeaseManager<'_> {
         Some(sizes.into_iter().map(group).collect())
     }
 
-    /// Logs the first error reply.
+    /// Runs commands, and forces through each command that Redis refuses for lack of memory. Logs the first other
+    /// error reply.
     async fn call_even_if_full(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
         let mut replies = self.call(commands).await?;
         let refused =
@@ -208,40 +213,52 @@ impl LeaseManager<'_> {
         }
         let sent_at = Instant::now();
         let replies = match self.connection.take() {
-            Some(connection) => self.call_on(connection, commands).await?,
+            Some(connection) => {
+                let log_closed = |error: &io::Error| debug!(broker = %self.broker.endpoint, role = %"leases", reason = describe(error), "connection closed");
+                self.call_on(connection, commands)
+                    .await
+                    .inspect_err(log_closed)
+                    .ok()?
+            }
             None => self.call_on_writer(commands).await?,
         };
-        let shortest_limit = self.context.settings.routing.ping_timeout;
+        let shortest_limit = self.context.settings.routing.read_timeout;
         self.silence_limit
             .set(shortest_limit.max(2 * sent_at.elapsed()));
         Some(replies)
     }
 
-    /// Keeps the connection if it has answered.
-    async fn call_on(&self, mut connection: Connection, commands: &[Cmd]) -> Option<Vec<Reply>> {
+    /// Runs commands on the connection for leases. The connection is kept only if all replies arrive.
+    async fn call_on(
+        &self,
+        mut connection: Connection,
+        commands: &[Cmd],
+    ) -> io::Result<Vec<Reply>> {
         commands.iter().for_each(|command| connection.send(command));
-        let progress = |connection: &Connection| (connection.delivered(), connection.received);
         let mut replies = Vec::new();
         let mut reply_bytes = 0;
         while replies.len() < commands.len() {
-            let before = progress(&connection);
+            let before = connection.progress();
             match timeout(self.silence_limit.get(), connection.reply()).await {
                 Ok(reply) => {
-                    let reply = reply.ok()?;
+                    let reply = reply?;
                     reply_bytes += reply.size();
-                    connection.check_collected(reply_bytes).ok()?;
+                    connection.check_collected(reply_bytes)?;
                     replies.push(reply);
                 }
-                Err(_) if progress(&connection) == before => return None,
+                Err(_) if connection.progress() == before => {
+                    return Err(io::Error::other("no reply"));
+                }
                 Err(_) => {}
             }
         }
-        connection.check_all_sent().ok()?;
+        connection.check_all_sent()?;
         self.connection.replace(Some(connection));
-        Some(replies)
+        Ok(replies)
     }
 
-    /// Gives up if the writer is slow, and the own connection has opened meanwhile.
+    /// Runs commands on the writer. Gives up if the writer is slow, and the connection for leases has opened
+    /// meanwhile.
     async fn call_on_writer(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
         let mut call = pin!(self.broker.call(self.context, commands));
         while self.connection.borrow().is_none() {

@@ -7,29 +7,30 @@ use std::rc::Rc;
 use futures_util::future::join_all;
 use imqueue_udp_net::Level;
 use redis::cmd;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tracing::debug;
 
 use super::{pubsub, reader};
 use crate::ConsumerKind;
 use crate::broker::Broker;
-use crate::calls::{STABLE_AFTER, backoff};
+use crate::calls::{Backoff, STABLE_AFTER};
 use crate::connection::command;
 use crate::consumer::{Consumer, Link};
 use crate::context::Context;
 
 impl Consumer {
-    /// Consumes from a broker until its Redis is lost, or this is closed.
+    /// Starts to consume from a broker, until the broker's Redis is lost or this consumer is closed.
     pub(crate) fn attach(self: &Rc<Self>, context: &Rc<Context>, broker: &Rc<Broker>) {
         let link = Rc::new(Link {
             broker: Rc::clone(broker),
-            life: broker.life.borrow().clone(),
+            redis_lost: broker.redis_lost.borrow().clone(),
             is_reading: Cell::new(false),
             ready: CancellationToken::new(),
             done: CancellationToken::new(),
         });
         let mut links = self.links.borrow_mut();
-        links.retain(|it| !it.done.is_cancelled());
+        links.retain(|link| !link.done.is_cancelled());
         links.push(Rc::clone(&link));
 
         let consumer = Rc::clone(self);
@@ -40,48 +41,52 @@ impl Consumer {
         });
     }
 
+    /// Waits until each broker has accepted or refused the first connection, or stays silent.
     pub(crate) async fn ready(&self, context: &Context) {
         self.wait(context, |link| &link.ready).await;
     }
 
+    /// Stops consuming, and waits until each link has ended, or its broker stays silent.
     pub(crate) async fn close(&self, context: &Context) {
         self.closed.cancel();
         self.wait(context, |link| &link.done).await;
     }
 
     async fn wait(&self, context: &Context, token: impl Fn(&Link) -> &CancellationToken) {
-        let (links, limit) = (
-            self.links.borrow().clone(),
-            context.settings.routing.ping_timeout,
-        );
-        let waits = links.iter().map(|it| {
-            it.broker
-                .unless_silent(context, limit, token(it).cancelled())
+        let links = self.links.borrow().clone();
+        let limit = context.settings.routing.request_timeout;
+        let waits = links.iter().map(|link| {
+            link.broker
+                .unless_silent(context, limit, token(link).cancelled())
         });
         join_all(waits).await;
     }
 
+    /// Opens the connection again whenever it closes. Returns `None` when the consumer is closed or the Redis is
+    /// lost.
     async fn keep_connected(self: &Rc<Self>, context: &Rc<Context>, link: &Rc<Link>) -> Option<()> {
-        let (broker, mut delays) = (&link.broker, backoff());
-        let (channel, first) = match &self.kind {
+        let broker = &link.broker;
+        let mut backoff = Backoff::new();
+        let (role, first) = match &self.kind {
             ConsumerKind::Reader(_) => ("reader", command("CLIENT", "ID")),
             ConsumerKind::Subscriber(name) => ("subscription", cmd("SUBSCRIBE").arg(name).clone()),
         };
         self.unless_ended(link, broker.connected(context)).await?;
         let mut has_subscribed = false;
         loop {
-            let opened = broker.connect(context, &self.queue, channel, &first);
+            let opened = broker.connect(context, &self.queue, role, &first);
             let mut opened = self.unless_ended(link, opened).await?;
             if let Ok((connection, _)) = &mut opened {
                 connection.set_max_text_bytes(context.settings.max_message_bytes);
             }
             let opened_at = Instant::now();
             link.ready.cancel();
+            let closed = |reason: &str| debug!(broker = %broker.endpoint, %role, queue = %self.queue, reason, "connection closed");
             match (opened, &self.kind) {
                 (Err(error), _) => context.connection_failed(broker, &error),
                 (Ok((connection, id)), ConsumerKind::Reader(_)) => {
                     link.is_reading.set(true);
-                    reader::read(context, self, link, connection, id.integer()).await;
+                    closed(&reader::read(context, self, link, connection, id.integer()).await);
                     link.is_reading.set(false);
                 }
                 (Ok((connection, reply)), ConsumerKind::Subscriber(_)) => {
@@ -92,15 +97,15 @@ impl Consumer {
                         );
                         context.log_about(broker, Level::Warn, "subscriptionCut", problem);
                     }
-                    pubsub::listen(context, self, link, connection, &reply).await;
+                    closed(pubsub::listen(context, self, link, connection, &reply).await);
                 }
             }
             if opened_at.elapsed() > STABLE_AFTER {
-                delays = backoff();
+                backoff = Backoff::new();
             } else {
-                self.unless_ended(link, sleep(delays.next()?)).await?;
+                self.unless_ended(link, backoff.wait(broker, role)).await?;
             }
-            // The writer finds out whether this is still the same Redis.
+            // Wait for a reply on the writer, which finds out whether this is still the same Redis.
             self.unless_ended(link, broker.replied(context, &cmd("PING")))
                 .await?;
         }

@@ -1,4 +1,5 @@
-//! What brokers of a list need: two addresses of one Redis, a name that moves, and an address that has left the DNS.
+//! Three cases that arise mostly for brokers from a fixed list or from the DNS: two addresses lead to one Redis, a
+//! name moves to another Redis, or an address leaves the DNS while its Redis still has messages.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -14,42 +15,51 @@ use crate::connection::command;
 use crate::context::Context;
 use crate::mailbox::Mail;
 use crate::resp::Reply;
-use crate::routing::{Input, Presence, is_not_primary};
+use crate::routing::{Presence, StateInput, is_not_primary};
 
+/// How often the name of a connected broker is looked up again. Managed services give their names a TTL of a few
+/// seconds.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// After this time, a second address is checked again. It may lead to another Redis by then.
+/// How long a second address of a Redis stands by before it is checked again. The address may lead to another Redis
+/// by then.
 const STANDBY_TIME: Duration = Duration::from_secs(30);
 
-/// Other processes may still have the address in a cache, and write there.
+/// An unlisted broker is dropped after it has been empty for this time. Until then, other processes may still have
+/// the address in a DNS cache, and write there.
 const EMPTY_FOR: Duration = Duration::from_secs(60);
+/// How often an unlisted broker is asked whether it still has messages.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The broker that is connected to the Redis with this id.
-pub(crate) fn twin(context: &Context, id: Option<&str>) -> Option<Rc<Broker>> {
-    let is_twin =
-        |it: &Rc<Broker>| it.run_id.borrow().as_deref() == id && context.state(it).is_connected();
-    id.and_then(|_| context.brokers().into_iter().find(is_twin))
+/// Returns the broker that is connected to the Redis with this `run_id`.
+pub(crate) fn broker_connected_to(context: &Context, id: Option<&str>) -> Option<Rc<Broker>> {
+    let is_match = |broker: &Rc<Broker>| {
+        broker.run_id.borrow().as_deref() == id && context.state(broker).is_connected()
+    };
+    id.and_then(|_| context.brokers().into_iter().find(is_match))
 }
 
-/// Waits while the Redis with this id is used under another address. That one makes way if it hangs, or if its
-/// source has given it up.
+/// Waits while another broker is connected to the Redis with this `run_id`. That other broker is dropped if its
+/// writes time out, or if its source has given it up. This broker then takes over.
 pub(crate) async fn stand_by(context: &Context, broker: &Broker, id: Option<&str>) {
     let deadline = Instant::now() + STANDBY_TIME;
-    while let Some(twin) = twin(context, id).filter(|_| Instant::now() < deadline) {
-        let is_given_up = |it| {
+    while let Some(in_use) = broker_connected_to(context, id).filter(|_| Instant::now() < deadline)
+    {
+        let is_given_up = |broker| {
             matches!(
-                context.state(it).presence(),
+                context.state(broker).presence(),
                 Some(Presence::Silent | Presence::Unlisted)
             )
         };
-        let leaver = if is_given_up(broker) {
+        let dropped = if is_given_up(broker) {
             Some(broker.id)
         } else {
-            let is_hung = context.silence(&twin) > context.settings.routing.write_timeout;
-            (is_hung || is_given_up(&twin)).then_some(twin.id)
+            let has_timed_out = context.health(&in_use).has_timed_out;
+            (has_timed_out || is_given_up(&in_use)).then_some(in_use.id)
         };
-        leaver.inspect(|id| context.route(|router, now| router.transition(*id, Input::Dead, now)));
+        if let Some(id) = dropped {
+            context.route(|router, now| router.transition(id, StateInput::Dead, now));
+        }
         sleep(context.settings.routing.tick_interval).await;
     }
 }
@@ -75,9 +85,10 @@ pub(crate) async fn moved(context: &Context, broker: &Broker) {
     }
 }
 
-/// The name of a broker has left the Redis at this address, which may still have messages.
+/// The name of a broker no longer leads to the Redis at the `old` address. That Redis may still have messages, so it
+/// becomes an unlisted broker of its own.
 pub(crate) fn abandon(context: &Context, broker: &Broker, old: SocketAddr, run_id: Option<String>) {
-    let place = BrokerAddress {
+    let address = BrokerAddress {
         host: old.ip().to_string(),
         port: old.port(),
         server_name: broker.server_name.borrow().clone(),
@@ -85,17 +96,18 @@ pub(crate) fn abandon(context: &Context, broker: &Broker, old: SocketAddr, run_i
         login: broker.login.login.borrow().clone(),
         heartbeat_age: None,
     };
-    context.mailbox.post(Mail::Abandoned(place, run_id), true);
+    context.mailbox.post(Mail::Abandoned(address, run_id), true);
 }
 
-/// Drops an unlisted broker once it has had no message of our queues for a while, or has not replied.
+/// Drops an unlisted broker after it has had no message of our queues for [`EMPTY_FOR`], or has not replied for that
+/// time.
 pub(crate) async fn drop_when_empty(context: &Context, broker: &Broker) {
     let mut busy_at = Instant::now();
     while context.state(broker).presence() == Some(Presence::Unlisted) {
         let queues = context
             .consumers()
             .into_iter()
-            .map(|it| it.queue.to_string());
+            .map(|consumer| consumer.queue.to_string());
         let keys = Vec::from_iter(queues.flat_map(|queue| [delayed_key(&queue), queue]));
         let ask = command("EXISTS", (&context.settings.first_queue, keys));
         let reply = timeout(CHECK_INTERVAL, broker.call_one(context, &ask)).await;
@@ -126,7 +138,7 @@ pub(crate) async fn drop_when_empty(context: &Context, broker: &Broker) {
                 "unlisted",
                 format!("it has left the DNS, and {cause}. It is dropped"),
             );
-            context.route(|router, now| router.transition(broker.id, Input::Dead, now));
+            context.route(|router, now| router.transition(broker.id, StateInput::Dead, now));
         }
         sleep(CHECK_INTERVAL).await;
     }

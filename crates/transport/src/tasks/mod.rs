@@ -33,7 +33,7 @@ use crate::context::Context;
 
 /// Starts the tasks for a new Redis.
 pub(crate) fn start(context: &Rc<Context>, broker: &Rc<Broker>) {
-    broker.life.replace(CancellationToken::new());
+    broker.redis_lost.replace(CancellationToken::new());
     for consumer in context.consumers() {
         consumer.attach(context, broker);
     }

@@ -1,4 +1,5 @@
-//! Events: a publisher uses one broker, and a subscriber listens to all.
+//! Publishes events, and subscribes to them. A subscriber listens on all brokers, so a publisher needs only one
+//! broker.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use imqueue_udp_net::Level;
 use redis::cmd;
 use tokio::select;
 use tokio::time::{Instant, sleep, timeout};
+use tracing::debug;
 
 use crate::broker::Broker;
 use crate::calls::CallError;
@@ -20,25 +22,25 @@ use crate::resp::Reply;
 use crate::routing::BrokerId;
 use crate::{Event, Failure, Publication};
 
-/// An idle subscription gets a PING after this time.
+/// An idle subscription gets a PING after this time. Nothing else would show that its connection is broken.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// At the end of a subscription, the events that are on their way have this time.
+/// At the end of a subscription, the events that are on their way have this time to arrive.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// How often an event looks whether its broker has confirmed enough of the earlier bytes.
+/// How often a waiting event checks whether its broker has confirmed enough of the earlier bytes.
 const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// While the user has not taken so many bytes of events, the rest waits in Redis.
+/// While this many bytes of events wait for the event loop, we stop reading, and further events wait in Redis.
 const MAX_UNTAKEN_BYTES: usize = 32_000_000;
 
-/// While so many bytes of events wait, and no broker replies, a further event fails at once.
+/// While this many bytes of outgoing events wait, and all brokers are hung, a further event fails at once.
 const MAX_WAITING_BYTES: usize = 16_000_000;
 
-/// What a waiting event needs beside its payload, in bytes.
+/// The memory that a waiting event needs beside its payload, in bytes.
 const EVENT_OVERHEAD: usize = 2000;
 
-/// With the number of subscribers that have got the event.
+/// The result of a publication. On success: the number of subscribers that have got the event.
 type Published = Result<u64, (Failure, String)>;
 
 pub(crate) async fn publish(context: &Context, event: &Publication) -> Published {
@@ -53,7 +55,10 @@ pub(crate) async fn publish(context: &Context, event: &Publication) -> Published
         }
         tried.push(broker.id);
         match publish_to(context, broker, event).await {
-            Err(failure @ (Failure::NoBroker, _)) => refusal = Some(failure),
+            Err(failure @ (Failure::NoBroker, _)) => {
+                debug!(channel = %event.channel, reason = failure.1, "retrying an event on another broker");
+                refusal = Some(failure);
+            }
             Ok(0) => match publish_once_more(context, event, &tried).await {
                 Some(receivers) => break receivers,
                 None => return Ok(0),
@@ -82,7 +87,7 @@ async fn wait_for_broker(
         context
             .brokers()
             .iter()
-            .all(|broker| context.silence(broker) > config.redeliver_after)
+            .all(|broker| context.health(broker).is_hung)
     };
     if waiting_bytes.get() > MAX_WAITING_BYTES && is_stalled() {
         return unsent("no broker replies, and 16 MB of events wait already");
@@ -98,14 +103,15 @@ async fn wait_for_broker(
         match picked.and_then(|id| context.broker(id)) {
             Some(broker) if context.router.borrow().has_room(broker.id) => break Ok(Some(broker)),
             Some(broker)
-                if began_at.elapsed().min(context.silence(&broker)) > config.send_timeout =>
+                if began_at.elapsed().min(context.health(&broker).silence)
+                    > config.send_timeout =>
             {
                 break unsent("no broker replies");
             }
             Some(_) => sleep(ROOM_POLL_INTERVAL).await,
             None if !tried.is_empty() => break Ok(None),
             // A new process may not have heard of a broker yet.
-            None if began_at.elapsed() > config.ping_timeout => {
+            None if began_at.elapsed() > config.request_timeout => {
                 break unsent(&context.last_failure());
             }
             None => sleep(config.tick_interval).await,
@@ -115,8 +121,9 @@ async fn wait_for_broker(
     result
 }
 
-/// Nobody has got the event, but the subscribers may only be unable to reach that broker. Returns `None` if the
-/// second broker has not replied in time.
+/// Tries a second broker for an event that had no subscriber, since the subscribers may only be unable to reach the
+/// first broker. Returns the number of subscribers, or `None` if the second broker has not confirmed the event in
+/// time.
 async fn publish_once_more(
     context: &Context,
     event: &Publication,
@@ -130,14 +137,14 @@ async fn publish_once_more(
     let Some(broker) = second.and_then(|id| context.broker(id)) else {
         return Some(0);
     };
-    let limit = context.settings.routing.slow_after;
+    let limit = context.settings.routing.second_publish_timeout();
     timeout(limit, publish_to(context, broker, event))
         .await
         .ok()?
         .ok()
 }
 
-/// One confirmation is enough, since a subscriber listens to all brokers.
+/// Publishes an event on all brokers. One confirmation is enough, since a subscriber listens on all brokers.
 async fn publish_to_all(context: &Context, event: &Publication) -> Published {
     let has_room = |broker: &Rc<Broker>| context.router.borrow().has_room(broker.id);
     let brokers = context.brokers().into_iter().filter(has_room);
@@ -154,7 +161,7 @@ async fn publish_to_all(context: &Context, event: &Publication) -> Published {
     Err(failure)
 }
 
-/// Writes the event at once. The result waits for the reply.
+/// Writes the event at once. The returned future waits for the reply.
 fn publish_to(
     context: &Context,
     broker: Rc<Broker>,
@@ -181,24 +188,26 @@ fn publish_to(
     }
 }
 
-/// Returns when the connection has closed or is given up, or when the consumer has ended.
+/// Passes on the events of one connection, until the connection closes or is given up, or the consumer ends. Returns
+/// the reason, for the debug log.
 pub(crate) async fn listen(
     context: &Context,
     consumer: &Consumer,
     link: &Link,
     mut connection: Connection,
     subscribed: &Reply,
-) {
+) -> &'static str {
     if let Some(error) = subscribed.error() {
         let message = format!(
             "{}: {} cannot subscribe: {error}",
             link.broker.endpoint, consumer.queue
         );
-        return context.emit(Event::ConsumerFailed {
+        context.emit(Event::ConsumerFailed {
             consumer: consumer.id,
             step: "OnSubscribe",
             message,
         });
+        return "Redis refuses the subscription";
     }
     let listening = async {
         loop {
@@ -219,25 +228,28 @@ pub(crate) async fn listen(
             }
         }
     };
-    if consumer.unless_ended(link, listening).await.is_none() && !link.life.is_cancelled() {
-        connection.send(&cmd("QUIT"));
-        timeout(
-            CLOSE_TIMEOUT,
-            forward(context, consumer, link, &mut connection),
-        )
-        .await
-        .ok();
+    if consumer.unless_ended(link, listening).await.is_some() {
+        return "the connection was closed, or does not answer a PING";
     }
+    if link.redis_lost.is_cancelled() {
+        return "the broker was dropped";
+    }
+    connection.send(&cmd("QUIT"));
+    let last_events = forward(context, consumer, link, &mut connection);
+    timeout(CLOSE_TIMEOUT, last_events).await.ok();
+    "the subscription has ended"
 }
 
-/// False if it has closed, or stays silent although its broker replies on another connection.
+/// Pings a subscription. Returns false if the connection has closed, or stays silent although the broker replies on
+/// the writer.
 async fn is_alive(
     context: &Context,
     consumer: &Consumer,
     link: &Link,
     connection: &mut Connection,
 ) -> bool {
-    let (received, limit) = (connection.received, context.settings.routing.ping_timeout);
+    let received = connection.received;
+    let limit = context.settings.routing.read_timeout;
     connection.send(&cmd("PING"));
     if timeout(limit, forward(context, consumer, link, connection))
         .await
@@ -251,7 +263,7 @@ async fn is_alive(
     select! {
         biased;
         () = forward(context, consumer, link, connection) => false,
-        () = link.broker.replied_a_while_ago(context) => connection.received > received,
+        () = link.broker.replied_and_grace_passed(context) => connection.received > received,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Whether a transport can do its work now, and if not, why.
+//! Finds out whether a transport can do its work now, and if not, why. `isReady` and `stats()` report the result.
 
 use std::time::Duration;
 
@@ -7,16 +7,19 @@ use tokio::time::sleep;
 use crate::broker::Broker;
 use crate::calls::probe;
 use crate::context::Context;
-use crate::routing::{Presence, State};
+use crate::routing::{ConnectionState, Presence};
 use crate::{BrokerState, ConsumerKind};
 
-/// Just below the interval of the router's PINGs, which an idle broker then does not need.
+/// The time between two probes. It is just below the router's `ping_interval`, so an idle broker needs no PING as
+/// well.
 const PROBE_INTERVAL: Duration = Duration::from_millis(900);
 
-/// No probe shows that an ACL allows a write again. So its refusal counts only for this time.
+/// How long a broker counts as refusing after its ACL has denied a write. No probe can show that the ACL allows that
+/// write again, so the state has to end by itself.
 const DENIAL_TIME: Duration = Duration::from_secs(2);
 
-/// Finds out whether a broker would take a write. A service that is not ready may get nothing to write.
+/// Keeps testing whether a broker would take a write. Real writes are not enough for that: a service that is not
+/// ready gets no traffic, and so could never become ready again.
 pub(crate) async fn keep_probing(context: &Context, broker: &Broker) {
     while broker.connected(context).await {
         if let Ok(reply) = broker.call_one(context, &probe(context)).await {
@@ -25,75 +28,73 @@ pub(crate) async fn keep_probing(context: &Context, broker: &Broker) {
                 .error()
                 .filter(|error| !reply.is_forbidden() && !error.starts_with("WRONGTYPE"));
             broker.probe_refusal.replace(refusal.map(Into::into));
-            refusal.iter().for_each(|it| broker.note_error(it));
+            refusal.iter().for_each(|error| broker.note_error(error));
         }
         sleep(PROBE_INTERVAL).await;
     }
 }
 
+/// Sums up the connection, the health and the last probe of a broker, for `stats()`.
 pub(crate) fn state(context: &Context, broker: &Broker) -> BrokerState {
     let is_denied = broker
         .denied_at
         .get()
         .is_some_and(|at| at.elapsed() < DENIAL_TIME);
     match context.state(broker) {
-        State::Connected(_)
-            if context.silence(broker) > context.settings.routing.redeliver_after =>
-        {
-            BrokerState::Hung
-        }
-        State::Connected(_) if is_denied || broker.probe_refusal.borrow().is_some() => {
+        ConnectionState::Connected(_) if context.health(broker).is_hung => BrokerState::Hung,
+        ConnectionState::Connected(_) if is_denied || broker.probe_refusal.borrow().is_some() => {
             BrokerState::Refusing
         }
-        State::Connected(Presence::Up) => BrokerState::Ready,
-        State::Connected(_) => BrokerState::Leaving,
+        ConnectionState::Connected(Presence::Up) => BrokerState::Ready,
+        ConnectionState::Connected(_) => BrokerState::Leaving,
         _ => BrokerState::Disconnected,
     }
 }
 
-/// `None` if a broker takes writes, and each reader reads from one.
-pub(crate) fn obstacle(context: &Context) -> Option<String> {
+/// Says why the transport is not ready. Returns `None` if some broker takes writes, and each reader reads from some
+/// broker.
+pub(crate) fn not_ready_reason(context: &Context) -> Option<String> {
     let brokers = Vec::from_iter(
         context
             .brokers()
             .into_iter()
-            .filter(|it| !it.is_duplicate.get()),
+            .filter(|broker| !broker.is_duplicate.get()),
     );
-    let can_write = |it: &Broker| {
+    let can_write = |broker: &Broker| {
         matches!(
-            state(context, it),
+            state(context, broker),
             BrokerState::Ready | BrokerState::Leaving
         )
     };
-    let replies = |it: &Broker| {
+    let replies = |broker: &Broker| {
         !matches!(
-            state(context, it),
+            state(context, broker),
             BrokerState::Hung | BrokerState::Disconnected
         )
     };
     let mut readers = context
         .consumers()
         .into_iter()
-        .filter(|it| matches!(it.kind, ConsumerKind::Reader(_)));
+        .filter(|consumer| matches!(consumer.kind, ConsumerKind::Reader(_)));
 
     let problem = if brokers.is_empty() {
         return Some(context.last_failure());
-    } else if !context.is_available() || !brokers.iter().any(|it| can_write(it)) {
+    } else if !context.is_available() || !brokers.iter().any(|broker| can_write(broker)) {
         "no broker takes writes".to_owned()
     } else {
         format!(
             "{} is not read",
-            readers.find(|it| !it.reads_from(replies))?.queue
+            readers.find(|reader| !reader.reads_from(replies))?.queue
         )
     };
-    let causes = brokers.iter().take(3).map(|it| {
-        let cause = match state(context, it) {
+    let causes = brokers.iter().take(3).map(|broker| {
+        let cause = match state(context, broker) {
             BrokerState::Hung => Some("no reply".to_owned()),
-            _ => it.last_error.borrow().clone(),
+            _ => broker.last_error.borrow().clone(),
         };
         format!(
             "{}: {}",
-            it.endpoint,
+            broker.endpoint,
             cause.as_deref().unwrap_or("connecting")
         )
     });

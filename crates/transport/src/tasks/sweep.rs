@@ -1,8 +1,8 @@
 //! Looks after what other processes have left on a broker: abandoned leases, and with `cleanup`, the keys of
 //! queues that nobody has any more. There is no election: each step may run in several processes at once.
 //!
-//! Our own consumers have a heartbeat and an index, and `leases/` watches those. The sweep is for the leases that
-//! have only an expiry: those of stock services and of reply queues.
+//! A consumer of this package has a heartbeat and an index, and `leases/` watches both. The sweep is for the leases
+//! that have only an expiry: the leases of stock services and of reply queues.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
@@ -20,23 +20,25 @@ use crate::context::Context;
 use crate::resp::Reply;
 use crate::system::unix_millis;
 
-/// While no queue is read, so often the options are looked at.
+/// While this process reads no queue, the sweep checks this often whether a reader has started.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// An owner that has only lost its connection, or has stalled with its broker, has this time to return.
+/// The owner of a suspect lease has this time to return. The owner may only have lost its connection, or may have
+/// stalled together with its broker.
 const LEASE_GRACE: Duration = Duration::from_secs(2);
 
-/// A new client may not have heard of this broker yet, and a busy one may not have connected.
+/// `cleanup` deletes a key only after the key has had no owner for this time. A new client may not have heard of this
+/// broker yet, and a busy client may not have connected.
 const CLEANUP_GRACE: Duration = Duration::from_secs(60);
 
-/// One sweep looks at so many pages of 1,000 keys, so that a large database costs its Redis little.
+/// One sweep scans at most this many pages of 1,000 keys, so that a large database costs its Redis little.
 const MAX_PAGES: usize = 10;
 
 /// Redis returns about 1,000 keys for each page. Any more are left out, to bound the memory.
 const MAX_PAGE_KEYS: usize = 5000;
 const MAX_KEY_BYTES: usize = 1024;
 
-/// So many keys without an owner are watched at a time.
+/// The most keys without an owner that are watched at a time.
 const MAX_ORPHANS: usize = 50_000;
 
 /// Runs for as long as the broker lives.
@@ -48,7 +50,9 @@ pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
         orphans: BTreeMap::new(),
     };
     while broker.connected(context).await {
-        let (mut prefixes, mut patterns, mut interval) = (BTreeSet::new(), BTreeSet::new(), None);
+        let mut prefixes = BTreeSet::new();
+        let mut patterns = BTreeSet::new();
+        let mut interval = None;
         for consumer in context.consumers() {
             let ConsumerKind::Reader(options) = &consumer.kind else {
                 continue;
@@ -78,11 +82,11 @@ pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
     }
 }
 
-/// Its steps return `None` if Redis has not answered.
+/// The sweep of one broker. Each method returns `None` if Redis has not answered.
 struct Sweep<'a> {
     context: &'a Rc<Context>,
     broker: &'a Broker,
-    /// By pattern: where the next sweep goes on.
+    /// For each pattern: the cursor of SCAN at which the next sweep goes on.
     cursors: HashMap<String, String>,
     /// Since when each key has had no owner.
     orphans: BTreeMap<String, Instant>,
@@ -126,6 +130,8 @@ impl Sweep<'_> {
         Some(())
     }
 
+    /// Deletes the keys that match a pattern, and whose queue has had no connection on any broker for
+    /// [`CLEANUP_GRACE`].
     async fn clean_up(&mut self, patterns: &BTreeSet<String>) -> Option<()> {
         patterns.first()?;
         for pattern in patterns {
@@ -169,7 +175,7 @@ impl Sweep<'_> {
         Some(())
     }
 
-    /// The keys of a queue begin with its own key.
+    /// Takes the keys of these queues off the list of orphans. Each key of a queue begins with the queue's own key.
     fn spare_keys_of(&mut self, queues: &BTreeSet<String>) {
         self.orphans.retain(|key, _| {
             let key = printable(key);
@@ -184,7 +190,7 @@ impl Sweep<'_> {
         let mut queues = BTreeSet::new();
         for other in context.brokers() {
             if other.id != self.broker.id && context.state(&other).is_connected() {
-                let limit = context.settings.routing.ping_timeout;
+                let limit = context.settings.routing.request_timeout;
                 let clients = other
                     .unless_silent(context, limit, self.clients(&other))
                     .await??;
@@ -194,7 +200,7 @@ impl Sweep<'_> {
         Some(queues)
     }
 
-    /// The next part of the keys that match.
+    /// Scans the next [`MAX_PAGES`] pages, and returns the keys that match.
     async fn scan(&mut self, pattern: &str) -> Option<Vec<String>> {
         let mut keys = Vec::new();
         let mut cursor = self
@@ -225,13 +231,14 @@ impl Sweep<'_> {
         Some(keys)
     }
 
-    /// `None` also if our own connection has no name there: then nobody may have one.
+    /// Lists the named connections of a broker. Also returns `None` if our own connection has no name there: the ACL
+    /// may then forbid names for everybody, and living owners would look dead.
     async fn clients(&self, broker: &Broker) -> Option<Vec<ClientName>> {
         let list = self.call_on(broker, command("CLIENT", "LIST")).await?;
         let clients = ClientName::parse_list(&String::from_utf8_lossy(list.bytes()?));
         clients
             .iter()
-            .any(|it| it.owner == printable(&self.context.settings.owner))
+            .any(|client| client.owner == printable(&self.context.settings.owner))
             .then_some(clients)
     }
 
@@ -262,12 +269,12 @@ impl Sweep<'_> {
 
 /// Makes a text match only itself in a pattern of SCAN.
 fn escape(text: &str) -> String {
-    let escaped = text.chars().flat_map(|it| {
-        r"*?[]\"
-            .contains(it)
-            .then_some('\\')
-            .into_iter()
-            .chain([it])
-    });
-    escaped.collect()
+    let mut escaped = String::new();
+    for character in text.chars() {
+        if r"*?[]\".contains(character) {
+            escaped.push('\\');
+        }
+        escaped.push(character);
+    }
+    escaped
 }

@@ -11,10 +11,10 @@ use crate::context::Context;
 use crate::delay::{Timer, move_due, next_due};
 use crate::system::unix_millis;
 
-/// The sender's clock may be stepped while it waits.
+/// The longest sleep between two looks at the date. The system clock may be set while the timer waits.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
 
-/// A broker has confirmed a message with this score.
+/// A broker has confirmed a delayed message. `score` is the message's due date, in ms since 1970.
 pub(crate) fn schedule(context: &Rc<Context>, broker: &Rc<Broker>, queue: &Rc<str>, score: u64) {
     let mut timers = broker.timers.borrow_mut();
     let timer = timers.entry(Rc::clone(queue)).or_insert_with(|| {
@@ -22,7 +22,8 @@ pub(crate) fn schedule(context: &Rc<Context>, broker: &Rc<Broker>, queue: &Rc<st
             first: Cell::new(score),
             ..Timer::default()
         });
-        let (queue, running) = (Rc::clone(queue), Rc::clone(&timer));
+        let queue = Rc::clone(queue);
+        let running = Rc::clone(&timer);
         context.spawn_for(broker, async move |context, broker| {
             run(context, broker, &running, &queue).await;
             broker.timers.borrow_mut().remove(&queue);
@@ -36,7 +37,8 @@ pub(crate) fn schedule(context: &Rc<Context>, broker: &Rc<Broker>, queue: &Rc<st
     }
 }
 
-/// If Redis refuses, it gives up. The readers go on trying, and report the cause.
+/// Moves the due messages until the last one that we have sent is due. If Redis refuses the script, the timer gives
+/// up: the readers go on trying, and report the cause.
 async fn run(context: &Context, broker: &Broker, timer: &Timer, queue: &str) {
     while timer.first.get() <= timer.last.get() && broker.connected(context).await {
         let time_left = Duration::from_millis(timer.first.get().saturating_sub(unix_millis()));
@@ -46,7 +48,7 @@ async fn run(context: &Context, broker: &Broker, timer: &Timer, queue: &str) {
                 .ok();
             continue;
         }
-        // Messages that are confirmed meanwhile lower it again.
+        // Messages that are confirmed during the call lower `first` again.
         let first = timer.first.replace(u64::MAX);
         let reply = broker.call_one(context, &move_due(queue)).await;
         let next = reply.map_or(first, |reply| next_due(&reply).unwrap_or(u64::MAX));

@@ -1,25 +1,28 @@
-//! Keeps the one connection to a broker that all queues write to.
+//! Keeps the *writer* open, and passes its replies to the router. The writer is the one connection to a broker that
+//! all queues write to.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, ErrorKind};
 use std::mem;
+use std::net::SocketAddr;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use imqueue_udp_net::Level;
 use tokio::select;
 use tokio::time::{Instant, sleep, timeout};
+use tracing::debug;
 
 use super::listed;
 use crate::broker::commands::{drain_state, poll_result};
 use crate::broker::{Broker, Purpose, Writer};
-use crate::calls::{REPLACEMENT_GRACE, STABLE_AFTER, backoff, probe};
-use crate::connection::{Connection, describe};
+use crate::calls::{Backoff, REPLACEMENT_GRACE, STABLE_AFTER, probe};
+use crate::connection::{Connection, Progress, describe};
 use crate::context::Context;
 use crate::resp::Reply;
-use crate::routing::{Input, Outcome, Presence, RedisId, is_fault_of_request, is_not_primary};
+use crate::routing::{Outcome, Presence, RedisId, StateInput, is_fault_of_request, is_not_primary};
 use crate::system::random;
 
 /// How long a writer that leaves its Redis waits for the pending replies. New messages wait meanwhile.
@@ -28,34 +31,61 @@ const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(2);
 /// Why a writer can no longer be used.
 enum WriterEnd {
     Closed(io::Error),
-    /// With the error reply. A new connection may reach the new primary, by the DNS or through a proxy.
+    /// Redis says with this error reply that it is not the primary. A new connection may reach the new primary, by
+    /// the DNS or through a proxy.
     NotPrimary(String),
 }
 
+/// A connection to a primary, with the `run_id` of that Redis if Redis tells it.
+type OpenedWriter = (Connection, Option<String>);
+
+/// Which Redis a new writer has to reach. The leases and backlogs of a broker are valid for one run of Redis only.
+enum ExpectedRedis {
+    /// The broker has had no writer yet.
+    Any,
+    /// The Redis with this `run_id`. If Redis does not tell its id, each reconnect counts as a restart.
+    Known(Option<String>),
+}
+
+impl ExpectedRedis {
+    fn matches(&self, run_id: Option<&str>) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Known(expected) => run_id.is_some() && expected.as_deref() == run_id,
+        }
+    }
+}
+
 impl Broker {
-    /// Keeps a writer open until the Redis is lost.
+    /// Keeps a writer open until the Redis is lost, and then tells the router of the loss.
     pub(crate) async fn keep_connected(&self, context: &Context) {
-        // This is also the way back after a panic.
+        // After a panic, this task starts again, and may find its old writer.
         self.close_writer(context, "the transport has failed");
-        let (mut spare, mut delays) = (None, backoff());
-        // An address that a name has left is read only if it still has the same Redis.
+        let reason = self.reconnect_until_lost(context).await;
+        debug!(broker = %self.endpoint, reason, "Redis is lost");
+        context.route(|router, now| router.transition(self.id, StateInput::Dead, now));
+    }
+
+    /// Returns why the Redis counts as lost.
+    async fn reconnect_until_lost(&self, context: &Context) -> &'static str {
+        let mut replacement = None;
+        let mut backoff = Backoff::new();
+        // An address that a name has left is read only if the same Redis still runs there.
         let is_unlisted = context.state(self).presence() == Some(Presence::Unlisted);
-        let mut known_id = self
-            .run_id
-            .borrow()
-            .clone()
-            .filter(|_| is_unlisted)
-            .map(Some);
+        let mut expected = match self.run_id.borrow().clone() {
+            Some(run_id) if is_unlisted => ExpectedRedis::Known(Some(run_id)),
+            _ => ExpectedRedis::Any,
+        };
         loop {
-            let opened = match spare.take() {
-                Some(spare) => Ok(spare),
+            let opened = match replacement.take() {
+                Some(replacement) => Ok(replacement),
                 None => self.open_writer(context).await,
             };
             self.has_failed.set(opened.is_err());
             self.is_duplicate.set(false);
             let presence = context.state(self).presence();
             match opened {
-                // It may still have messages. `listed.rs` gives it up in the end.
+                // An unlisted Redis may still have messages. `listed.rs` gives the broker up in the end.
                 Err(error) if presence == Some(Presence::Unlisted) => {
                     self.note_error(&describe(&error))
                 }
@@ -63,64 +93,68 @@ impl Broker {
                     if presence != Some(Presence::Down) {
                         context.connection_failed(self, &error);
                     }
-                    if error.kind() == ErrorKind::ConnectionRefused
-                        || presence != Some(Presence::Up)
-                    {
-                        break;
+                    if error.kind() == ErrorKind::ConnectionRefused {
+                        return "the port is closed";
+                    }
+                    if presence != Some(Presence::Up) {
+                        return "the broker has left the fleet, and cannot be reached";
                     }
                 }
-                // If Redis does not tell its id, each reconnect counts as a restart.
-                Ok((_, id))
-                    if known_id.is_some() && (id.is_none() || known_id != Some(id.clone())) =>
-                {
-                    break;
+                Ok((_, run_id)) if !expected.matches(run_id.as_deref()) => {
+                    return "another Redis replies at the address, or Redis does not tell its run_id";
                 }
-                Ok((connection, id)) if listed::twin(context, id.as_deref()).is_some() => {
-                    // Its readers have to end first.
-                    if known_id.is_some() {
-                        break;
+                Ok((connection, run_id))
+                    if listed::broker_connected_to(context, run_id.as_deref()).is_some() =>
+                {
+                    // The readers of this broker have to end before the broker can stand by.
+                    if matches!(expected, ExpectedRedis::Known(_)) {
+                        return "the same Redis is now in use under another address";
                     }
                     drop(connection);
                     self.has_failed.set(true);
                     self.is_duplicate.set(true);
-                    self.run_id.replace(id.clone());
-                    listed::stand_by(context, self, id.as_deref()).await;
+                    self.run_id.replace(run_id.clone());
+                    listed::stand_by(context, self, run_id.as_deref()).await;
                 }
-                Ok((connection, id)) => {
-                    let (old, old_id) = (
-                        self.address.replace(Some(connection.peer)),
-                        self.run_id.replace(id.clone()),
-                    );
-                    if let Some(old) =
-                        old.filter(|it| *it != connection.peer && (id.is_none() || id != old_id))
-                    {
-                        let line =
-                            format!("its name now leads to {}, not to {old}", connection.peer);
-                        context.log_about(self, Level::Info, "nameMoved", line);
-                        listed::abandon(context, self, old, old_id);
-                    }
-                    known_id = Some(id);
+                Ok((connection, run_id)) => {
+                    self.note_redis(context, connection.peer, run_id.clone());
+                    expected = ExpectedRedis::Known(run_id);
                     let opened_at = Instant::now();
-                    spare = self.serve(context, connection).await;
+                    replacement = self.serve(context, connection).await;
                     if opened_at.elapsed() > STABLE_AFTER {
-                        delays = backoff();
+                        backoff = Backoff::new();
                         continue;
                     }
                 }
             }
-            sleep(delays.next().unwrap_or_default()).await;
+            backoff.wait(self, "writer").await;
         }
-        context.route(|router, now| router.transition(self.id, Input::Dead, now));
     }
 
-    /// Uses a connection until it closes, or until a new one works better. Returns that one.
-    async fn serve(
-        &self,
-        context: &Context,
-        connection: Connection,
-    ) -> Option<(Connection, Option<String>)> {
+    /// Remembers which Redis the writer has reached. If the name of the broker has led to another Redis before,
+    /// that earlier Redis is read until it is empty.
+    fn note_redis(&self, context: &Context, peer: SocketAddr, run_id: Option<String>) {
+        let old_address = self.address.replace(Some(peer));
+        let old_run_id = self.run_id.replace(run_id.clone());
+        let is_same_redis = run_id.is_some() && run_id == old_run_id;
+        if let Some(old_address) = old_address
+            && old_address != peer
+            && !is_same_redis
+        {
+            let line = format!("its name now leads to {peer}, not to {old_address}");
+            context.log_about(self, Level::Info, "nameMoved", line);
+            listed::abandon(context, self, old_address, old_run_id);
+        }
+    }
+
+    /// Uses a connection as the writer until the connection ends. If a new connection has replaced a silent writer,
+    /// returns that new connection.
+    async fn serve(&self, context: &Context, connection: Connection) -> Option<OpenedWriter> {
         self.writer.replace(Some(Writer {
-            seen: (connection.written, connection.received),
+            progress: Progress {
+                delivered: connection.written,
+                received: connection.received,
+            },
             connection,
             pending: VecDeque::new(),
             replies: Vec::new(),
@@ -132,7 +166,7 @@ impl Broker {
         let redis = self.redis_id();
         context.route(|router, now| {
             router.identify(self.id, &self.endpoint, redis, now);
-            router.transition(self.id, Input::Connected, now);
+            router.transition(self.id, StateInput::Connected, now);
         });
         let mut spare = None;
         let cause = select! {
@@ -160,7 +194,7 @@ impl Broker {
 
     /// Stops new writes, and waits for the replies to the earlier ones. So a failover leaves no outcome unknown.
     async fn take_last_replies(&self, context: &Context) {
-        context.route(|router, now| router.transition(self.id, Input::Disconnected, now));
+        context.route(|router, now| router.transition(self.id, StateInput::Disconnected, now));
         let is_waiting = || {
             let writer = self.writer.borrow();
             writer
@@ -171,7 +205,8 @@ impl Broker {
         timeout(LAST_REPLIES_TIMEOUT, taking).await.ok();
     }
 
-    /// If Redis does not tell its `run_id`, each connection counts as a new Redis.
+    /// Identifies the current Redis for the router. If Redis does not tell its `run_id`, each connection counts as a
+    /// new Redis.
     fn redis_id(&self) -> RedisId {
         let hasher = BuildHasherDefault::<DefaultHasher>::new();
         self.run_id
@@ -181,7 +216,7 @@ impl Broker {
     }
 
     fn close_writer(&self, context: &Context, cause: &str) {
-        let unsent = self.disconnect();
+        let unsent = self.disconnect(cause);
         context.route(|router, now| router.on_closed(self.id, unsent, cause, now));
     }
 
@@ -203,8 +238,9 @@ impl Broker {
             .filter(|error| is_not_primary(error))
             .map(String::from);
         if not_primary.is_some() {
-            // Before the router learns of the refusal, so that it does not choose this broker again.
-            context.route(|router, now| router.transition(self.id, Input::Disconnected, now));
+            // Disconnect before the router learns of the refusal, so that the router does not choose this broker
+            // again.
+            context.route(|router, now| router.transition(self.id, StateInput::Disconnected, now));
         }
         let outcome = match (purpose, &replies[0]) {
             (Purpose::Write, Reply::Integer(length)) => {
@@ -241,7 +277,12 @@ impl Broker {
                         "\"redeliver\" repeats the delayed messages that a drain has moved";
                     context.warn_of_forbidden(self, "ZSCORE", consequence);
                 }
-                Outcome::Found(replies.iter().map(|it| it.bytes().is_some()).collect())
+                Outcome::Found(
+                    replies
+                        .iter()
+                        .map(|reply| reply.bytes().is_some())
+                        .collect(),
+                )
             }
             (Purpose::DrainState, _) => Outcome::Drain(drain_state(&replies)),
             (Purpose::Ping, _) => Outcome::Other,
@@ -254,13 +295,13 @@ impl Broker {
         Ok(not_primary)
     }
 
-    /// All replies to the oldest request.
+    /// Ready when all replies to the oldest request have arrived.
     fn poll_replies(
         &self,
         task: &mut std::task::Context<'_>,
     ) -> Poll<io::Result<(Purpose, Vec<Reply>)>> {
         let mut writer = self.writer.borrow_mut();
-        // It was dropped, and this task is about to end.
+        // The broker was dropped, and this task is about to end.
         let Some(writer) = &mut *writer else {
             return Poll::Pending;
         };
@@ -271,7 +312,7 @@ impl Broker {
             if writer
                 .pending
                 .front()
-                .is_none_or(|oldest| oldest.span.0 >= written)
+                .is_none_or(|oldest| oldest.span.start >= written)
             {
                 return Poll::Ready(Err(io::Error::other(
                     reply.error().unwrap_or("a reply to nothing"),
@@ -290,24 +331,23 @@ impl Broker {
         }
     }
 
-    /// A silent writer is kept, since Redis may still run its commands. But after a partition, TCP can take
-    /// minutes to try again. So a new connection that can write replaces it.
-    async fn replacement(&self, context: &Context) -> (Connection, Option<String>) {
+    /// Resolves with a new connection when the writer has timed out, although the broker takes a write on that new
+    /// connection.
+    ///
+    /// A silent writer is otherwise kept, since Redis may still run its commands. But after a network partition, TCP
+    /// can take minutes to retransmit.
+    async fn replacement(&self, context: &Context) -> OpenedWriter {
         let limit = context.settings.routing.write_timeout;
         loop {
-            sleep(
-                limit
-                    .saturating_sub(context.silence(self))
-                    .max(REPLACEMENT_GRACE),
-            )
-            .await;
-            if context.silence(self) > limit
+            let time_left = limit.saturating_sub(context.health(self).silence);
+            sleep(time_left.max(REPLACEMENT_GRACE)).await;
+            if context.health(self).has_timed_out
                 && let Ok((mut connection, id)) = self.open_writer(context).await
             {
                 connection.send(&probe(context));
                 if let Ok(Ok(_)) = timeout(limit, connection.reply()).await {
                     sleep(REPLACEMENT_GRACE).await;
-                    if context.silence(self) > limit {
+                    if context.health(self).has_timed_out {
                         return (connection, id);
                     }
                 }

@@ -9,91 +9,135 @@ use imqueue_udp_net::Level;
 use redis::cmd;
 
 use super::sources::await_return;
-use crate::Event;
 use crate::broker::{Broker, Purpose};
 use crate::context::Context;
-use crate::routing::{Action, Message, State};
+use crate::routing::{Action, BrokerId, ConnectionState, Message};
 use crate::tasks::{self, timer};
+use crate::{Event, Failure};
 
 pub(super) fn execute(context: &Rc<Context>, action: Action) {
-    let with = |id, call: &dyn Fn(&Rc<Broker>)| context.broker(id).iter().for_each(call);
-    match action {
-            Action::Write(id, messages) => {
-                accept(context, &messages);
-                with(id, &|broker| broker.write(&messages));
-            }
-            Action::Force(id, replies) => with(id, &|broker| broker.force(&replies)),
-            Action::Search(id, messages) => with(id, &|broker| broker.search(&messages)),
-            Action::Kept(messages) => accept(context, &messages),
-            Action::Stalled { replies, cause, is_full } => {
-                // The end of their leases is the only thing that makes room.
-                if is_full {
-                    end_replies(context, &replies, true);
-                }
-                let line = format!("replies for {} wait, since no broker takes them: {cause}", replies[0].key);
-                context.log(Level::Warn, "repliesWait", line, replies.len() as u64);
-            }
-            Action::Poll(id, poll) => with(id, &|broker| broker.poll(&poll)),
-            Action::Ping(id) => with(id, &|broker| broker.request(&[cmd("PING")], Purpose::Ping)),
-            Action::AskDrainState(id) => with(id, &|broker| broker.ask_drain_state()),
-            Action::Dequeued(bytes) => drop(context.mailbox.unsent_bytes.fetch_sub(bytes, Relaxed)),
-            Action::Confirmed(id, messages) => {
-                // An open call may be sent again, and that can still fail.
-                let finished = messages.iter().filter(|message| !message.is_open_call());
-                context.mailbox.confirm(tracked_tickets(finished));
-                confirm_replies(context, &messages);
-                if let Message { key, delay: Some(delay), .. } = &*messages[0] {
-                    with(id, &|broker| timer::schedule(context, broker, key, delay.score));
-                }
-            }
-            Action::Closed(messages) => {
-                context.mailbox.confirm(tracked_tickets(&messages));
-                end_replies(context, &messages, true);
-            }
-            Action::Resent(endpoint, count) => {
-                let message = format!(
-                    "{endpoint} has restarted or cannot be read, so {count} unanswered calls are sent again. They may run twice"
-                );
-                context.emit(Event::Log { level: Level::Warn, code: "callsResent", subject: endpoint, message, count: count as u64 });
-            }
-            Action::Failed { messages, failure, cause, broker } => {
-                let at = broker.and_then(|id| context.broker(id)).map(|it| format!(" at {}", it.endpoint));
-                end_replies(context, &messages, false);
-                for messages in messages.chunk_by(|a, b| a.key == b.key) {
-                    // A service of rpc 1.x would crash if the `send()` of its reply rejected.
-                    if is_reply_queue(&messages[0].key) {
-                        accept(context, messages);
-                    }
-                    context.emit(Event::Failed {
-                        tickets: tracked_tickets(messages).collect(),
-                        first_ticket: messages.iter().map(|it| it.ticket).min().unwrap_or_default(),
-                        count: messages.len(),
-                        failure,
-                        target: format!("{}{}", messages[0].key, at.as_deref().unwrap_or_default()),
-                        cause: cause.clone().unwrap_or_else(|| context.last_failure()),
-                    });
-                }
-            }
-            Action::StateChanged(id, state) => with(id, &|broker| on_state_changed(context, broker, state)),
-            Action::CircuitOpened(id, cause) => {
-                with(id, &|it| context.emit(Event::Circuit(Arc::clone(&it.endpoint), true, cause.clone())));
-            }
-            Action::CircuitClosed(id, cause) => {
-                with(id, &|it| context.emit(Event::Circuit(Arc::clone(&it.endpoint), false, cause.clone())));
-            }
-            Action::AllHung(id) => with(id, &|broker| {
-                let problem = "it does not reply, and no other broker works".to_owned();
-                context.log_about(broker, Level::Warn, "allHung", problem);
-            }),
-            Action::Forgotten(count) => context.log(
-                Level::Warn,
-                "outboxFull",
-                format!("the outbox is full (option \"maxOutboxBytes\"): {count} messages are not sent again if their broker is lost"),
-                count,
-            ),
+    // An earlier action of the same call may have removed the broker.
+    let with_broker = |id, call: &dyn Fn(&Rc<Broker>)| context.broker(id).iter().for_each(call);
+    let report_circuit = |id, is_open, cause| {
+        if let Some(broker) = context.broker(id) {
+            context.emit(Event::Circuit(Arc::clone(&broker.endpoint), is_open, cause));
         }
+    };
+    match action {
+        Action::Write(id, messages) => {
+            accept(context, &messages);
+            with_broker(id, &|broker| broker.write(&messages));
+        }
+        Action::ForceReplies(id, replies) => with_broker(id, &|broker| broker.force(&replies)),
+        Action::Poll(id, poll) => with_broker(id, &|broker| broker.poll(&poll)),
+        Action::Search(id, messages) => with_broker(id, &|broker| broker.search(&messages)),
+        Action::Ping(id) => {
+            with_broker(id, &|broker| broker.request(&[cmd("PING")], Purpose::Ping))
+        }
+        Action::AskDrainState(id) => with_broker(id, &|broker| broker.ask_drain_state()),
+        Action::KeptInOutbox(messages) => accept(context, &messages),
+        Action::RepliesStalled {
+            replies,
+            cause,
+            is_full,
+        } => on_replies_stalled(context, &replies, &cause, is_full),
+        Action::Dequeued(bytes) => drop(context.mailbox.unsent_bytes.fetch_sub(bytes, Relaxed)),
+        Action::Confirmed(id, messages) => on_confirmed(context, id, &messages),
+        Action::Completed(messages) => {
+            context.mailbox.confirm(tracked_tickets(&messages));
+            end_replies(context, &messages, true);
+        }
+        Action::Resent(endpoint, count) => log_resent_calls(context, endpoint, count),
+        Action::Failed {
+            messages,
+            failure,
+            cause,
+            broker,
+        } => on_failed(context, &messages, failure, cause, broker),
+        Action::StateChanged(id, state) => {
+            with_broker(id, &|broker| on_state_changed(context, broker, state))
+        }
+        Action::CircuitOpened(id, cause) => report_circuit(id, true, cause),
+        Action::CircuitClosed(id, cause) => report_circuit(id, false, cause),
+        Action::AllHung(id) => with_broker(id, &|broker| {
+            let problem = "it does not reply, and no other broker works".to_owned();
+            context.log_about(broker, Level::Warn, "allHung", problem);
+        }),
+        Action::OutboxOverflowed(count) => log_full_outbox(context, count),
+    }
 }
 
+fn on_confirmed(context: &Rc<Context>, id: BrokerId, messages: &[Rc<Message>]) {
+    // An open call may be sent again, and that second write can still fail.
+    let finished = messages.iter().filter(|message| !message.is_open_call());
+    context.mailbox.confirm(tracked_tickets(finished));
+    confirm_replies(context, messages);
+    if let Some(delay) = &messages[0].delay
+        && let Some(broker) = context.broker(id)
+    {
+        timer::schedule(context, &broker, &messages[0].key, delay.score);
+    }
+}
+
+/// Tells the senders, with one event for each queue.
+fn on_failed(
+    context: &Context,
+    messages: &[Rc<Message>],
+    failure: Failure,
+    cause: Option<String>,
+    broker: Option<BrokerId>,
+) {
+    let broker = broker.and_then(|id| context.broker(id));
+    let at_broker = broker.map_or(String::new(), |broker| format!(" at {}", broker.endpoint));
+    end_replies(context, messages, false);
+    for messages in messages.chunk_by(|left, right| left.key == right.key) {
+        // A service of rpc 1.x would crash if the `send()` of its reply rejected.
+        if is_reply_queue(&messages[0].key) {
+            accept(context, messages);
+        }
+        let first_ticket = messages.iter().map(|message| message.ticket).min();
+        context.emit(Event::Failed {
+            tickets: tracked_tickets(messages).collect(),
+            first_ticket: first_ticket.unwrap_or_default(),
+            count: messages.len(),
+            failure,
+            target: format!("{}{at_broker}", messages[0].key),
+            cause: cause.clone().unwrap_or_else(|| context.last_failure()),
+        });
+    }
+}
+
+fn on_replies_stalled(context: &Context, replies: &[Rc<Message>], cause: &str, is_full: bool) {
+    // Full brokers get room for the replies only when the leases of the requests are deleted.
+    if is_full {
+        end_replies(context, replies, true);
+    }
+    let queue = &replies[0].key;
+    let line = format!("replies for {queue} wait, since no broker takes them: {cause}");
+    context.log(Level::Warn, "repliesWait", line, replies.len() as u64);
+}
+
+fn log_resent_calls(context: &Context, endpoint: Arc<str>, count: usize) {
+    let message = format!(
+        "{endpoint} has restarted or cannot be read, so {count} unanswered calls are sent again. They may run twice"
+    );
+    context.emit(Event::Log {
+        level: Level::Warn,
+        code: "callsResent",
+        subject: endpoint,
+        message,
+        count: count as u64,
+    });
+}
+
+fn log_full_outbox(context: &Context, count: u64) {
+    let line = format!(
+        "the outbox is full (option \"maxOutboxBytes\"): {count} messages are not sent again if their broker is lost"
+    );
+    context.log(Level::Warn, "outboxFull", line, count);
+}
+
+/// Resolves the `send()` of each message whose sender waits.
 fn accept(context: &Context, messages: &[Rc<Message>]) {
     for message in messages.iter().filter(|message| message.is_awaited.take()) {
         message.start_call_timer(context.started_at.elapsed());
@@ -101,7 +145,8 @@ fn accept(context: &Context, messages: &[Rc<Message>]) {
     }
 }
 
-/// A diverted reply holds its lease until [`Action::Closed`], or until the lease table stops waiting.
+/// Tells the lease table that a broker has confirmed the replies among these messages. A diverted reply goes on
+/// holding its lease until [`Action::Completed`], or until the lease table stops waiting.
 fn confirm_replies(context: &Context, messages: &[Rc<Message>]) {
     context.leases(|table, now| {
         for message in messages {
@@ -114,7 +159,7 @@ fn confirm_replies(context: &Context, messages: &[Rc<Message>]) {
     });
 }
 
-/// Tells the lease table of those messages that are replies.
+/// Tells the lease table that the replies among these messages are no longer pending.
 fn end_replies(context: &Context, messages: &[Rc<Message>], is_confirmed: bool) {
     context.leases(|table, now| {
         for request in messages.iter().filter_map(|message| message.answers.take()) {
@@ -123,20 +168,22 @@ fn end_replies(context: &Context, messages: &[Rc<Message>], is_confirmed: bool) 
     });
 }
 
-fn on_state_changed(context: &Rc<Context>, broker: &Rc<Broker>, state: State) {
-    let life = broker.life.borrow().clone();
+fn on_state_changed(context: &Rc<Context>, broker: &Rc<Broker>, state: ConnectionState) {
+    let redis_lost = broker.redis_lost.borrow().clone();
     match state {
-        State::Connected(_) => drop(context.last_failure.take()),
-        State::Connecting(_) if life.is_cancelled() => tasks::start(context, broker),
-        State::Connecting(_) => {}
-        State::Lost | State::Gone => {
-            broker.disconnect();
-            life.cancel();
+        ConnectionState::Connected(_) => drop(context.last_failure.take()),
+        ConnectionState::Connecting(_) if redis_lost.is_cancelled() => {
+            tasks::start(context, broker)
+        }
+        ConnectionState::Connecting(_) => {}
+        ConnectionState::Lost | ConnectionState::Gone => {
+            broker.disconnect("the broker was dropped");
+            redis_lost.cancel();
             broker.timers.borrow_mut().clear();
             broker.lease_waiters.borrow_mut().clear();
             context.leases(|table, _| table.on_broker_lost(&broker.endpoint));
             context.emit(Event::Lost(Arc::clone(&broker.endpoint)));
-            if state == State::Gone {
+            if state == ConnectionState::Gone {
                 context.brokers.borrow_mut().remove(&broker.id);
             }
             let endpoint = Arc::clone(&broker.endpoint);
@@ -147,12 +194,13 @@ fn on_state_changed(context: &Rc<Context>, broker: &Rc<Broker>, state: State) {
     context.update_availability();
 }
 
-/// A sender learns only one outcome of a message.
+/// Returns the tickets of the tracked messages, and stops tracking those messages. So a sender learns only one
+/// outcome of each message.
 fn tracked_tickets<'a>(
     messages: impl IntoIterator<Item = &'a Rc<Message>>,
 ) -> impl Iterator<Item = u64> {
     messages
         .into_iter()
-        .filter(|it| it.is_tracked.take())
-        .map(|it| it.ticket)
+        .filter(|message| message.is_tracked.take())
+        .map(|message| message.ticket)
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use imqueue_redis::keys::{is_reply_queue, timer_key};
 
-use super::requests::{begin, wind_down};
-use super::sources::{empty_out, on_source};
+use super::requests::{begin, shut_down};
+use super::sources::{on_source, read_until_empty};
 use crate::context::Context;
 use crate::mailbox::Mail;
 use crate::routing::{Call, CallId, Delay, Message};
@@ -44,13 +44,14 @@ pub(super) fn take_mail(context: &Rc<Context>, mail: Vec<Mail>) {
                 flush(&mut messages);
                 begin(context, id, request);
             }
-            Mail::Abandoned(place, run_id) => empty_out(context, place, run_id),
+            Mail::Abandoned(place, run_id) => read_until_empty(context, place, run_id),
             Mail::Stats(sender) => drop(sender.send(stats(context))),
-            Mail::Obstacle(sender) => drop(sender.send(readiness::obstacle(context))),
-            Mail::Watch(watcher) => context.watchers.borrow_mut().push(watcher),
+            Mail::NotReadyReason(sender) => drop(sender.send(readiness::not_ready_reason(context))),
+            Mail::ShutdownWaiter(waiter) => context.shutdown_waiters.borrow_mut().push(waiter),
             Mail::End(limit) => context.spawn(async move |context| {
-                // If queues are still read, their worker thread was terminated. That is no orderly end.
-                wind_down(context, limit, true).await;
+                // If queues are still read, Node.js has terminated their worker thread. That counts as an exit with
+                // an error.
+                shut_down(context, limit, true).await;
                 context.ended.cancel();
             }),
         }
@@ -58,6 +59,7 @@ pub(super) fn take_mail(context: &Rc<Context>, mail: Vec<Mail>) {
     flush(&mut messages);
 }
 
+/// Turns a message of the user into a message of the router, and tells the lease table if the message is a reply.
 fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
     let Outgoing {
         sender,
@@ -117,7 +119,9 @@ fn stats(context: &Context) -> Stats {
     let router = context.router.borrow();
     let brokers = router.stats(context.started_at.elapsed()).filter_map(
         |(id, circuit, pending, counters)| {
-            let broker = context.broker(id).filter(|it| !it.is_duplicate.get())?;
+            let broker = context
+                .broker(id)
+                .filter(|broker| !broker.is_duplicate.get())?;
             Some(BrokerStats {
                 endpoint: Arc::clone(&broker.endpoint),
                 state: readiness::state(context, &broker),

@@ -1,4 +1,4 @@
-//! Runs one transport: it takes the user's mail, ticks, and executes what the router decides.
+//! The main loops of a transport. One loop takes the user's mail, and another applies the timeouts in each tick.
 
 mod actions;
 mod mail;
@@ -16,10 +16,11 @@ use crate::context::Context;
 use crate::leases::LeaseTable;
 use crate::mailbox::{Mail, Mailbox};
 
-/// A process may have thousands of reply queues, so they are not looked at in each tick.
+/// How often the router learns which brokers the reply queues are read on. A process may have thousands of reply
+/// queues, so each tick would be too often.
 const READER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Runs a transport until it is dropped. Its tasks and connections end with it.
+/// Runs a transport until the user drops it. All tasks and connections of the transport then end.
 pub(crate) async fn run(settings: Settings, mailbox: Arc<Mailbox>) {
     let context = Context::new(settings, mailbox, actions::execute);
     let main = async {
@@ -27,10 +28,11 @@ pub(crate) async fn run(settings: Settings, mailbox: Arc<Mailbox>) {
             let mut expects_batch = false;
             loop {
                 let mail = context.mailbox.receive(expects_batch).await;
-                // A lone call is answered sooner if nothing waits for company.
+                // Wait for the end of a turn only if the last turn had several messages. A lone call is faster
+                // without that wait.
                 match mail
                     .iter()
-                    .filter(|it| matches!(it, Mail::Send { .. }))
+                    .filter(|item| matches!(item, Mail::Send { .. }))
                     .count()
                 {
                     0 => {}
@@ -59,7 +61,8 @@ pub(crate) async fn run(settings: Settings, mailbox: Arc<Mailbox>) {
     context.mailbox.close();
 }
 
-/// A broker can take requests, and still refuse the connection that would read their replies.
+/// Tells the router where replies can be read. A broker can take requests, and still refuse the connection that would
+/// read their replies.
 fn report_reply_readers(context: &Context) {
     let consumers = context.consumers();
     for broker in context.brokers() {
@@ -76,7 +79,7 @@ fn tick(context: &Context) {
             .brokers
             .borrow()
             .values()
-            .filter(|it| it.has_progressed())
+            .filter(|broker| broker.has_progressed())
         {
             router.on_progress(broker.id, now);
         }

@@ -1,4 +1,4 @@
-//! The commands that the user waits for.
+//! Serves the [`Request`]s, which are the commands whose end the user waits for.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,6 +12,7 @@ use redis::Cmd;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
+use tracing::debug;
 
 use crate::broker::Broker;
 use crate::connection::command;
@@ -23,13 +24,15 @@ use crate::routing::{Router, Time};
 use crate::tasks::{lease_manager, pubsub};
 use crate::{ConsumerKind, Event, Failure, Request};
 
-/// How often a flush looks whether it is done.
+/// How often a flush checks whether all messages are confirmed. The exit of a process may be waiting, so the interval
+/// is short.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(2);
 
-/// How long a count of messages waits for a silent broker. A scrape of metrics may be behind it.
+/// How long `queueLength()` waits for a silent broker. A scrape of metrics may be waiting for the result, and has a
+/// short timeout.
 const LENGTH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The first step of a request runs at once, so that it keeps its place among the messages.
+/// Begins a request. The first step runs at once, so that the request keeps its place among the messages.
 pub(super) fn begin(context: &Rc<Context>, id: u64, request: Request) {
     let context = Rc::clone(context);
     let mut task = Box::pin(async move {
@@ -47,15 +50,13 @@ async fn serve(
     ticket: u64,
     request: Request,
 ) -> Result<u64, (Failure, String)> {
-    let patience = context.settings.routing.ping_timeout;
+    let request_timeout = context.settings.routing.request_timeout;
     match request {
         Request::Connect => {
             let brokers = context.brokers();
-            join_all(
-                brokers
-                    .iter()
-                    .map(|it| it.unless_silent(context, patience, it.connected(context))),
-            )
+            join_all(brokers.iter().map(|broker| {
+                broker.unless_silent(context, request_timeout, broker.connected(context))
+            }))
             .await;
         }
         Request::Open(id, queue, kind) => {
@@ -68,13 +69,13 @@ async fn serve(
                 .brokers()
                 .iter()
                 .for_each(|broker| consumer.attach(context, broker));
-            timeout(patience, consumer.ready(context)).await.ok();
+            timeout(request_timeout, consumer.ready(context)).await.ok();
         }
         Request::Close(id) => {
             let consumer = context.consumers.borrow().get(&id).cloned();
             if let Some(consumer) = consumer {
-                // A message that is still arriving after this time is put back in the background.
-                let limit = context.settings.routing.write_timeout;
+                // A message that is still arriving after this time is requeued in the background.
+                let limit = context.settings.routing.reader_close_timeout();
                 timeout(limit, close(context, &consumer)).await.ok();
                 context.consumers.borrow_mut().remove(&id);
             }
@@ -97,12 +98,17 @@ async fn serve(
             return length.ok_or_else(|| (Failure::NoBroker, context.last_failure()));
         }
         Request::Clear(key) => {
-            sum(context, command("DEL", (&key, delayed_key(&key))), patience).await;
+            sum(
+                context,
+                command("DEL", (&key, delayed_key(&key))),
+                request_timeout,
+            )
+            .await;
         }
         Request::Shutdown { limit, is_error } => {
-            wind_down(context, limit, is_error).await;
+            shut_down(context, limit, is_error).await;
             context.route(|router, _| router.abort("the transport has ended"));
-            context.watchers.borrow_mut().clear();
+            context.shutdown_waiters.borrow_mut().clear();
         }
     }
     Ok(0)
@@ -114,8 +120,8 @@ async fn flush(context: &Context, is_done: impl Fn(&mut Router, Time) -> bool) {
     }
 }
 
-/// Runs a command on all brokers, and adds up the replies. The log names a broker that has none.
-/// Returns `None` if no broker has replied.
+/// Runs a command on all brokers, and adds up the replies. The log names each broker that is left out. Returns `None`
+/// if no broker has replied.
 async fn sum(context: &Context, command: Cmd, limit: Duration) -> Option<u64> {
     let ask = async |broker: Rc<Broker>| {
         let call = async {
@@ -135,7 +141,7 @@ async fn sum(context: &Context, command: Cmd, limit: Duration) -> Option<u64> {
         context
             .brokers()
             .into_iter()
-            .filter(|it| !it.is_duplicate.get())
+            .filter(|broker| !broker.is_duplicate.get())
             .map(ask),
     )
     .await
@@ -169,7 +175,8 @@ fn new_consumer(context: &Context, id: u32, queue: Rc<str>, kind: ConsumerKind) 
     consumer
 }
 
-/// Ends a consumer. Afterwards, the brokers know that it has stopped in order, even if the process is killed.
+/// Ends a consumer. Afterwards, the consumer's heartbeat on the brokers says "stopped". So if the process is killed
+/// later, its messages are requeued without counting a crash.
 async fn close(context: &Context, consumer: &Consumer) {
     let was_open = !consumer.closed.is_cancelled();
     consumer.closed.cancel();
@@ -181,11 +188,12 @@ async fn close(context: &Context, consumer: &Consumer) {
     }
     consumer.close(context).await;
     if options.lease_ttl.is_some() {
-        flush_leases(context, context.settings.routing.ping_timeout).await;
+        flush_leases(context, context.settings.routing.request_timeout).await;
     }
 }
 
-/// Waits for the steps that the lease table has now, except on brokers that are silent for `limit`.
+/// Waits until Redis has executed the current steps of the lease table, except on brokers that are silent for
+/// `limit`.
 async fn flush_leases(context: &Context, limit: Duration) {
     let brokers = context.brokers();
     join_all(
@@ -196,15 +204,18 @@ async fn flush_leases(context: &Context, limit: Duration) {
     .await;
 }
 
-/// Ends the transport's work within `limit`. `is_error` is that of [`Request::Shutdown`].
-pub(super) async fn wind_down(context: &Context, limit: Duration, is_error: bool) {
+/// Ends the transport's work within `limit`: stops the readers, writes the last messages, and requeues the leases.
+/// `is_error` says whether the process exits with an error. `leases/shutdown.rs` has the rules for the leases.
+pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool) {
+    debug!(limit_ms = limit.as_millis(), is_error, "shutting down");
     let start = Instant::now();
     let consumers = context.consumers();
     context.leases(|table, now| table.abandon_handlers(is_error, now));
-    // The readers take this as the answer that nothing more is started.
+    // Each reader that waits for the event loop now stops waiting, and requeues the rest of its batch.
     context.batches.borrow_mut().clear();
 
-    // A broker that hangs must leave time for the leases on the other brokers.
+    // The messages get three quarters of the limit. A hung broker must leave time for the leases on the other
+    // brokers.
     let closed = join_all(consumers.iter().map(|consumer| close(context, consumer)));
     let flushed = async {
         closed.await;
@@ -216,7 +227,7 @@ pub(super) async fn wind_down(context: &Context, limit: Duration, is_error: bool
     timeout_at(start + limit * 3 / 4, flushed).await.ok();
 
     context.leases(LeaseTable::close);
-    let silence_limit = context.settings.routing.slow_after;
+    let silence_limit = context.settings.routing.final_requeue_timeout();
     let brokers = context.brokers();
     let finished = brokers
         .iter()

@@ -1,44 +1,47 @@
 //! Follows what the source says about brokers, and tries a lost broker again when that is safe.
 //!
-//! An open port alone does not show that a lost broker is back: another Redis may have taken its address, and
-//! would get the password. So a broker that announces itself has to send a new heartbeat first. A listed broker
-//! has no heartbeats, and is simply tried again.
+//! An open port alone does not show that a lost broker is back: another Redis may have taken the address, and would
+//! get the password. So a broker that announces itself has to send a new heartbeat first. A listed broker has no
+//! heartbeats, and is simply tried again.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use redis::cmd;
 use tokio::time::{Instant, sleep};
+use tracing::debug;
 
 use crate::broker::{Broker, endpoint};
 use crate::context::Context;
-use crate::routing::{Input, Router, State};
+use crate::routing::{ConnectionState, StateInput};
 use crate::tasks::{self, listed};
 use crate::{BrokerAddress, Presence};
 
 /// A lost broker without heartbeats is tried again after this time.
-const RETRY_DELAY: Duration = Duration::from_millis(500);
+const LISTED_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// How often to look for a new heartbeat of a lost broker.
 const HEARTBEAT_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-pub(super) fn on_source(context: &Rc<Context>, place: BrokerAddress, presence: Presence) {
-    let endpoint = endpoint(&place);
-    // A listed broker can say that it leaves, but nothing will say that it is back.
-    let is_listed = place.heartbeat_age.is_none();
+/// The source reports on a broker. Adds the broker if it is new, and otherwise passes the report to the router.
+pub(super) fn on_source(context: &Rc<Context>, address: BrokerAddress, presence: Presence) {
+    let endpoint = endpoint(&address);
+    // A listed broker can announce that it leaves, but no heartbeat will announce its return. So we keep trying that
+    // broker.
+    let is_listed = address.heartbeat_age.is_none();
     if presence == Presence::Up || (presence == Presence::Down && is_listed) {
         context
             .wanted
             .borrow_mut()
-            .insert(endpoint.clone(), place.clone());
+            .insert(endpoint.clone(), address.clone());
     } else {
         context.wanted.borrow_mut().remove(&endpoint);
     }
 
     let Some(broker) = context.broker_at(&endpoint) else {
         if presence == Presence::Up {
-            let id = context.route(Router::add_broker);
-            let broker = Rc::new(Broker::new(id, place, Rc::clone(&context.credentials)));
+            let id = context.route(|router, now| router.add_broker(endpoint.into(), now));
+            let broker = Rc::new(Broker::new(id, address, Rc::clone(&context.credentials)));
             context
                 .brokers
                 .borrow_mut()
@@ -47,14 +50,20 @@ pub(super) fn on_source(context: &Rc<Context>, place: BrokerAddress, presence: P
         }
         return;
     };
-    broker.server_name.replace(place.server_name);
-    broker.uses_tls.set(place.uses_tls);
-    broker.login.login.replace(place.login);
-    // A Redis can be listed by name, and also announce an address. Its `up` or `down` then counts for both brokers.
+    broker.server_name.replace(address.server_name);
+    broker.uses_tls.set(address.uses_tls);
+    broker.login.login.replace(address.login);
+    // A Redis can be listed by name, and also announce an address. An `up` or `down` of that Redis then counts for
+    // both brokers.
     let is_shared = broker.is_duplicate.get() && matches!(presence, Presence::Up | Presence::Down);
-    let twin = listed::twin(context, broker.run_id.borrow().as_deref()).filter(|_| is_shared);
-    for id in twin.map(|twin| twin.id).into_iter().chain([broker.id]) {
-        context.route(|router, now| router.transition(id, Input::Source(presence), now));
+    let in_use = listed::broker_connected_to(context, broker.run_id.borrow().as_deref())
+        .filter(|_| is_shared);
+    for id in in_use
+        .map(|in_use| in_use.id)
+        .into_iter()
+        .chain([broker.id])
+    {
+        context.route(|router, now| router.transition(id, StateInput::Source(presence), now));
     }
     // After a reboot of the broker's host, the writer is half-open. A command makes that connection close.
     drop(broker.call(context, &[cmd("PING")]));
@@ -65,33 +74,38 @@ pub(super) fn on_source(context: &Rc<Context>, place: BrokerAddress, presence: P
     }
 }
 
-/// Reads a Redis that no source knows, until it is empty.
-pub(super) fn empty_out(context: &Rc<Context>, place: BrokerAddress, run_id: Option<String>) {
-    let endpoint = endpoint(&place);
+/// Adds a Redis that the source no longer has as an unlisted broker, which is read until its queues are empty.
+pub(super) fn read_until_empty(
+    context: &Rc<Context>,
+    address: BrokerAddress,
+    run_id: Option<String>,
+) {
+    let endpoint = endpoint(&address);
     if context.broker_at(&endpoint).is_none() {
-        on_source(context, place.clone(), Presence::Up);
+        on_source(context, address.clone(), Presence::Up);
         if let Some(broker) = context.broker_at(&endpoint) {
             broker.run_id.replace(run_id);
         }
-        on_source(context, place, Presence::Unlisted);
+        on_source(context, address, Presence::Unlisted);
     }
 }
 
-/// Runs from the loss of a broker until that broker is in use again, or the source has given it up.
+/// Runs from the loss of a broker until that broker is in use again, or the source has given up the broker.
 pub(super) async fn await_return(context: &Rc<Context>, endpoint: &str) {
     let lost_at = Instant::now();
     loop {
         sleep(HEARTBEAT_POLL_INTERVAL).await;
         let is_in_use = context
             .broker_at(endpoint)
-            .is_some_and(|broker| context.state(&broker) != State::Lost);
-        let place = context.wanted.borrow().get(endpoint).cloned();
-        let Some(place) = place.filter(|_| !is_in_use) else {
+            .is_some_and(|broker| context.state(&broker) != ConnectionState::Lost);
+        let address = context.wanted.borrow().get(endpoint).cloned();
+        let Some(address) = address.filter(|_| !is_in_use) else {
             return;
         };
-        let heartbeat_age = place.heartbeat_age.as_ref().and_then(|age| age.0());
-        if heartbeat_age.unwrap_or(RETRY_DELAY) < lost_at.elapsed() {
-            return on_source(context, place, Presence::Up);
+        let heartbeat_age = address.heartbeat_age.as_ref().and_then(|age| age.0());
+        if heartbeat_age.unwrap_or(LISTED_RETRY_DELAY) < lost_at.elapsed() {
+            debug!(broker = %endpoint, "trying a lost broker again");
+            return on_source(context, address, Presence::Up);
         }
     }
 }

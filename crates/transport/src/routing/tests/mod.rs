@@ -16,14 +16,17 @@ fn is_written_once(world: &World) -> bool {
     world
         .fates
         .iter()
-        .all(|it| it.written == 1 && it.errors.is_empty())
+        .all(|fate| fate.written == 1 && fate.errors.is_empty())
 }
 
 #[test]
 fn a_healthy_fleet_is_used_evenly() {
     for (count, latency) in [(1, 0), (3, 0), (100, 0), (3, 50), (3, 400)] {
         let mut world = World::new(count, None);
-        world.brokers.iter_mut().for_each(|it| it.latency = latency);
+        world
+            .brokers
+            .iter_mut()
+            .for_each(|broker| broker.latency = latency);
         world.load(1500);
 
         assert_eq!(world.load(3000), vec![600 / count as u64; count]);
@@ -120,8 +123,8 @@ fn a_frozen_broker_is_skipped_after_10_ms_and_its_messages_fail_after_5_s() {
             world
                 .fates
                 .iter()
-                .filter(|it| it.written == 0)
-                .map(|it| it.errors.clone()),
+                .filter(|fate| fate.written == 0)
+                .map(|fate| fate.errors.clone()),
         )
     };
     world.brokers[0].is_frozen = true;
@@ -164,7 +167,7 @@ fn if_all_refuse_the_sender_gets_the_cause_and_the_first_that_recovers_is_used()
     world
         .brokers
         .iter_mut()
-        .for_each(|it| it.refusal = Some("OOM"));
+        .for_each(|broker| broker.refusal = Some("OOM"));
     world.send();
     world.run(20);
     assert_eq!(
@@ -186,7 +189,7 @@ fn a_refused_message_waits_for_a_broker_that_is_about_to_connect() {
     world.disconnect(1, 0, 0);
     world.send();
     world.run(1000);
-    world.tell(1, Input::Connected);
+    world.tell(1, StateInput::Connected);
     world.run(20);
     assert!(is_written_once(&world));
 }
@@ -198,10 +201,13 @@ fn the_fleet_stays_even_after_all_have_refused_one_message() {
     world
         .brokers
         .iter_mut()
-        .for_each(|it| it.refusal = Some("OOM"));
+        .for_each(|broker| broker.refusal = Some("OOM"));
     world.send();
     world.run(20);
-    world.brokers.iter_mut().for_each(|it| it.refusal = None);
+    world
+        .brokers
+        .iter_mut()
+        .for_each(|broker| broker.refusal = None);
     assert_eq!(world.load(300), [20, 20, 20]);
 }
 
@@ -209,7 +215,7 @@ fn the_fleet_stays_even_after_all_have_refused_one_message() {
 fn a_silent_or_leaving_broker_is_used_only_if_no_other_works() {
     for presence in [Presence::Silent, Presence::Down] {
         let mut world = World::new(3, None);
-        world.tell(1, Input::Source(presence));
+        world.tell(1, StateInput::Source(presence));
         world.disconnect(2, 0, 0);
         assert_eq!(world.load(4000), [800, 0, 0]);
 
@@ -222,12 +228,18 @@ fn a_silent_or_leaving_broker_is_used_only_if_no_other_works() {
 #[test]
 fn a_broker_without_heartbeats_and_replies_is_dropped() {
     let mut world = World::new(2, None);
-    world.brokers.iter_mut().for_each(|it| it.is_frozen = true);
-    world.tell(0, Input::Source(Presence::Silent));
+    world
+        .brokers
+        .iter_mut()
+        .for_each(|broker| broker.is_frozen = true);
+    world.tell(0, StateInput::Source(Presence::Silent));
     world.run(3200);
     assert_eq!(
         [0, 1].map(|id| world.router.state(id)),
-        [State::Gone, State::Connected(Presence::Up)]
+        [
+            ConnectionState::Gone,
+            ConnectionState::Connected(Presence::Up)
+        ]
     );
 }
 
@@ -254,7 +266,7 @@ fn a_message_whose_sender_cannot_be_told_waits_until_a_broker_is_back() {
     world.is_unobserved = true;
     world.send();
     world.run(120_000);
-    world.tell(0, Input::Connected);
+    world.tell(0, StateInput::Connected);
     world.run(20);
     let fates = Vec::from_iter(
         world

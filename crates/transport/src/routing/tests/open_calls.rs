@@ -1,7 +1,7 @@
 //! The requests of rpc clients. No reply comes unless a test says so.
 
 use super::simulation::World;
-use super::{DrainState, Failure, Input, OUTBOX, Presence};
+use super::{DrainState, Failure, OUTBOX, Presence, StateInput};
 
 /// Each of three brokers has confirmed one call, which a service has taken.
 fn three_running_calls() -> World {
@@ -120,7 +120,7 @@ fn if_an_acl_hides_the_drain_a_leaving_broker_may_have_moved_its_calls() {
         .brokers
         .iter_mut()
         .for_each(|broker| broker.drain_state = Some(DrainState::Unknown));
-    world.tell(0, Input::Source(Presence::Down));
+    world.tell(0, StateInput::Source(Presence::Down));
     world.run(1000);
     world.restart(1);
     world.run(100);

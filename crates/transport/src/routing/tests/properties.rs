@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::simulation::World;
-use super::{Config, Failure, Input, OUTBOX, Presence, State};
+use super::{Config, ConnectionState, Failure, OUTBOX, Presence, StateInput};
 
 /// It gets a broker, and a size from 0 to 20.
 type Fault = fn(&mut World, usize, usize);
@@ -19,7 +19,7 @@ const FAULTS: [(&str, Fault); 16] = [
         world.send_many(3 * size, None)
     }),
     ("send delayed", |world, _, size| {
-        (0..size as i64).for_each(|it| world.send_many(1, Some(1 + it % 4 * 100)))
+        (0..size as i64).for_each(|index| world.send_many(1, Some(1 + index % 4 * 100)))
     }),
     ("send for later", |world, _, size| {
         world.send_many(size, Some(2500))
@@ -42,7 +42,7 @@ const FAULTS: [(&str, Fault); 16] = [
     // The first broker stays, so that a redelivery has somewhere to go.
     ("announce", |world, at, size| {
         let presence = [Presence::Up, Presence::Silent, Presence::Down][size % 3 * at.min(1)];
-        world.tell(at, Input::Source(presence));
+        world.tell(at, StateInput::Source(presence));
     }),
     ("slow down", |world, at, size| {
         world.brokers[at].latency = size.pow(2) as u64
@@ -70,7 +70,7 @@ const TIMINGS: [&str; 9] = [
     "pingTimeout",
     "writeTimeout",
     "sendTimeout",
-    "redeliverAfter",
+    "hungAfter",
     "pollInterval",
 ];
 
@@ -88,7 +88,7 @@ fn configs() -> impl Strategy<Value = Config> {
 fn plans() -> impl Strategy<Value = Plan> {
     let pause = select(vec![0, 0, 5, 30, 250, 450, 1200, 5200]);
     let step = (
-        select(FAULTS.map(|it| it.0).to_vec()),
+        select(FAULTS.map(|fault| fault.0).to_vec()),
         0..3_usize,
         0..=20_usize,
         pause,
@@ -98,9 +98,9 @@ fn plans() -> impl Strategy<Value = Plan> {
 
 fn after(&(count, config, ref steps): &Plan, outbox: Option<usize>) -> World {
     let mut world = World::with(count, outbox, config);
-    world.brokers.iter_mut().for_each(|it| it.pops = 0);
+    world.brokers.iter_mut().for_each(|broker| broker.pops = 0);
     for &(name, broker, size, pause) in steps {
-        FAULTS.iter().find(|it| it.0 == name).unwrap().1(&mut world, broker % count, size);
+        FAULTS.iter().find(|fault| fault.0 == name).unwrap().1(&mut world, broker % count, size);
         world.run(pause);
         assert!(world.router.outbox_stats().bytes <= outbox.unwrap_or(0));
     }
@@ -112,8 +112,8 @@ fn after(&(count, config, ref steps): &Plan, outbox: Option<usize>) -> World {
             broker.latency,
             broker.pops,
         ) = (false, None, 0, usize::MAX);
-        world.tell(index, Input::Source(Presence::Up));
-        world.tell(index, Input::Connected);
+        world.tell(index, StateInput::Source(Presence::Up));
+        world.tell(index, StateInput::Connected);
     }
     world.run(3000 + 4 * config.poll_interval.as_millis() as u64);
     assert_eq!(
@@ -143,8 +143,8 @@ proptest! {
         let mut world = after(&plan, None);
         world.load(plan.1.max_open_for.max(plan.1.open_for).as_millis() as u64);
         let shares = world.load(300).into_iter().zip(0..);
-        let shares = Vec::from_iter(shares.filter(|(_, id)| world.router.state(*id) != State::Gone));
-        prop_assert!(shares.iter().all(|it| it.0 == 60 / shares.len() as u64), "{shares:?}");
+        let shares = Vec::from_iter(shares.filter(|(_, id)| world.router.state(*id) != ConnectionState::Gone));
+        prop_assert!(shares.iter().all(|share| share.0 == 60 / shares.len() as u64), "{shares:?}");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! With an outbox.
 
 use super::simulation::World;
-use super::{Failure, Input, Presence};
+use super::{Failure, Presence, StateInput};
 
 fn world(brokers: usize) -> World {
     World::new(brokers, Some(1_000_000))
@@ -39,7 +39,10 @@ fn a_busy_sender_keeps_each_message_for_a_poll_interval_after_its_pop() {
 fn a_long_round_trip_to_all_brokers_is_no_hang() {
     for latency in [1300, 4000] {
         let mut world = world(2);
-        world.brokers.iter_mut().for_each(|it| it.latency = latency);
+        world
+            .brokers
+            .iter_mut()
+            .for_each(|broker| broker.latency = latency);
         world.run(6000);
         for _ in 0..20 {
             world.send();
@@ -96,12 +99,12 @@ fn a_quiet_sender_uses_a_broker_that_has_refused_its_last_message() {
 #[test]
 fn after_an_outage_of_the_sender_a_broker_that_reconnects_last_keeps_its_messages() {
     let mut world = world(2);
-    world.brokers.iter_mut().for_each(|it| it.pops = 0);
+    world.brokers.iter_mut().for_each(|broker| broker.pops = 0);
     world.load(100);
     (0..2).for_each(|index| world.disconnect(index, 0, 0));
     world.run(5000);
     for index in 0..2 {
-        world.tell(index, Input::Connected);
+        world.tell(index, StateInput::Connected);
         world.brokers[index].pops = usize::MAX;
         world.run(1000);
     }
@@ -135,7 +138,7 @@ fn a_full_outbox_forgets_the_oldest_and_counts_them() {
     assert!(forgotten > 0);
     assert_eq!(world.consumed(0), forgotten);
     assert_eq!(
-        world.fates.iter().position(|it| it.consumed > 0),
+        world.fates.iter().position(|fate| fate.consumed > 0),
         Some(forgotten)
     );
 }
@@ -177,7 +180,7 @@ fn a_broker_that_stalls_or_is_dropped_and_returns_keeps_its_delayed_messages() {
         world.send_many(300, Some(60_000));
         world.run(100);
         world.brokers[0].is_frozen = true;
-        world.tell(0, Input::Source(presence));
+        world.tell(0, StateInput::Source(presence));
         world.run(stall);
         world.brokers[0].is_frozen = false;
         world.run(61_000 - stall);
@@ -208,7 +211,7 @@ fn a_drained_message_keeps_its_backup_and_a_cleared_one_does_not_return() {
         world.run(100);
         let gone = std::mem::take(&mut world.brokers[0].delayed);
         if is_drain {
-            world.tell(0, Input::Source(Presence::Down));
+            world.tell(0, StateInput::Source(Presence::Down));
             world.brokers[1].delayed.extend(gone);
         }
         world.run(crash_at);
@@ -236,7 +239,7 @@ fn a_sender_that_ends_first_saves_the_delayed_messages_of_a_frozen_broker() {
 fn messages_wait_while_no_broker_works_for_minutes() {
     let mut world = world(1);
     world.disconnect(0, 0, 0);
-    world.tell(0, Input::Dead);
+    world.tell(0, StateInput::Dead);
     world.load(1000);
     world.run(200_000);
     world.restart(0);
@@ -248,13 +251,16 @@ fn messages_wait_while_no_broker_works_for_minutes() {
 fn replies_wait_while_all_brokers_refuse_them() {
     let mut world = world(2);
     world.queue = "Caller-0:client";
+    world.brokers.iter_mut().for_each(|broker| {
+        broker.refusal = Some("OOM");
+        broker.pops = 0;
+    });
+    world.load(2000);
+    world.run(100_000);
     world
         .brokers
         .iter_mut()
-        .for_each(|it| (it.refusal, it.pops) = (Some("OOM"), 0));
-    world.load(2000);
-    world.run(100_000);
-    world.brokers.iter_mut().for_each(|it| it.pops = usize::MAX);
+        .for_each(|broker| broker.pops = usize::MAX);
     world.run(10_000);
     assert_eq!(world.consumed(1), 400);
 }
@@ -283,7 +289,7 @@ fn a_message_that_is_drained_just_before_it_is_due_keeps_its_backup() {
     // Its target crashes at once, and the `down` comes after the messages were due.
     world.brokers[0].delayed.clear();
     world.run(900);
-    world.tell(0, Input::Source(Presence::Down));
+    world.tell(0, StateInput::Source(Presence::Down));
     world.run(3000);
     assert_eq!(world.consumed(1), 100);
 }

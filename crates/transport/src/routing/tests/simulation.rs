@@ -72,16 +72,17 @@ impl World {
             padding: 0,
         };
         for index in 0..count {
-            world.route(Router::add_broker);
+            world.route(|router, now| router.add_broker("broker".into(), now));
             world.identify(index);
-            world.tell(index, Input::Connected);
+            world.tell(index, StateInput::Connected);
         }
         world
     }
 
     /// A new Redis runs at the address of this broker.
     fn identify(&mut self, index: usize) {
-        let (endpoint, redis) = (index.to_string().into(), self.now * 1000 + index as u64);
+        let endpoint = index.to_string().into();
+        let redis = self.now * 1000 + index as u64;
         self.route(|router, now| router.identify(index as u64, &endpoint, redis, now));
     }
 
@@ -90,7 +91,7 @@ impl World {
         for action in mem::take(&mut self.router.actions) {
             match action {
                 Action::Write(id, _)
-                | Action::Force(id, _)
+                | Action::ForceReplies(id, _)
                 | Action::Poll(id, _)
                 | Action::Search(id, _)
                 | Action::AskDrainState(id)
@@ -111,7 +112,7 @@ impl World {
                             .push((failure, cause.clone().unwrap_or_default()));
                     }
                 }
-                Action::StateChanged(id, State::Lost | State::Gone) => {
+                Action::StateChanged(id, ConnectionState::Lost | ConnectionState::Gone) => {
                     self.brokers[id as usize].commands.clear()
                 }
                 Action::CircuitOpened(id, _) => self.circuit_changes.push((id, true)),
@@ -122,7 +123,7 @@ impl World {
         result
     }
 
-    pub(super) fn tell(&mut self, index: usize, input: Input) {
+    pub(super) fn tell(&mut self, index: usize, input: StateInput) {
         self.route(|router, now| router.transition(index as u64, input, now));
     }
 
@@ -196,7 +197,7 @@ impl World {
     /// Lets time pass. Returns how many messages each broker has confirmed meanwhile.
     pub(super) fn run_with(&mut self, time: u64, mut each_step: impl FnMut(&mut Self)) -> Vec<u64> {
         let written = |world: &Self| {
-            Vec::from_iter((0..world.brokers.len()).map(|it| world.counters(it).written))
+            Vec::from_iter((0..world.brokers.len()).map(|index| world.counters(index).written))
         };
         let before = written(self);
         for _ in 0..time / STEP {
@@ -222,13 +223,16 @@ impl World {
         let stats = self
             .router
             .stats(Time::ZERO)
-            .find(|it| it.0 == index as u64);
-        stats.map(|it| it.3).unwrap_or_default()
+            .find(|row| row.0 == index as u64);
+        stats.map(|row| row.3).unwrap_or_default()
     }
 
     /// How many messages were consumed so often.
     pub(super) fn consumed(&self, times: u32) -> usize {
-        self.fates.iter().filter(|it| it.consumed == times).count()
+        self.fates
+            .iter()
+            .filter(|fate| fate.consumed == times)
+            .count()
     }
 
     pub(super) fn consume(&mut self, index: usize, count: usize) {
@@ -241,7 +245,7 @@ impl World {
     /// Closes the writer. Redis has run so many of the pending commands, and the last `unsent` have not left.
     pub(super) fn disconnect(&mut self, index: usize, executed: usize, unsent: usize) {
         let mut commands = mem::take(&mut self.brokers[index].commands);
-        commands.retain(|(_, it)| it.is_ok());
+        commands.retain(|(_, command)| command.is_ok());
         let unsent = unsent.min(commands.len().saturating_sub(executed));
         for (_, command) in commands.into_iter().take(executed) {
             self.execute(index, command);
@@ -251,19 +255,19 @@ impl World {
 
     pub(super) fn reset(&mut self, index: usize, executed: usize, unsent: usize) {
         self.disconnect(index, executed, unsent);
-        self.tell(index, Input::Connected);
+        self.tell(index, StateInput::Connected);
     }
 
     pub(super) fn restart(&mut self, index: usize) {
-        self.tell(index, Input::Source(Presence::Up));
+        self.tell(index, StateInput::Source(Presence::Up));
         self.disconnect(index, 0, 0);
         self.brokers[index].list.clear();
         self.brokers[index].delayed.clear();
         self.brokers[index].drain_state = None;
-        self.tell(index, Input::Dead);
-        self.tell(index, Input::Source(Presence::Up));
+        self.tell(index, StateInput::Dead);
+        self.tell(index, StateInput::Source(Presence::Up));
         self.identify(index);
-        self.tell(index, Input::Connected);
+        self.tell(index, StateInput::Connected);
     }
 
     fn fate(&mut self, message: &Message) -> &mut Fate {
@@ -292,8 +296,10 @@ impl World {
         let broker = &mut self.brokers[index];
         broker
             .delayed
-            .sort_by_key(|it| (score(it), it.packet.clone()));
-        let due = broker.delayed.partition_point(|it| score(it) <= self.now);
+            .sort_by_key(|message| (score(message), message.packet.clone()));
+        let due = broker
+            .delayed
+            .partition_point(|message| score(message) <= self.now);
         broker.list.extend(broker.delayed.drain(..due).map(Some));
         let pops = broker.pops;
         self.consume(index, pops);
@@ -307,34 +313,43 @@ impl World {
                 return None;
             }
             (Ok(Action::Write(..)), Some(error)) => Outcome::Refused(error.into()),
-            (Ok(Action::Force(..)), Some(error)) if broker.list.len() >= 64 => {
+            (Ok(Action::ForceReplies(..)), Some(error)) if broker.list.len() >= 64 => {
                 Outcome::Refused(error.into())
             }
             (Ok(Action::AskDrainState(_)), _) => {
                 Outcome::Drain(broker.drain_state.unwrap_or(DrainState::Idle))
             }
             (Ok(Action::Search(_, messages)), _) => {
-                let has = |message| broker.delayed.iter().any(|it| Rc::ptr_eq(it, message));
+                let has = |message| {
+                    broker
+                        .delayed
+                        .iter()
+                        .any(|other| Rc::ptr_eq(other, message))
+                };
                 Outcome::Found(messages.iter().map(has).collect())
             }
-            (Ok(Action::Write(_, messages) | Action::Force(_, messages)), _) => {
+            (Ok(Action::Write(_, messages) | Action::ForceReplies(_, messages)), _) => {
                 match messages[0].delay {
                     Some(_) => broker.delayed.extend(messages.clone()),
                     None => broker.list.extend(messages.iter().cloned().map(Some)),
                 }
                 let length = broker.list.len() as u64;
-                messages.iter().for_each(|it| self.fate(it).written += 1);
+                messages
+                    .iter()
+                    .for_each(|message| self.fate(message).written += 1);
                 Outcome::Written(length)
             }
             (Ok(Action::Poll(_, poll)), _) => {
                 let list = broker.list.iter().map(Option::as_ref);
                 let list =
-                    Vec::from_iter(list.filter(|it| it.map_or("Work", |it| &it.key) == &*poll.key));
+                    Vec::from_iter(list.filter(|entry| {
+                        entry.map_or("Work", |message| &message.key) == &*poll.key
+                    }));
                 let position = |packet| {
                     let index = list
                         .iter()
-                        .rposition(|it| it.is_some_and(|it| it.packet == packet));
-                    index.map_or(0, |it| it as i64 + 1)
+                        .rposition(|entry| entry.is_some_and(|message| message.packet == packet));
+                    index.map_or(0, |index| index as i64 + 1)
                 };
                 Outcome::Polled(PollResult {
                     positions: poll
@@ -347,7 +362,7 @@ impl World {
                         broker
                             .delayed
                             .iter()
-                            .map(|it| score(it))
+                            .map(|message| score(message))
                             .min()
                             .unwrap_or(u64::MAX)
                     }),
@@ -369,5 +384,5 @@ fn delay_until(score: u64) -> Box<Delay> {
 }
 
 fn score(message: &Message) -> u64 {
-    message.delay.as_ref().map_or(0, |it| it.score)
+    message.delay.as_ref().map_or(0, |delay| delay.score)
 }

@@ -127,7 +127,8 @@ impl Pair<'_> {
                 .matches("flags=b")
                 .count()
         };
-        let (before, deadline) = (blocked(), Instant::now() + TIMEOUT);
+        let before = blocked();
+        let deadline = Instant::now() + TIMEOUT;
         self.socket
             .write_all(&request.get_packed_command())
             .unwrap();

@@ -1,10 +1,13 @@
 //! Reads one queue on one connection.
 //!
-//! A read is a blocking pop, and behind it a pop of as many messages as the handlers have lately dealt with
-//! at once. The next read begins only when that batch is dispatched.
+//! One read is a blocking pop for the first message, and in the same round trip a second command for the rest of the
+//! batch. The batch doubles while the handlers are fast, and shrinks to one message when they are slow. So slow
+//! messages stay in Redis, where other processes can take them. The next read begins only when the event loop has
+//! dispatched the batch.
 //!
-//! With `concurrency`, a reader that has just found messages first waits for free slots, and its pop does not
-//! block. So the rest stays in Redis, and an empty broker takes no slot from a busy one.
+//! With `concurrency`, a reader that has just found messages first waits for free slots, and its next pop does not
+//! block. So the messages beyond the limit stay in Redis, and a reader on an empty broker holds no slot that a busy
+//! broker needs.
 //!
 //! This file decides when to read, and how much. `pops.rs` has the commands.
 
@@ -21,9 +24,10 @@ use redis::Cmd;
 use tokio::select;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
+use tracing::debug;
 
 use crate::calls::probe;
-use crate::connection::{Connection, command};
+use crate::connection::{Connection, command, describe};
 use crate::consumer::{Consumer, Link};
 use crate::context::Context;
 use crate::leases::{ConcurrencyLimiter, Slot};
@@ -33,56 +37,84 @@ use crate::system::unix_millis;
 use crate::tasks::delivery::{Deliverer, START_TIMEOUT, Taken};
 use crate::{ConsumerKind, Event, delay};
 
+/// The most messages in one batch.
 const MAX_COUNT: usize = 32;
 /// A batch ends with the message that exceeds this size. Its first message does not count.
 const MAX_BATCH_BYTES: usize = 128_000;
-/// A large count must not wait for the next burst, which may be of slow messages.
+/// How long the pop of a large batch may block. The size was learned from the last burst, and the next burst may
+/// consist of slow messages.
 const BURST_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// A slow broker keeps free slots from the others for at most this time.
+/// A pop holds its concurrency slots for at most this time, so that a slow broker cannot keep the slots from the
+/// other brokers.
 const SLOT_HOLD_TIME: Duration = Duration::from_millis(50);
-/// The same, after a slow broker has had to requeue a message for want of a slot. Otherwise it would starve.
+/// Replaces [`SLOT_HOLD_TIME`] after a reader has had to requeue a message for lack of a slot. Otherwise the queue of
+/// a slow broker would never be served.
 const LONG_SLOT_HOLD_TIME: Duration = Duration::from_secs(2);
 
-/// While a reader waits for a slot, it sends a command this often. So `doctor` can tell it from a frozen one.
+/// While a reader waits for a slot, the reader sends a command this often. So `doctor` can tell a busy process from a
+/// frozen one.
 const SIGN_OF_LIFE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a pop blocks. Its reply shows that the connection works, and due messages are found this often.
+/// How long a pop blocks on an empty queue. The empty reply shows that the connection works, and the reader then
+/// looks for due delayed messages.
 const BLOCK_TIME: Duration = Duration::from_secs(1);
-/// A process may have thousands of reply queues, and they have no delayed messages.
+/// How long a pop blocks on an empty reply queue. A process may have thousands of reply queues, and none has delayed
+/// messages.
 const REPLY_QUEUE_BLOCK_TIME: Duration = Duration::from_secs(5);
 
-/// If we cannot unblock a pop, `stop()` has to wait for its end.
+/// How long a pop blocks if the ACL forbids `CLIENT UNBLOCK`. `stop()` then has to wait for the end of the pop.
 const SHORT_BLOCK_TIME: Duration = Duration::from_millis(250);
 
-/// After an error reply.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The delay before the next pop, after Redis has refused a pop. The cause is usually a setting, which a quick retry
+/// would not change.
+const REFUSED_POP_DELAY: Duration = Duration::from_secs(1);
 
-/// A connection that we have given up may still bring a message, if it was only a network partition. Without
-/// a lease, that is the only copy.
+/// The delay before `CLIENT UNBLOCK` is sent again, if the pop has not reached Redis yet. `stop()` waits meanwhile.
+const UNBLOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
+
+/// How long a connection that we have given up is still read. After a network partition, that connection may still
+/// bring a message. Without a lease, that message is the only copy.
 const LAST_READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the task that reads shares with the one that watches it.
+const STOPPED: &str = "the reader was stopped";
+
+/// Why a reader gives up its connection, for the debug log.
+struct ReaderEnd(String);
+
+impl ReaderEnd {
+    fn stopped() -> Self {
+        Self(STOPPED.to_owned())
+    }
+}
+
+impl From<io::Error> for ReaderEnd {
+    fn from(error: io::Error) -> Self {
+        Self(describe(&error))
+    }
+}
+
+/// What the reader shares with the futures that watch for a broken connection and for `stop()`.
 #[derive(Default)]
-struct Watch {
+struct ReadWatch {
     /// While a read is pending: when its reply is overdue.
     deadline: Cell<Option<Instant>>,
-    /// Cancelled when another connection takes over, so the pending read is the last.
+    /// Cancelled when another connection takes over. The pending read is then the last on this connection.
     retired: CancellationToken,
 }
 
-/// Returns when the connection has closed or is given up, or when the consumer has ended.
+/// Reads until the connection closes or is given up, or the consumer ends. Returns the reason, for the debug log.
 pub(crate) async fn read(
     context: &Rc<Context>,
     consumer: &Rc<Consumer>,
     link: &Rc<Link>,
     connection: Connection,
     client_id: Option<i64>,
-) {
+) -> String {
     let ConsumerKind::Reader(options) = &consumer.kind else {
-        return;
+        return "the consumer is no reader".to_owned();
     };
-    let watch = Rc::new(Watch::default());
+    let watch = Rc::new(ReadWatch::default());
     let block_time = if consumer.is_reply_queue {
         REPLY_QUEUE_BLOCK_TIME
     } else {
@@ -108,28 +140,30 @@ pub(crate) async fn read(
         due_check_at: Instant::now(),
     };
     let mut reading = Box::pin(reader.run());
-    select! {
+    let reason = select! {
         biased;
-        () = &mut reading => return,
-        () = link.life.cancelled() => {}
-        () = overdue(context, link, &watch, block_time) => {}
-        () = unblock_when_closed(context, consumer, link, &watch, client_id) => {}
-    }
+        reason = &mut reading => return reason,
+        () = link.redis_lost.cancelled() => "the broker was dropped",
+        () = overdue(context, link, &watch, block_time) => "no reply, although the broker answers the writer",
+        () = unblock_when_closed(context, consumer, link, &watch, client_id) => STOPPED,
+    };
+    // The pending read goes on in the background, since its reply may have the only copy of a message.
     watch.retired.cancel();
     context.spawn_once(async move {
         while timeout(LAST_READ_TIMEOUT, &mut reading).await.is_err()
             && watch.deadline.get().is_none()
         {}
     });
+    reason.to_owned()
 }
 
-/// Resolves when this connection is silent although its broker replies on another.
-async fn overdue(context: &Context, link: &Link, watch: &Watch, block_time: Duration) {
+/// Resolves when the reader's connection is silent, although the broker replies on the writer.
+async fn overdue(context: &Context, link: &Link, watch: &ReadWatch, block_time: Duration) {
     loop {
         let deadline = watch.deadline.get();
         sleep_until(deadline.unwrap_or_else(|| Instant::now() + block_time)).await;
         if deadline.is_some() && watch.deadline.get() == deadline {
-            link.broker.replied_a_while_ago(context).await;
+            link.broker.replied_and_grace_passed(context).await;
             if watch.deadline.get() == deadline {
                 return;
             }
@@ -137,13 +171,17 @@ async fn overdue(context: &Context, link: &Link, watch: &Watch, block_time: Dura
     }
 }
 
-/// To close the connection would lose a message that is on its way. If Redis refuses to unblock it, the pop
-/// ends by its own timeout. That is long for a reply queue, so this then resolves, and the pop ends in the background.
+/// When the consumer is closed, ends the blocking pop by `CLIENT UNBLOCK`. To close the connection instead would lose
+/// a message that is on its way.
+///
+/// This future usually never resolves, and the reader ends by itself. If Redis refuses to unblock, the pop ends by
+/// its own timeout. That timeout is long for a reply queue, so the future then resolves, and the pop ends in the
+/// background.
 async fn unblock_when_closed(
     context: &Context,
     consumer: &Consumer,
     link: &Link,
-    watch: &Watch,
+    watch: &ReadWatch,
     client_id: Option<i64>,
 ) {
     consumer.closed.cancelled().await;
@@ -158,7 +196,7 @@ async fn unblock_when_closed(
             None => None,
         };
         match reply {
-            Some(Reply::Integer(0)) => sleep(Duration::from_millis(10)).await,
+            Some(Reply::Integer(0)) => sleep(UNBLOCK_RETRY_DELAY).await,
             Some(Reply::Integer(_)) => break,
             _ if consumer.is_reply_queue => return,
             _ => break,
@@ -169,12 +207,12 @@ async fn unblock_when_closed(
 
 struct Reader {
     deliverer: Deliverer,
-    watch: Rc<Watch>,
+    watch: Rc<ReadWatch>,
     connection: Connection,
     block_time: Duration,
-    /// With `safeDelivery`.
+    /// Whether the queue has `safeDelivery`.
     has_leases: bool,
-    /// What the ACL allows, as far as we know.
+    /// This field and the next two say what the ACL allows. Each becomes false when Redis refuses the command.
     can_unblock: bool,
     allows_rpop: bool,
     allows_scripts: bool,
@@ -190,19 +228,29 @@ struct Reader {
 }
 
 impl Reader {
-    async fn run(mut self) {
-        while !self.has_ended()
-            && self.move_due().await.is_ok()
-            && self.read_batch().await.is_some()
-        {}
+    /// Returns why the reader has ended.
+    async fn run(mut self) -> String {
+        loop {
+            if let Err(ReaderEnd(reason)) = self.read_once().await {
+                return reason;
+            }
+        }
+    }
+
+    async fn read_once(&mut self) -> Result<(), ReaderEnd> {
+        if self.has_ended() {
+            return Err(ReaderEnd::stopped());
+        }
+        self.move_due().await?;
+        self.read_batch().await
     }
 
     fn has_ended(&self) -> bool {
         self.deliverer.consumer.closed.is_cancelled() || self.watch.retired.is_cancelled()
     }
 
-    /// Returns `None` if this reader has to end.
-    async fn read_batch(&mut self) -> Option<()> {
+    /// Pops one batch, delivers the batch, and adapts the size of the next one.
+    async fn read_batch(&mut self) -> Result<(), ReaderEnd> {
         let limiter = self
             .deliverer
             .consumer
@@ -221,8 +269,13 @@ impl Reader {
         self.count = 1;
         self.has_found = !taken.is_empty();
         self.slot_hold_time = SLOT_HOLD_TIME;
-        if let Some(largest) = taken.iter().map(|it| it.packet.len().max(1)).max() {
-            // The pop was so slow that its slots went to other brokers. The message gets a short wait for a new one.
+        if let Some(largest) = taken
+            .iter()
+            .map(|message| message.packet.len().max(1))
+            .max()
+        {
+            // The pop was so slow that its slots went to other brokers. Wait briefly for a new slot, since an
+            // immediate requeue would starve a slow broker.
             if let Some(limiter) = limiter.filter(|_| slots.is_empty()) {
                 match timeout(START_TIMEOUT, self.unless_ended(limiter.acquire())).await {
                     Ok(slot) => slots.extend(slot),
@@ -236,20 +289,20 @@ impl Reader {
         } else {
             drop(slots);
         }
-        let refusal = result.ok()?;
+        let refusal = result?;
         if !self.has_ended() {
             self.deliverer.link.is_reading.set(refusal.is_none());
         }
         match refusal {
             Some(error) => self.on_refused_pop(&error).await,
-            None => Some(()),
+            None => Ok(()),
         }
     }
 
-    /// Reports the refusal, and waits before the next pop. Returns `None` if this reader has to end.
-    async fn on_refused_pop(&self, error: &str) -> Option<()> {
+    /// Reports the refusal, and waits before the next pop. If Redis is no primary, the reader ends instead.
+    async fn on_refused_pop(&self, error: &str) -> Result<(), ReaderEnd> {
         if self.has_failed_over(error).await? {
-            return None;
+            return Err(ReaderEnd(error.to_owned()));
         }
         let step = if self.has_leases {
             "OnReadSafe"
@@ -262,59 +315,65 @@ impl Reader {
         } else {
             self.report(step, "cannot read", error);
         }
-        self.unless_ended(sleep(RETRY_DELAY)).await?;
-        // The writer has the primary, but a proxy has led this connection to a replica. A new one may do better.
-        (!is_not_primary(error)).then_some(())
+        debug!(broker = %self.deliverer.link.broker.endpoint, queue = %self.deliverer.consumer.queue, reason = error, delay_ms = REFUSED_POP_DELAY.as_millis(), "retrying a refused pop");
+        self.unless_ended(sleep(REFUSED_POP_DELAY)).await?;
+        // The writer has the primary, but a proxy has led this connection to a replica. A new connection may do better.
+        if is_not_primary(error) {
+            return Err(ReaderEnd(error.to_owned()));
+        }
+        Ok(())
     }
 
     /// Whether a refused pop comes from a failover, which is no error of this queue. The probe makes the writer
-    /// look for the new primary at once. Returns `None` if this reader has to end.
-    async fn has_failed_over(&self, error: &str) -> Option<bool> {
+    /// look for the new primary at once.
+    async fn has_failed_over(&self, error: &str) -> Result<bool, ReaderEnd> {
         let Deliverer { context, link, .. } = &self.deliverer;
         // A primary that becomes a replica ends its blocking pops with UNBLOCKED.
         if !is_not_primary(error) && !error.starts_with("UNBLOCKED") {
-            return Some(false);
+            return Ok(false);
         }
         let reply = self
             .unless_ended(link.broker.call_one(context, &probe(context)))
             .await?;
-        Some(reply.map_or(true, |reply| reply.error().is_some_and(is_not_primary)))
+        Ok(reply.map_or(true, |reply| reply.error().is_some_and(is_not_primary)))
     }
 
-    /// `None` also if the connection closes meanwhile. Without one, `cleanup` would take the queue for abandoned.
-    async fn wait_for_slot(&mut self, limiter: &ConcurrencyLimiter) -> Option<Slot> {
+    /// Fails if the connection closes meanwhile. The reader then connects again, or `cleanup` would take the queue
+    /// for abandoned.
+    async fn wait_for_slot(&mut self, limiter: &ConcurrencyLimiter) -> Result<Slot, ReaderEnd> {
         let Deliverer { consumer, link, .. } = &self.deliverer;
         let mut slot = pin!(consumer.unless_ended(link, limiter.acquire()));
         loop {
             select! {
                 biased;
-                slot = &mut slot => return slot,
-                _ = self.connection.reply() => return None,
+                slot = &mut slot => return slot.ok_or_else(ReaderEnd::stopped),
+                _ = self.connection.reply() => return Err(ReaderEnd("the connection was closed".to_owned())),
                 () = sleep(SIGN_OF_LIFE_INTERVAL) => self.connection.send_and_ignore(&command("LLEN", &*consumer.queue)),
             }
         }
     }
 
-    async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Result<T, ReaderEnd> {
         self.deliverer
             .consumer
             .unless_ended(&self.deliverer.link, work)
             .await
+            .ok_or_else(ReaderEnd::stopped)
     }
 
-    /// The next reply, which may take `block_time`. Its deadline moves while bytes come.
+    /// Waits for the next reply, which Redis may hold back for `block_time`. The deadline in the watch moves on
+    /// whenever bytes arrive.
     async fn reply(&mut self, block_time: Duration) -> io::Result<Reply> {
-        let (connection, watch) = (&mut self.connection, &self.watch);
-        let (patience, mut received) = (
-            block_time + self.deliverer.context.settings.routing.ping_timeout,
-            None,
-        );
+        let connection = &mut self.connection;
+        let watch = &self.watch;
+        let timeout = block_time + self.deliverer.context.settings.routing.read_timeout;
+        let mut received = None;
         let reply = poll_fn(|task| {
             let poll = connection.poll_reply(task);
             if poll.is_pending()
                 && received.replace(connection.received) != Some(connection.received)
             {
-                watch.deadline.set(Some(Instant::now() + patience));
+                watch.deadline.set(Some(Instant::now() + timeout));
             }
             poll
         });
@@ -328,6 +387,7 @@ impl Reader {
         self.reply(Duration::ZERO).await
     }
 
+    /// Moves the due delayed messages into the queue, or asks when the next one is due.
     async fn move_due(&mut self) -> io::Result<()> {
         let queue = Rc::clone(&self.deliverer.consumer.queue);
         let reply = if self.next_due <= unix_millis() {
@@ -339,7 +399,7 @@ impl Reader {
                 reply => reply,
             }
         } else if self.due_check_at <= Instant::now() {
-            // The next check may be one pop late.
+            // Look two intervals ahead, since the next check may be late by one blocking pop.
             let horizon = unix_millis() + 2 * self.block_time.as_millis() as u64;
             self.ask(&delay::ask_next_due(&queue, Some(horizon)))
                 .await?
@@ -358,14 +418,17 @@ impl Reader {
         Ok(())
     }
 
-    /// Returns the error reply to a blocking pop. Even if the connection fails, `taken` has what has arrived.
+    /// Pops a batch into `taken`. With `slots`, the pop does not block, and gives up the slots if the broker is slow.
+    ///
+    /// Returns the error reply if Redis refuses a blocking pop. Even if the connection fails, `taken` has the
+    /// messages that have arrived.
     async fn pop_with(
         &mut self,
         slots: &mut Vec<Slot>,
         taken: &mut Vec<Taken>,
     ) -> io::Result<Option<String>> {
         if slots.is_empty() {
-            // After a refusal, a short pop soon shows whether that has passed.
+            // After a refusal, a short pop soon shows whether the cause has passed.
             let longest = if self.count > 1 || !self.deliverer.link.is_reading.get() {
                 BURST_TIMEOUT
             } else if self.can_unblock || self.deliverer.consumer.is_reply_queue {
@@ -373,7 +436,7 @@ impl Reader {
             } else {
                 SHORT_BLOCK_TIME
             };
-            // For Redis, 0 means for ever, and old versions round down.
+            // Block for at least 2 ms: for Redis, 0 means for ever, and old versions round down.
             let until_due =
                 Duration::from_millis(self.next_due.saturating_sub(unix_millis()).max(2));
             let until_renewal = self.connection.longest_block_time();
@@ -405,10 +468,8 @@ impl Reader {
     }
 
     fn report(&self, step: &'static str, action: &str, error: &str) {
-        let (endpoint, queue) = (
-            &self.deliverer.link.broker.endpoint,
-            &self.deliverer.consumer.queue,
-        );
+        let endpoint = &self.deliverer.link.broker.endpoint;
+        let queue = &self.deliverer.consumer.queue;
         self.deliverer.link.broker.note_error(error);
         let message = format!("{endpoint}: {action} {queue}: {error}");
         self.deliverer.context.emit(Event::ConsumerFailed {

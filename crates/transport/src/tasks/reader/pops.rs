@@ -1,7 +1,8 @@
 //! The commands that take a batch out of a queue, with and without leases.
 //!
-//! A plain command takes the first message, since a script cannot block. A script takes the rest, and stops at a
-//! limit of bytes. Each lone call has a batch of two, and a script would slow it down. So that size uses no script.
+//! A plain command takes the first message, since a script cannot block. A script takes the rest of the batch, and
+//! stops at a limit of bytes. A batch of two uses a second plain command instead: a client that makes one call at a
+//! time always causes that size, and a script would slow down each of its calls.
 
 use std::io;
 use std::rc::Rc;
@@ -20,14 +21,16 @@ use crate::scripts::{LEASE_MORE, POP_MORE};
 use crate::system::unix_millis;
 use crate::tasks::delivery::Taken;
 
-/// Instead of a pop that does not block. For Redis, 0 means for ever, and old versions round down.
+/// The block time that stands in for RPOP if the ACL forbids that command. For Redis, 0 means for ever, and old
+/// versions round down.
 const SHORTEST_BLOCK_TIME: Duration = Duration::from_millis(2);
 
-/// These pops have no limit of bytes, and a full Redis has no memory for many large replies.
+/// The most messages in one batch while Redis is out of memory. Those pops have no limit of bytes, and a full Redis
+/// has no room for many large replies.
 const MAX_POPS_IF_FULL: usize = 2;
 
 impl Reader {
-    /// Returns the reply to the first pop.
+    /// Pops a batch without leases. Returns the reply to the first pop.
     pub(super) async fn pop_plain(
         &mut self,
         block_time: Duration,
@@ -79,7 +82,8 @@ impl Reader {
         Ok(first)
     }
 
-    /// Each message gets a key of its own, since stock sweepers expect that. Returns the reply to the first pop.
+    /// Pops a batch into leases. Each message gets a key of its own, since stock services expect that. Returns the
+    /// reply to the first pop.
     pub(super) async fn pop_leased(
         &mut self,
         block_time: Duration,
@@ -95,7 +99,8 @@ impl Reader {
 
         let mut replies = Vec::new();
         let watch = Rc::clone(&self.watch);
-        // Unlike a plain pop, this need not wait for a connection that is given up: Redis keeps the messages.
+        // Unlike a plain pop, this pop need not wait on a connection that we have given up, because Redis keeps the
+        // messages.
         let moved = self.move_into(&reservations, block_time, &mut replies);
         let result = watch.retired.run_until_cancelled(moved).await;
 
@@ -161,7 +166,8 @@ impl Reader {
         }
         replies.resize(keys.len(), Reply::Nil);
 
-        // Only reading makes room on a full broker. A script cannot block, so an empty queue is polled.
+        // A full Redis refuses LMOVE, but only reading can make room. So the pops are forced through by a script. A
+        // script cannot block, so an empty queue is polled.
         let has_message = |reply: &Reply| matches!(reply, Reply::Text(_) | Reply::TooLarge(_));
         if replies[0].is_out_of_memory() && !replies.iter().any(has_message) {
             replies.clear();
@@ -188,7 +194,8 @@ impl Reader {
         Ok(())
     }
 
-    /// A message that is too large counts as an empty packet, which cannot be decoded.
+    /// Returns the packet in the reply to a pop. A message that is too large counts as an empty packet, which cannot
+    /// be decoded.
     fn packet_in(&self, reply: &Reply) -> Option<Bytes> {
         let Reply::TooLarge(bytes) = reply else {
             return reply.bytes().cloned();

@@ -1,13 +1,14 @@
-//! What a router knows about one broker.
+//! What the router records about one broker. The connections of the broker are in `broker/`.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::backlog::Backlog;
 use super::circuit::{CircuitBreaker, CircuitState};
 use super::message::Batch;
-use super::{BrokerId, Config, Presence, RedisId, State, Time};
+use super::{BrokerId, Config, ConnectionState, Presence, RedisId, Time};
 
 /// What a transport has sent to one broker. index.d.ts explains each counter.
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,12 +21,17 @@ pub struct Counters {
     pub written: u64,
 }
 
-/// A queue, and which of its backlogs: 0 for messages without a delay.
-pub(super) type BacklogName = (Rc<str>, u32);
+/// Identifies a backlog on a broker.
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) struct BacklogName {
+    pub(super) queue: Rc<str>,
+    /// 0 for the messages without a delay. Delayed messages count up from 1, and requeued ones down from the maximum.
+    pub(super) number: u32,
+}
 
-/// A command, or a few, that a broker has not replied to.
+/// One or more commands that the broker has not answered yet.
 #[derive(Debug)]
-pub(super) struct Request {
+pub(super) struct PendingRequest {
     pub(super) sent_at: Time,
     pub(super) bytes: usize,
     pub(super) kind: RequestKind,
@@ -33,49 +39,52 @@ pub(super) struct Request {
 
 #[derive(Debug)]
 pub(super) enum RequestKind {
-    /// The batch is empty if we have given up on the reply.
+    /// The batch is empty if its messages have timed out, or were written to another broker.
     Write(Batch),
     Poll(BacklogName),
-    /// With its id.
+    /// The number is the id of the search.
     Search(u64),
     DrainState,
     Other,
 }
 
 #[derive(Debug)]
-pub(super) struct Broker {
+pub(super) struct BrokerRecord {
     pub(super) id: BrokerId,
-    pub(super) state: State,
-    /// With an outbox: the Redis that its last writer has reached.
+    /// `host:port`, for the debug log.
+    pub(super) endpoint: Arc<str>,
+    pub(super) state: ConnectionState,
+    /// With an outbox: the Redis that the broker's last writer has reached.
     pub(super) redis: Option<RedisId>,
-    /// Whether each reply queue of this process is read there.
+    /// Whether each reply queue of this process is read on this broker.
     pub(super) reads_replies: bool,
-    /// Whether its open calls were sent again, and still no reply can be read from it.
+    /// Whether the open calls of this broker were sent again, and we still cannot read replies there.
     pub(super) is_unreadable: bool,
-    /// When its presence last changed.
+    /// When the source last changed its report on this broker.
     pub(super) presence_since: Time,
-    /// When its Redis joined.
+    /// When the current Redis of this broker joined the fleet.
     pub(super) known_since: Time,
-    /// When we last had a connection to it.
+    /// When the broker last had a writer.
     pub(super) connected_at: Time,
-    /// When it last replied, or took bytes of the oldest request.
+    /// When the broker last replied, or took bytes of the oldest request.
     pub(super) progress_at: Time,
     pub(super) circuit: CircuitBreaker,
     pub(super) counters: Counters,
-    /// Oldest first, which is also the order of the replies.
-    pub(super) requests: VecDeque<Request>,
+    /// The unanswered requests, oldest first. That is also the order of the replies.
+    pub(super) requests: VecDeque<PendingRequest>,
     pub(super) pending_bytes: usize,
-    /// Only the long queues, with the time of the measurement.
+    /// The length of each long queue, with the time of the measurement.
     lengths: HashMap<Rc<str>, (u64, Time)>,
-    /// The messages of the outbox that it may still have.
+    /// The messages of the outbox that this broker may still have.
     pub(super) backlogs: BTreeMap<BacklogName, Backlog>,
 }
 
-impl Broker {
-    pub(super) fn new(id: BrokerId, now: Time) -> Self {
+impl BrokerRecord {
+    pub(super) fn new(id: BrokerId, endpoint: Arc<str>, now: Time) -> Self {
         Self {
             id,
-            state: State::Connecting(Presence::Up),
+            endpoint,
+            state: ConnectionState::Connecting(Presence::Up),
             redis: None,
             reads_replies: true,
             is_unreadable: false,
@@ -94,24 +103,26 @@ impl Broker {
 
     pub(super) fn begin(&mut self, kind: RequestKind, bytes: usize, sent_at: Time) {
         self.pending_bytes += bytes;
-        self.requests.push_back(Request {
+        self.requests.push_back(PendingRequest {
             sent_at,
             bytes,
             kind,
         });
     }
 
-    pub(super) fn end_oldest(&mut self) -> Option<Request> {
+    pub(super) fn end_oldest(&mut self) -> Option<PendingRequest> {
         let request = self.requests.pop_front()?;
         self.pending_bytes -= request.bytes;
         Some(request)
     }
 
+    /// When the oldest unanswered request was sent.
     pub(super) fn waiting_since(&self) -> Option<Time> {
-        self.requests.front().map(|it| it.sent_at)
+        self.requests.front().map(|request| request.sent_at)
     }
 
-    /// For how long it has owed a reply without any progress, at this time.
+    /// For how long the broker has owed a reply without any progress, as of `time`. The bytes that a proxy may still
+    /// hold get extra time.
     pub(super) fn silence(&self, time: Time, config: &Config) -> Duration {
         self.requests.front().map_or(Duration::ZERO, |oldest| {
             let held = oldest.bytes.min(config.proxy_bytes) as f64 / config.proxy_rate as f64;
@@ -134,13 +145,13 @@ impl Broker {
         self.pending_bytes >= config.window_bytes
     }
 
-    /// The batches that wait for its reply, oldest first, with the time of their writes.
+    /// The batches that wait for a reply of this broker, oldest first, each with the time of its write.
     pub(super) fn writes(&mut self) -> impl Iterator<Item = (Time, &mut Batch)> {
         self.requests
             .iter_mut()
-            .filter_map(|it| match &mut it.kind {
+            .filter_map(|request| match &mut request.kind {
                 RequestKind::Write(batch) if !batch.messages.is_empty() => {
-                    Some((it.sent_at, batch))
+                    Some((request.sent_at, batch))
                 }
                 _ => None,
             })
@@ -154,7 +165,7 @@ impl Broker {
         }
     }
 
-    /// 0 unless the queue was long a moment ago.
+    /// The length of a queue, if the queue was long a moment ago. Otherwise 0.
     pub(super) fn length(&self, key: &str) -> u64 {
         self.lengths.get(key).map_or(0, |(length, _)| *length)
     }

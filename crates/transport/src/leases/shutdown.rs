@@ -1,0 +1,91 @@
+//! What the end of the process does to a lease, for example after SIGTERM.
+//!
+//! The transport sees no signals. It sees what JavaScript does about a signal, in up to three steps:
+//!
+//! 1. `stop()` or `destroy()` of a queue closes its reader ([`LeaseTable::close_reader`]). Messages that no handler has
+//!    started are requeued. Running handlers go on, their leases are still renewed, and a handler that ends in time is
+//!    acknowledged as usual. From now on, the consumer's heartbeat says "stopped".
+//! 2. The process exits, and `lib/process-end.js` calls the transport. `shut_down` in `worker/requests.rs` then calls
+//!    [`LeaseTable::abandon_handlers`], waits for the last replies, and calls [`LeaseTable::close`].
+//! 3. If the process is killed before step 2, its heartbeat stands still. After five missed heartbeats, another
+//!    consumer takes over the leases (`peers.rs`).
+//!
+//! | how the process ends | a message whose handler still runs is | counts as a crash |
+//! | --- | --- | --- |
+//! | with exit code 0, or with any code after step 1 | requeued by this process, before the process is gone | no |
+//! | killed after step 1, as by SIGKILL at the end of a grace period | requeued by another consumer | no |
+//! | with an error code and without step 1, or after an uncaught exception | retried by another consumer, within about 1 s | yes |
+//! | killed without step 1 | retried by another consumer | yes |
+
+use super::lease::{LeaseState, Protection, Verdict};
+use super::{LeaseTable, Notice, Time};
+
+impl LeaseTable {
+    /// Marks the running handlers as suspects of an uncaught exception.
+    ///
+    /// Many services answer an uncaught exception with an orderly shutdown. If that counted as no crash, a message
+    /// that throws would end one process after the other, for ever.
+    pub(crate) fn on_uncaught_exception(&mut self) {
+        for lease in self.leases.values_mut() {
+            lease.has_seen_exception |= matches!(lease.state, LeaseState::Running { .. });
+        }
+    }
+
+    /// The process exits, so no running handler will finish. Requeues their messages, unless the exit counts as a
+    /// crash. Call this before the shutdown closes the readers.
+    ///
+    /// An exit with an error is a crash, but only for the queues that still have a reader. After a crash, the retry
+    /// is left to a living consumer. A backoff that began now could pass while no process runs, and then would not
+    /// separate the harmful message from its neighbours.
+    pub(crate) fn abandon_handlers(&mut self, is_error: bool, now: Time) {
+        for id in self.ids_where(|lease| matches!(lease.state, LeaseState::Running { .. })) {
+            if let Some(lease) = self.leases.get_mut(&id)
+                && let Some(queue) = self.queues.get_mut(&lease.queue)
+                && queue.has_index()
+                && (lease.has_seen_exception || (is_error && queue.readers > 0))
+            {
+                lease.set_state(id, LeaseState::Abandoned, "the process crashes");
+                queue.has_crashed = true;
+            } else {
+                self.end(
+                    id,
+                    Verdict::Requeue,
+                    "the process ends before the handler does",
+                    now,
+                );
+            }
+        }
+    }
+
+    /// The transport ends, and waits for no more confirmations. A message whose reply is still unconfirmed is
+    /// requeued.
+    pub(crate) fn close(&mut self, now: Time) {
+        self.is_closing = true;
+        self.end_diverted_replies(now, now);
+        for id in self.ids_where(|lease| matches!(lease.state, LeaseState::Replying)) {
+            self.end(
+                id,
+                Verdict::Requeue,
+                "the process ends before the reply is confirmed",
+                now,
+            );
+        }
+        self.resolve_doubts(now);
+        for queue in Vec::from_iter(self.queues.keys().cloned()) {
+            self.send_heartbeat_now(&queue);
+        }
+    }
+
+    /// Logs the leases that Redis has not requeued after [`close`](Self::close).
+    pub(crate) fn report_leftovers(&mut self) {
+        for id in self.ids_where(|lease| lease.protection != Protection::NotNeeded) {
+            if let Some(lease) = self.remove(id)
+                && lease
+                    .verdict()
+                    .is_some_and(|verdict| verdict != Verdict::Acknowledge)
+            {
+                self.log(&lease.queue, Notice::LeftBehind, 1);
+            }
+        }
+    }
+}

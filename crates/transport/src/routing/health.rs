@@ -1,0 +1,109 @@
+//! Judges the health of a broker. [`HealthMonitor::health`] is the only function that does so.
+//!
+//! A broker is judged by the oldest request that the broker has not answered, in two ways:
+//!
+//! - *Silence* is the time for which that request has made no progress. A large request is not silent while its
+//!   bytes flow.
+//! - *Lag* compares the broker with the rest of the fleet. If a request from 100 ms has its reply, a broker that
+//!   still owes the reply to a request from 70 ms lags by 30 ms. So a slow network counts against no broker.
+//!
+//! The longer a broker fails to reply, the more the transport does about that:
+//!
+//! | the broker | by default after | consequence |
+//! | --- | --- | --- |
+//! | lags | a lag of 10 ms | The balancer prefers other brokers |
+//! | is slow | a lag of 300 ms | The circuit breaker opens |
+//! | is suspect | a silence of 300 ms plus a round trip | The broker gets no redeliveries, and new messages only as the last resort |
+//! | is hung | a silence of 1 s plus a round trip | `stats()` says `hung`. With `redeliver`, the messages go to another broker |
+//! | has missed its ping | a silence of 2 s | The broker is dropped, if its heartbeats have stopped too |
+//! | has timed out | a silence of 5 s | Senders get `ERR_OUTCOME_UNKNOWN`, and a new connection may replace the writer |
+
+use std::time::Duration;
+
+use super::broker_record::BrokerRecord;
+use super::{Config, Time};
+
+/// The judgement on one broker, as in the table above. Users can set each threshold, so no field implies another.
+///
+/// The default is a broker that owes no reply.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Health {
+    pub(crate) lag: Duration,
+    pub(crate) silence: Duration,
+    /// The silence minus the current round trip of the fleet.
+    pub(crate) overdue: Duration,
+    pub(crate) is_lagging: bool,
+    pub(crate) is_slow: bool,
+    pub(crate) is_suspect: bool,
+    pub(crate) is_hung: bool,
+    pub(crate) has_missed_ping: bool,
+    pub(crate) has_timed_out: bool,
+}
+
+/// Measures how fast the fleet replies, which is the yardstick for each single broker.
+#[derive(Debug)]
+pub(super) struct HealthMonitor {
+    config: Config,
+    /// When the newest answered request was sent, to any broker.
+    newest_sent_at: Time,
+    /// How long the newest answered request took.
+    round_trip: Duration,
+    /// A healthy broker has answered all requests that were sent before this time.
+    due_before: Time,
+    /// Timeouts count up to the previous tick, not up to now. After a stall of this process, replies wait unread
+    /// in the sockets, and no broker is to blame for that.
+    pub(super) previous_tick: Time,
+}
+
+impl HealthMonitor {
+    pub(super) fn new(config: Config) -> Self {
+        Self {
+            config,
+            newest_sent_at: Time::ZERO,
+            round_trip: Duration::ZERO,
+            due_before: Time::ZERO,
+            previous_tick: Time::ZERO,
+        }
+    }
+
+    /// A broker has answered a request that was sent at `sent_at`.
+    pub(super) fn on_reply(&mut self, sent_at: Time, now: Time) {
+        if sent_at >= self.newest_sent_at {
+            self.newest_sent_at = sent_at;
+            self.round_trip = now - sent_at;
+            self.advance(now);
+        }
+    }
+
+    /// Each request that is older than one round trip becomes due. So lags also grow while no broker replies.
+    pub(super) fn advance(&mut self, now: Time) {
+        self.due_before = self.due_before.max(now.saturating_sub(self.round_trip));
+    }
+
+    pub(super) fn health(&self, broker: &BrokerRecord) -> Health {
+        let Some(waiting_since) = broker.waiting_since() else {
+            return Health::default();
+        };
+        let config = &self.config;
+        let lag = self.due_before.saturating_sub(waiting_since);
+        let silence = broker.silence(self.previous_tick, config);
+        let overdue = silence.saturating_sub(self.round_trip);
+        // All brokers can lag at once. A broker is slow only if another broker has answered a later request.
+        let is_overtaken = self.newest_sent_at > waiting_since;
+        // After a pause of the whole fleet, the last round trip is huge. That must not hide a new failure.
+        let plausible_round_trip = self.round_trip.min(config.hung_after);
+
+        Health {
+            lag,
+            silence,
+            overdue,
+            is_lagging: lag > config.skip_after,
+            is_slow: is_overtaken
+                && self.previous_tick > waiting_since + self.round_trip + config.slow_after,
+            is_suspect: silence > plausible_round_trip + config.slow_after,
+            is_hung: overdue > config.hung_after,
+            has_missed_ping: silence > config.ping_timeout,
+            has_timed_out: silence > config.write_timeout,
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Writes the `tracing` events of the transport to stderr, if `NODE_DEBUG` names this package.
+//!
+//! Until JavaScript calls [`enable_debug_log`], no subscriber exists, and each event costs one comparison.
+//!
+//! The lines do not pass through the event loop, so they still appear while a handler blocks it. A thread of their
+//! own writes them: if the transport waited for a slow log collector, its leases would miss their heartbeats.
+
+use std::io::{self, ErrorKind, Write};
+use std::sync::OnceLock;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::time::{Duration, Instant};
+use std::{process, thread};
+
+use napi_derive::napi;
+use tracing::Level;
+
+/// If stderr is this many lines behind, further lines are dropped and counted.
+const MAX_WAITING_LINES: usize = 10_000;
+
+/// How long a transport that ends waits for its last lines. Those lines say what became of its leases.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How often to try a full pipe again, and to check whether a flush is done.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Leads to the thread that writes. It is set only while the debug log is on.
+static LINES: OnceLock<SyncSender<Vec<u8>>> = OnceLock::new();
+static WAITING_LINES: AtomicUsize = AtomicUsize::new(0);
+static DROPPED_LINES: AtomicUsize = AtomicUsize::new(0);
+
+/// Switches the debug log on, for all transports of this process. Further calls do nothing.
+#[napi(catch_unwind)]
+pub fn enable_debug_log() {
+    LINES.get_or_init(|| {
+        let (sender, receiver) = mpsc::sync_channel(MAX_WAITING_LINES);
+        thread::spawn(move || write_lines(&receiver));
+        let subscriber = tracing_subscriber::fmt()
+            .with_max_level(Level::DEBUG)
+            .with_level(false)
+            .with_target(false)
+            .with_writer(|| LineQueue);
+        tracing::subscriber::set_global_default(subscriber.finish()).ok();
+        sender
+    });
+}
+
+/// Blocks until the waiting lines are written, but at most for [`FLUSH_TIMEOUT`].
+pub(crate) fn flush() {
+    let deadline = Instant::now() + FLUSH_TIMEOUT;
+    while WAITING_LINES.load(Relaxed) > 0 && Instant::now() < deadline {
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Takes one whole line with each `write`, and never blocks.
+struct LineQueue;
+
+impl Write for LineQueue {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if let Some(lines) = LINES.get() {
+            WAITING_LINES.fetch_add(1, Relaxed);
+            if lines.try_send(line.to_vec()).is_err() {
+                WAITING_LINES.fetch_sub(1, Relaxed);
+                DROPPED_LINES.fetch_add(1, Relaxed);
+            }
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn write_lines(lines: &Receiver<Vec<u8>>) {
+    // `util.debuglog` begins the lines of `lib/` in the same way.
+    let prefix = format!("IMQUEUE-UDP-CLUSTER {}: ", process::id());
+    for line in lines {
+        write_to_stderr(&[prefix.as_bytes(), &line].concat());
+        if let count @ 1.. = DROPPED_LINES.swap(0, Relaxed) {
+            let notice = format!(
+                "{prefix}{count} lines of the debug log were dropped, since stderr is too slow\n"
+            );
+            write_to_stderr(notice.as_bytes());
+        }
+        WAITING_LINES.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Node.js makes a pipe non-blocking, so a full pipe is an error that has to be waited out.
+fn write_to_stderr(mut bytes: &[u8]) {
+    while !bytes.is_empty() {
+        match io::stderr().write(bytes) {
+            Ok(count @ 1..) => bytes = &bytes[count..],
+            Err(error)
+                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) =>
+            {
+                thread::sleep(POLL_INTERVAL)
+            }
+            // stderr is closed, so the line has no reader.
+            _ => return,
+        }
+    }
+}
