@@ -24,7 +24,12 @@ export type InitializedCluster = ReturnType<CoreClusterManager['init']>;
 /** Whether clients connect to a broker with TLS. */
 export type ClusterTransport = 'plain' | 'tls';
 
-/** Where log lines go. `console`, a pino logger and an `ILogger` of `@imqueue/core` all fit. */
+/**
+ * Where log lines go. `console`, a pino logger and an `ILogger` of `@imqueue/core` all fit.
+ *
+ * Each warning and error ends with its code in brackets, such as `[outboxFull]`.
+ * docs/troubleshooting.md has a section for each code.
+ */
 export interface Logger {
     info(message: string): void;
     warn(message: string): void;

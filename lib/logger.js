@@ -71,7 +71,7 @@ class ThrottledLogger {
         }
         notices.publish({ level, code, message: line });
         try {
-            this.#logger[level](line);
+            this.#logger[level](level === 'info' ? line : withCode(line, code));
         } catch {
             // An error of the logger must not stop the manager.
         }
@@ -149,6 +149,11 @@ class ThrottledLogger {
     }
 }
 
+/** Ends a warning or an error with its code, which is a heading in docs/troubleshooting.md. */
+function withCode(/** @type {string} */ line, /** @type {string} */ code) {
+    return `${line} [${code}]`;
+}
+
 function summary(/** @type {Held} */ { count, message, messages }) {
     const total = messages > 0 ? `: ${messages} messages in all` : '';
 
@@ -193,4 +198,4 @@ function callUser(call, ...args) {
     }
 }
 
-module.exports = { ThrottledLogger, callUser, errorText, oneLine };
+module.exports = { ThrottledLogger, callUser, errorText, oneLine, withCode };

@@ -4,7 +4,7 @@
 const { randomUUID } = require('node:crypto');
 
 const validate = require('./validate.js');
-const { callUser } = require('./logger.js');
+const { callUser, withCode } = require('./logger.js');
 const { encode, isReplyQueue } = require('./packet.js');
 const { destroyAtSignal } = require('./process-end.js');
 const { Reader } = require('./reader.js');
@@ -418,7 +418,10 @@ class Queue {
         /** @type {Function[]} */
         const handlers = [];
         const failed = (/** @type {unknown} */ error) =>
-            this.#report(error, 'OnSubscribe', `an event of "${channel}" was not handled`);
+            this.#report(error, 'OnSubscribe', {
+                code: 'eventHandlerFailed',
+                message: `an event of "${channel}" was not handled`,
+            });
         /** @type {Consumer} */
         const consumer = {
             id: ++lastId,
@@ -466,15 +469,15 @@ class Queue {
      *
      * @param {unknown} error
      * @param {string} step
-     * @param {string} [problem] - for the logger of the queue, unless the manager has logged it
+     * @param {{ code: string, message: string }} [problem] - for the logger of the queue, unless the manager has logged it
      */
     #report(error, step, problem) {
         const imq = this.#imq;
 
         if (problem) {
-            callUser(() =>
-                (imq.options.logger ?? console).error(`${imq.name}: ${problem}:`, error),
-            );
+            const line = withCode(`${imq.name}: ${problem.message}`, problem.code);
+
+            callUser(() => (imq.options.logger ?? console).error(line, error));
         }
         if (imq.listenerCount('error') > 0) {
             callUser(() => imq.emit('error', error, step));

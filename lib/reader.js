@@ -18,7 +18,7 @@ const MAX_RUNNING = 256;
  * @property {boolean} isLimited - whether `concurrency` applies
  * @property {import('./running-messages.js').RunningMessages} running
  * @property {() => boolean} isDestroyed
- * @property {(error: unknown, step: string, problem?: string) => void} report
+ * @property {(error: unknown, step: string, problem?: { code: string, message: string }) => void} report
  */
 
 /**
@@ -114,11 +114,10 @@ class Reader {
         } catch (error) {
             const consequence = this.hasLeases ? '' : ', and is dropped';
 
-            this.#host.report(
-                error,
-                'OnMessage',
-                `a packet from ${endpoint} cannot be decoded${consequence}`,
-            );
+            this.#host.report(error, 'OnMessage', {
+                code: 'decodeFailed',
+                message: `a packet from ${endpoint} cannot be decoded${consequence}`,
+            });
             return undefined;
         }
     }
@@ -150,7 +149,10 @@ class Reader {
     }
 
     #failed(/** @type {unknown} */ error) {
-        this.#host.report(error, 'OnMessage', 'a message handler has failed');
+        this.#host.report(error, 'OnMessage', {
+            code: 'handlerFailed',
+            message: 'a message handler has failed',
+        });
     }
 }
 

@@ -29,6 +29,17 @@ describe('ThrottledLogger', () => {
         expect(lines('info')).toEqual(['Test: one', 'Test: one']);
     });
 
+    it('should end each warning and error with its code, but no other line', () => {
+        throttled.write('warn', 'first', 'one');
+        throttled.once('warn', 'second', 'two');
+        throttled.report('error', 'third', 'three', 'a subject');
+        throttled.report('info', 'fourth', 'four');
+
+        expect(lines('warn')).toEqual(['Test: one [first]', 'Test: two [second]']);
+        expect(lines('error')).toEqual(['Test: three [third]']);
+        expect(lines('info')).toEqual(['Test: four']);
+    });
+
     it('should write the last line held back after a minute, with a count of the others', () => {
         throttled.report('warn', 'a', 'one');
         throttled.report('warn', 'a', 'two');
@@ -38,7 +49,7 @@ describe('ThrottledLogger', () => {
         jest.advanceTimersByTime(59_999);
         expect(lines('error')).toEqual([]);
         jest.advanceTimersByTime(1);
-        expect(lines('error')).toEqual(['Test: four (and 2 more like it within a minute)']);
+        expect(lines('error')).toEqual(['Test: four (and 2 more like it within a minute) [a]']);
     });
 
     it('should stay quiet for a minute after that, too', () => {
@@ -47,9 +58,9 @@ describe('ThrottledLogger', () => {
         jest.advanceTimersByTime(60_000);
 
         throttled.report('warn', 'a', 'three');
-        expect(lines('warn')).toEqual(['Test: one', 'Test: two']);
+        expect(lines('warn')).toEqual(['Test: one [a]', 'Test: two [a]']);
         jest.advanceTimersByTime(60_000);
-        expect(lines('warn')).toEqual(['Test: one', 'Test: two', 'Test: three']);
+        expect(lines('warn')).toEqual(['Test: one [a]', 'Test: two [a]', 'Test: three [a]']);
     });
 
     it('should write at once again after a quiet minute', () => {
@@ -57,7 +68,7 @@ describe('ThrottledLogger', () => {
         jest.advanceTimersByTime(60_000);
         throttled.report('warn', 'a', 'two');
 
-        expect(lines('warn')).toEqual(['Test: one', 'Test: two']);
+        expect(lines('warn')).toEqual(['Test: one [a]', 'Test: two [a]']);
     });
 
     it('should never keep the process running', () => {
@@ -76,7 +87,7 @@ describe('ThrottledLogger', () => {
         throttled.flush();
 
         jest.advanceTimersByTime(120_000);
-        expect(lines('warn')).toEqual(['Test: one', 'Test: three', 'Test: two']);
+        expect(lines('warn')).toEqual(['Test: one [a]', 'Test: three [b]', 'Test: two [a]']);
     });
 
     it('should outlive a logger that throws', () => {

@@ -262,7 +262,7 @@ describe('RustUDPClusterManager', () => {
             harness.listener.notices(level, 'fleet-full', 'the fleet is full').wake();
 
             expect(harness.logger[level]).toHaveBeenCalledWith(
-                'RustUDPClusterManager: the fleet is full',
+                `RustUDPClusterManager: the fleet is full${level === 'info' ? '' : ' [fleet-full]'}`,
             );
         });
     });

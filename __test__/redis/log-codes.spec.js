@@ -1,0 +1,68 @@
+'use strict';
+
+// The errors that go to the logger of a queue, and so do not pass the logger of the manager.
+
+require('reflect-metadata');
+// Not the core of workload/: IMQ_CORE_DIR may name a core that Jest cannot load.
+const core = require('@imqueue/core');
+
+const { RustUDPClusterManager } = require('../../index.js');
+const { startFleet } = require('../../testing/index.js');
+const { createLogger } = require('../helpers/harness.js');
+const { waitFor } = require('../workload/wait.js');
+
+describe('an error in the log of a queue', () => {
+    const failure = new Error('the handler throws');
+    const fail = () => Promise.reject(failure);
+    let fleet;
+    let logger;
+    let manager;
+    let queue;
+
+    beforeAll(async () => {
+        fleet = await startFleet({ brokers: 1 });
+    });
+    afterAll(() => fleet.stop());
+
+    beforeEach(async () => {
+        const brokers = fleet.brokers.map(({ host, port }) => `${host}:${port}`);
+
+        logger = createLogger();
+        manager = new RustUDPClusterManager({ brokers, logger: createLogger() });
+        queue = new core.ClusteredRedisQueue('Work', { clusterManagers: [manager], logger });
+        await queue.on('message', fail).start();
+    });
+
+    afterEach(async () => {
+        await queue.destroy();
+        await manager.destroy();
+    });
+
+    const firstError = () => waitFor(() => logger.error.mock.calls[0]);
+
+    it('should end with its code if a message handler fails', async () => {
+        await queue.send('Work', {});
+
+        expect(await firstError()).toEqual([
+            'Work: a message handler has failed [handlerFailed]',
+            failure,
+        ]);
+    });
+
+    it('should end with its code if an event handler fails', async () => {
+        await queue.subscribe('Work', fail);
+        await queue.publish({});
+
+        expect(await firstError()).toEqual([
+            'Work: an event of "Work" was not handled [eventHandlerFailed]',
+            failure,
+        ]);
+    });
+
+    it('should end with its code if a packet cannot be decoded', async () => {
+        await fleet.brokers[0].call('LPUSH', 'imq:Work', 'no packet');
+        const [line] = await firstError();
+
+        expect(line).toMatch(/^Work: a packet from .* is dropped \[decodeFailed\]$/);
+    });
+});
