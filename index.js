@@ -1,5 +1,8 @@
 'use strict';
 
+// The entry point of the package. index.d.ts documents each export, and lib/exports.js creates
+// them.
+
 const { createExports } = require('./lib/exports.js');
 const { loadBinding } = require('./lib/native/load.js');
 

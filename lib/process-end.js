@@ -1,44 +1,102 @@
 // @ts-check
 'use strict';
 
-// What happens to messages when the process ends: by `process.exit()`, or by a signal.
+// What happens to messages and their leases when the process ends.
+//
+// With `safeDelivery`, Redis keeps a message under a *lease* while the handler runs. The transport
+// owns the leases (crates/transport/src/leases/). JavaScript only tells the transport three things:
+// that a handler has ended, that a queue has stopped, and that the process exits.
+//
+// At SIGTERM, SIGINT or SIGABRT:
+//
+// 1. `onSignal` checks whether other code listens for the signal, as rpc does. If so, that code
+//    owns the shutdown: it decides when to stop and destroy the queues, and when to exit. Steps 3
+//    to 5 still apply.
+// 2. Otherwise each queue runs `Queue.#shutDownAtSignal` (queue.js). The queue stops reading, waits
+//    up to IMQ_SHUTDOWN_TIMEOUT for its handlers, and is destroyed. Then `onSignal` exits.
+// 3. Messages that were read, but whose handlers have not started, are requeued when their queue
+//    stops (native/dispatcher.js).
+// 4. If a handler ends before `destroy()`, or has replied, its message is acknowledged once a
+//    broker has confirmed the reply, if there is one. If a handler ends after `destroy()` without
+//    a reply, its message is requeued (`Reader.receive` in reader.js).
+// 5. A handler that still runs keeps its lease, also after `destroy()`. At `process.exit()`,
+//    `onExit` blocks while the transport sends its last messages and requeues the messages of
+//    those handlers (`LeaseTable::abandon_handlers` in crates/transport/src/leases/table.rs).
+//
+// A *requeued* message goes to the front of its queue, and no crash is counted. In two cases, the
+// transport leaves the lease in Redis instead: if the process had an uncaught exception while the
+// handler ran, and if the exit code is not 0 and the queue was not stopped. Another consumer then
+// *retries* the message, which counts one crash towards a dead letter.
+//
+// None of this code runs at SIGKILL, or at a signal for which nobody listens. The consumer's
+// heartbeats in Redis then stop. After five missing heartbeats, another consumer retries the
+// messages, or requeues them if their queue had been stopped (crates/transport/src/leases/peers.rs).
+//
+// Without `safeDelivery`, Redis has no copy of a message whose handler runs. If the process exits
+// before the handler ends, that message is lost.
 
-// Not the global one: fake timers in a service's tests would stop it.
+// Not the global function, which fake timers in a service's tests would stop.
 const { setImmediate } = require('node:timers');
 
+const { debug } = require('./debug.js');
 const { now } = require('./time.js');
 
-/** How long an exit waits for all transports together. */
+/**
+ * How long an exit waits for all transports together. The wait blocks the process, so a broker that
+ * does not reply must not delay the exit for long.
+ */
 const EXIT_TIMEOUT_MS = 1000;
 
-/** The same as in core. @type {NodeJS.Signals[]} */
+/**
+ * The signals that core's queues handle, too.
+ *
+ * @type {NodeJS.Signals[]}
+ */
 const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGABRT'];
 
 /**
- * @typedef {object} EndHooks
- * @property {(limit: number, isError: boolean) => void} flush - at the exit. It blocks for at most `limit` ms
- * @property {() => void} onException - an exception is uncaught, whether or not a listener will handle it
+ * @typedef {object} ExitHooks - how one transport learns about the end of the process
+ * @property {(timeoutMs: number, isError: boolean) => void} flush - sends the last messages and ends
+ *     the leases. It blocks for about `timeoutMs` at most. `isError` means an exit code other than 0
+ * @property {() => void} onException - is called for each uncaught exception, even if a listener
+ *     will handle that exception
  */
 
-/** @type {Set<EndHooks>} */
-const allHooks = new Set();
-/** Set when the process exits. @type {number | undefined} */
+/**
+ * One entry for each open transport.
+ *
+ * @type {Set<ExitHooks>}
+ */
+const exitHooks = new Set();
+/**
+ * When the exit stops waiting. `undefined` until the process exits.
+ *
+ * @type {number | undefined}
+ */
 let exitDeadline;
 let isFlushing = false;
 
-/** @type {Set<() => Promise<boolean>>} */
-const destroys = new Set();
+/**
+ * One function for each open queue that has the option `handleSignals`.
+ *
+ * @type {Set<() => Promise<boolean>>}
+ */
+const queueShutdowns = new Set();
 
-/** @param {EndHooks} hooks */
+/**
+ * Calls the hooks of a transport at an exit or an uncaught exception, until `remove()` of the result.
+ *
+ * @param {ExitHooks} hooks
+ */
 function watchProcessEnd(hooks) {
-    if (allHooks.add(hooks).size === 1) {
+    if (exitHooks.add(hooks).size === 1) {
         process.on('exit', onExit).on('uncaughtExceptionMonitor', onException);
     }
     return {
-        /** For a message that a later listener of `exit` sends. */
+        /** Call this after each send. A listener of `exit` that runs after ours may still send. */
         flushIfExiting: () => exitDeadline !== undefined && onExit(),
         remove() {
-            if (allHooks.delete(hooks) && allHooks.size === 0) {
+            if (exitHooks.delete(hooks) && exitHooks.size === 0) {
                 process.off('exit', onExit).off('uncaughtExceptionMonitor', onException);
             }
         },
@@ -46,61 +104,79 @@ function watchProcessEnd(hooks) {
 }
 
 function onException() {
-    allHooks.forEach(hooks => hooks.onException());
+    debug('uncaught exception: a leased message that does not finish will count one crash');
+    exitHooks.forEach(hooks => hooks.onException());
 }
 
+/** Step 5 above. Node.js runs nothing asynchronous after `exit`, so each flush blocks. */
 function onExit(code = process.exitCode) {
-    const deadline = (exitDeadline ??= now() + EXIT_TIMEOUT_MS);
+    const isError = Number(code ?? 0) !== 0;
 
-    // An error handler may send again.
+    if (exitDeadline === undefined) {
+        exitDeadline = now() + EXIT_TIMEOUT_MS;
+        debug(
+            'exit with code %s: flushing %d transports. The leases of running handlers are %s',
+            code ?? 0,
+            exitHooks.size,
+            isError
+                ? 'left for a retry, unless their queue was stopped'
+                : 'requeued, unless there was an uncaught exception',
+        );
+    }
+    // A flush calls the error handlers of failed messages. If such a handler sends, we get here again.
     if (!isFlushing) {
         isFlushing = true;
-        [...allHooks].forEach(({ flush }) =>
-            flush(Math.max(deadline - now(), 0), Number(code ?? 0) !== 0),
-        );
+        for (const hooks of [...exitHooks]) {
+            hooks.flush(Math.max(exitDeadline - now(), 0), isError);
+        }
         isFlushing = false;
     }
 }
 
 /**
- * Destroys a queue at a signal, and then ends the process. Not if somebody else listens for that signal.
+ * Shuts a queue down at a signal, and then ends the process. Neither happens if other code listens
+ * for that signal.
  *
- * @param {() => Promise<boolean>} destroy - resolves with false if a message has failed. The exit code is then 1
- * @returns {() => void} cancels this
+ * @param {() => Promise<boolean>} shutDown - resolves with false if a message could not be sent
+ *     during the shutdown. The exit code is then 1
+ * @returns {() => void} a function that cancels the registration
  */
-function destroyAtSignal(destroy) {
-    if (destroys.add(destroy).size === 1) {
-        listen();
+function shutDownAtSignal(shutDown) {
+    if (queueShutdowns.add(shutDown).size === 1) {
+        listenForSignals();
     }
     return () => {
-        if (destroys.delete(destroy) && destroys.size === 0) {
-            stopListening();
+        if (queueShutdowns.delete(shutDown) && queueShutdowns.size === 0) {
+            stopListeningForSignals();
         }
     };
 }
 
-/** Before all others, which may remove themselves when they run. */
-function listen() {
-    stopListening();
-    if (destroys.size > 0) {
+/** Our listener has to run first: a `once` listener that has already run can no longer be counted. */
+function listenForSignals() {
+    stopListeningForSignals();
+    if (queueShutdowns.size > 0) {
         SIGNALS.forEach(signal => process.prependListener(signal, onSignal));
     }
 }
 
-function stopListening() {
+function stopListeningForSignals() {
     SIGNALS.forEach(signal => process.off(signal, onSignal));
 }
 
+/** Steps 1 and 2 above. */
 async function onSignal(/** @type {NodeJS.Signals} */ signal) {
-    // Other libraries also act only if they are alone, so they must not count us.
-    stopListening();
+    // Some libraries also act only if they are the only listener. They must not count our listener.
+    stopListeningForSignals();
     if (process.listenerCount(signal) > 0) {
-        setImmediate(listen);
+        debug('%s: other code listens for this signal, and has to end the process', signal);
+        setImmediate(listenForSignals);
         return;
     }
-    const results = await Promise.all([...destroys].map(destroy => destroy()));
+    debug('%s: shutting down %d queues, and then exiting', signal, queueShutdowns.size);
+    const results = await Promise.all([...queueShutdowns].map(shutDown => shutDown()));
 
     process.exit(results.includes(false) ? 1 : process.exitCode);
 }
 
-module.exports = { destroyAtSignal, watchProcessEnd };
+module.exports = { shutDownAtSignal, watchProcessEnd };

@@ -4,61 +4,66 @@
 const { randomUUID } = require('node:crypto');
 
 const validate = require('./validate.js');
+const { debug } = require('./debug.js');
 const { callUser, withCode } = require('./logger.js');
 const { encode, isReplyQueue } = require('./packet.js');
-const { destroyAtSignal } = require('./process-end.js');
+const {
+    publishSettleMs,
+    readDelay,
+    readerSettings,
+    shutdownTimeoutMs,
+} = require('./queue-settings.js');
 const { Reader } = require('./reader.js');
 const { RunningMessages } = require('./running-messages.js');
-const { isPromise, now, sleep, toMs } = require('./time.js');
+const { Subscriber } = require('./subscriber.js');
+const { now, sleep, toMs } = require('./time.js');
+const { TransportHandle } = require('./transport-handle.js');
 
-/** @import { Consumer, CoreQueue } from './native/types.js' */
+/** @import { CoreQueue, ReportError } from './native/types.js' */
 /** @import { Transport } from './native/transport.js' */
+/** @typedef {'new' | 'started' | 'stopped' | 'destroyed'} State */
 
-/** The defaults of the newest core, in ms. */
-const LEASE_TTL_MS = 300_000;
-const PUBLISH_SETTLE_MS = 7000;
-const SHUTDOWN_MS = 1000;
-const SWEEP_INTERVAL_MS = 5000;
-const MIN_SWEEP_INTERVAL_MS = 100;
-
-/** The default of the manager's option `handlerTimeout`, as in RabbitMQ. */
-const HANDLER_TIMEOUT_MS = 30 * 60_000;
-
-/** For so long, a new queue counts as available while it connects. */
-const CONNECT_MS = 2000;
-/** After a call on a queue that is not open, its connections wait so long for the next one. */
-const LINGER_MS = 1000;
+/** How often a shutdown checks whether the handlers have ended. The exit is up to this much late. */
 const SHUTDOWN_POLL_MS = 10;
 
-/** Of queues and their consumers. The transport itself is 0. */
+/** The last id that was given to a queue or a consumer. The id 0 stands for the transport itself. */
 let lastId = 0;
 
-/** The nine public methods of a queue of core, on a transport. docs/compatibility.md says what differs. */
+/**
+ * Implements the nine public methods of a queue of core on our transport. placeholder.js puts these
+ * methods in place of core's, and docs/compatibility.md lists what differs.
+ *
+ * A queue has up to two *consumers*: a `Reader` for its messages, and a `Subscriber` for its events.
+ * process-end.js explains what `stop()`, `destroy()` and a signal mean for running handlers.
+ */
 class Queue {
-    /** The consumers that are still closing. @type {Set<Promise<unknown>>} */
+    /**
+     * What `stop()` and `destroy()` wait for: consumers that are closing, and the closing handle.
+     *
+     * @type {Set<Promise<unknown>>}
+     */
     #closing = new Set();
+    #handle;
     #id = ++lastId;
     #imq;
-    /** Whether this is the queue of an rpc client. */
+    /** Whether this is the queue from which an rpc client reads its replies. */
     #isReplyQueue;
+    /** The key of this queue in Redis: its prefix and its name. */
     #key;
-    /** The last count of `queueLength()` for which a broker has replied. */
+    /** The last result of `queueLength()` for which a broker has replied. */
     #lastLength = 0;
-    /** From the first start or subscription until `destroy()`. @type {{ at: number, close(): Promise<void>, transport: Transport } | undefined} */
-    #open;
     #pool;
     /** @type {{ consumer: Reader, ready: Promise<unknown> } | undefined} */
     #reader;
+    /** This outlives each reader, since handlers go on after `stop()`. */
     #running = new RunningMessages();
-    /** @type {'new' | 'started' | 'stopped' | 'destroyed'} */
+    /** @type {State} */
     #state = 'new';
-    /** @type {{ channel: string, consumer: Consumer, handlers: Function[], ready: Promise<unknown> } | undefined} */
-    #subscription;
-    /** The calls on a queue that is not open, whose messages may be unconfirmed. */
-    #unflushedUses = 0;
+    /** @type {{ consumer: Subscriber, ready: Promise<unknown> } | undefined} */
+    #subscriber;
 
     /**
-     * @param {CoreQueue} imq - has the name, the options and the listeners
+     * @param {CoreQueue} imq - core's queue, which has the name, the options and the listeners
      * @param {import('./transport-pool.js').TransportPool} pool
      */
     constructor(imq, pool) {
@@ -66,17 +71,24 @@ class Queue {
         this.#isReplyQueue = isReplyQueue(imq.name);
         this.#key = this.#keyOf(imq.name);
         this.#pool = pool;
+        this.#handle = new TransportHandle(pool, {
+            imq,
+            key: this.#key,
+            onSignal: () => this.#shutDownAtSignal(),
+            senderId: this.#id,
+        });
         this.#watchListeners();
     }
 
-    /** Core 3.x prefers a server that is available. That matters beside a fixed list or another manager. */
+    /**
+     * Core 3.x prefers to send through a server that is available. That matters if core has other
+     * servers beside our placeholder: those of the option `cluster`, or of another manager.
+     */
     get available() {
-        const open = this.#open;
-        const isConnecting = !open || now() - open.at < CONNECT_MS;
-
-        return open?.transport.native.isAvailable() || (isConnecting && this.#pool.hasBrokers);
+        return this.#handle.isAvailable;
     }
 
+    /** Connects to the brokers. If the queue has a `message` listener, it also starts to read. */
     async start() {
         if (!this.#imq.name) {
             throw new TypeError(
@@ -87,45 +99,55 @@ class Queue {
                 ),
             );
         }
-        const transport = this.#begin();
+        const transport = this.#openAndStart();
 
-        await (this.#reader?.ready ?? transport.request(id => transport.native.connect(id)));
+        await (this.#reader?.ready ??
+            transport.request(requestId => transport.native.connect(requestId)));
         return this.#imq;
     }
 
+    /**
+     * Stops reading, and requeues the messages that were read but not started. Running handlers go on,
+     * keep their leases, and can still reply. This does not wait for the handlers.
+     */
     async stop() {
-        this.#state = this.#state === 'destroyed' ? 'destroyed' : 'stopped';
+        if (this.#state !== 'destroyed') {
+            this.#setState('stopped');
+        }
         this.#updateReader();
         await Promise.all(this.#closing);
         return this.#imq;
     }
 
+    /**
+     * Stops reading, unsubscribes, and waits until each sent message is confirmed or has failed. This
+     * does not wait for running handlers either: a handler with a lease holds the transport open by
+     * itself (see `Reader.receive`).
+     */
     async destroy() {
-        const open = this.#open;
-
-        this.#state = 'destroyed';
+        this.#setState('destroyed');
         this.#updateReader();
-        this.#endSubscription();
-        this.#open = undefined;
-        if (open) {
-            const { transport } = open;
-            const closed = Promise.all(this.#closing)
-                .then(() => this.#flush(transport))
-                .then(open.close);
+        this.#closeSubscriber();
+        const closed = this.#handle.close(this.#closing);
 
-            this.#track(closed);
+        if (closed) {
+            this.#trackClosing(closed);
         }
         await Promise.all(this.#closing);
     }
 
     /**
-     * @param {string} to
+     * Gives a message to the transport. This does not wait until a broker has confirmed the message.
+     *
+     * @param {string} to - the name of the receiving queue
      * @param {any} message
      * @param {number} [delay] - in ms
-     * @param {(error: Error) => void} [onError]
+     * @param {(error: Error) => void} [onError] - is called if no broker confirms the message
+     * @returns {Promise<string>} the id of the message
      */
     async send(to, message, delay, onError) {
         const id = randomUUID();
+        // If the message is an rpc reply, the lease of its request lasts until the reply is confirmed.
         const request = this.#running.requestOf(message);
         const outgoing = {
             answers: request?.id,
@@ -136,7 +158,7 @@ class Queue {
             packet: encode({ id, message, from: this.#imq.name }, this.#imq.options),
         };
 
-        // A stock service, or one with a higher limit, can still read it.
+        // The message is still sent: its reader may have a higher limit, or may not use this package.
         if (outgoing.packet.length > this.#pool.maxMessageBytes) {
             const problem = `a message for ${outgoing.key} has more than "maxMessageBytes". A reader with the same limit cannot read it`;
 
@@ -144,12 +166,12 @@ class Queue {
         }
         // As in core, the first message starts a queue.
         if (this.#state === 'new') {
-            this.#begin();
+            this.#openAndStart();
         }
         if (request) {
             request.isAnswered = true;
         }
-        const accepted = this.#use(transport =>
+        const accepted = this.#handle.use(transport =>
             transport.send(this.#id, outgoing, typeof onError === 'function' ? onError : undefined),
         );
 
@@ -160,35 +182,38 @@ class Queue {
     }
 
     /**
+     * Publishes an event.
+     *
      * @param {unknown} data
-     * @param {string} [to] - the channel
+     * @param {string} [to] - the channel; by default the name of this queue
      */
     async publish(data, to) {
-        const { publishFanOut, publishSettleTime } = this.#imq.options;
-        const [channel, payload] = [this.#keyOf(to || this.#imq.name), JSON.stringify(data) ?? ''];
-        const settleTime = toMs(
-            publishSettleTime ?? (process.env.IMQ_PUBLISH_SETTLE_TIME || undefined),
-            PUBLISH_SETTLE_MS,
-        );
+        const fansOut = Boolean(this.#imq.options.publishFanOut);
+        const channel = this.#keyOf(to || this.#imq.name);
+        const payload = JSON.stringify(data) ?? '';
+        const settleMs = publishSettleMs(this.#imq.options);
 
         try {
-            await this.#request((native, id) =>
-                native.publish(id, channel, payload, Boolean(publishFanOut), settleTime),
+            await this.#handle.request((native, requestId) =>
+                native.publish(requestId, channel, payload, fansOut, settleMs),
             );
         } catch (error) {
             const { code, message } = /** @type {import('../index.js').SendError} */ (error);
 
             this.#pool.failures.events += 1;
-            // Few services guard `publish()`, and in core it does not reject because a broker hangs.
+            // In core, `publish()` does not reject just because a broker does not reply, and few
+            // services catch a rejection. So an unknown outcome is reported, but not thrown.
             if (code !== 'ERR_OUTCOME_UNKNOWN') {
                 throw error;
             }
             this.#pool.logger.report('error', 'publishFailed', `${channel}: ${message}`, '', 1);
-            this.#report(error, 'OnPublish');
+            this.#reportError(error, 'OnPublish');
         }
     }
 
     /**
+     * Adds a handler for the events of a channel. A queue can subscribe to only one channel at a time.
+     *
      * @param {string} channel
      * @param {Function} handler
      */
@@ -198,37 +223,39 @@ class Queue {
                 validate.mismatch('the channel', 'a string that is not empty', channel),
             );
         }
-        const subscription = (this.#subscription ??= this.#newSubscription(channel));
+        this.#subscriber ??= this.#openSubscriber(channel);
+        const { consumer, ready } = this.#subscriber;
 
-        if (subscription.channel !== channel) {
+        if (consumer.channel !== channel) {
             throw new TypeError(
-                `cannot subscribe to "${channel}": this queue has subscribed to "${subscription.channel}"`,
+                `cannot subscribe to "${channel}": this queue has subscribed to "${consumer.channel}"`,
             );
         }
         if (typeof handler === 'function') {
-            subscription.handlers.push(handler);
+            consumer.handlers.push(handler);
         }
         this.#updateReader();
-        await subscription.ready;
+        await ready;
     }
 
     async unsubscribe() {
-        await this.#endSubscription();
+        await this.#closeSubscriber();
     }
 
     async clear() {
-        await this.#request((native, id) => native.clear(id, this.#key));
+        await this.#handle.request((native, requestId) => native.clear(requestId, this.#key));
         return this.#imq;
     }
 
     /**
-     * Counts what the brokers that reply have. If none does, the length is unknown. To say 0 would make an
-     * autoscaler scale in, and to reject would crash the metrics server of rpc.
+     * Counts the waiting messages on the brokers that reply. If no broker replies, the result is the
+     * last known length, but at least 1. A length of 0 would make an autoscaler scale in, and a
+     * rejection would crash the metrics server of rpc.
      */
     async queueLength() {
         try {
-            this.#lastLength = await this.#request((native, id) =>
-                native.queueLength(id, this.#key),
+            this.#lastLength = await this.#handle.request((native, requestId) =>
+                native.queueLength(requestId, this.#key),
             );
             return this.#lastLength;
         } catch {
@@ -243,14 +270,38 @@ class Queue {
         }
     }
 
+    /**
+     * Step 2 of process-end.js: stops reading, gives the running handlers some time, and destroys the
+     * queue. The wait comes before `destroy()`, because core from 3.5.2 refuses later replies. If a
+     * handler runs longer, its lease is requeued when the process exits.
+     *
+     * @returns {Promise<boolean>} false if a message of this manager has failed during the shutdown
+     */
+    async #shutDownAtSignal() {
+        const failedBefore = this.#pool.failures.messages;
+        const deadline = now() + shutdownTimeoutMs();
+        const stopped = this.stop();
+
+        while (this.#running.count > 0 && now() < deadline) {
+            await sleep(SHUTDOWN_POLL_MS, { ref: true });
+        }
+        await Promise.all([stopped, this.destroy()]);
+        // A transport that has closed has no exit hook, which would write the lines that are held back.
+        this.#pool.logger.flush();
+        return this.#pool.failures.messages === failedBefore;
+    }
+
     #keyOf(/** @type {string} */ name) {
         return `${this.#imq.options.prefix}:${name}`;
     }
 
     /**
+     * The transport tracks an rpc request until its reply arrives, if the request can time out or be
+     * sent again.
+     *
      * @param {any} message
-     * @returns {number | undefined} in ms, or 0 for no limit. `undefined` if the transport need not know that
-     *     the message is an rpc request
+     * @returns {number | undefined} the timeout of such a request in ms, or 0 for no limit.
+     *     `undefined` for each other message
      */
     #callTimeoutOf(message) {
         const { name, options } = this.#imq;
@@ -263,143 +314,69 @@ class Queue {
         return timeout > 0 || this.#pool.redelivers ? timeout : undefined;
     }
 
-    #begin() {
-        const transport = this.#connect();
+    #setState(/** @type {State} */ state) {
+        if (state !== this.#state) {
+            debug('queue %s: %s, with %d running handlers', this.#key, state, this.#running.count);
+        }
+        this.#state = state;
+    }
 
-        this.#state = 'started';
+    #openAndStart() {
+        const transport = this.#handle.open();
+
+        this.#setState('started');
         this.#updateReader();
         return transport;
     }
 
-    #connect() {
-        if (!this.#open) {
-            const { options } = this.#imq;
-            const transport = this.#pool.get(this.#key, options);
-            const letGo = transport.hold({ isQueue: true });
-            const ignoreSignals =
-                options.handleSignals === false
-                    ? undefined
-                    : destroyAtSignal(() => this.#endAtSignal());
-
-            this.#open = { at: now(), close: () => letGo().then(ignoreSignals), transport };
-        }
-        return this.#open.transport;
-    }
-
     /**
-     * Also works before `start()`, and for the reply of a handler that outlives `destroy()`.
-     *
-     * @template T
-     * @param {(transport: Transport) => T} call
+     * Opens or closes the reader: a queue is read only while it is started and has a `message`
+     * listener. Also records whether this queue counts for the manager's `isReady`.
      */
-    #use(call) {
-        if (this.#open) {
-            return call(this.#open.transport);
-        }
-        const transport = this.#pool.get(this.#key, this.#imq.options);
-        const result = call(transport);
-
-        if (++this.#unflushedUses === 1) {
-            this.#linger(transport);
-        }
-        return result;
-    }
-
-    /** Keeps the transport and the process for the messages of a queue that is not open. */
-    async #linger(/** @type {Transport} */ transport) {
-        const letGo = transport.hold();
-
-        while (this.#unflushedUses > 0) {
-            const uses = this.#unflushedUses;
-
-            await this.#flush(transport);
-            this.#unflushedUses -= uses;
-        }
-        sleep(LINGER_MS).then(letGo);
-    }
-
-    #flush(/** @type {Transport} */ transport) {
-        return transport.request(id => transport.native.closeSender(id, this.#id));
-    }
-
-    /** @param {(native: Transport['native'], id: number) => void} call */
-    #request(call) {
-        return this.#use(transport => transport.heldRequest(id => call(transport.native, id)));
-    }
-
-    /**
-     * As core 2.x does, it gives running handlers some time. After `destroy()`, newer cores would refuse their replies.
-     *
-     * @returns {Promise<boolean>} whether all its last messages were confirmed
-     */
-    async #endAtSignal() {
-        const failedBefore = this.#pool.failures.messages;
-        const deadline = now() + toMs(process.env.IMQ_SHUTDOWN_TIMEOUT || undefined, SHUTDOWN_MS);
-        const stopped = this.stop();
-
-        while (this.#running.count > 0 && now() < deadline) {
-            await sleep(SHUTDOWN_POLL_MS, { ref: true });
-        }
-        await Promise.all([stopped, this.destroy()]);
-        // The transport has closed, so its exit hook no longer writes the lines that are held back.
-        this.#pool.logger.flush();
-        return this.#pool.failures.messages === failedBefore;
-    }
-
-    /** A queue is read only while it is started and has a listener. */
     #updateReader() {
-        const transport = this.#open?.transport;
-        const isWanted = this.#state === 'started' && this.#imq.listenerCount('message') > 0;
+        const { transport } = this.#handle;
+        const shouldRead = this.#state === 'started' && this.#imq.listenerCount('message') > 0;
 
-        if (this.#state === 'started' || (this.#state === 'new' && this.#subscription)) {
-            this.#pool.started.add(this);
+        if (this.#state === 'started' || (this.#state === 'new' && this.#subscriber)) {
+            this.#pool.startedQueues.add(this);
         } else {
-            this.#pool.started.delete(this);
+            this.#pool.startedQueues.delete(this);
         }
-        if (transport && isWanted && !this.#reader) {
-            this.#reader = this.#newReader(transport);
-        } else if (transport && !isWanted && this.#reader) {
+        if (transport && shouldRead && !this.#reader) {
+            this.#reader = this.#openReader(transport);
+        } else if (transport && !shouldRead && this.#reader) {
+            debug('queue %s: stops reading', this.#key);
             this.#reader.consumer.isClosed = true;
-            this.#track(transport.closeConsumer(this.#reader.consumer));
+            this.#trackClosing(transport.closeConsumer(this.#reader.consumer));
             this.#reader = undefined;
         }
     }
 
-    #newReader(/** @type {Transport} */ transport) {
-        const { cleanup, cleanupFilter, prefix, safeDelivery, safeDeliveryTtl, watcherCheckDelay } =
-            this.#imq.options;
-        const leaseTtl = toMs(safeDeliveryTtl, LEASE_TTL_MS);
-        const options = {
-            cleanupFilter: cleanup ? String(cleanupFilter || '*') : undefined,
-            concurrency: this.#pool.concurrency,
-            handlerTimeout: this.#pool.handlerTimeout ?? Math.max(HANDLER_TIMEOUT_MS, leaseTtl),
-            leaseTtl: safeDelivery ? leaseTtl : undefined,
-            prefix: String(prefix),
-            sweepInterval: Math.max(
-                toMs(watcherCheckDelay, 0) || SWEEP_INTERVAL_MS,
-                MIN_SWEEP_INTERVAL_MS,
-            ),
-        };
+    #openReader(/** @type {Transport} */ transport) {
+        const settings = readerSettings(this.#imq.options, this.#pool);
         const consumer = new Reader(++lastId, transport, {
+            hasConcurrencyLimit: settings.concurrency !== undefined,
             imq: this.#imq,
             isDestroyed: () => this.#state === 'destroyed',
-            isLimited: options.concurrency !== undefined,
             isReplyQueue: this.#isReplyQueue,
             maxMessageBytes: this.#pool.maxMessageBytes,
             redelivers: this.#pool.redelivers,
+            reportError: this.#reportError,
             running: this.#running,
-            report: (error, step, problem) => this.#report(error, step, problem),
         });
 
-        return {
-            consumer,
-            ready: transport.openConsumer(consumer, id =>
-                transport.native.read(id, consumer.id, this.#key, options),
-            ),
-        };
+        debug('queue %s: starts reading, with %j', this.#key, settings);
+        const ready = transport.openConsumer(consumer, requestId =>
+            transport.native.read(requestId, consumer.id, this.#key, settings),
+        );
+
+        return { consumer, ready };
     }
 
-    /** `removeAllListeners()` also removes these two, so they are added again after each change. */
+    /**
+     * Watches for `message` listeners that are added or removed. `removeAllListeners()` also removes
+     * our own two listeners, so they are added again after each change.
+     */
     #watchListeners = () => {
         for (const event of ['newListener', 'removeListener']) {
             if (!this.#imq.listeners(event).includes(this.#onListenerChange)) {
@@ -409,92 +386,53 @@ class Queue {
         this.#updateReader();
     };
 
+    /** Node.js emits `newListener` before it adds the listener, so the check has to wait. */
     #onListenerChange = () => {
         Promise.resolve().then(this.#watchListeners);
     };
 
-    #newSubscription(/** @type {string} */ channel) {
-        const transport = this.#connect();
-        /** @type {Function[]} */
-        const handlers = [];
-        const failed = (/** @type {unknown} */ error) =>
-            this.#report(error, 'OnSubscribe', {
-                code: 'eventHandlerFailed',
-                message: `an event of "${channel}" was not handled`,
-            });
-        /** @type {Consumer} */
-        const consumer = {
-            id: ++lastId,
-            onError: (error, step) => this.#report(error, step),
-            receive: payload => {
-                for (const handler of [...handlers]) {
-                    try {
-                        // Each handler may change its object.
-                        const result = handler(JSON.parse(payload));
+    #openSubscriber(/** @type {string} */ channel) {
+        const transport = this.#handle.open();
+        const consumer = new Subscriber(++lastId, channel, this.#reportError);
 
-                        if (isPromise(result)) {
-                            result.then(undefined, failed);
-                        }
-                    } catch (error) {
-                        failed(error);
-                    }
-                }
-            },
-        };
-        const ready = transport.openConsumer(consumer, id =>
-            transport.native.subscribe(id, consumer.id, this.#key, this.#keyOf(channel)),
+        debug('queue %s: subscribes to %s', this.#key, channel);
+        const ready = transport.openConsumer(consumer, requestId =>
+            transport.native.subscribe(requestId, consumer.id, this.#key, this.#keyOf(channel)),
         );
 
-        return { channel, consumer, handlers, ready };
+        return { consumer, ready };
     }
 
-    #endSubscription() {
-        const subscription = this.#subscription;
+    #closeSubscriber() {
+        const consumer = this.#subscriber?.consumer;
+        const { transport } = this.#handle;
 
-        this.#subscription = undefined;
-        return (
-            subscription &&
-            this.#open &&
-            this.#track(this.#open.transport.closeConsumer(subscription.consumer))
-        );
+        this.#subscriber = undefined;
+        if (!consumer || !transport) {
+            return undefined;
+        }
+        debug('queue %s: unsubscribes from %s', this.#key, consumer.channel);
+        return this.#trackClosing(transport.closeConsumer(consumer));
     }
 
-    #track(/** @type {Promise<unknown>} */ closed) {
+    #trackClosing(/** @type {Promise<unknown>} */ closed) {
         this.#closing.add(closed);
         return closed.then(() => this.#closing.delete(closed));
     }
 
-    /**
-     * Emits `error` if somebody listens, with the name of the step, as core does.
-     *
-     * @param {unknown} error
-     * @param {string} step
-     * @param {{ code: string, message: string }} [problem] - for the logger of the queue, unless the manager has logged it
-     */
-    #report(error, step, problem) {
+    /** @type {ReportError} */
+    #reportError = (error, step, logLine) => {
         const imq = this.#imq;
 
-        if (problem) {
-            const line = withCode(`${imq.name}: ${problem.message}`, problem.code);
+        if (logLine) {
+            const line = withCode(`${imq.name}: ${logLine.message}`, logLine.code);
 
             callUser(() => (imq.options.logger ?? console).error(line, error));
         }
         if (imq.listenerCount('error') > 0) {
             callUser(() => imq.emit('error', error, step));
         }
-    }
-}
-
-/** A message that is due already needs no delay. */
-function readDelay(/** @type {unknown} */ delay) {
-    const ms = Number(delay || 0);
-
-    if (!(ms <= Number.MAX_SAFE_INTEGER / 2)) {
-        throw new RangeError(
-            validate.mismatch('the delay', 'a finite number of milliseconds', delay),
-        );
-    }
-    return ms;
+    };
 }
 
 exports.Queue = Queue;

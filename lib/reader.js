@@ -1,64 +1,86 @@
 // @ts-check
 'use strict';
 
+const { debug } = require('./debug.js');
 const { decode } = require('./packet.js');
 const { isPromise } = require('./time.js');
 
-/** @import { Consumer, CoreQueue } from './native/types.js' */
-
-/** With more running handlers, each read takes one message, as in core. */
-const MAX_RUNNING = 256;
+/** @import { Consumer, CoreQueue, ReportError } from './native/types.js' */
 
 /**
- * @typedef {object} Host - the queue of a reader
- * @property {CoreQueue} imq
- * @property {boolean} redelivers
- * @property {boolean} isReplyQueue - whether it is the queue of an rpc client
+ * If more handlers run, each read takes one message, as in core, so that other processes get a
+ * share.
+ */
+const MAX_RUNNING_FOR_BATCHES = 256;
+
+/**
+ * @typedef {object} ReaderContext - what a reader needs from its queue
+ * @property {boolean} hasConcurrencyLimit - whether the manager has the option `concurrency`
+ * @property {CoreQueue} imq - core's queue, which has the listeners
+ * @property {() => boolean} isDestroyed - whether the queue is destroyed by now
+ * @property {boolean} isReplyQueue - whether an rpc client reads its replies from the queue
  * @property {number} maxMessageBytes
- * @property {boolean} isLimited - whether `concurrency` applies
+ * @property {boolean} redelivers - whether the manager has the option `redeliver`
+ * @property {ReportError} reportError
  * @property {import('./running-messages.js').RunningMessages} running
- * @property {() => boolean} isDestroyed
- * @property {(error: unknown, step: string, problem?: { code: string, message: string }) => void} report
  */
 
 /**
- * Gives the messages of a queue to its listeners, from one start until the next stop.
+ * Gives the messages of a queue to its `message` listeners, which we call *handlers*. A reader
+ * lives from one start of its queue until the next stop.
+ *
+ * The reader tells the transport how the handlers of each message have ended. That outcome decides
+ * about the lease of the message (`LeaseTable::on_handler_ended` in
+ * crates/transport/src/leases/table.rs):
+ *
+ * - `finished`: the handlers have returned or thrown. The message is acknowledged. If a handler has
+ *   sent a reply, a broker has to confirm that reply first.
+ * - `replyRefused`: the handlers have ended after `destroy()`, without a reply. The message is
+ *   requeued.
+ * - `undecodable`: no handler was called. The message becomes a dead letter.
+ *
+ * process-end.js explains what happens if the process ends before a handler does.
  *
  * @implements {Consumer}
  */
 class Reader {
-    #host;
+    #context;
     #transport;
+    /** Set by the queue when it stops reading. The dispatcher then starts no more handlers. */
     isClosed = false;
 
     /**
      * @param {number} id
      * @param {import('./native/transport.js').Transport} transport
-     * @param {Host} host
+     * @param {ReaderContext} context
      */
-    constructor(id, transport, host) {
+    constructor(id, transport, context) {
         this.id = id;
-        this.#host = host;
+        this.#context = context;
         this.#transport = transport;
-        this.hasLeases = Boolean(host.imq.options.safeDelivery);
+        this.hasLeases = Boolean(context.imq.options.safeDelivery);
     }
 
     wantsMore() {
-        return !this.isClosed && this.#host.imq.listenerCount('message') > 0;
+        return !this.isClosed && this.#context.imq.listenerCount('message') > 0;
     }
 
     isBusy() {
-        return this.#host.running.count > MAX_RUNNING;
+        return this.#context.running.count > MAX_RUNNING_FOR_BATCHES;
     }
 
     /** @type {Consumer['onError']} */
     onError(error, step) {
-        this.#host.report(error, step);
+        this.#context.reportError(error, step);
     }
 
-    /** @type {Consumer['receive']} */
+    /**
+     * Decodes a packet, runs the handlers, and reports their end to the transport.
+     *
+     * @type {Consumer['receive']}
+     */
     receive(packet, endpoint, id) {
-        const { isDestroyed, running } = this.#host;
+        const { isDestroyed, running } = this.#context;
         const envelope = this.#decode(packet, endpoint);
 
         if (!envelope) {
@@ -69,25 +91,37 @@ class Reader {
             this.#reportEnd(id, 'finished');
             return;
         }
-        const letGo = this.hasLeases ? this.#transport.hold() : undefined;
-        // The reply decides about a lease, and about a later copy of the message. Otherwise nobody asks for it.
-        const packetId = this.hasLeases || this.#host.redelivers ? envelope.id : undefined;
-        const message = { id, isAnswered: false, isReleased: false, letGo, packetId };
+        // The transport renews the lease. So it has to stay open until the handlers end, even if
+        // the queue is destroyed before that.
+        const releaseTransport = this.hasLeases ? this.#transport.hold() : undefined;
+        // The transport needs to know which reply answers this message: to acknowledge the lease,
+        // and to recognise a redelivered copy. Without leases and redelivery, no reply is looked
+        // up.
+        const packetId = this.hasLeases || this.#context.redelivers ? envelope.id : undefined;
+        const message = { id, isAnswered: false, isReleased: false, releaseTransport, packetId };
 
         running.add(message);
-        const handled = this.#handle(envelope);
+        const pendingHandlers = this.#callListeners(envelope);
         const end = () => {
-            // From 3.5.2, core refuses a reply after `destroy()`, and does not tell us. So the call has to run again.
-            const isRefused = this.hasLeases && handled && isDestroyed() && !message.isAnswered;
+            // From 3.5.2, core refuses a reply after `destroy()`, and we cannot see the attempt. An
+            // acknowledgement could then lose the call, so the message has to run again.
+            const isRefused =
+                this.hasLeases && pendingHandlers && isDestroyed() && !message.isAnswered;
 
+            if (isRefused) {
+                debug(
+                    'queue %s: a handler has ended after destroy() without a reply, so its message runs again',
+                    this.#context.imq.name,
+                );
+            }
             this.#reportEnd(id, isRefused ? 'replyRefused' : 'finished');
             running.end(message);
         };
 
-        if (handled) {
+        if (pendingHandlers) {
             this.#transport.onTimeout(id, () => running.timeOut(message));
-            handled.then(end, error => {
-                this.#failed(error);
+            pendingHandlers.then(end, error => {
+                this.#onHandlerFailed(error);
                 end();
             });
         } else {
@@ -95,9 +129,12 @@ class Reader {
         }
     }
 
-    /** The first reply also tells the transport that it no longer has to keep the request. */
+    /**
+     * With `redeliver`, a request can run twice, and the client must get only the first reply.
+     * `claimReply` also tells the transport that the request no longer has to be kept.
+     */
     #isSecondReply(/** @type {any} */ message) {
-        const { isReplyQueue, redelivers } = this.#host;
+        const { isReplyQueue, redelivers } = this.#context;
         const isReply = redelivers && isReplyQueue && typeof message?.to === 'string';
 
         return isReply && !this.#transport.native.claimReply(message.to);
@@ -105,16 +142,20 @@ class Reader {
 
     /** @type {(id: number, outcome: import('./native/transport.js').HandlerOutcome) => void} */
     #reportEnd(id, outcome) {
-        this.#transport.handlerEnded(id, outcome, this.hasLeases || this.#host.isLimited);
+        this.#transport.handlerEnded(
+            id,
+            outcome,
+            this.hasLeases || this.#context.hasConcurrencyLimit,
+        );
     }
 
     #decode(/** @type {string} */ packet, /** @type {string} */ endpoint) {
         try {
-            return decode(packet, this.#host.maxMessageBytes);
+            return decode(packet, this.#context.maxMessageBytes);
         } catch (error) {
             const consequence = this.hasLeases ? '' : ', and is dropped';
 
-            this.#host.report(error, 'OnMessage', {
+            this.#context.reportError(error, 'OnMessage', {
                 code: 'decodeFailed',
                 message: `a packet from ${endpoint} cannot be decoded${consequence}`,
             });
@@ -123,13 +164,14 @@ class Reader {
     }
 
     /**
-     * `emit` would hide the promises of the listeners.
+     * Calls the handlers one by one, since `emit` would hide their promises.
      *
      * @param {import('./packet.js').Envelope} envelope
-     * @returns {Promise<unknown> | undefined} if a listener still runs
+     * @returns {Promise<unknown> | undefined} settles when all handlers have ended. `undefined` if
+     *     no handler has returned a promise
      */
-    #handle({ from, id, message }) {
-        const { imq } = this.#host;
+    #callListeners({ from, id, message }) {
+        const { imq } = this.#context;
         const promises = [];
 
         for (const listener of imq.rawListeners('message')) {
@@ -140,16 +182,18 @@ class Reader {
                     promises.push(Promise.resolve(result));
                 }
             } catch (error) {
-                this.#failed(error);
+                this.#onHandlerFailed(error);
             }
         }
         return promises.length > 1
-            ? Promise.all(promises.map(one => one.catch(error => this.#failed(error))))
+            ? Promise.all(
+                  promises.map(promise => promise.catch(error => this.#onHandlerFailed(error))),
+              )
             : promises[0];
     }
 
-    #failed(/** @type {unknown} */ error) {
-        this.#host.report(error, 'OnMessage', {
+    #onHandlerFailed(/** @type {unknown} */ error) {
+        this.#context.reportError(error, 'OnMessage', {
             code: 'handlerFailed',
             message: 'a message handler has failed',
         });

@@ -1,27 +1,46 @@
 // @ts-check
 'use strict';
 
-/** So many handlers that have timed out are remembered, in case they still reply. */
+/**
+ * A handler that has timed out may still reply, so its message is remembered. This limits the
+ * memory for handlers that never end.
+ */
 const MAX_TIMED_OUT = 10_000;
 
 /**
  * @typedef {object} RunningMessage
- * @property {number} id - the transport's number for the message
- * @property {unknown} packetId - the id that an rpc reply names as its request. `undefined` if the reply does not matter
- * @property {boolean} isAnswered
- * @property {boolean} isReleased - whether the handler has ended or timed out
- * @property {(() => unknown) | undefined} letGo - with a lease: ends the hold that keeps the transport open
+ * @property {number} id - the transport's number for the message and its lease
+ * @property {unknown} packetId - the id in the packet, which an rpc reply repeats in its field
+ *     `to`. `undefined` if the transport does not need to know the reply
+ * @property {boolean} isAnswered - whether a handler has sent a reply
+ * @property {boolean} isReleased - whether the handlers have ended or timed out
+ * @property {(() => unknown) | undefined} releaseTransport - ends the hold that keeps the transport
+ *     open for the lease. `undefined` without a lease
  */
 
-/** The messages of one queue whose handlers have not ended. The transport owns their leases. */
+/**
+ * The messages of one queue whose handlers have not ended. The queue uses them to match a reply
+ * with its request, and to wait for handlers at a signal.
+ *
+ * Nothing here changes a lease. The transport owns the leases: see crates/transport/src/leases/.
+ */
 class RunningMessages {
-    /** The newest run of each packet. @type {Map<unknown, RunningMessage>} */
+    /**
+     * If a packet runs twice in this process, this has the newer run.
+     *
+     * @type {Map<unknown, RunningMessage>}
+     */
     #byPacketId = new Map();
-    /** Oldest first. @type {Set<RunningMessage>} */
+    /**
+     * The messages whose handlers have exceeded `handlerTimeout`, oldest first.
+     *
+     * @type {Set<RunningMessage>}
+     */
     #timedOut = new Set();
-    /** Without the handlers that have timed out. */
+    /** How many messages are being handled, without those that have timed out. */
     count = 0;
 
+    /** The handlers of a message are about to start. */
     add(/** @type {RunningMessage} */ message) {
         if (message.packetId !== undefined) {
             this.#byPacketId.set(message.packetId, message);
@@ -29,12 +48,15 @@ class RunningMessages {
         this.count += 1;
     }
 
-    /** The message that a reply answers, if that message is running here. */
+    /** The running message that an outgoing message answers. `undefined` if there is none. */
     requestOf(/** @type {any} */ reply) {
         return reply?.to === undefined ? undefined : this.#byPacketId.get(reply.to);
     }
 
-    /** The handler may never end, so nothing waits for it any longer. */
+    /**
+     * The handlers have exceeded `handlerTimeout`. They may never end, so neither a shutdown nor
+     * the transport waits for them any longer.
+     */
     timeOut(/** @type {RunningMessage} */ message) {
         this.#release(message);
         if (this.#timedOut.add(message).size > MAX_TIMED_OUT) {
@@ -44,6 +66,7 @@ class RunningMessages {
         }
     }
 
+    /** The handlers of a message have ended, in time or after a timeout. */
     end(/** @type {RunningMessage} */ message) {
         this.#release(message);
         this.#forget(message);
@@ -52,7 +75,7 @@ class RunningMessages {
     #release(/** @type {RunningMessage} */ message) {
         if (!message.isReleased) {
             message.isReleased = true;
-            message.letGo?.();
+            message.releaseTransport?.();
             this.count -= 1;
         }
     }

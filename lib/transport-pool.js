@@ -46,7 +46,7 @@ class TransportPool {
     /** Documented in index.d.ts. @type {ClusterStats['failures']} */
     failures = { cutSubscriptions: 0, events: 0, messages: 0, tooLarge: 0 };
     /** The queues that are started, or have only subscribed. @type {Set<object>} */
-    started = new Set();
+    startedQueues = new Set();
 
     /**
      * @param {import('./discovery.js').Discovery} discovery
@@ -87,7 +87,7 @@ class TransportPool {
         const used = [...this.#transports.values()].filter(transport => transport.hasOpenQueues);
         const obstacle = used.map(({ native }) => native.obstacle()).find(Boolean);
 
-        if (this.started.size === 0) {
+        if (this.startedQueues.size === 0) {
             return 'no queue is started';
         }
         return obstacle

@@ -1,6 +1,7 @@
 'use strict';
 
-const { readFileSync } = require('node:fs');
+const { readFileSync, readdirSync } = require('node:fs');
+const { createRequire } = require('node:module');
 const path = require('node:path');
 const ts = require('typescript');
 
@@ -35,6 +36,18 @@ describe('entry points', () => {
         expect(code).toBe(0);
     });
 
+    it('should not be required by any file of lib/', () => {
+        const files = readdirSync(path.join(ROOT, 'lib'), { recursive: true }).filter(name =>
+            name.endsWith('.js'),
+        );
+        const offenders = files.filter(name =>
+            filesRequiredBy(path.join(ROOT, 'lib', name)).includes(path.join(ROOT, 'index.js')),
+        );
+
+        expect(files).toContain('register.js');
+        expect(offenders).toEqual([]);
+    });
+
     it('should be imported by name', async () => {
         const { code, stdout, stderr } = await runModule(`
             import { ${NAMES.join(', ')} } from './index.js';
@@ -65,6 +78,13 @@ describe('entry points', () => {
         expect([...new Set(source.statements.flatMap(valuesExportedBy))].sort()).toEqual(NAMES);
     });
 });
+
+/** The resolved argument of each `require` in a file, also within functions. */
+function filesRequiredBy(file) {
+    const calls = readFileSync(file, 'utf8').matchAll(/\brequire\('([^']+)'\)/g);
+
+    return [...calls].map(([, name]) => createRequire(file).resolve(name));
+}
 
 /** The names of classes, functions, constants and re-exports; types have none at run time. */
 function valuesExportedBy(statement) {

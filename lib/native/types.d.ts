@@ -1,3 +1,5 @@
+// The types that the files of lib/ share with each other and with the addon.
+
 import type { CircuitCause, SendError } from '../../index.js';
 
 /** Gets the events of a native transport. `crates/transport/src/api.rs` explains each of them. */
@@ -35,27 +37,40 @@ export interface TransportSink {
     ): void;
 }
 
-/** A queue, as a reader or a subscriber of a transport. None of its functions may throw. */
+/** The reader or the subscriber of a queue, as a transport sees it. No method may throw. */
 export interface Consumer {
     id: number;
-    /** Takes a message or an event. A message also has the broker that it came from, and an id. */
+    /** Takes a message or an event. Only a message has the endpoint of its broker, and an id. */
     receive(packet: string, endpoint: string, id: number): void;
     /** Whether a reader takes a message now. */
     wantsMore?(): boolean;
-    /** Whether a reader should take only one message for each read. */
+    /** Whether so many handlers run that the next read should take only one message. */
     isBusy?(): boolean;
+    /** Takes an error of the transport that concerns this consumer, such as a refused read. */
     onError(error: Error, step: string): void;
 }
 
-/** What we read of the options of a queue. Some exist only in newer cores. */
+/**
+ * Reports an error of a queue as core does: by the event `error`, if that event has a listener.
+ *
+ * @param step - the second argument of the event, such as `OnMessage`
+ * @param logLine - for the logger of the queue. Left out if the manager has logged the error
+ */
+export type ReportError = (
+    error: unknown,
+    step: string,
+    logLine?: { code: string; message: string },
+) => void;
+
+/** The options of a queue that this package reads. Some of them exist only in newer cores. */
 export interface QueueOptions {
-    /** Of an rpc client, in ms. */
+    /** How long an rpc client waits for a reply, in ms. */
     callTimeout?: number;
     cleanup?: boolean;
     cleanupFilter?: string;
     clusterManagers?: unknown[];
     compressAbove?: number;
-    /** Of ioredis. Core ignores it, and so do we. */
+    /** The database number, as in ioredis. Core ignores this option, and so does this package. */
     db?: unknown;
     handleSignals?: boolean;
     logger?: { error(...args: unknown[]): void };
