@@ -13,8 +13,8 @@ type CoreClusterManager = NonNullable<IMQOptions['clusterManagers']>[number];
 declare const CoreClusterManager: new () => CoreClusterManager;
 
 /**
- * A manager gives brokers to a cluster. Each queue of `@imqueue/core` has one. In tests, any object with these
- * functions will do.
+ * The object through which a manager gives brokers to a queue of `@imqueue/core`. It has the
+ * functions `add`, `remove` and `find`. In tests, any object with these functions will do.
  */
 export type ICluster = Parameters<CoreClusterManager['init']>[0];
 
@@ -38,9 +38,12 @@ export interface Logger {
 
 /** The broker for which {@link CredentialsProvider} is called. */
 export interface CredentialsQuery {
-    /** As its entry in `brokers` or its heartbeat has it. For a `dns+` entry: one of the addresses. IPv6 has no brackets. */
+    /**
+     * The host, as in the broker's entry in `brokers` or in its heartbeat. For a `dns+` entry, this
+     * is one of the addresses of the name. An IPv6 address has no brackets.
+     */
     host: string;
-    /** Its TCP port. */
+    /** The TCP port of the broker. */
     port: number;
     /** For a `dns+` entry: the name in that entry. Otherwise the same as `host`. */
     serverName: string;
@@ -52,7 +55,10 @@ export interface BrokerCredentials {
     username?: string;
     /** A password or a token. It must not be empty. */
     password: string;
-    /** When the token ends, as a `Date` or in ms since 1970. It must be in the future. Without it, a connection logs in only once. */
+    /**
+     * When the token expires, as a `Date` or in ms since 1970. The time must be in the future.
+     * Without this field, a connection logs in only once.
+     */
     expiresAt?: Date | number;
 }
 
@@ -80,9 +86,10 @@ export interface RustUDPClusterManagerOptions {
      * TLS on for that broker, and `redis://` never switches the option `tls` of a queue off. Percent-encode special characters in
      * the user and the password. A database other than 0 is refused. No log line, error or statistic shows the login.
      *
-     * With a list, no UDP port is opened, unless you also set {@link port}. A bad entry throws a `RangeError` that names it.
-     * Two addresses of one Redis are one broker. A broker that is down is tried again for ever, and a failed lookup removes
-     * nothing. An address that leaves the DNS is read until it has been empty for a minute.
+     * With a list, no UDP port is opened, unless you also set {@link port}. A bad entry throws a
+     * `RangeError` that names the entry. Two addresses of the same Redis count as one broker. A broker
+     * that is down is retried without a limit, and a failed lookup removes no broker. If an address
+     * leaves the DNS, its broker is still read until that broker has had no messages for a minute.
      *
      * @defaultValue none: brokers are found by their heartbeats
      */
@@ -128,7 +135,7 @@ export interface RustUDPClusterManagerOptions {
     address: string;
 
     /**
-     * If {@link address} has this value, it means all networks.
+     * An IPv4 address that stands for all networks if {@link address} has the same value.
      */
     limitedAddress?: string;
 
@@ -162,7 +169,8 @@ export interface RustUDPClusterManagerOptions {
     handleSignals: boolean;
 
     /**
-     * Gets the log lines: at most one a minute for each cause.
+     * Gets the log lines: at most one a minute for each cause. Each warning and error ends with its
+     * code in brackets, such as `[option]`.
      *
      * @defaultValue `console`
      */
@@ -243,14 +251,16 @@ export interface RustUDPClusterManagerOptions {
     discoveryOnly: boolean;
 
     /**
-     * At-least-once delivery while the sender lives. It keeps each message in an outbox until a consumer has taken
-     * it, and writes it to another broker if its broker crashes, or hangs.
+     * Gives at-least-once delivery for as long as the sending process lives. The sender keeps a
+     * copy of each message in an *outbox* until a consumer has taken the message. If the broker
+     * crashes or stops replying before that, the sender writes the copy to another broker.
      *
      * @remarks
      * An rpc request is kept until its reply arrives, or until its `callTimeout` has passed.
      *
-     * A handler can then run twice, so it must be idempotent. Set this in clients and services: a reply is a message,
-     * too. Together with {@link discoveryOnly}, it throws a `RangeError`. See docs/guarantees.md.
+     * A handler can then run twice, so it must be idempotent. Set this option in clients and in
+     * services, since a reply is a message too. Together with {@link discoveryOnly}, the option throws
+     * a `RangeError`. See docs/guarantees.md.
      *
      * @defaultValue false
      */
@@ -261,23 +271,31 @@ export interface RustUDPClusterManagerOptions {
      * It protects the memory of a service from a hostile broker and from a compression bomb.
      *
      * @remarks
-     * The log names each larger one. With `safeDelivery`, such a message becomes a dead letter. Otherwise it is dropped.
+     * The log reports each larger message. With `safeDelivery`, such a message becomes a dead
+     * letter. Otherwise it is dropped.
      *
      * @defaultValue 33,554,432, which is 32 MiB
      */
     maxMessageBytes: number;
 
     /**
-     * The limit of the outbox, for all queues of this manager with the same login: an integer from 1024 to 2^32. A message counts with its
-     * packet and 800 bytes, and so does the request of each unanswered call. Above the limit, those above 100 kB and then the oldest are forgotten: they stay on their broker, without a backup.
+     * The size limit of the outbox of {@link redeliver}, in bytes: an integer from 1024 to 2^32.
+     * All queues of this manager that have the same login share one outbox.
+     *
+     * @remarks
+     * Each message counts with the size of its packet plus 800 bytes, and so does the request of
+     * each unanswered call. Above the limit, the outbox discards copies: first those above 100 kB,
+     * and then the oldest. Those messages stay on their broker, but are lost if that broker loses
+     * its data.
      *
      * @defaultValue 64,000,000
      */
     maxOutboxBytes: number;
 
     /**
-     * The most messages of one queue that are handled at once: an integer from 1 to 1,000,000. A message counts until
-     * the promises of its listeners have settled. The rest waits in Redis, for other consumers.
+     * The concurrency limit: how many messages of one queue this process handles at once. An
+     * integer from 1 to 1,000,000. A message takes up a slot until the promises of its listeners
+     * have settled. Further messages wait in Redis, where other consumers can take them.
      *
      * @remarks
      * A handler that waits for a call to its own service keeps its slot meanwhile. A burst of such calls can use up all
@@ -291,9 +309,10 @@ export interface RustUDPClusterManagerOptions {
     concurrency?: number;
 
     /**
-     * The longest time that the handlers of one message may take: from 100 to 2^40 ms. After that, the log warns, and the
-     * message no longer counts towards {@link concurrency}. With `safeDelivery`, the message also counts one crash, and is
-     * retried. The fifth crash makes a dead letter.
+     * The longest time that the handlers of one message may take: from 100 to 2^40 ms. After that
+     * time, the log has a warning, and the message no longer counts towards {@link concurrency}.
+     * With `safeDelivery`, the message is also retried, and the timeout counts as one crash of that
+     * message. At its fifth crash, a message becomes a dead letter.
      *
      * @remarks
      * JavaScript cannot cancel a handler, so the handler goes on. If it replies later, that reply is still sent.
@@ -303,49 +322,74 @@ export interface RustUDPClusterManagerOptions {
      */
     handlerTimeout?: number;
 
-    /** The timings of routing. A name that does not exist throws a `RangeError`, and so does {@link discoveryOnly}. */
+    /**
+     * The timings with which brokers are chosen and given up. An unknown name throws a
+     * `RangeError`, and so does this option together with {@link discoveryOnly}.
+     */
     routing?: RoutingOptions;
 }
 
 /**
- * Each is a number of milliseconds from 100 to 2^31; `skipAfter` starts at 1. docs/routing.md has the defaults. Silence is the time in which
- * a broker has a request, but takes no byte of it and sends no reply. It is checked 20 times a second.
+ * The timings of routing. Each value is a number of milliseconds from 100 to 2^31, and `skipAfter`
+ * may be as low as 1. docs/routing.md has the defaults.
+ *
+ * Several timings measure *silence*: the time in which a broker has an open request, but neither
+ * accepts a byte of that request nor sends a reply. Silence is checked 20 times a second.
  */
 export interface RoutingOptions {
-    /** A broker whose reply is so much later than those of the others is skipped until it replies. */
+    /**
+     * If a broker's reply lags behind those of the other brokers by this time, the broker gets no
+     * new messages until it replies.
+     */
     skipAfter?: number;
-    /** If a reply is so much later than those of other brokers, the circuit opens. */
+    /**
+     * If a broker's reply lags behind those of the other brokers by this time, its circuit breaker
+     * opens.
+     */
     slowAfter?: number;
-    /** How long a circuit stays open. It doubles with each failed trial. */
+    /**
+     * How long a circuit breaker stays open before a trial write. The time doubles with each failed
+     * trial.
+     */
     openFor?: number;
-    /** The limit of the doubling of `openFor`. */
+    /** The longest time to which `openFor` can grow. */
     maxOpenFor?: number;
     /** After this silence, a broker without heartbeats is dropped, and `start()` no longer waits for a broker. */
     pingTimeout?: number;
     /** After this silence, the senders of unconfirmed messages get `ERR_OUTCOME_UNKNOWN`. */
     writeTimeout?: number;
-    /** How long a message waits while no broker takes any. Then its sender gets `ERR_NO_BROKER`. */
+    /**
+     * How long a message waits while no broker accepts writes. Then its sender gets
+     * `ERR_NO_BROKER`.
+     */
     sendTimeout?: number;
-    /** After this silence, a broker counts as hung. With `redeliver`, its messages are written to another one. */
+    /**
+     * With `redeliver`: after this silence, the messages of a broker are written to another broker.
+     */
     redeliverAfter?: number;
     /** With `redeliver`: if a client cannot read from a broker for this time, it sends that broker's unanswered calls again. */
     resendAfter?: number;
-    /** With `redeliver`: how often a sender asks whether its messages were taken. */
+    /**
+     * With `redeliver`: how often a sender asks a broker whether consumers have taken its messages.
+     */
     pollInterval?: number;
 }
 
 /** The defaults of {@link RustUDPClusterManagerOptions}. Each constructor reads them. */
 export declare const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS: RustUDPClusterManagerOptions;
 
-/** A broker, as clusters and event listeners get it. Each of them gets an object of its own. */
+/**
+ * A broker, as clusters and event listeners get it. Each receiver gets a new object, and may change
+ * it.
+ */
 export interface ClusterServer {
     /** Changes when the broker restarts. For a broker of a list: `host:port`. */
     id: string;
 
-    /** The name of its fleet, or its entry in the list. */
+    /** The name of the broker's fleet. For a broker of a list: its entry, without the login. */
     name: string;
 
-    /** `down` if it said that it leaves. */
+    /** `down` if the broker has announced that it leaves, and otherwise `up`. */
     type: 'up' | 'down';
 
     /** Host name or address to connect to. An IPv6 address has no brackets. */
@@ -358,8 +402,8 @@ export interface ClusterServer {
     timeout: number;
 
     /**
-     * Whether the broker uses TLS, if it says so. This changes nothing: for TLS, set the option `tls` of your
-     * service (core 3.5 and newer).
+     * Whether the broker uses TLS, if it announces that. This is only information: to connect with
+     * TLS, set the option `tls` of your queues.
      */
     transport?: ClusterTransport;
 }
@@ -369,7 +413,7 @@ export interface ClusterServerInfo {
     /** Changes when the broker restarts. For a broker of a list: `host:port`. */
     id: string;
 
-    /** The name of its fleet, or its entry in the list. */
+    /** The name of the broker's fleet. For a broker of a list: its entry, without the login. */
     name: string;
 
     /** Host name or address to connect to. An IPv6 address has no brackets. */
@@ -384,12 +428,18 @@ export interface ClusterServerInfo {
     /** When its last heartbeat arrived, as Unix time in milliseconds. For a broker of a list: now. */
     lastSeen: number;
 
-    /** Who sent its last heartbeat: `address:port`, or `relay` if another process of this host relayed it. Else `list` or `dns`. */
+    /**
+     * Who sent the last heartbeat: `address:port`, or `relay` if another process of this host has
+     * relayed the heartbeat. For a broker of a list: `dns` if it comes from a `dns+` entry, and
+     * otherwise `list`.
+     */
     source: string;
 }
 
 /**
- * Counters of a manager. While it listens, they never go down, except in `brokers` and `outbox`.
+ * The result of {@link RustUDPClusterManager.stats}. While the manager runs, the counters never go
+ * down. The exceptions are `brokers`, and the values in `outbox` and `queues` that describe the
+ * present.
  *
  * @remarks
  * Managers on the same port share counters, so a new manager may start with numbers above 0.
@@ -407,7 +457,7 @@ export interface ClusterStats {
     /** Unicast datagrams that were relayed to other processes of this host. */
     relayed: number;
 
-    /** How many of these copies could not be sent. */
+    /** Relayed copies that could not be sent. */
     relayErrors: number;
 
     /** Copies that came back to the process that had relayed them. */
@@ -423,13 +473,13 @@ export interface ClusterStats {
     rejected: {
         /** `host:port` is malformed, or nobody can connect to it. */
         address: number;
-        /** It has fewer than four fields. Other programs may send to this port. */
+        /** The datagram has fewer than four fields. Perhaps another program sends to this port. */
         fields: number;
         /** The id is empty, too long, or has control characters. */
         id: number;
         /** The interval is no number. */
         interval: number;
-        /** It is neither `up` nor `down`. */
+        /** The type of the announcement is neither `up` nor `down`. */
         kind: number;
         /** The name is empty, too long, or has control characters. */
         name: number;
@@ -487,7 +537,10 @@ export interface ClusterStats {
      */
     wakeups: number;
 
-    /** Routing, by `host:port`, for the brokers that its queues have now. Empty with `discoveryOnly`. */
+    /**
+     * The state and the counters of each broker that the queues use now, by `host:port`. Empty with
+     * `discoveryOnly`.
+     */
     brokers: Record<string, BrokerStats>;
 
     /** The queues that get discovery only although that option is off: the reason, by the name of the queue. */
@@ -497,15 +550,22 @@ export interface ClusterStats {
     failures: {
         /** The messages that no broker has confirmed. Some of them may still have arrived. */
         messages: number;
-        /** The same for the events of `publish()`. */
+        /** The events of `publish()` that no broker has confirmed. */
         events: number;
-        /** How often a subscription was cut and opened again. Events of the time between are lost. */
+        /**
+         * How often a subscription lost its connection and was opened again. Events in the gap are
+         * lost.
+         */
         cutSubscriptions: number;
         /** The messages and events that were not read, because they had more than `maxMessageBytes` in Redis. */
         tooLarge: number;
     };
 
-    /** With `redeliver`: what is kept now, and how many messages were ever forgotten (`maxOutboxBytes`) or redelivered. */
+    /**
+     * The outbox of `redeliver`. `messages` and `bytes` are its present content. `forgotten` counts
+     * the copies that were discarded because of `maxOutboxBytes`, and `redelivered` the messages
+     * that were written again.
+     */
     outbox: { messages: number; bytes: number; forgotten: number; redelivered: number };
 
     /**
@@ -523,44 +583,63 @@ export interface QueueStats {
     /** For how many ms the oldest of these handlers has run. 0 if none runs. */
     oldestRunningMs: number;
 
-    /** The messages that this process has returned for a retry: after their handler timed out or their reply failed here, or after another consumer crashed. */
+    /**
+     * The messages that this process has put back for a retry: because their handler timed out
+     * here, because their reply could not be sent, or because another consumer crashed.
+     */
     retries: number;
 
     /** The handlers that have exceeded `handlerTimeout`. */
     timeouts: number;
 
-    /** The leases that have vanished while this process needed them: with their broker, or because another consumer took this one for dead. */
+    /**
+     * The leases that have vanished while this process needed them: because their broker was lost,
+     * or because another consumer considered this process dead.
+     */
     lostLeases: number;
 
     /** The messages that this process has moved to the dead letters. */
     deadLetters: number;
 }
 
-/** What this manager has sent to one broker. The counters start at 0 again if no queue uses it for a while. */
+/**
+ * The state of one broker, and what this manager has sent to it. The counters start at 0 again if
+ * no queue uses the broker for a while.
+ */
 export interface BrokerStats {
     /**
-     * - `ready`: it is connected, and takes writes.
-     * - `leaving`: the same, but it has left the fleet or the DNS. It gets writes only if no other broker works.
-     * - `refusing`: it refuses writes, as a full Redis or a replica does. It is still read.
-     * - `hung`: it has owed a reply for over a second.
-     * - `disconnected`: it has no connection, or has refused the login.
+     * - `ready`: the broker is connected, and accepts writes.
+     * - `leaving`: the broker works, but has left the fleet or the DNS. It gets writes only if no
+     *   other broker works.
+     * - `refusing`: the broker refuses writes, as a full Redis or a replica does. It is still read.
+     * - `hung`: the broker has left a request unanswered for longer than its round trip allows.
+     * - `disconnected`: there is no connection to the broker, or the broker has refused the login.
      */
     state: 'ready' | 'leaving' | 'refusing' | 'hung' | 'disconnected';
-    /** The last error of a connection, a write or a read, for people. It stays after the broker has recovered. */
+    /**
+     * The text of the last error of a connection, a write or a read. It stays after the broker has
+     * recovered.
+     */
     lastError?: string;
-    /** `closed`: it gets its share. `open`: only if all others are worse. `half-open`: the next write decides. */
+    /**
+     * The state of the broker's circuit breaker.
+     *
+     * - `closed`: the broker gets its share of the messages.
+     * - `open`: the broker gets messages only if all other brokers are worse.
+     * - `half-open`: the next write is a trial, which closes the circuit or opens it again.
+     */
     circuit: 'closed' | 'open' | 'half-open';
-    /** How often its circuit opened. */
+    /** How often the circuit breaker has opened. */
     circuitOpens: number;
-    /** Commands that wait for its reply now. */
+    /** The commands that wait for a reply of the broker now. */
     pending: number;
-    /** Messages that it confirmed. */
+    /** Messages that the broker has confirmed. */
     written: number;
     /** Messages that got an error reply, and were offered to another broker. */
     refused: number;
     /** Messages without a reply. Their senders got `ERR_OUTCOME_UNKNOWN`. */
     unknown: number;
-    /** Messages that it may have lost, and that `redeliver` writes again. */
+    /** Messages that the broker may have lost, and that `redeliver` has written again. */
     redelivered: number;
 }
 
@@ -571,7 +650,7 @@ export type BrokerAddress = Pick<ClusterServer, 'host' | 'port'>;
 export interface CircuitCause {
     /** `refused`: an error reply to a write. `slow`: no reply within `routing.slowAfter`, while another broker was fast. */
     reason: 'refused' | 'slow';
-    /** For people, such as the error reply of Redis. */
+    /** A text for the log, such as the error reply of Redis. */
     message: string;
 }
 
@@ -607,10 +686,13 @@ export interface RustUDPClusterManagerEvents {
     /** A broker restarted at its address, and has a new id. */
     update: [server: ClusterServer, previousId: string];
 
-    /** A broker refuses writes, or is slow. Others get its messages. It is still read. */
+    /**
+     * The circuit breaker of a broker has opened, because the broker refuses writes or is slow. New
+     * messages go to other brokers. The broker is still read.
+     */
     circuitOpen: [server: BrokerAddress, cause: CircuitCause];
 
-    /** That broker has recovered from this cause. */
+    /** The circuit breaker of a broker has closed. `cause` says why it had opened. */
     circuitClose: [server: BrokerAddress, cause: CircuitCause];
 
     /** The port was opened: for the first time, or again after a failure. */
@@ -623,8 +705,9 @@ export interface RustUDPClusterManagerEvents {
 /** A line of the log, as the channel `imqueue-udp-cluster:notice` of `diagnostics_channel` publishes it. */
 export interface Notice {
     level: 'info' | 'warn' | 'error';
-    /** It stays the same when the text changes. */
+    /** The kind of line, such as `outboxFull`. The code stays the same when the text changes. */
     code: string;
+    /** The line as the logger gets it, but without the code in brackets at its end. */
     message: string;
 }
 
@@ -633,12 +716,13 @@ export interface Notice {
  * `UDPClusterManager` of `@imqueue/core`, 2.x and 3.x. It also carries the messages of its queues, in place of core.
  *
  * @remarks
- * It listens as soon as it is created, and keeps the process alive until {@link destroy}, the
- * {@link remove} of the last cluster, or {@link unref}. With only a list, its started queues do that. Heartbeats are read in a native thread, so they
- * do not wake the event loop. All managers of a process share this thread.
+ * The manager listens as soon as it is created. It keeps the process alive until {@link destroy}, the
+ * {@link remove} of the last cluster, or {@link unref}. A manager with only a list does not keep the
+ * process alive, but its queues do, from their start until they are destroyed. Heartbeats are read in
+ * a native thread, so they do not wake the event loop. All managers of a process share this thread.
  *
- * `servers` and the events show which brokers are announced. Queues use only those that work: if the connection to
- * a broker closes, they stop using it at once, and use it again when it is back.
+ * `servers` and the events show which brokers are announced. Queues use only the brokers that work: if
+ * the connection to a broker closes, that broker gets no messages until it is connected again.
  *
  * If a function of a cluster fails, the manager logs the error and gives the broker to the cluster again within five
  * seconds. If an event listener throws, Node.js treats this as an uncaught exception.
@@ -674,12 +758,12 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
     /** All brokers that announce themselves or are listed, in no particular order. None after {@link destroy}. */
     readonly servers: ClusterServerInfo[];
 
-    /** Whether the port is open. */
+    /** Whether the UDP port for heartbeats is open. */
     readonly listening: boolean;
 
     /**
-     * Whether a queue is started, a broker takes writes, and each started queue with a listener reads from a broker. It
-     * follows a change within 3 s.
+     * True if at least one queue is started, at least one broker accepts writes, and each started
+     * queue with a `message` listener reads from a broker. The value follows a change within 3 s.
      *
      * @remarks
      * It is always false if a queue gets discovery only, since the manager cannot see the connections of core.
@@ -716,17 +800,21 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
     remove(cluster: string | InitializedCluster, destroy?: boolean): Promise<void>;
 
     /**
-     * Calls a function for each cluster. If it fails for one cluster, the manager logs the error, and calls it for the
-     * others.
+     * Calls a function for each cluster. If a call fails, the manager logs the error, and the other
+     * calls still run. The promise never rejects.
      */
     forEachCluster(fn: (cluster: InitializedCluster) => Promise<void> | void): Promise<void>;
 
-    /** Calls a function for each cluster, as in core 2.x. If it fails for one, the promise rejects. */
+    /**
+     * Calls a function for each cluster, as in core 2.x. If a call fails, the promise rejects with
+     * its error.
+     */
     anyCluster(fn: (cluster: InitializedCluster) => Promise<void> | void): Promise<void>;
 
     /**
-     * Waits until brokers have confirmed all messages that the queues of this manager have sent so far. It does not wait
-     * for later messages, nor for events. With `redeliver`, it waits for as long as no broker works.
+     * Waits until brokers have confirmed all messages that the queues of this manager have sent so
+     * far. Later messages and the events of `publish()` are not awaited. With `redeliver`, the wait
+     * has no limit while no broker works.
      *
      * @throws AggregateError if messages have failed since the last call. Its `errors` are {@link SendError}s, one for each
      * batch, and at most 100. A failure is reported once, whichever queue or handler has sent the message
@@ -811,7 +899,8 @@ export interface AnnouncerOptions {
     keyFile?: string;
 
     /**
-     * Gets the log lines: at most one a minute for each cause.
+     * Gets the log lines: at most one a minute for each cause. Each warning and error ends with its
+     * code in brackets, such as `[option]`.
      *
      * @defaultValue `console`
      */
@@ -883,14 +972,22 @@ export declare class Announcer {
 }
 
 /**
- * Returns options for a queue, a service or a client: with a manager that finds brokers by heartbeats, or has a list.
+ * Returns the options for a queue, a service or a client, with a new manager that is set up from
+ * environment variables.
  *
- * @param env - the variables `DISABLE_CLUSTER_MANAGER` and `REDIS_CLUSTER`; `process.env` by default
- * @param options - of the manager
- * @returns `{ clusterManagers }` with a new manager. `REDIS_CLUSTER`, such as `10.0.0.5:6379,dns+redis:6379`, is its option
- * `brokers`. If `DISABLE_CLUSTER_MANAGER` is on (1, true, yes or on), it uses only that list, and opens no UDP port. If that variable
- * is off (0, false, no or off), it ignores the list. If it is not set, it uses both the list and heartbeats. But with a
- * `rediss://` entry or with `credentials`, it listens only if you pass `port`, since anybody who sends a heartbeat would get the login
+ * @remarks
+ * `REDIS_CLUSTER` is a list such as `10.0.0.5:6379,dns+redis:6379`, and becomes the manager's
+ * option `brokers`. `DISABLE_CLUSTER_MANAGER` chooses between that list and heartbeats:
+ *
+ * - On (1, true, yes or on): the manager uses only the list, and opens no UDP port.
+ * - Off (0, false, no or off): the manager uses heartbeats, and ignores the list.
+ * - Not set: the manager uses heartbeats, and also the list if there is one. But if the list has a
+ *   `rediss://` entry, or comes with `credentials`, the manager listens only if you pass `port`.
+ *   Otherwise anybody who sends a heartbeat would get the login.
+ *
+ * @param env - has the two variables; `process.env` by default
+ * @param options - further options of the manager
+ * @returns `{ clusterManagers: [manager] }`
  * @throws `Error` with `code` `ERR_DISABLE_CLUSTER_MANAGER` if that variable is neither on nor off
  * @throws `Error` with `code` `ERR_REDIS_CLUSTER` if the list is needed, and is empty or malformed
  *

@@ -5,22 +5,25 @@ const { ThrottledLogger } = require('./logger.js');
 const { readAnnouncerOptions } = require('./options.js');
 const { endpointOf } = require('./server.js');
 
-/** Announces one Redis. Its public side is documented in index.d.ts. */
+/**
+ * Sends the heartbeats of one Redis, through a native announcer that exists from `start()` until
+ * the stop is complete. index.d.ts documents the public methods.
+ */
 class Announcer {
     #bridge;
     #logger;
     /** @type {import('../binding.js').Announcer | undefined} */
     #native;
-    #referenced = true;
+    #isReferenced = true;
     #settings;
     /** @type {ReturnType<typeof deferred> | undefined} */
-    #started;
+    #whenStarted;
     /** True until the first announcement is sent, or fails. */
-    #starting = false;
-    /** @type {ReturnType<typeof deferred> | undefined} */
-    #stopped;
+    #isStarting = false;
+    /** Exists only while a stop is under way. @type {ReturnType<typeof deferred> | undefined} */
+    #whenStopped;
     /** Whether `start` was called after the last `stop`. */
-    #wanted = false;
+    #shouldRun = false;
 
     /**
      * @param {import('./native/bridge.js').NativeBridge} bridge
@@ -52,29 +55,29 @@ class Announcer {
     }
 
     async start() {
-        this.#wanted = true;
-        if (this.#stopped) {
-            await this.#stopped.promise;
+        this.#shouldRun = true;
+        if (this.#whenStopped) {
+            await this.#whenStopped.promise;
         }
-        if (this.#wanted && !this.#native) {
+        if (this.#shouldRun && !this.#native) {
             this.#launch();
         }
-        await this.#started?.promise;
+        await this.#whenStarted?.promise;
         return this;
     }
 
     async stop() {
-        this.#wanted = false;
-        if (this.#native && !this.#stopped) {
-            this.#stopped = deferred();
+        this.#shouldRun = false;
+        if (this.#native && !this.#whenStopped) {
+            this.#whenStopped = deferred();
             this.#native.stop();
             this.#updateRef();
         }
-        await this.#stopped?.promise;
+        await this.#whenStopped?.promise;
     }
 
     abort() {
-        this.#wanted = false;
+        this.#shouldRun = false;
         if (this.#native) {
             this.#close();
         }
@@ -85,27 +88,31 @@ class Announcer {
     }
 
     ref() {
-        this.#referenced = true;
+        this.#isReferenced = true;
         this.#updateRef();
         return this;
     }
 
     unref() {
-        this.#referenced = false;
+        this.#isReferenced = false;
         this.#updateRef();
         return this;
     }
 
-    /** One call fetches all events, so there are never more. */
+    /**
+     * The bridge calls this when the native announcer has events. One call fetches all events, so
+     * the result, which says whether more are left, is always false.
+     */
     fetchEvents() {
         this.#native?.takeEvents((level, code, message) => {
             this.#logger.write(level, code, message);
             if (code === 'stopped') {
                 this.#close();
             } else if (code !== 'keys') {
-                // The first announcement is sent, or has failed. Both end `start`.
-                this.#starting = false;
-                this.#started?.resolve();
+                // Each other event means that the first announcement was sent or has failed. In
+                // both cases, `start()` resolves.
+                this.#isStarting = false;
+                this.#whenStarted?.resolve();
                 this.#updateRef();
             }
         });
@@ -117,16 +124,16 @@ class Announcer {
 
         this.#native = this.#bridge.add(
             this,
-            (binding, native) => new binding.Announcer(native, options),
+            (binding, environment) => new binding.Announcer(environment, options),
         );
-        this.#started = deferred();
-        this.#starting = true;
+        this.#whenStarted = deferred();
+        this.#isStarting = true;
         this.#updateRef();
     }
 
     /** `start` and `stop` keep the process alive until they resolve, also after `unref`. */
     #updateRef() {
-        if (this.#referenced || this.#starting || this.#stopped) {
+        if (this.#isReferenced || this.#isStarting || this.#whenStopped) {
             this.#bridge.ref(this);
         } else {
             this.#bridge.unref(this);
@@ -137,10 +144,10 @@ class Announcer {
         this.#native?.close();
         this.#native = undefined;
         this.#bridge.remove(this);
-        this.#starting = false;
-        this.#started?.resolve();
-        this.#stopped?.resolve();
-        this.#stopped = undefined;
+        this.#isStarting = false;
+        this.#whenStarted?.resolve();
+        this.#whenStopped?.resolve();
+        this.#whenStopped = undefined;
     }
 }
 

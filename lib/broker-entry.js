@@ -1,7 +1,8 @@
 // @ts-check
 'use strict';
 
-// Parses the entries of a list of brokers. An entry may contain a password, so no error shows an entry as it was written.
+// Parses the entries of the option `brokers` and of the variable REDIS_CLUSTER. An entry may
+// contain a password, so no error shows an entry as it was written.
 
 const { isIP } = require('node:net');
 
@@ -11,7 +12,7 @@ const validate = require('./validate.js');
 /** @typedef {{ username?: string, password?: string }} Login */
 
 /**
- * @typedef {object} Entry
+ * @typedef {object} Entry - one parsed entry of a list of brokers
  * @property {string} host - a name, or an address without brackets
  * @property {number} port
  * @property {boolean} isDns - whether each address of the name is a broker of its own
@@ -29,10 +30,12 @@ const URL_SCHEME = /^rediss?:\/\//i;
 const URL_PARTS =
     /^(?<scheme>rediss?):\/\/(?:(?<login>[^/?#]*)@)?(?<address>[^/?#@]*)(?:\/(?<database>\d*))?$/i;
 
-/** A colon that does not stand between a host and its port, and all that follows. */
+/** Matches from the first colon that is not followed by a port. The rest may be a password. */
 const NO_PORT = /(^:|:(?!\d{1,5}(\/\d*)?(\?|$))).*/s;
 
-/** Some tools write `host:port:password`. */
+/**
+ * Matches `host:port:password`, which some tools write. The group is the part without the password.
+ */
 const AFTER_PORT = /^([^:[]+:\d+:).*/s;
 
 const ANY_FORM =
@@ -42,6 +45,8 @@ const URL_FORM =
     ' Percent-encode the characters % / ? # and the comma in a password';
 
 /**
+ * Parses one entry, which is an address or a URL.
+ *
  * @param {unknown} text - `host:port`, `dns+name:port`, or `redis[s]://[user][:password]@host[:port][/0]`
  * @param {string} label - where the entry comes from, for errors
  * @returns {Entry}
@@ -111,7 +116,10 @@ function badEntry(label, expected, text, advice) {
     return new RangeError(advice ? `${problem}. ${advice}` : problem);
 }
 
-/** In a malformed entry, a password can be in many places. So this keeps only what cannot be one. */
+/**
+ * Prepares a malformed entry for an error message. A password can be in many places of such an
+ * entry, so each part that could be a password becomes `***`.
+ */
 function withoutSecrets(/** @type {string} */ text) {
     const [scheme] = /^\s*[\w+]+:\/\/|/.exec(text) ?? [''];
     const rest = text.slice(scheme.length);
@@ -133,7 +141,7 @@ function withoutSecrets(/** @type {string} */ text) {
 }
 
 /**
- * Checks the option `brokers`.
+ * Checks the option `brokers`, which is an array of entries.
  *
  * @param {unknown} texts
  * @param {string} label
@@ -169,7 +177,8 @@ function readBrokerList(text, label) {
         .replace(/[\s,]+$/, '')
         .split(',')
         .map(entry => entry.trim());
-    // A comma in a password cuts a URL into pieces. Only the last piece can be shown without that password.
+    // A comma in a password cuts a URL into pieces. The error shows the last piece, since only
+    // there the "@" marks where the password ends.
     const lastPiece = texts.findLast(entry => entry.includes('@') && !entry.includes('://'));
 
     if (lastPiece) {

@@ -1,6 +1,8 @@
 // @ts-check
 'use strict';
 
+// The exported function `clusterOptions`, which sets a manager up from environment variables.
+
 const { parseEntry, readBrokerList } = require('./broker-entry.js');
 const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS } = require('./options.js');
 const { readFlag } = require('./validate.js');
@@ -9,7 +11,7 @@ const { readFlag } = require('./validate.js');
 /** @typedef {Partial<import('../index.js').RustUDPClusterManagerOptions>} Options */
 
 /**
- * Makes the `clusterOptions` of index.d.ts.
+ * Creates the function `clusterOptions` for a manager class. index.d.ts documents that function.
  *
  * @template Manager
  * @param {new (options?: Options) => Manager} ClusterManager
@@ -17,17 +19,19 @@ const { readFlag } = require('./validate.js');
  */
 function createClusterOptions(ClusterManager) {
     return function clusterOptions(env = process.env, options) {
-        const isDisabled = readSwitch(env);
+        const isDisabled = readDisableFlag(env);
         const hasList = isDisabled ?? Boolean(env.REDIS_CLUSTER?.trim());
         if (!hasList) {
             return { clusterManagers: [new ClusterManager(options)] };
         }
-        const brokers = readCluster(env);
-        // Anybody who sends a heartbeat gets the login, without TLS. So a list for managed Redis does not listen unasked.
+        const brokers = readRedisCluster(env);
+        // Anybody who sends a heartbeat could get the login, and without TLS. So with a list for a
+        // managed Redis, the manager listens for heartbeats only if `options` has a port.
         const isManaged =
             options?.credentials ||
             brokers.some(entry => parseEntry(entry, 'REDIS_CLUSTER').usesTls);
-        // Any other list may only be the fallback of a fleet. So heartbeats count until they are switched off.
+        // Any other list may be just the fallback for a fleet that sends heartbeats. So the manager
+        // also listens, unless DISABLE_CLUSTER_MANAGER is on.
         const defaultPort = isManaged ? undefined : DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS.port;
         const port = isDisabled ? undefined : (options?.port ?? defaultPort);
 
@@ -35,8 +39,8 @@ function createClusterOptions(ClusterManager) {
     };
 }
 
-/** `undefined` if it is not set. */
-function readSwitch(/** @type {Variables} */ { DISABLE_CLUSTER_MANAGER: text }) {
+/** Whether DISABLE_CLUSTER_MANAGER is on. `undefined` if that variable is missing or empty. */
+function readDisableFlag(/** @type {Variables} */ { DISABLE_CLUSTER_MANAGER: text }) {
     const isOn = readFlag(text, false);
 
     if (isOn === undefined) {
@@ -46,8 +50,11 @@ function readSwitch(/** @type {Variables} */ { DISABLE_CLUSTER_MANAGER: text }) 
     return text?.trim() ? isOn : undefined;
 }
 
-/** There is no default. With a wrong one, a service would start, but get no calls. */
-function readCluster(/** @type {Variables} */ { REDIS_CLUSTER: text = '' }) {
+/**
+ * The entries of REDIS_CLUSTER. The variable has no default: with a wrong broker, a service would
+ * start, but would get no calls.
+ */
+function readRedisCluster(/** @type {Variables} */ { REDIS_CLUSTER: text = '' }) {
     if (/^[\s,]*$/.test(text)) {
         const problem = 'is empty. It must list the brokers';
         throw variableError('REDIS_CLUSTER', `${problem}, for example "10.0.0.5:6379,redis:6379"`);

@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
 
+const { debug } = require('./debug.js');
 const { errorText } = require('./logger.js');
 const { endpointOf } = require('./server.js');
 const { isPromise } = require('./time.js');
@@ -18,14 +19,15 @@ const { isPromise } = require('./time.js');
  */
 
 /**
- * @typedef {object} Member - one broker, as one cluster has it
- * @property {ServerRecord} record - what the cluster got
- * @property {boolean} hasLeft - it left the fleet, but the cluster may keep it while it answers
+ * @typedef {object} Member - a broker that the cluster has been given
+ * @property {ServerRecord} record - the argument of the cluster's `add`
+ * @property {boolean} hasLeft - whether the broker has left the fleet. The cluster may still keep
+ *     that broker while it replies
  */
 
 /**
- * After these reasons, a broker may still run. The values are the second argument of `remove`,
- * which core reads from 3.7 on.
+ * The reasons for a removal after which the broker may still be running. Each value is the second
+ * argument of the cluster's `remove`, which core reads from version 3.7.
  *
  * @type {Partial<Record<RemovalReason, { lapsed: boolean, leaving: boolean }>>}
  */
@@ -36,51 +38,56 @@ const REMOVALS = {
 };
 
 /**
- * Keeps the brokers of one cluster in step with the fleet, by its `add`, `remove` and `find`. This is
- * only for `discoveryOnly`, and for clusters that are not core's. As core's manager does, it calls them
- * in order, and waits for none.
+ * Keeps the brokers of one cluster in step with the fleet, by calling the cluster's `add`, `remove`
+ * and `find`. Like core's manager, it makes these calls in order, and does not wait for their
+ * promises.
+ *
+ * A sync exists only if our transport does not carry the messages of the cluster: with discovery
+ * only, or for a cluster that is not core's.
  */
 class ClusterSync {
-    #attached = true;
+    #isAttached = true;
     #cluster;
-    #fleet;
+    #discovery;
     #logger;
     #onQueue;
-    /** By endpoint. @type {Map<string, Member>} */
+    /** The brokers that the cluster has been given, by endpoint. @type {Map<string, Member>} */
     #members = new Map();
 
     /**
      * @param {Cluster} cluster - what `init` was called with
-     * @param {import('./discovery.js').Discovery} fleet
+     * @param {import('./discovery.js').Discovery} discovery
      * @param {import('./logger.js').ThrottledLogger} logger
-     * @param {(name: string, hasTls: boolean) => void} onQueue - the cluster has made a queue of core for a broker
+     * @param {(name: string, hasTls: boolean) => void} onQueue - is called when `add` returns a queue,
+     *     which shows that the cluster is core's
      */
-    constructor(cluster, fleet, logger, onQueue) {
+    constructor(cluster, discovery, logger, onQueue) {
         this.#cluster = cluster;
-        this.#fleet = fleet;
+        this.#discovery = discovery;
         this.#logger = logger;
         this.#onQueue = onQueue;
     }
 
     /** Gives the cluster a broker of the fleet, unless it has that broker already. */
     joined(/** @type {string} */ endpoint) {
-        const server = this.#fleet.get(endpoint);
+        const server = this.#discovery.get(endpoint);
         const known = this.#memberAt(endpoint);
 
-        if (!this.#attached || !server || (known && !known.hasLeft)) {
+        if (!this.#isAttached || !server || (known && !known.hasLeft)) {
             return;
         }
         const { found, record } = this.#lookUp(server);
 
         this.#members.set(endpoint, { hasLeft: false, record: known?.record ?? record });
-        // For a broker that is back, `add` cancels the removal.
+        // If a broker returns while the cluster still keeps it, `add` cancels the removal.
         if (!found || known) {
             this.#add(endpoint, record);
         }
     }
 
     /**
-     * A broker left the fleet. If it may still run, a core that can do so keeps it while it is healthy.
+     * Removes a broker that has left the fleet. If the broker may still be running, core from 3.7
+     * keeps it for as long as it is healthy.
      *
      * @param {string} endpoint
      * @param {RemovalReason} reason
@@ -88,26 +95,30 @@ class ClusterSync {
     left(endpoint, reason) {
         const member = this.#memberAt(endpoint);
 
-        // A list may still name it.
-        if (!member || this.#fleet.get(endpoint)) {
+        // A broker whose heartbeats have stopped stays if the option `brokers` lists it.
+        if (!member || this.#discovery.get(endpoint)) {
             return;
         }
         const removal = REMOVALS[reason];
-        // A `down` has no interval.
+        // The record imitates a `down` announcement, which has no heartbeat interval.
         const down = removal?.leaving ? /** @type {const} */ ({ type: 'down', timeout: 0 }) : {};
 
+        debug('cluster %s: remove(%s), reason: %s', this.#cluster.id, endpoint, reason);
         member.hasLeft = true;
         if (!removal || !this.#cluster.find) {
             this.#members.delete(endpoint);
         }
         this.#call(
             () => this.#cluster.remove({ ...member.record, ...down }, removal),
-            error => this.#failed('remove', endpoint, error),
+            error => this.#logFailure('remove', endpoint, error),
         );
     }
 
-    /** Removes the brokers that are kept without heartbeats. */
-    dropSilent() {
+    /**
+     * Removes each broker that the cluster keeps although it has left the fleet. Called when a
+     * signing key is withdrawn: without heartbeats, nothing shows that the broker has a valid key.
+     */
+    dropBrokersWithoutHeartbeats() {
         for (const [endpoint, { hasLeft }] of this.#members) {
             if (hasLeft) {
                 this.left(endpoint, 'unauthenticated');
@@ -115,35 +126,42 @@ class ClusterSync {
         }
     }
 
-    /** Repairs what changes without an event: a broker that the cluster has dropped, or a failed `add`. */
+    /**
+     * Adds each broker again that the cluster lacks: because it has dropped the broker, or `add`
+     * has failed.
+     */
     reconcile() {
-        const announced = this.#fleet.all().map(({ endpoint }) => endpoint);
+        const announced = this.#discovery.all().map(({ endpoint }) => endpoint);
 
         new Set([...announced, ...this.#members.keys()]).forEach(endpoint => this.joined(endpoint));
     }
 
     /** Stops updating the cluster, which keeps its brokers. */
     detach() {
-        this.#attached = false;
+        this.#isAttached = false;
         this.#members.clear();
     }
 
     #add(/** @type {string} */ endpoint, /** @type {ServerRecord} */ record) {
+        debug('cluster %s: add(%s)', this.#cluster.id, endpoint);
         const result = this.#call(
             () => this.#cluster.add(record),
             error => {
                 this.#members.delete(endpoint);
-                this.#failed('add', endpoint, error);
+                this.#logFailure('add', endpoint, error);
             },
         );
-        const queue = Object.values(result ?? {}).find(one => typeof one?.send === 'function');
+        const queue = Object.values(result ?? {}).find(value => typeof value?.send === 'function');
 
         if (queue) {
             this.#onQueue(String(queue.name), Boolean(queue.options?.tls));
         }
     }
 
-    /** Forgets a member that the cluster has dropped. Some clusters cannot find a record without an id. */
+    /**
+     * The member at an endpoint, unless the cluster has dropped that broker. A record without an id
+     * is not checked, since some clusters cannot find such a record.
+     */
     #memberAt(/** @type {string} */ endpoint) {
         const record = this.#members.get(endpoint)?.record;
 
@@ -154,8 +172,9 @@ class ClusterSync {
     }
 
     /**
-     * Makes the record of a broker, and finds what the cluster has for it. Clusters also search by
-     * id. If this finds another address, the record gets no id.
+     * Makes the record of a broker, and looks whether the cluster already has that broker. Clusters
+     * also match by id. So if the cluster has the same id at another address, the record gets no
+     * id.
      */
     #lookUp(/** @type {Server} */ server) {
         /** @type {ServerRecord} */
@@ -170,17 +189,17 @@ class ClusterSync {
     }
 
     /**
-     * What the cluster has for a record.
+     * Calls the cluster's `find`.
      *
      * @param {ServerRecord} record
-     * @param {ServerRecord} [otherwise] - the result if it has no `find`, or if `find` fails
+     * @param {ServerRecord} [defaultResult] - the result if the cluster has no `find`, or if `find` fails
      * @returns {Partial<ServerRecord> | undefined}
      */
-    #find(record, otherwise) {
+    #find(record, defaultResult) {
         const found = this.#call(
-            () => (this.#cluster.find ? this.#cluster.find(record) : otherwise),
-            error => this.#failed('find', endpointOf(record), error),
-            otherwise,
+            () => (this.#cluster.find ? this.#cluster.find(record) : defaultResult),
+            error => this.#logFailure('find', endpointOf(record), error),
+            defaultResult,
         );
         return found ?? undefined;
     }
@@ -190,9 +209,9 @@ class ClusterSync {
      *
      * @param {() => unknown} call
      * @param {(error: unknown) => void} onError
-     * @param {unknown} [otherwise] - the result if the call throws, or returns a promise
+     * @param {unknown} [defaultResult] - the result if the call throws, or returns a promise
      */
-    #call(call, onError, otherwise) {
+    #call(call, onError, defaultResult) {
         try {
             const result = call();
 
@@ -203,7 +222,7 @@ class ClusterSync {
         } catch (error) {
             onError(error);
         }
-        return otherwise;
+        return defaultResult;
     }
 
     /**
@@ -211,8 +230,8 @@ class ClusterSync {
      * @param {string} endpoint
      * @param {unknown} error
      */
-    #failed(method, endpoint, error) {
-        if (this.#attached) {
+    #logFailure(method, endpoint, error) {
+        if (this.#isAttached) {
             const cause = errorText(error, { stack: true });
             const message = `${method}() of a cluster failed for ${endpoint}: ${cause}`;
 
@@ -222,7 +241,8 @@ class ClusterSync {
 }
 
 /**
- * If the cluster's record has no host or port, assume that they match.
+ * Whether the result of `find` has the address of a record. A missing host or port counts as a
+ * match.
  *
  * @param {Partial<ServerRecord> | undefined} found
  * @param {ServerRecord} record

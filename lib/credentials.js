@@ -6,27 +6,50 @@
 
 const { isDate } = require('node:util').types;
 
+const { debug } = require('./debug.js');
 const { errorText } = require('./logger.js');
+const { endpointOf } = require('./server.js');
 
 /** @import { BrokerCredentials, CredentialsProvider, CredentialsQuery } from '../index.js' */
 /** @import { LoginOptions } from '../binding.js' */
 
 /**
- * Never rejects. A problem never shows a part of the result, since any part could be the token.
+ * Gets the login for a broker. This never rejects. The text of a problem shows no part of the
+ * provider's result, since any part could be the token.
  *
  * @param {CredentialsProvider} provider
  * @param {CredentialsQuery} broker
  * @returns {Promise<LoginOptions | string>} the login, or a problem that continues the sentence "the function ..."
  */
 async function askForCredentials(provider, broker) {
+    const endpoint = endpointOf(broker);
+
+    debug('broker %s: calling the function "credentials"', endpoint);
     try {
-        return readCredentials(await provider(broker));
+        const result = readCredentials(await provider(broker));
+
+        if (typeof result === 'string') {
+            debug('broker %s: the function "credentials" %s', endpoint, result);
+        } else {
+            debug(
+                'broker %s: got credentials that last %d ms',
+                endpoint,
+                result.lifetime ?? Infinity,
+            );
+        }
+        return result;
     } catch (error) {
+        // The warning `credentialsFailed` shows the error.
+        debug('broker %s: the function "credentials" has thrown', endpoint);
         return `has failed: ${errorText(error)}`;
     }
 }
 
-/** @type {(result: BrokerCredentials) => LoginOptions | string} */
+/**
+ * Checks a result, and converts its `expiresAt` to a lifetime in ms. A string is a problem.
+ *
+ * @type {(result: BrokerCredentials) => LoginOptions | string}
+ */
 function readCredentials(result) {
     const { expiresAt, password, username } = Object(result);
 
@@ -41,13 +64,13 @@ function readCredentials(result) {
     if (expiresAt === undefined || expiresAt === null) {
         return login;
     }
-    const end = isDate(expiresAt) ? expiresAt.getTime() : expiresAt;
+    const expiresAtMs = isDate(expiresAt) ? expiresAt.getTime() : expiresAt;
 
-    if (!Number.isFinite(end)) {
+    if (!Number.isFinite(expiresAtMs)) {
         return 'has returned an "expiresAt" that is neither a Date nor a number';
     }
-    const lifetime = end - Date.now();
-    const looksLikeSeconds = end < Date.now() / 100;
+    const lifetime = expiresAtMs - Date.now();
+    const looksLikeSeconds = expiresAtMs < Date.now() / 100;
 
     if (lifetime > 0) {
         return { ...login, lifetime };

@@ -2,6 +2,7 @@
 'use strict';
 
 const { BrokerList } = require('./broker-list.js');
+const { debug } = require('./debug.js');
 const { HeartbeatListener } = require('./native/heartbeat-listener.js');
 
 /** The counters of a manager that opens no UDP port. */
@@ -15,9 +16,15 @@ const NO_DATAGRAMS = {
     unauthenticated: zeros('badSignature clockSkew replay unknownKey unsigned'),
 };
 
-/** The brokers of a manager, from its start to its `destroy`: those that send heartbeats, and those of its list. */
+/**
+ * Knows which brokers a manager has, from its start until its `destroy()`. Brokers come from two
+ * sources: UDP heartbeats, and the option `brokers`. If both have the same endpoint, the list wins.
+ */
 class Discovery {
-    #changes = { added: 0, removed: 0 };
+    /**
+     * How many brokers the list has added and removed. The native listener counts its own brokers.
+     */
+    #listChanges = { added: 0, removed: 0 };
     /** @type {BrokerList | undefined} */
     #list;
     /** @type {HeartbeatListener | undefined} */
@@ -34,24 +41,36 @@ class Discovery {
         if (settings.listens) {
             this.heartbeats = new HeartbeatListener(bridge, settings, {
                 ...sink,
-                // A listed broker needs no heartbeats. But it can still say that it leaves.
+                // A listed broker stays if its heartbeats stop. But it can still announce that it
+                // leaves.
                 left: (endpoint, reason) =>
                     (reason === 'leaving' || !this.#list?.known.has(endpoint)) &&
                     sink.left(endpoint, reason),
                 log: (...line) => logger.write(...line),
             });
         } else {
+            // A missing addon has to fail now, and not when the first queue starts.
             bridge.load();
         }
         if (settings.brokers) {
             this.#list = new BrokerList(settings.brokers, logger, {
                 joined: server => {
-                    this.#changes.added += 1;
+                    debug(
+                        'broker %s: added, by the entry %s of the list',
+                        server.endpoint,
+                        server.name,
+                    );
+                    this.#listChanges.added += 1;
                     sink.joined(server.endpoint);
                     sink.notify('add', server.toRecord('up'));
                 },
                 left: server => {
-                    this.#changes.removed += 1;
+                    debug(
+                        'broker %s: removed from the entry %s of the list, since the DNS no longer has its address',
+                        server.endpoint,
+                        server.name,
+                    );
+                    this.#listChanges.removed += 1;
                     if (!this.get(server.endpoint)) {
                         sink.left(server.endpoint, 'unlisted');
                         sink.notify('remove', server.toRecord('up'), 'unlisted');
@@ -69,26 +88,35 @@ class Discovery {
         return !this.#list?.known.size && !this.heartbeats?.known.size;
     }
 
-    /** Why there may be no broker. */
-    get problem() {
+    /**
+     * The failed DNS lookups as one text, which can explain a lack of brokers. Empty if none has
+     * failed.
+     */
+    get lookupErrors() {
         return [...(this.#list?.errors.values() ?? [])].join('; ');
     }
 
+    /** The broker at `host:port`, or `undefined`. */
     get(/** @type {string} */ endpoint) {
         return this.#list?.known.get(endpoint) ?? this.heartbeats?.known.get(endpoint);
     }
 
+    /** The brokers of both sources, one for each endpoint. */
     all() {
         return [
             ...new Map([...(this.heartbeats?.known ?? []), ...(this.#list?.known ?? [])]).values(),
         ];
     }
 
-    /** The native listener that hears a broker. A listed broker does not depend on its heartbeats, and has none. */
+    /**
+     * The native listener that receives the heartbeats of a broker. `undefined` for a listed
+     * broker, which does not depend on heartbeats.
+     */
     listenerOf(/** @type {string} */ endpoint) {
         return this.#list?.known.has(endpoint) ? undefined : this.heartbeats?.native;
     }
 
+    /** The value of `manager.servers`. */
     servers() {
         const listed = this.#list?.servers().filter(({ id }) => !this.heartbeats?.known.has(id));
 
@@ -101,8 +129,8 @@ class Discovery {
 
         return {
             ...stats,
-            added: added + this.#changes.added,
-            removed: removed + this.#changes.removed,
+            added: added + this.#listChanges.added,
+            removed: removed + this.#listChanges.removed,
         };
     }
 
@@ -112,6 +140,7 @@ class Discovery {
     }
 }
 
+/** An object with the value 0 for each of the names, which are separated by spaces. */
 function zeros(/** @type {string} */ names) {
     return Object.fromEntries(names.split(' ').map(name => [name, 0]));
 }

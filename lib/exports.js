@@ -8,10 +8,10 @@ const { NativeBridge } = require('./native/bridge.js');
 const { createClusterOptions } = require('./cluster-options.js');
 
 /**
- * Makes what the package exports, on top of a native binding.
+ * Creates the exports of the package on top of a native binding. Unit tests pass a fake binding.
  *
- * @param {() => import('./native/load.js').Binding} loadBinding - returns the binding; called on first use, so that importing
- *     the package never fails
+ * @param {() => import('./native/load.js').Binding} loadBinding - returns the binding. It is called
+ *     on first use, so that importing the package never fails
  */
 function createExports(loadBinding) {
     const bridge = new NativeBridge(loadBinding);

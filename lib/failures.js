@@ -4,20 +4,39 @@
 const { nextTicket } = require('./native/transport.js');
 
 /** @import { SendError } from '../index.js' */
-/** @typedef {{ count: number, errors: SendError[], until: number }} Period - the messages below a ticket */
+/**
+ * @typedef {object} Period - the failures among the messages sent between two calls of `flush()`
+ * @property {number} count - how many messages have failed
+ * @property {SendError[]} errors - one for each failed batch
+ * @property {number} endTicket - the messages of this period have lower tickets than this
+ */
 
-/** A service may never call `flush()`. So only so many errors are kept for it. */
+/**
+ * A service may never call `flush()`, so the number of errors that are kept for it needs a limit.
+ */
 const MAX_ERRORS = 100;
 
-/** The failed messages of a manager that `flush()` has not reported yet. */
+/**
+ * Collects the failed messages of a manager until `manager.flush()` reports them. Each message has
+ * a *ticket*, a number that grows with each send. The ticket tells whether a message was sent
+ * before or after a call of `flush()`.
+ */
 class Failures {
-    /** One for each `flush()` that runs, and the last for the messages since. @type {Period[]} */
-    #periods = [{ count: 0, errors: [], until: Infinity }];
+    /**
+     * One period for each `flush()` that is under way, and a last one for the messages sent since.
+     *
+     * @type {Period[]}
+     */
+    #periods = [{ count: 0, errors: [], endTicket: Infinity }];
 
-    /** @type {(error: SendError, count: number, firstTicket: number) => void} */
+    /**
+     * Records that a batch of `count` messages has failed.
+     *
+     * @type {(error: SendError, count: number, firstTicket: number) => void}
+     */
     add = (error, count, firstTicket) => {
         const period = /** @type {Period} */ (
-            this.#periods.find(({ until }) => firstTicket < until)
+            this.#periods.find(({ endTicket }) => firstTicket < endTicket)
         );
 
         period.count += count;
@@ -27,17 +46,19 @@ class Failures {
     };
 
     /**
+     * Runs a flush, and then reports the failures of the messages that were sent before it.
+     *
      * @param {() => Promise<unknown>} flush - waits for all messages so far
-     * @throws {AggregateError} if one of them has failed
+     * @throws {AggregateError} if one of those messages has failed
      */
     async reportAfter(flush) {
-        // A flush that still runs has a part of these messages.
+        // The periods of earlier flushes that are still under way count for this flush, too.
         const periods = [...this.#periods];
-        const own = Object.assign(periods[periods.length - 1], { until: nextTicket() });
+        const ownPeriod = Object.assign(periods[periods.length - 1], { endTicket: nextTicket() });
 
-        this.#periods.push({ count: 0, errors: [], until: Infinity });
+        this.#periods.push({ count: 0, errors: [], endTicket: Infinity });
         await flush();
-        this.#periods.splice(this.#periods.indexOf(own), 1);
+        this.#periods.splice(this.#periods.indexOf(ownPeriod), 1);
 
         const errors = periods.flatMap(period => period.errors).slice(0, MAX_ERRORS);
         const count = periods.reduce((sum, period) => sum + period.count, 0);

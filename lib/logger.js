@@ -1,50 +1,63 @@
 // @ts-check
 'use strict';
 
+// Writes to the log of a service, and makes texts from brokers and errors safe for that log.
+
 const { channel } = require('node:diagnostics_channel');
 // Not the global ones: fake timers in tests would stop them, and in jsdom they return numbers.
 const { clearTimeout, setTimeout } = require('node:timers');
+
+const { debug } = require('./debug.js');
 
 /** @typedef {'info' | 'warn' | 'error'} Level */
 /** @typedef {import('../index.js').Logger} Logger */
 /** @typedef {(level: Level, code: string, message: string) => void} Report - writes to the log */
 
-/** Gets each line with its code. Documented in index.d.ts. */
+/** Programs can subscribe to this channel to get each line as a `Notice` (see index.d.ts). */
 const notices = channel('imqueue-udp-cluster:notice');
 
-/** How long further lines with the same code are held back. */
+/**
+ * How long further lines with the same code and subject are held back. An outage can fail thousands
+ * of messages a second, and must not flood the log.
+ */
 const THROTTLE_MS = 60_000;
 
-/** A text of a broker is cut to this length. */
-const MAX_TEXT = 200;
-
-/** Managers with equal options log the same lines. Within this time, only the first one does. */
-const ECHO_S = 1;
+/** By default, a text that comes from a broker is cut to so many characters. */
+const MAX_TEXT_LENGTH = 200;
 
 /**
- * The lines that were just written to each logger, when and by whom.
+ * Managers with equal options log the same line at almost the same moment. Within so many seconds,
+ * only the first manager writes that line.
+ */
+const DUPLICATE_WINDOW_S = 1;
+
+/**
+ * For each logger: its recent lines, each with its time and the `ThrottledLogger` that wrote it.
  *
  * @type {WeakMap<Logger, Map<string, { at: number, writer: ThrottledLogger }>>}
  */
 const recentLines = new WeakMap();
 
 /**
- * @typedef {object} Held - what was held back since the last line with a code
+ * @typedef {object} Held - the lines with one code and subject that are held back in this minute
  * @property {string} code
- * @property {number} count - of the lines
- * @property {number} messages - how many messages those lines were about
- * @property {Level} level - of the newest one
- * @property {string} message - of the newest one
+ * @property {number} count - how many lines are held back
+ * @property {number} messages - how many messages of queues those lines were about
+ * @property {Level} level - the level of the newest line
+ * @property {string} message - the text of the newest line
  * @property {NodeJS.Timeout} timer - ends the minute
  */
 
-/** Writes to the logger of a user. `report` writes at most one line a minute for each code. */
+/**
+ * Writes to the option `logger` of a manager or an announcer. Each warning and error ends with its
+ * code in brackets. `write` logs at once, `report` at most once a minute, and `once` only once.
+ */
 class ThrottledLogger {
     #logger;
     #prefix;
     /** @type {Map<string, Held>} */
     #held = new Map();
-    /** The codes that `once` has written. @type {Set<string>} */
+    /** The code and the subject of each line that `once` has written. @type {Set<string>} */
     #written = new Set();
 
     /**
@@ -60,13 +73,14 @@ class ThrottledLogger {
      * Writes a line now.
      *
      * @param {Level} level
-     * @param {string} code - says what kind of line it is, for programs
+     * @param {string} code - names the kind of line. A warning or an error needs a section
+     *     with this heading in docs/troubleshooting.md
      * @param {string} message
      */
     write(level, code, message) {
         const line = `${this.#prefix}: ${message}`;
 
-        if (this.#isEcho(line)) {
+        if (this.#isDuplicate(line)) {
             return;
         }
         notices.publish({ level, code, message: line });
@@ -78,19 +92,24 @@ class ThrottledLogger {
     }
 
     /**
-     * Writes a line, or holds it back if there was one with this code within the last minute.
+     * Writes a line, or holds it back if a line with this code and subject was written within the
+     * last minute. At the end of that minute, a summary shows the newest line and counts the
+     * others.
      *
      * @param {Level} level
-     * @param {string} code - from a fixed set, since each one is remembered
+     * @param {string} code - from a fixed set, since each code is remembered
      * @param {string} message
-     * @param {string} [subject] - lines about different subjects do not hold each other back
-     * @param {number} [messages] - how many messages the line is about. The line for the minute has their sum
+     * @param {string} [subject] - such as a broker. Lines with different subjects are throttled
+     *     separately
+     * @param {number} [messages] - how many messages of queues the line is about. The summary has
+     *     the sum
      */
     report(level, code, message, subject = '', messages = 0) {
         const key = `${code} ${subject}`;
         const held = this.#held.get(key);
 
         if (held) {
+            debug('held back from the log: %s [%s]', message, code);
             Object.assign(held, {
                 count: held.count + 1,
                 level,
@@ -112,7 +131,10 @@ class ThrottledLogger {
         }
     }
 
-    /** Writes what is held back, and forgets every code. */
+    /**
+     * Writes the summaries now, and ends all throttling. Call this before the manager or the
+     * process ends.
+     */
     flush() {
         for (const held of this.#held.values()) {
             clearTimeout(held.timer);
@@ -123,13 +145,16 @@ class ThrottledLogger {
         this.#held.clear();
     }
 
-    #isEcho(/** @type {string} */ line) {
+    /**
+     * Whether another manager has just written this line to the same logger. Also records the line.
+     */
+    #isDuplicate(/** @type {string} */ line) {
         const now = process.uptime();
         const lines = recentLines.get(this.#logger) ?? new Map();
 
-        for (const [old, { at }] of lines) {
-            if (now - at >= ECHO_S) {
-                lines.delete(old);
+        for (const [oldLine, { at }] of lines) {
+            if (now - at >= DUPLICATE_WINDOW_S) {
+                lines.delete(oldLine);
             }
         }
         const writer = lines.get(line)?.writer;
@@ -154,6 +179,7 @@ function withCode(/** @type {string} */ line, /** @type {string} */ code) {
     return `${line} [${code}]`;
 }
 
+/** The line that stands for all lines which were held back. */
 function summary(/** @type {Held} */ { count, message, messages }) {
     const total = messages > 0 ? `: ${messages} messages in all` : '';
 
@@ -162,8 +188,11 @@ function summary(/** @type {Held} */ { count, message, messages }) {
         : message;
 }
 
-/** A text of a broker for one line. Control characters could change the terminal, or forge a line. */
-function oneLine(/** @type {string} */ text, maxLength = MAX_TEXT) {
+/**
+ * Makes a text from a broker safe for the log: cuts it, and replaces its control characters, which
+ * could change the terminal or forge a line.
+ */
+function oneLine(/** @type {string} */ text, maxLength = MAX_TEXT_LENGTH) {
     return text.replace(/\p{Cc}+/gu, ' ').slice(0, maxLength);
 }
 
@@ -171,7 +200,7 @@ function oneLine(/** @type {string} */ text, maxLength = MAX_TEXT) {
  * An error as text for the log. Also handles values that cannot be converted to a string.
  *
  * @param {any} error
- * @param {{ stack?: boolean }} [options] - with the stack, where there is one
+ * @param {{ stack?: boolean }} [options] - whether to show the stack, if the error has one
  */
 function errorText(error, { stack = false } = {}) {
     try {
@@ -182,7 +211,8 @@ function errorText(error, { stack = false } = {}) {
 }
 
 /**
- * Calls code of the user. If it throws, that becomes an uncaught exception, but only after our own work.
+ * Calls a function of the service, such as a listener. If the function throws, the error becomes an
+ * uncaught exception in the next tick, so that the caller can first finish its work.
  *
  * @template {unknown[]} Arguments
  * @param {(...args: Arguments) => unknown} call

@@ -8,6 +8,7 @@ const { clearInterval, setInterval } = require('node:timers');
 
 const validate = require('./validate.js');
 const { ClusterSync } = require('./cluster-sync.js');
+const { debug } = require('./debug.js');
 const { Discovery } = require('./discovery.js');
 const { Failures } = require('./failures.js');
 const { ThrottledLogger, callUser, errorText } = require('./logger.js');
@@ -20,40 +21,67 @@ const { TransportPool } = require('./transport-pool.js');
 
 /** @typedef {import('./cluster-sync.js').Cluster} Cluster */
 
-/** How often to look whether clusters still have their brokers. */
+/**
+ * How often the manager checks that each synced cluster still has all brokers. index.d.ts promises
+ * a repair within five seconds.
+ */
 const RECONCILE_INTERVAL_MS = 4000;
 
+/**
+ * How often `ready()` asks the transports. No event reports readiness, and a start should not lag.
+ */
 const READY_POLL_MS = 25;
 
-/** A service usually makes its queue right after the manager. */
+/**
+ * After this time without a queue, the manager warns. A service usually creates its queue right
+ * after the manager, so a manager that is still unused was probably not passed on.
+ */
 const UNUSED_AFTER_MS = 5000;
-const UNUSED =
+const UNUSED_ADVICE =
     'Pass it as `clusterManagers: [manager]`. If you did, run `npm ls @imqueue/core`:' +
     ' core 1.x ignores this option, so override it with 2.0.26 or newer.' +
     ' @imqueue/job has no such option: use `node --import imqueue-udp-cluster/register` instead';
 
-const BLIND = 'core carries the messages of a queue, since that gets discovery only';
+const DISCOVERY_ONLY_REASON =
+    'core carries the messages of a queue, since that gets discovery only';
 
-/** The cluster manager. Its public side is documented in index.d.ts. */
+/**
+ * The cluster manager, which is exported as `RustUDPClusterManager`. index.d.ts documents its
+ * public members.
+ *
+ * Each queue of core calls `init()` with a *cluster*: an object with `add`, `remove` and `find`.
+ * The manager finds brokers (discovery.js), and serves each cluster in one of two ways:
+ *
+ * - Usually, our transport carries the messages (placeholder.js, queue.js, transport-pool.js).
+ * - With *discovery only*, the cluster just gets the brokers (cluster-sync.js).
+ */
 class ClusterManager extends EventEmitter {
     #closed = Promise.resolve();
     #bridge;
     #cancelUnusedWarning = () => {};
     #failures = new Failures();
-    /** @type {object | undefined} */
+    /** What `stats()` returns after `destroy()`. @type {object | undefined} */
     #finalStats;
     #logger;
     /** @type {TransportPool | undefined} */
     #pool;
     /** @type {NodeJS.Timeout | undefined} */
     #reconcileTimer;
-    #referenced = true;
+    #isReferenced = true;
     #settings;
     /** @type {Discovery | undefined} */
     #discovery;
-    /** A cluster whose messages a transport carries needs no sync. @type {Map<Cluster, ClusterSync | undefined>} */
+    /**
+     * All attached clusters. The value is `undefined` if our transport carries the messages.
+     *
+     * @type {Map<Cluster, ClusterSync | undefined>}
+     */
     #syncs = new Map();
-    /** Why core carries the messages of a cluster itself. @type {Map<Cluster, { queue: string, reason: string }>} */
+    /**
+     * The clusters that get discovery only although that option is off, each with the reason.
+     *
+     * @type {Map<Cluster, { queue: string, reason: string }>}
+     */
     #fallbacks = new Map();
 
     /**
@@ -79,7 +107,7 @@ class ClusterManager extends EventEmitter {
     }
 
     get isReady() {
-        return this.#obstacle() === undefined;
+        return this.#notReadyReason() === undefined;
     }
 
     get listening() {
@@ -107,7 +135,7 @@ class ClusterManager extends EventEmitter {
 
     async remove(/** @type {Cluster | string} */ cluster, destroy = true) {
         const id = typeof cluster === 'string' ? cluster : cluster?.id;
-        const attached = this.clusters.find(one => one === cluster || one.id === id);
+        const attached = this.clusters.find(known => known === cluster || known.id === id);
 
         if (attached) {
             this.#syncs.get(attached)?.detach();
@@ -122,8 +150,10 @@ class ClusterManager extends EventEmitter {
         }
     }
 
-    async forEachCluster(/** @type {(cluster: Cluster) => unknown} */ fn) {
-        const results = await Promise.allSettled(this.clusters.map(async cluster => fn(cluster)));
+    async forEachCluster(/** @type {(cluster: Cluster) => unknown} */ callback) {
+        const results = await Promise.allSettled(
+            this.clusters.map(async cluster => callback(cluster)),
+        );
 
         for (const result of results) {
             if (result.status === 'rejected') {
@@ -133,13 +163,13 @@ class ClusterManager extends EventEmitter {
         }
     }
 
-    async anyCluster(/** @type {(cluster: Cluster) => unknown} */ fn) {
-        await Promise.all(this.clusters.map(cluster => fn(cluster)));
+    async anyCluster(/** @type {(cluster: Cluster) => unknown} */ callback) {
+        await Promise.all(this.clusters.map(cluster => callback(cluster)));
     }
 
     async flush() {
-        if (this.#isBlind) {
-            throw new Error(`flush() is not possible: ${BLIND}`);
+        if (this.#isDiscoveryOnly) {
+            throw new Error(`flush() is not possible: ${DISCOVERY_ONLY_REASON}`);
         }
         await this.#failures.reportAfter(async () => this.#pool?.flush());
     }
@@ -148,19 +178,19 @@ class ClusterManager extends EventEmitter {
         if (signal !== undefined) {
             validate.methods(signal, 'option "signal"', ['throwIfAborted']);
         }
-        for (
-            let obstacle;
-            (obstacle = this.#obstacle());
-            await sleep(READY_POLL_MS, { ref: true })
-        ) {
+        let reason = this.#notReadyReason();
+
+        while (reason) {
             if (signal?.aborted) {
-                const error = new Error(`not ready: ${obstacle}`, { cause: signal.reason });
+                const error = new Error(`not ready: ${reason}`, { cause: signal.reason });
 
                 throw Object.assign(error, { code: 'ABORT_ERR', name: 'AbortError' });
             }
-            if (this.#isBlind || !this.#discovery) {
-                throw new Error(`it will not become ready: ${obstacle}`);
+            if (this.#isDiscoveryOnly || !this.#discovery) {
+                throw new Error(`it will not become ready: ${reason}`);
             }
+            await sleep(READY_POLL_MS, { ref: true });
+            reason = this.#notReadyReason();
         }
     }
 
@@ -168,6 +198,7 @@ class ClusterManager extends EventEmitter {
         const discovery = this.#discovery;
 
         if (discovery) {
+            debug('manager: destroyed');
             this.#finalStats = this.#currentStats();
             this.#discovery = undefined;
             discovery.close();
@@ -183,13 +214,13 @@ class ClusterManager extends EventEmitter {
     }
 
     ref() {
-        this.#referenced = true;
+        this.#isReferenced = true;
         this.#bridge.ref(this.#discovery?.heartbeats);
         return this;
     }
 
     unref() {
-        this.#referenced = false;
+        this.#isReferenced = false;
         this.#bridge.unref(this.#discovery?.heartbeats);
         return this;
     }
@@ -198,24 +229,25 @@ class ClusterManager extends EventEmitter {
         await this.destroy();
     }
 
-    get #isBlind() {
+    get #isDiscoveryOnly() {
         return this.#settings.discoveryOnly || this.#fallbacks.size > 0;
     }
 
-    /** Why it is not ready. */
-    #obstacle() {
+    /** Why the manager is not ready, in words. `undefined` if it is ready. */
+    #notReadyReason() {
         if (!this.#discovery) {
             return 'the manager is destroyed';
         }
-        return this.#isBlind ? BLIND : this.#pool?.obstacle();
+        return this.#isDiscoveryOnly ? DISCOVERY_ONLY_REASON : this.#pool?.notReadyReason();
     }
 
     async #warnIfUnused() {
         const warn = (/** @type {string} */ advice) =>
             this.#logger.once('warn', 'unused', `no queue uses this manager. ${advice}`);
 
-        this.#cancelUnusedWarning = after(UNUSED_AFTER_MS, () => warn(UNUSED));
-        // With core 1.x, a service may crash before that time.
+        this.#cancelUnusedWarning = after(UNUSED_AFTER_MS, () => warn(UNUSED_ADVICE));
+        // With core 1.x, a service may crash before that timer fires. So check for that core right
+        // away.
         await Promise.resolve();
         const advice = this.#discovery && this.#syncs.size === 0 && oldCoreAdvice();
 
@@ -252,6 +284,10 @@ class ClusterManager extends EventEmitter {
         }
     };
 
+    /**
+     * Starts the discovery, and creates the pool of transports. `init()` calls this again after
+     * `destroy()`.
+     */
     #listen() {
         const {
             brokers,
@@ -263,17 +299,17 @@ class ClusterManager extends EventEmitter {
             redeliver,
             routing,
         } = this.#settings;
-        /** @param {(user: ClusterSync | TransportPool) => void} call */
-        const tell = call => {
+        /** @param {(receiver: ClusterSync | TransportPool) => void} call */
+        const notifyAll = call => {
             call(pool);
             this.#forEachSync(call);
         };
 
         this.#discovery = new Discovery(this.#bridge, this.#settings, this.#logger, {
-            joined: endpoint => tell(user => user.joined(endpoint)),
-            left: (endpoint, reason) => tell(user => user.left(endpoint, reason)),
+            joined: endpoint => notifyAll(receiver => receiver.joined(endpoint)),
+            left: (endpoint, reason) => notifyAll(receiver => receiver.left(endpoint, reason)),
             restarted: endpoint => pool.joined(endpoint),
-            keyRemoved: () => tell(user => user.dropSilent()),
+            keyRemoved: () => notifyAll(receiver => receiver.dropBrokersWithoutHeartbeats()),
             notify: (event, ...args) => this.#notify(event, ...args),
         });
         const pool = new TransportPool(this.#discovery, {
@@ -290,37 +326,52 @@ class ClusterManager extends EventEmitter {
             routing,
         });
 
+        debug(
+            'manager: started, with %d entries in its list, and %s',
+            brokers?.length ?? 0,
+            this.#settings.listens ? `UDP port ${this.#settings.port}` : 'no UDP port',
+        );
         this.#pool = pool;
-        if (this.#referenced) {
+        if (this.#isReferenced) {
             this.ref();
         }
         return this.#discovery;
     }
 
     /**
+     * Lets the transport carry the messages of a new cluster, or else starts a sync for that cluster.
+     *
      * @param {Cluster} cluster
      * @param {Discovery} discovery
      */
     #attach(cluster, discovery) {
         const pool = this.#settings.discoveryOnly ? undefined : this.#pool;
         const { ownAccess } = this.#settings;
-        const { isCarried, obstacle } = pool ? takeOver(cluster, pool, ownAccess) : {};
+        const { isCarried, fallback } = pool ? takeOver(cluster, pool, ownAccess) : {};
 
         if (this.#syncs.size === 0) {
             this.#reconcileTimer = setInterval(
-                () => this.#forEachSync(one => one.reconcile()),
+                () => this.#forEachSync(sync => sync.reconcile()),
                 RECONCILE_INTERVAL_MS,
             ).unref();
         }
+        debug(
+            'cluster %s: %s',
+            cluster.id,
+            isCarried ? 'the transport carries its messages' : 'gets discovery only',
+        );
         if (isCarried) {
             this.#syncs.set(cluster, undefined);
             return;
         }
+        // The callback runs if the cluster turns out to be core's, although `takeOver` did not see
+        // that.
         const sync = new ClusterSync(cluster, discovery, this.#logger, (queue, hasTls) => {
             const reason = 'this version of @imqueue/core is not recognised';
 
             if (pool && (hasTls || ownAccess)) {
-                // `init()` has returned, so this becomes an uncaught exception. No connection is open yet.
+                // `init()` has already returned, so the error becomes an uncaught exception. Core
+                // has not connected yet, so no password has been sent.
                 sync.detach();
                 callUser(() => {
                     throw fallbackError(queue, reason, ownAccess);
@@ -330,21 +381,27 @@ class ClusterManager extends EventEmitter {
             }
         });
 
-        if (obstacle) {
-            this.#fallBack(cluster, obstacle);
+        if (fallback) {
+            this.#fallBack(cluster, fallback);
         }
         this.#syncs.set(cluster, sync);
-        // The constructor of the queue that calls `init` has to finish before it can take brokers.
+        // Core calls `init()` from the constructor of its queue, which cannot take brokers before
+        // it ends.
         Promise.resolve().then(() => {
             discovery.all().forEach(({ endpoint }) => sync.joined(endpoint));
         });
     }
 
-    /** @type {(cluster: Cluster, obstacle: { queue: string, reason: string }) => void} */
-    #fallBack(cluster, obstacle) {
-        const { queue, reason } = obstacle;
+    /**
+     * Records that a queue gets discovery only, and warns once for each reason.
+     *
+     * @type {(cluster: Cluster, fallback: { queue: string, reason: string }) => void}
+     */
+    #fallBack(cluster, fallback) {
+        const { queue, reason } = fallback;
 
-        this.#fallbacks.set(cluster, obstacle);
+        debug('queue %s: falls back to discovery only: %s', queue, reason);
+        this.#fallbacks.set(cluster, fallback);
         this.#logger.once(
             'warn',
             'discoveryOnly',
@@ -353,7 +410,7 @@ class ClusterManager extends EventEmitter {
         );
     }
 
-    /** A cluster that is detached meanwhile ignores the call. */
+    /** Loops over a copy, since a call may remove a cluster. A detached sync ignores the call. */
     #forEachSync(/** @type {(sync: ClusterSync) => void} */ call) {
         [...this.#syncs.values()].forEach(sync => sync && call(sync));
     }

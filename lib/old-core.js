@@ -1,15 +1,17 @@
 // @ts-check
 'use strict';
 
+// Detects `@imqueue/core` 1.x, which rpc 1.x installs. That core silently ignores cluster managers.
+
 const { readFileSync } = require('node:fs');
 const { join } = require('node:path');
 
-/** What to do, if this process has loaded a core that ignores managers. rpc 1.x installs such a one. */
+/** The advice for the log if this process has loaded core 1.x, and otherwise `undefined`. */
 function oldCoreAdvice() {
     const version = Object.keys(require.cache ?? {})
         .filter(file => /@imqueue[\\/]core[\\/]index\.js$/.test(file))
         .map(versionOf)
-        .find(one => one?.startsWith('1.'));
+        .find(candidate => candidate?.startsWith('1.'));
 
     return (
         version &&
@@ -24,7 +26,7 @@ function versionOf(/** @type {string} */ entryPoint) {
     try {
         return JSON.parse(readFileSync(join(entryPoint, '..', 'package.json'), 'utf8')).version;
     } catch {
-        // A bundle has no such file.
+        // In a bundle, core has no package.json.
         return undefined;
     }
 }

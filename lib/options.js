@@ -1,6 +1,9 @@
 // @ts-check
 'use strict';
 
+// Checks the options of a manager and of an announcer, and fills in their defaults. index.d.ts
+// documents each option.
+
 const { randomUUID } = require('node:crypto');
 const { isIPv6 } = require('node:net');
 
@@ -13,18 +16,19 @@ const validate = require('./validate.js');
 /** @typedef {import('../index.js').RustUDPClusterManagerOptions} ManagerOptions */
 
 const EVERY_INTERFACE = '255.255.255.255';
-const PORT = 63000;
+const DEFAULT_PORT = 63000;
 
 const aliveCheckText = process.env.IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK;
 const aliveCheck = validate.readFlag(aliveCheckText, true);
 
 /**
- * Documented in index.d.ts. Not frozen: each constructor reads it, as in `@imqueue/core`.
+ * The object is not frozen: as in `@imqueue/core`, a service may change it, and each constructor
+ * reads the current values.
  *
  * @type {ManagerOptions}
  */
 const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS = {
-    port: PORT,
+    port: DEFAULT_PORT,
     address: EVERY_INTERFACE,
     aliveTimeoutCorrection: 5000,
     useAliveCheck: aliveCheck ?? true,
@@ -62,7 +66,9 @@ const checkCredentials = (value, label) => {
     }
 };
 
-/** Most timings are checked only 20 times a second. */
+/**
+ * The transport checks most timings only every 50 ms, so less than 100 ms would not be honoured.
+ */
 const checkTiming = validate.number(100, 2 ** 31, 'milliseconds');
 
 /**
@@ -118,11 +124,11 @@ const checkHost = validate.primitive(
 const checkDestination = validate.primitive(
     'string',
     "'host[:port]', with IPv6 in brackets",
-    value => validate.readEndpoint(value, PORT) !== undefined,
+    value => validate.readEndpoint(value, DEFAULT_PORT) !== undefined,
 );
 
 /**
- * Listeners drop announcements with longer texts.
+ * The limits on the texts are those of the listeners, which drop an announcement that exceeds them.
  *
  * @type {Record<keyof AnnouncerOptions, Check>}
  */
@@ -187,6 +193,7 @@ function readManagerOptions(given) {
             brokers: options.brokers && entries,
             credentials: options.credentials,
             ownAccess,
+            // With a list, the UDP port is opened only if the option `port` is given.
             listens: !options.brokers || given?.port !== undefined,
             concurrency: options.concurrency,
             discoveryOnly: options.discoveryOnly,
@@ -197,9 +204,11 @@ function readManagerOptions(given) {
             relay: options.relay,
             routing: readRouting(options),
             passive: options.passive,
+            // The grace period for a late heartbeat. With `null`, a broker never lapses.
             correction: options.useAliveCheck ? options.aliveTimeoutCorrection : null,
             maxServers: options.maxServers,
-            // Managers with the same names share a fleet, in any order of the names.
+            // Sorted, so that managers with the same names share one native fleet, in any order of
+            // the names.
             names: [...new Set([options.name ?? []].flat())].sort(),
             ...readSignatures(options),
         },
@@ -208,7 +217,8 @@ function readManagerOptions(given) {
 }
 
 /**
- * Core knows only the login and the TLS options of a queue. If the manager has others, core must not carry the messages.
+ * Looks for a login or TLS setting that belongs to the manager. Core knows only those of a queue,
+ * so with such a setting, core must never carry the messages.
  *
  * @param {Partial<ManagerOptions>} options
  * @param {import('./broker-entry.js').Entry[]} entries
@@ -223,7 +233,10 @@ function describeOwnAccess({ credentials }, entries) {
     return credentials && 'option "credentials"';
 }
 
-/** The timings that are set. Core 3.x has the same variable. */
+/**
+ * The timings of the option `routing` that are set. As in core 3.x, IMQ_SEND_INIT_TIMEOUT is the
+ * default of `sendTimeout`.
+ */
 function readRouting(/** @type {Partial<ManagerOptions>} */ { routing = {} }) {
     const sendTimeout = routing.sendTimeout ?? Number(process.env.IMQ_SEND_INIT_TIMEOUT);
 
@@ -232,7 +245,7 @@ function readRouting(/** @type {Partial<ManagerOptions>} */ { routing = {} }) {
     );
 }
 
-/** Options come first, then environment variables. */
+/** Reads `keyFile` and `signatures`. An option takes precedence over its environment variable. */
 function readSignatures(/** @type {Partial<ManagerOptions>} */ options) {
     const { IMQ_FLEET_KEY_FILE, IMQ_FLEET_SIGNATURES } = process.env;
     const keyFile = options.keyFile ?? (IMQ_FLEET_KEY_FILE || null);
@@ -264,7 +277,7 @@ function readAnnouncerOptions(given) {
         name: 'imq-broker',
         id: randomUUID(),
         interval: 1,
-        destinations: [`${EVERY_INTERFACE}:${PORT}`],
+        destinations: [`${EVERY_INTERFACE}:${DEFAULT_PORT}`],
         keyFile: process.env.IMQ_FLEET_KEY_FILE || undefined,
         logger: console,
     };
@@ -276,8 +289,8 @@ function readAnnouncerOptions(given) {
 }
 
 /**
- * Fills in the defaults and checks all options. One that does not exist is left out with a warning,
- * so that a service still starts after it changed from the class of `@imqueue/core` to ours.
+ * Fills in the defaults, and checks all options. An unknown option only causes a warning, so that a
+ * service still starts after it has switched from core's manager to ours.
  *
  * @template {Record<string, any>} Given
  * @template {Record<string, any>} Defaults

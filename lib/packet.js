@@ -1,25 +1,33 @@
 // @ts-check
 'use strict';
 
-// A packet is a message as Redis has it: see "Messages in Redis" in docs/protocol.md.
+// Encodes and decodes packets. A *packet* is a message as Redis stores it: JSON, which may be
+// compressed. See "Messages in Redis" in docs/protocol.md.
 
 const { isUtf8 } = require('node:buffer');
 const zlib = require('node:zlib');
 
 const { loadBinding } = require('./native/load.js');
 
-/** The default of the option `maxMessageBytes`. To decode a message takes up to four times its size. */
+/**
+ * The default of the option `maxMessageBytes`. Decoding needs up to four times the size of a
+ * message.
+ */
 const MAX_MESSAGE_BYTES = 32 * 1024 * 1024;
 
-/** Real data seldom compresses better. */
+/**
+ * Real data seldom compresses better than this. A packet that does is checked by `checkElements`.
+ */
 const MAX_HARMLESS_RATIO = 100;
 
-/** An element of JSON, such as `{}`, takes at least this much memory when it is parsed. */
+/** An element of JSON, such as `{}`, takes at least so many bytes of memory when it is parsed. */
 const BYTES_OF_ELEMENT = 32;
 
 /** @typedef {{ id: string, message: unknown, from: string }} Envelope */
 
 /**
+ * Makes the packet of a message, compressed if the options of the queue ask for that.
+ *
  * @param {Envelope} envelope
  * @param {import('./native/types.js').QueueOptions} options
  */
@@ -29,7 +37,8 @@ function encode(envelope, { compressAbove = 0, useGzip }) {
     if (useGzip) {
         return zlib.gzipSync(json).toString('latin1');
     }
-    // Node.js has zstd from version 22.15. Each reader also takes plain JSON.
+    // Node.js has zstd from version 22.15. Older versions send plain JSON, which each reader
+    // accepts.
     if (compressAbove > 0 && json.length > compressAbove && zlib.zstdCompressSync) {
         return `Z${zlib.zstdCompressSync(json).toString('base64')}`;
     }
@@ -37,10 +46,12 @@ function encode(envelope, { compressAbove = 0, useGzip }) {
 }
 
 /**
+ * Reads a packet in any of its formats.
+ *
  * @param {string} packet
- * @param {number} [maxBytes] - to which a compressed packet may expand
+ * @param {number} [maxBytes] - the size to which a compressed packet may expand
  * @returns {Envelope}
- * @throws {Error} if it is malformed, or expands to more
+ * @throws {Error} if the packet is malformed, or expands to more than `maxBytes`
  */
 function decode(packet, maxBytes = MAX_MESSAGE_BYTES) {
     const json = decompress(packet, maxBytes);
@@ -56,7 +67,11 @@ function decode(packet, maxBytes = MAX_MESSAGE_BYTES) {
     return envelope;
 }
 
-/** @type {(packet: string, maxBytes: number) => string} */
+/**
+ * The first character tells the format: the first byte of gzip, `Z` for zstd, or else plain JSON.
+ *
+ * @type {(packet: string, maxBytes: number) => string}
+ */
 function decompress(packet, maxBytes) {
     switch (packet[0]) {
         case '\x1f':
@@ -69,7 +84,8 @@ function decompress(packet, maxBytes) {
 }
 
 /**
- * A few kB can expand to millions of empty objects, which would take gigabytes.
+ * Throws if a JSON text may have more than `maxCount` elements. A packet of a few kB can expand to
+ * millions of empty objects, which would take gigabytes once they are parsed.
  *
  * @type {(json: string, maxCount: number) => void}
  */

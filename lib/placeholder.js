@@ -1,8 +1,14 @@
 // @ts-check
 'use strict';
 
-// The seam to core. It gets one placeholder server for the whole fleet, and makes a queue for it. We set the
-// public methods of that queue, so core opens no connection. Nothing else of core is touched.
+// Connects our transport to `@imqueue/core`.
+//
+// Core creates one inner queue for each server that a manager adds. We add a single *placeholder*
+// server, which stands for the whole fleet. Then we replace the public methods of its inner queue
+// with those of queue.js, so core never opens a connection. Nothing else of core is changed.
+//
+// If that is not possible, the queue falls back to *discovery only*: core gets the real brokers
+// from cluster-sync.js, and carries the messages itself.
 
 const { randomUUID } = require('node:crypto');
 
@@ -10,6 +16,7 @@ const { Queue } = require('./queue.js');
 const { isPromise } = require('./time.js');
 const tls = require('./tls.js');
 
+/** The methods of core's inner queue that are replaced. */
 const METHODS = /** @type {const} */ ([
     'clear',
     'destroy',
@@ -23,29 +30,31 @@ const METHODS = /** @type {const} */ ([
 ]);
 
 /**
- * Makes a transport carry the messages of a cluster, if it is one of core.
+ * Makes our transport carry the messages of a cluster, if that cluster belongs to a queue of core.
  *
- * @param {import('./cluster-sync.js').Cluster} cluster - core has not started anything yet
+ * @param {import('./cluster-sync.js').Cluster} cluster - its queue has not started yet
  * @param {import('./transport-pool.js').TransportPool} pool
- * @param {string} [ownAccess] - a login or TLS of the manager, which core would ignore
- * @returns {{ isCarried: boolean, obstacle?: { queue: string, reason: string } }} an obstacle only for a cluster of core
- * @throws {TypeError} if the transport cannot honour the login or TLS that the user wants
+ * @param {string} [ownAccess] - describes a login or TLS setting of the manager, which core would
+ *     ignore
+ * @returns {{ isCarried: boolean, fallback?: { queue: string, reason: string } }} `fallback` says
+ *     why a queue of core gets discovery only
+ * @throws {TypeError} if the login or the TLS options cannot be honoured
  */
 function takeOver(cluster, pool, ownAccess) {
-    if (!isOfCore(cluster)) {
+    if (!isCoreCluster(cluster)) {
         return { isCarried: false };
     }
     const id = randomUUID();
     const placeholder = /** @type {any} */ ({ host: `fleet-${id}.invalid`, id, port: 0 });
     const { imq } = /** @type {any} */ (cluster.add(placeholder)) ?? {};
-    const reason = findObstacle(imq);
+    const reason = findFallbackReason(imq);
 
     if (reason && (ownAccess || imq?.options?.tls)) {
         throw tls.fallbackError(imq?.name ?? id, reason, ownAccess);
     }
     if (reason) {
         cluster.remove(placeholder);
-        return { isCarried: false, obstacle: { queue: String(imq?.name ?? id), reason } };
+        return { isCarried: false, fallback: { queue: String(imq?.name ?? id), reason } };
     }
     checkQueueOptions(imq, pool.logger);
     const queue = new Queue(imq, pool);
@@ -58,7 +67,7 @@ function takeOver(cluster, pool, ownAccess) {
 }
 
 /**
- * Catches options that other Redis clients have, and that would do something else here.
+ * Refuses, or warns of, options that work in other Redis clients but would not work here.
  *
  * @param {import('./native/types.js').CoreQueue} imq
  * @param {import('./logger.js').ThrottledLogger} logger
@@ -82,10 +91,11 @@ function checkQueueOptions({ name, options }, logger) {
 }
 
 /**
- * Core does not say who it is. But it passes three bound methods, and nothing else. A fake in a test has plain
- * functions, or methods that have these names themselves.
+ * Whether a cluster comes from core. Core does not identify itself, but it passes three bound
+ * methods whose own names differ from `add`, `find` and `remove`. A fake cluster in a test has
+ * plain functions, mocks, or bound methods with exactly those names.
  */
-function isOfCore(/** @type {Record<string, any>} */ cluster) {
+function isCoreCluster(/** @type {Record<string, any>} */ cluster) {
     const isBound = (/** @type {string} */ key) => {
         const name = Object.hasOwn(cluster, key) ? String(cluster[key]?.name) : '';
 
@@ -98,8 +108,8 @@ function isOfCore(/** @type {Record<string, any>} */ cluster) {
     return ['add', 'find', 'remove'].every(isBound);
 }
 
-/** Why we cannot carry the messages of this queue, if there is a reason. */
-function findObstacle(/** @type {any} */ imq) {
+/** Why the transport cannot carry the messages of core's inner queue. `undefined` if it can. */
+function findFallbackReason(/** @type {any} */ imq) {
     if (!imq?.options) {
         return 'this version of @imqueue/core does not show its queue';
     }

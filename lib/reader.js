@@ -94,9 +94,8 @@ class Reader {
         // The transport renews the lease. So it has to stay open until the handlers end, even if
         // the queue is destroyed before that.
         const releaseTransport = this.hasLeases ? this.#transport.hold() : undefined;
-        // The transport needs to know which reply answers this message: to acknowledge the lease,
-        // and to recognise a redelivered copy. Without leases and redelivery, no reply is looked
-        // up.
+        // The transport has to know which reply answers this message, to acknowledge the lease and
+        // to recognise a redelivered copy. Without leases and redelivery, nothing needs that.
         const packetId = this.hasLeases || this.#context.redelivers ? envelope.id : undefined;
         const message = { id, isAnswered: false, isReleased: false, releaseTransport, packetId };
 

@@ -1,15 +1,20 @@
 // @ts-check
 'use strict';
 
-/** A broker as it was when native code reported it. It never changes: a restart makes a new one. */
+// Describes a broker and its address. "Server" is core's word for a broker.
+
+/**
+ * A broker, as a heartbeat or an entry of the list describes it. The object does not change after
+ * its setup: if the broker restarts, it gets a new `Server`.
+ */
 class Server {
     /**
      * @param {string} id
      * @param {string} name
      * @param {string} host
      * @param {number} port
-     * @param {number} timeout - between its heartbeats, in ms
-     * @param {import('../index.js').ClusterTransport} [transport]
+     * @param {number} timeout - the interval of its heartbeats in ms, or 0 for a listed broker
+     * @param {import('../index.js').ClusterTransport} [transport] - whether it announces TLS
      */
     constructor(id, name, host, port, timeout, transport) {
         this.id = id;
@@ -18,19 +23,23 @@ class Server {
         this.port = port;
         this.timeout = timeout;
         this.transport = transport;
-        /** The name in its certificate. */
+        /** The name that the broker's TLS certificate must have. */
         this.serverName = host;
-        /** From its URL in a list. @type {import('./broker-entry.js').Login | undefined} */
+        /**
+         * The login in the broker's URL, if the list has one.
+         *
+         * @type {import('./broker-entry.js').Login | undefined}
+         */
         this.login = undefined;
         /** Whether its URL in a list has the scheme `rediss`. */
         this.requiresTls = false;
-        /** Identifies the broker through restarts, which change its id. */
+        /** `host:port`. This identifies the broker across restarts, which change its id. */
         this.endpoint = endpointOf(this);
     }
 
     /**
-     * What clusters and event listeners get: a new object each time, since they may keep and change
-     * it.
+     * The broker as clusters and event listeners get it. Each call returns a new object, since the
+     * receiver may keep and change that object.
      *
      * @param {'up' | 'down'} type - the type of the broker's last announcement
      */
@@ -47,7 +56,7 @@ function endpointOf(/** @type {{ host: string, port: number }} */ { host, port }
     return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** Whether an address or a name leads each host to itself. */
+/** Whether an address or a name means "this host", so that other hosts cannot connect to it. */
 function isLoopback(/** @type {string} */ host) {
     return /^(localhost\.?|(::ffff:)?127\..*|::1)$/i.test(host);
 }

@@ -1,22 +1,23 @@
 // @ts-check
 'use strict';
 
+// Clocks, timers and promises.
+
 // Not the global ones: fake timers in a service's tests would stop them.
 const { performance } = require('node:perf_hooks');
 const { clearImmediate, clearTimeout, setImmediate, setTimeout } = require('node:timers');
 
-/** The time in ms, on a clock that nobody can set. Fake timers that come later do not stop it. */
+/** A monotonic clock in ms. Fake timers that are installed later do not stop this clock. */
 const now = performance.now.bind(performance);
 
 /**
- * Calls back after some time.
- *
- * If the process was busy for longer, it first reads the data that arrived.
+ * Calls a function after `ms`. If the event loop was blocked for longer than that, pending I/O is
+ * handled first. So a timeout does not fire for a reply that has already arrived.
  *
  * @param {number} ms
  * @param {() => void} callback
- * @param {{ ref?: boolean }} [options] - whether it keeps the process running; by default not
- * @returns {() => void} cancels this
+ * @param {{ ref?: boolean }} [options] - whether the timer keeps the process running; by default not
+ * @returns {() => void} a function that cancels the timer
  */
 function after(ms, callback, { ref = false } = {}) {
     /** @type {NodeJS.Immediate | undefined} */
@@ -58,9 +59,9 @@ function sleep(ms, options) {
 function withTimeout(ms, promise) {
     return new Promise((resolve, reject) => {
         const cancel = after(ms, () => resolve(undefined));
-        const settle = (/** @type {Function} */ how) => (/** @type {any} */ value) => {
+        const settle = (/** @type {Function} */ resolveOrReject) => (/** @type {any} */ value) => {
             cancel();
-            how(value);
+            resolveOrReject(value);
         };
         promise.then(settle(resolve), settle(reject));
     });
@@ -74,11 +75,14 @@ function isPromise(value) {
     return typeof value?.then === 'function';
 }
 
-/** Options often come from environment variables, so a text counts too. */
-function toMs(/** @type {unknown} */ value, /** @type {number} */ otherwise) {
+/**
+ * Reads a duration in ms. A numeric string counts too, since options often come from environment
+ * variables. A missing, negative or non-numeric value gives the default.
+ */
+function toMs(/** @type {unknown} */ value, /** @type {number} */ defaultMs) {
     const ms = Number(value ?? NaN);
 
-    return ms >= 0 ? Math.min(ms, 2 ** 40) : otherwise;
+    return ms >= 0 ? Math.min(ms, 2 ** 40) : defaultMs;
 }
 
 module.exports = { after, isPromise, now, sleep, withTimeout, toMs };

@@ -8,10 +8,10 @@ const { readFileSync } = require('node:fs');
 
 /** @typedef {import('node:tls').ConnectionOptions} NodeOptions */
 
-/** Oldest first. The transport has the last two. */
+/** The versions that Node.js knows, oldest first. The transport supports only the last two. */
 const VERSIONS = ['TLSv1', 'TLSv1.1', 'TLSv1.2', 'TLSv1.3'];
 
-const SUPPORTED = [
+const SUPPORTED_OPTIONS = [
     'ca',
     'cert',
     'key',
@@ -23,7 +23,8 @@ const SUPPORTED = [
 ];
 
 /**
- * To ignore an option could give a weaker connection than the user wants.
+ * Refuses each TLS option that the transport does not support. Ignoring such an option could give a
+ * weaker connection than the user wants.
  *
  * @param {unknown} tls - the option of a queue
  * @throws {TypeError} that names an option which the transport cannot honour
@@ -42,8 +43,8 @@ function checkOptions(tls) {
     for (const [name, value] of Object.entries(options).filter(
         ([, given]) => given !== undefined && given !== null,
     )) {
-        if (!SUPPORTED.includes(name)) {
-            refuse(name, `it supports only ${SUPPORTED.join(', ')}`);
+        if (!SUPPORTED_OPTIONS.includes(name)) {
+            refuse(name, `it supports only ${SUPPORTED_OPTIONS.join(', ')}`);
         } else if (name === 'key' && Array.isArray(value)) {
             refuse(name, 'it supports only one key');
         } else if (name.endsWith('Version') && !VERSIONS.includes(value)) {
@@ -58,9 +59,12 @@ function checkOptions(tls) {
     }
 }
 
-/** The defaults follow the flags of Node.js, such as `--tls-min-v1.3`. */
+/**
+ * Which TLS versions the options allow. The defaults follow flags of Node.js such as
+ * `--tls-min-v1.3`.
+ */
 function allowedVersions(/** @type {NodeOptions} */ { maxVersion, minVersion }) {
-    // Not at the top: most services never need this module.
+    // Loaded only here, since most services never need this module.
     const { DEFAULT_MAX_VERSION, DEFAULT_MIN_VERSION } = require('node:tls');
     const allowed = VERSIONS.slice(
         VERSIONS.indexOf(minVersion ?? DEFAULT_MIN_VERSION),
@@ -71,11 +75,13 @@ function allowedVersions(/** @type {NodeOptions} */ { maxVersion, minVersion }) 
 }
 
 /**
- * The error for a queue whose messages core would carry, although core cannot connect as the user wants.
+ * The error for a queue that cannot fall back to discovery only, because core would not use the
+ * login or the TLS that the user has set.
  *
  * @param {string} queue
- * @param {string} reason - why the transport cannot carry them
- * @param {string} [ownAccess] - a setting of the manager that core does not know. Without one, the queue has `tls`
+ * @param {string} reason - why the transport cannot carry the messages
+ * @param {string} [ownAccess] - describes the setting of the manager that core would ignore.
+ *     Without this argument, the problem is the option `tls` of the queue
  */
 function fallbackError(queue, reason, ownAccess) {
     const risk = ownAccess
@@ -90,7 +96,9 @@ function fallbackError(queue, reason, ownAccess) {
 }
 
 /**
- * A key that cannot be decrypted is passed on as it is. Each connection then fails, and names it.
+ * Converts the option `tls` for the transport, and decrypts its private key. If the key cannot be
+ * read, `onProblem` is called, and the key is passed on unchanged. Each connection then fails with
+ * an error that names the key.
  *
  * @param {true | NodeOptions} tls
  * @param {(problem: string) => void} onProblem
@@ -124,6 +132,9 @@ function nativeOptions(tls, onProblem) {
     };
 }
 
+/**
+ * The root certificates that Node.js trusts. The transport uses them unless the option has `ca`.
+ */
 function trustedByNode() {
     const tls = require('node:tls');
     const { NODE_EXTRA_CA_CERTS } = process.env;
@@ -137,15 +148,15 @@ function trustedByNode() {
             NODE_EXTRA_CA_CERTS ? readFileSync(NODE_EXTRA_CA_CERTS) : '',
         ];
     } catch {
-        // Node.js has warned of that file.
+        // The file of NODE_EXTRA_CA_CERTS cannot be read. Node.js has already warned of that.
         return tls.rootCertificates;
     }
 }
 
-/** Texts or buffers as one text. */
+/** Joins a string, a buffer, or an array of these into one PEM text. */
 function pem(/** @type {unknown} */ value) {
-    const text = (/** @type {unknown} */ one) =>
-        String(one instanceof Uint8Array ? Buffer.from(one) : one);
+    const text = (/** @type {unknown} */ part) =>
+        String(part instanceof Uint8Array ? Buffer.from(part) : part);
 
     return [value].flat().map(text).join('\n');
 }

@@ -4,6 +4,7 @@
 const { hostname } = require('node:os');
 
 const { askForCredentials } = require('./credentials.js');
+const { debug } = require('./debug.js');
 const { oneLine } = require('./logger.js');
 const { Transport } = require('./native/transport.js');
 const tls = require('./tls.js');
@@ -12,7 +13,7 @@ const tls = require('./tls.js');
 /** @import { ClusterStats, RemovalReason } from '../index.js' */
 
 /**
- * @typedef {object} PoolOptions
+ * @typedef {object} PoolOptions - the settings and the callbacks of the manager
  * @property {import('./native/bridge.js').NativeBridge} bridge
  * @property {import('./logger.js').ThrottledLogger} logger
  * @property {import('./native/transport.js').Owner['onCircuit']} onCircuit
@@ -22,11 +23,20 @@ const tls = require('./tls.js');
  * @property {boolean} hasTlsUrls - whether an entry of the list has the scheme `rediss`
  * @property {number} [handlerTimeout] - in ms
  * @property {number} maxMessageBytes
- * @property {number} [outboxBytes] - with the option `redeliver`
+ * @property {number} [outboxBytes] - the limit of the outbox. `undefined` without the option `redeliver`
  * @property {Record<string, number>} routing - the timings that are set
  */
 
-/** @type {Record<RemovalReason, 'silent' | 'unlisted' | 'down' | 'banned'>} */
+/** The reason why a transport is not ready can quote texts of brokers, and is cut to this length. */
+const MAX_REASON_LENGTH = 1000;
+
+/**
+ * What the transport is told about a broker that has left the fleet, for each reason. A `banned`
+ * broker is dropped. In the other cases, the broker may still be running, and may still have
+ * messages.
+ *
+ * @type {Record<RemovalReason, 'silent' | 'unlisted' | 'down' | 'banned'>}
+ */
 const PRESENCES = {
     lapsed: 'silent',
     leaving: 'down',
@@ -35,17 +45,30 @@ const PRESENCES = {
     unlisted: 'unlisted',
 };
 
-/** The transports of a manager, one for each login. It is also their source: it tells them of brokers. */
+/**
+ * The transports of a manager. Queues with the same user, password and TLS options share one
+ * transport, and so share its connections. The pool tells each transport which brokers join and
+ * leave.
+ */
 class TransportPool {
-    /** What the transports that are closed have counted. */
-    #closed = { outbox: { forgotten: 0, redelivered: 0 }, queues: {} };
+    /** The counters of the transports that have closed, so that `stats()` does not lose them. */
+    #closedStats = { outbox: { forgotten: 0, redelivered: 0 }, queues: {} };
     #options;
     #discovery;
-    /** By login. @type {Map<string, Transport>} */
+    /**
+     * By the login and the TLS options of their queues. The keys contain passwords: never log them.
+     *
+     * @type {Map<string, Transport>}
+     */
     #transports = new Map();
-    /** Documented in index.d.ts. @type {ClusterStats['failures']} */
+    /** The value of `stats().failures`. @type {ClusterStats['failures']} */
     failures = { cutSubscriptions: 0, events: 0, messages: 0, tooLarge: 0 };
-    /** The queues that are started, or have only subscribed. @type {Set<object>} */
+    /**
+     * The queues that count for `isReady`: those that are started, and new ones that have
+     * subscribed.
+     *
+     * @type {Set<object>}
+     */
     startedQueues = new Set();
 
     /**
@@ -67,9 +90,10 @@ class TransportPool {
     }
 
     /**
-     * The transport for a queue. Hold it at once.
+     * Returns the transport for a queue, and opens one if there is none. Call `hold()` on the
+     * result at once: a transport closes only when its last hold is released.
      *
-     * @param {string} key - of the queue
+     * @param {string} key - the key of the queue in Redis
      * @param {QueueOptions} options
      */
     get(key, options) {
@@ -82,59 +106,76 @@ class TransportPool {
         return this.#transports.get(login) ?? this.#open(login, key, options);
     }
 
-    /** Why the started queues cannot work, if that is so. */
-    obstacle() {
+    /** Why the started queues cannot send or read, in words. `undefined` if they can. */
+    notReadyReason() {
         const used = [...this.#transports.values()].filter(transport => transport.hasOpenQueues);
-        const obstacle = used.map(({ native }) => native.obstacle()).find(Boolean);
+        const reason = used.map(({ native }) => native.obstacle()).find(Boolean);
 
         if (this.startedQueues.size === 0) {
             return 'no queue is started';
         }
-        return obstacle
-            ? [oneLine(obstacle, 1000), this.#discovery.problem].filter(Boolean).join('; ')
+        return reason
+            ? [oneLine(reason, MAX_REASON_LENGTH), this.#discovery.lookupErrors]
+                  .filter(Boolean)
+                  .join('; ')
             : undefined;
     }
 
     /** Waits until all messages so far are confirmed or have failed. */
     async flush() {
         await Promise.all(
-            [...this.#transports.values()].map(one => one.heldRequest(id => one.native.flush(id))),
+            [...this.#transports.values()].map(transport =>
+                transport.heldRequest(requestId => transport.native.flush(requestId)),
+            ),
         );
     }
 
-    /** A broker announces itself: for the first time, again, or under a new id. */
+    /** Tells the transports that a broker has joined the fleet, has returned, or has restarted. */
     joined(/** @type {string} */ endpoint) {
         const server = this.#discovery.get(endpoint);
 
         this.#transports.forEach(transport => server && transport.setBroker(server, 'up'));
     }
 
-    /** @type {(endpoint: string, reason: RemovalReason) => void} */
+    /**
+     * Tells the transports that a broker has left the fleet.
+     *
+     * @type {(endpoint: string, reason: RemovalReason) => void}
+     */
     left(endpoint, reason) {
         for (const transport of this.#transports.values()) {
             const broker = transport.brokers.get(endpoint);
 
             if (broker) {
+                debug(
+                    'broker %s: the transport is told that it is %s, reason: %s',
+                    endpoint,
+                    PRESENCES[reason],
+                    reason,
+                );
                 transport.setBroker(broker.server, PRESENCES[reason]);
             }
         }
     }
 
-    /** Bans the brokers that are kept without heartbeats. */
-    dropSilent() {
+    /**
+     * Bans each broker that a transport still uses although its heartbeats have stopped. Called
+     * when a signing key is withdrawn: without heartbeats, nothing shows that the broker has a
+     * valid key.
+     */
+    dropBrokersWithoutHeartbeats() {
         for (const { brokers } of this.#transports.values()) {
-            brokers.forEach(
-                ({ presence }, endpoint) =>
-                    presence === 'up' ||
-                    presence === 'unlisted' ||
-                    this.left(endpoint, 'unauthenticated'),
-            );
+            for (const [endpoint, { presence }] of brokers) {
+                if (presence !== 'up' && presence !== 'unlisted') {
+                    this.left(endpoint, 'unauthenticated');
+                }
+            }
         }
     }
 
     /** The sums over all transports. @returns {Pick<ClusterStats, 'brokers' | 'failures' | 'outbox' | 'queues'>} */
     stats() {
-        const { outbox, queues } = structuredClone(this.#closed);
+        const { outbox, queues } = structuredClone(this.#closedStats);
         const stats = { brokers: {}, outbox: { bytes: 0, messages: 0, ...outbox }, queues };
 
         this.#transports.forEach(transport => addStats(transport, stats));
@@ -174,7 +215,9 @@ class TransportPool {
                     : undefined,
         };
         const transport = new Transport(bridge.fork(), options, {
-            // The most specific login wins as a whole: that of a URL, then `credentials`, then that of the queue.
+            // A broker gets the first login that exists: that of its URL, the result of
+            // `credentials`, or that of the queue. The user of one login is never mixed with the
+            // password of another.
             accessTo: server => ({
                 asksForLogin: credentials !== undefined,
                 login: server.login ?? (credentials ? undefined : queueLogin),
@@ -197,25 +240,27 @@ class TransportPool {
                 this.failures.tooLarge += Number(code === 'messageTooLarge');
             },
             onUnused: () => {
+                debug('transport of the queue %s: closing, since nothing uses it', firstQueue);
                 this.#keepCounts(transport);
                 this.#transports.delete(login);
             },
         });
 
+        debug('transport of the queue %s: opened', firstQueue);
         this.#transports.set(login, transport);
         this.#discovery.all().forEach(server => transport.setBroker(server, 'up'));
         return transport;
     }
 
-    /** Keeps the counts of a transport that closes, without the values that describe the present. */
+    /** Keeps the counters of a transport that closes. Gauges, such as `running`, are reset to 0. */
     #keepCounts(/** @type {Transport} */ transport) {
-        const { outbox, queues } = addStats(transport, { brokers: {}, ...this.#closed });
+        const { outbox, queues } = addStats(transport, { brokers: {}, ...this.#closedStats });
         const ended = Object.entries(queues).map(([name, counts]) => [
             name,
             { ...counts, oldestRunningMs: 0, running: 0 },
         ]);
 
-        this.#closed = {
+        this.#closedStats = {
             outbox: { forgotten: outbox.forgotten, redelivered: outbox.redelivered },
             queues: Object.fromEntries(
                 ended.filter(([, counts]) => Object.values(counts).some(Boolean)),
@@ -225,7 +270,9 @@ class TransportPool {
 }
 
 /**
- * A broker counts as ready, and its circuit as closed, only if that is so for each login.
+ * Adds the statistics of one transport to `stats`. Numbers are summed, except for the age of the
+ * oldest handler. A broker counts as ready, and its circuit as closed, only if each transport says
+ * so.
  *
  * @param {Transport} transport
  * @param {Record<'brokers' | 'outbox' | 'queues', Record<string, any>>} stats
@@ -245,7 +292,10 @@ function addStats(transport, stats) {
     return stats;
 }
 
-/** Adds the entry if it is missing. A queue may have a name that each object inherits, such as `constructor`. */
+/**
+ * Returns `object[key]`, and creates that entry if it is missing. A plain assignment would not do:
+ * a queue can be called `constructor` or `__proto__`.
+ */
 function ownEntry(/** @type {Record<string, any>} */ object, /** @type {string} */ key) {
     if (!Object.hasOwn(object, key)) {
         Object.defineProperty(object, key, {

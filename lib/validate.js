@@ -1,6 +1,9 @@
 // @ts-check
 'use strict';
 
+// Checks for options and arguments, and parsers for small values. All errors have the same form:
+// "LABEL must be EXPECTED, got VALUE".
+
 const { isIPv4, isIPv6 } = require('node:net');
 const { inspect } = require('node:util');
 
@@ -18,17 +21,19 @@ const ENDPOINT = /^(?:\[(?<v6>[^\]]+)\]|(?<name>[^\s:[\]]+))(?::(?<port>\d{1,5})
  */
 
 /**
+ * Makes a check for a boolean, a number or a string.
+ *
  * @param {'boolean' | 'number' | 'string'} type
  * @param {string} expected - what the value must be, in words
- * @param {(value: any) => boolean} isRight - asked only if the type is right
+ * @param {(value: any) => boolean} isValid - is called only for a value of that type
  * @returns {Check}
  */
-function primitive(type, expected, isRight) {
+function primitive(type, expected, isValid) {
     return (value, label) => {
         if (typeof value !== type) {
             throw new TypeError(mismatch(label, expected, value));
         }
-        if (!isRight(value)) {
+        if (!isValid(value)) {
             throw new RangeError(mismatch(label, expected, value));
         }
     };
@@ -38,6 +43,7 @@ const boolean = primitive('boolean', 'a boolean', () => true);
 
 const ipv4 = primitive('string', 'an IPv4 address in dotted form', isIPv4);
 
+/** Makes a check for an integer from `min` to `max`, both included. */
 function integer(/** @type {number} */ min, /** @type {number} */ max) {
     return primitive('number', `an integer from ${min} to ${max}`, value => {
         return Number.isInteger(value) && value >= min && value <= max;
@@ -45,6 +51,8 @@ function integer(/** @type {number} */ min, /** @type {number} */ max) {
 }
 
 /**
+ * Makes a check for a number from `min` to `max`, both included.
+ *
  * @param {number} min
  * @param {number} max
  * @param {string} unit
@@ -55,7 +63,7 @@ function number(min, max, unit) {
     });
 }
 
-/** Text that fits into a field of a datagram. */
+/** Makes a check for a text that has to fit into a field of a datagram. */
 function text(/** @type {number} */ maxBytes) {
     const expected = `a string of 1 to ${maxBytes} bytes without control characters`;
 
@@ -65,7 +73,7 @@ function text(/** @type {number} */ maxBytes) {
 }
 
 /**
- * An array with at least one item.
+ * Makes a check for an array with at least one item.
  *
  * @param {string} expected
  * @param {Check} check - for each item
@@ -85,7 +93,7 @@ function arrayOf(expected, check) {
 }
 
 /**
- * An object with any of these properties, and no other.
+ * Makes a check for an object that may have any of these properties, but no other.
  *
  * @param {Record<string, Check>} checks - for each property that is not `undefined`
  * @returns {Check}
@@ -127,8 +135,8 @@ function methods(value, label, names) {
 }
 
 /**
- * Words an error about a value. A URL or the options of a Redis client may be in the wrong place, so this hides
- * their passwords.
+ * The message of an error about a wrong value. The value may be a URL or the options of a Redis
+ * client that were passed in the wrong place, so passwords in the value are hidden.
  *
  * @param {string} label
  * @param {string} expected
@@ -146,7 +154,7 @@ function mismatch(label, expected, value) {
  * Reads an environment variable that switches something on or off.
  *
  * @param {string | undefined} value
- * @param {boolean} unset - what it means if the variable is missing or empty
+ * @param {boolean} unset - the result if the variable is missing or empty
  * @returns {boolean | undefined} `undefined` for any other word
  */
 function readFlag(value, unset) {
@@ -166,13 +174,13 @@ function readFlag(value, unset) {
  *
  * @param {string} written
  * @param {number} [defaultPort] - makes the port optional
- * @returns {{ host: string, port: number } | undefined} `undefined` if it is malformed
+ * @returns {{ host: string, port: number } | undefined} `undefined` if the text is malformed
  */
 function readEndpoint(written, defaultPort) {
     const { v6, name, port = defaultPort } = ENDPOINT.exec(written)?.groups ?? {};
-    const isRight = (name || isIPv6(v6)) && Number(port) >= 1 && Number(port) <= 65535;
+    const isValid = (name || isIPv6(v6)) && Number(port) >= 1 && Number(port) <= 65535;
 
-    return isRight ? { host: name ?? v6, port: Number(port) } : undefined;
+    return isValid ? { host: name ?? v6, port: Number(port) } : undefined;
 }
 
 /**
@@ -188,7 +196,7 @@ function didYouMean(written, names) {
     return least <= 2 ? names[distances.indexOf(least)] : undefined;
 }
 
-/** How many letters to insert, drop or replace (Levenshtein). */
+/** The Levenshtein distance: how many letters have to be inserted, dropped or replaced. */
 function distance(/** @type {string} */ a, /** @type {string} */ b) {
     let row = Array.from({ length: b.length + 1 }, (_, index) => index);
 

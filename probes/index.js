@@ -15,7 +15,8 @@ function registerMetrics(manager, registry) {
     validate.methods(registry, 'the registry', ['metrics', 'registerMetric']);
     /** @type {import('./metrics.js').Snapshot | undefined} */
     let snapshot;
-    // `stats()` waits for the native thread, so all metrics of one scrape share one call.
+    // `stats()` blocks until the native thread answers, so all metrics of one scrape share one
+    // snapshot.
     const takeSnapshot = () => {
         if (!snapshot) {
             snapshot = { ...manager.stats(), isReady: manager.isReady };
@@ -33,7 +34,8 @@ function registerMetrics(manager, registry) {
             labelNames,
             registers: [],
             collect() {
-                // The manager has the totals, and a broker that has gone must lose its series.
+                // Start from nothing: the manager has the totals, and a removed broker must lose
+                // its series.
                 metric.reset();
                 for (const [value, labels = {}] of read(takeSnapshot())) {
                     metric.inc(labels, value);

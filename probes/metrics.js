@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
 
-// The metrics of a manager, and where each one is in `stats()`.
+// The Prometheus metrics of a manager. Each metric reads its samples from a snapshot of `stats()`.
 
 /** @typedef {import('../index.js').ClusterStats & { isReady: boolean }} Snapshot */
 /** @typedef {[value: number, labels?: Record<string, string>]} Sample */
@@ -80,7 +80,11 @@ const METRICS = [
     },
 ];
 
-/** @type {(field: Exclude<keyof import('../index.js').BrokerStats, 'circuit' | 'lastError' | 'state'>, name: string, help: string) => Metric} */
+/**
+ * A metric with one series for each broker, from a field of `stats().brokers`.
+ *
+ * @type {(field: Exclude<keyof import('../index.js').BrokerStats, 'circuit' | 'lastError' | 'state'>, name: string, help: string) => Metric}
+ */
 function perBroker(field, name, help) {
     /** @type {Metric['read']} */
     const read = ({ brokers }) =>
@@ -89,7 +93,12 @@ function perBroker(field, name, help) {
     return { name: `broker_${name}`, help, labelNames: ['broker'], read };
 }
 
-/** @type {(field: keyof import('../index.js').QueueStats, name: string, help: string, factor?: number) => Metric} */
+/**
+ * A metric with one series for each queue, from a field of `stats().queues`. `factor` converts the
+ * unit.
+ *
+ * @type {(field: keyof import('../index.js').QueueStats, name: string, help: string, factor?: number) => Metric}
+ */
 function perQueue(field, name, help, factor = 1) {
     /** @type {Metric['read']} */
     const read = ({ queues }) =>
@@ -98,7 +107,12 @@ function perQueue(field, name, help, factor = 1) {
     return { name: `queue_${name}`, help, labelNames: ['queue'], read };
 }
 
-/** Each number at the top of `stats()`, and the reasons for dropped heartbeats, such as `rejected.name`. @returns {Sample[]} */
+/**
+ * One sample for each top-level number of `stats()`, and one for each reason to drop a datagram,
+ * such as `rejected.name`.
+ *
+ * @returns {Sample[]}
+ */
 function readDiscovery(/** @type {Snapshot} */ stats) {
     const { ignored, rejected, unauthenticated } = stats;
     const reasons = Object.entries({ ignored, rejected, unauthenticated }).flatMap(

@@ -6,23 +6,24 @@ const { setImmediate } = require('node:timers');
 
 /** @typedef {import('./load.js').Binding} Binding */
 /** @typedef {import('../../binding.js').Environment} Environment */
-/** @typedef {{ fetchEvents(): boolean }} User */
+/** @typedef {{ fetchEvents(): boolean }} Wrapper - `fetchEvents` returns whether more events are left */
 
 /**
  * Connects the native thread with the event loop of this JavaScript thread.
  *
- * Native code calls `#wake` when it has events. Then each user (a manager, an announcer or a transport) fetches
- * its own. The native side exists only while there are users.
+ * A *wrapper* is the JavaScript object around one native object: a heartbeat listener, an announcer
+ * or a transport. Native code calls `#wake` when it has events, and each wrapper then fetches its
+ * own events. The native `Environment` exists only while the bridge has wrappers.
  */
 class NativeBridge {
     #loadBinding;
     /** @type {Environment | undefined} */
-    #native;
-    /** @type {Set<User>} */
-    #users = new Set();
-    /** The users that keep the process running. */
-    #holders = new Set();
-    #isContinuing = false;
+    #environment;
+    /** @type {Set<Wrapper>} */
+    #wrappers = new Set();
+    /** The wrappers that keep the process running. */
+    #referencedWrappers = new Set();
+    #isFetchScheduled = false;
     #wakeups = 0;
 
     /** @param {() => Binding} loadBinding - returns the native binding, or throws */
@@ -30,12 +31,16 @@ class NativeBridge {
         this.#loadBinding = loadBinding;
     }
 
-    /** A bridge with wakeups of its own. */
+    /** A new bridge on the same binding. Its events do not wake the wrappers of this bridge. */
     fork() {
         return new NativeBridge(this.#loadBinding);
     }
 
-    /** @throws {Error} when there is no binding */
+    /**
+     * Loads the binding now.
+     *
+     * @throws {Error} if the binding cannot be loaded
+     */
     load() {
         this.#loadBinding();
     }
@@ -46,95 +51,101 @@ class NativeBridge {
     }
 
     /**
-     * Starts a native object. From now on, its user fetches the events.
+     * Starts a native object, whose wrapper fetches events from now on. If this throws, the bridge
+     * is unchanged.
      *
      * @template T
-     * @param {User} user - fetches events, and returns whether there are more
-     * @param {(binding: Binding, native: Environment) => T} start - makes the native object
-     * @returns {T} what `start` returned
-     * @throws {RangeError} when native code refuses an argument; then nothing has changed
-     * @throws {Error} when there is no binding, or the object cannot be started; likewise
+     * @param {Wrapper} wrapper
+     * @param {(binding: Binding, environment: Environment) => T} start - creates the native object
+     * @returns {T} the result of `start`
+     * @throws {RangeError} if native code refuses an argument
+     * @throws {Error} if the binding cannot be loaded, or the object cannot be started
      */
-    add(user, start) {
+    add(wrapper, start) {
         const binding = this.#loadBinding();
-        this.#native ??= new binding.Environment(() => this.#wake());
+        this.#environment ??= new binding.Environment(() => this.#wake());
 
         try {
-            const started = start(binding, this.#native);
-            this.#users.add(user);
+            const started = start(binding, this.#environment);
+            this.#wrappers.add(wrapper);
             return started;
         } catch (error) {
-            throw translate(error);
+            throw toLocalError(error);
         } finally {
             this.#closeIfUnused();
         }
     }
 
-    /** Call it when a user has closed its native object. */
-    remove(/** @type {User} */ user) {
-        this.unref(user);
-        this.#users.delete(user);
+    /** Call this after a wrapper has closed its native object. */
+    remove(/** @type {Wrapper} */ wrapper) {
+        this.unref(wrapper);
+        this.#wrappers.delete(wrapper);
         this.#closeIfUnused();
     }
 
-    /** Keeps the process running for as long as this user is there. */
-    ref(/** @type {User | undefined} */ user) {
-        if (user && this.#users.has(user) && !this.#holders.has(user)) {
-            this.#holders.add(user);
-            if (this.#holders.size === 1) {
-                this.#native?.refer();
+    /** Keeps the process running until this wrapper is removed, or `unref` is called for it. */
+    ref(/** @type {Wrapper | undefined} */ wrapper) {
+        if (wrapper && this.#wrappers.has(wrapper) && !this.#referencedWrappers.has(wrapper)) {
+            this.#referencedWrappers.add(wrapper);
+            if (this.#referencedWrappers.size === 1) {
+                this.#environment?.refer();
             }
         }
     }
 
-    /** Lets the process end although this user is there. */
-    unref(/** @type {User | undefined} */ user) {
-        if (this.#holders.delete(user) && this.#holders.size === 0) {
-            this.#native?.unrefer();
+    /** Stops keeping the process running for this wrapper. */
+    unref(/** @type {Wrapper | undefined} */ wrapper) {
+        if (this.#referencedWrappers.delete(wrapper) && this.#referencedWrappers.size === 0) {
+            this.#environment?.unrefer();
         }
     }
 
     #closeIfUnused() {
-        if (this.#users.size === 0) {
-            this.#native?.close();
-            this.#native = undefined;
+        if (this.#wrappers.size === 0) {
+            this.#environment?.close();
+            this.#environment = undefined;
         }
     }
 
     #wake() {
         this.#wakeups += 1;
-        // Node.js would run a stream of wakeups without a pause for timers and sockets.
-        if (!this.#isContinuing) {
+        // If a fetch is scheduled, leave the events to that fetch. Otherwise a stream of wakeups
+        // would leave no time for timers and sockets.
+        if (!this.#isFetchScheduled) {
             this.#fetchEvents();
         }
     }
 
-    /** Each user fetches some events, and more in the next turn. So no user waits for another. */
+    /**
+     * Lets each wrapper fetch a limited number of events. The rest follows in the next turn of the
+     * event loop, so a busy wrapper cannot starve another one.
+     */
     #fetchEvents() {
-        let more = false;
-        for (const user of [...this.#users]) {
+        let hasMore = false;
+        for (const wrapper of [...this.#wrappers]) {
             try {
-                more = user.fetchEvents() || more;
+                hasMore = wrapper.fetchEvents() || hasMore;
             } catch (error) {
-                // The other users go on now, and this one in the next turn.
-                more = true;
+                // The other wrappers still get their events now. This wrapper continues in the next
+                // turn.
+                hasMore = true;
                 process.nextTick(() => {
                     throw error;
                 });
             }
         }
-        if (more && !this.#isContinuing) {
-            this.#isContinuing = true;
+        if (hasMore && !this.#isFetchScheduled) {
+            this.#isFetchScheduled = true;
             setImmediate(() => {
-                this.#isContinuing = false;
+                this.#isFetchScheduled = false;
                 this.#fetchEvents();
             });
         }
     }
 }
 
-/** A native error may not be an `instanceof Error` in Jest or `vm`. So make a new one. */
-function translate(/** @type {any} */ error) {
+/** Copies a native error, which may not be an `instanceof Error` in Jest or in a `vm` context. */
+function toLocalError(/** @type {any} */ error) {
     const Type = error.code === 'InvalidArg' ? RangeError : Error;
     return new Type(error.message, { cause: error });
 }

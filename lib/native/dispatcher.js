@@ -8,26 +8,33 @@ const { now } = require('../time.js');
 
 /** @import { Consumer } from './types.js' */
 
-/** After a batch that took less, the next one may be larger. */
-const FAST_MS = 5;
-/** After this time, the rest of a batch goes back to Redis, where another process can take it. */
-const SLOW_MS = 50;
+/**
+ * If all handlers of a batch were started within this time, this process keeps up, and the next
+ * batch may be larger.
+ */
+const FAST_BATCH_MS = 5;
+/**
+ * If starting the handlers of a batch takes longer, the remaining messages are requeued, so that
+ * another process can take them.
+ */
+const BATCH_TIMEOUT_MS = 50;
 
 /**
- * @typedef {object} Batch
+ * @typedef {object} Batch - messages that the transport has read from one broker
  * @property {number} id
- * @property {string} endpoint - of the broker that it came from
+ * @property {string} endpoint - `host:port` of that broker
  * @property {string[]} packets - oldest first
- * @property {Consumer | undefined} reader
- * @property {number} startedCount
- * @property {number} [startedAt]
+ * @property {Consumer | undefined} reader - `undefined` if the reader has closed
+ * @property {number} startedCount - how many of the packets were given to the reader
+ * @property {number} [startedAt] - when the first packet had its turn
  */
 
 /**
- * Hands batches to their readers, with one immediate for each message.
+ * Gives the messages of each batch to their reader, with one `setImmediate` for each message.
  *
- * Node.js runs all microtasks between two immediates, and rpc calls a method in a microtask. So if a method blocks
- * the event loop, the messages behind it have not been started, and the transport can still requeue them.
+ * Node.js runs all microtasks between two immediates, and rpc calls a method in a microtask. So if
+ * a method blocks the event loop, the later messages of the batch have not been started, and the
+ * transport can still requeue them.
  */
 class Dispatcher {
     /** @type {Set<Batch>} */
@@ -53,6 +60,10 @@ class Dispatcher {
         }
     }
 
+    /**
+     * Starts the next message of a batch, or ends the batch. The transport requeues the messages
+     * that were not started, as when the queue has stopped or the batch has taken too long.
+     */
     #step = (/** @type {Batch} */ batch) => {
         if (!this.#batches.has(batch)) {
             return;
@@ -61,14 +72,18 @@ class Dispatcher {
         const time = now();
         const elapsed = time - (batch.startedAt ??= time);
         const isComplete = batch.startedCount === packets.length;
-        const mayStart = !isComplete && elapsed <= SLOW_MS && reader?.wantsMore?.();
-        const message = mayStart ? this.#native.startNext(id) : null;
+        const mayStart = !isComplete && elapsed <= BATCH_TIMEOUT_MS && reader?.wantsMore?.();
+        // `null` also if the transport has requeued the rest of the batch in the meantime.
+        const messageId = mayStart ? this.#native.startNext(id) : null;
 
-        if (message === null) {
+        if (messageId === null) {
             this.#batches.delete(batch);
-            this.#native.dispatched(id, isComplete && elapsed < FAST_MS && !reader?.isBusy?.());
+            this.#native.dispatched(
+                id,
+                isComplete && elapsed < FAST_BATCH_MS && !reader?.isBusy?.(),
+            );
         } else {
-            reader?.receive(packets[batch.startedCount++], endpoint, message);
+            reader?.receive(packets[batch.startedCount++], endpoint, messageId);
         }
     };
 }

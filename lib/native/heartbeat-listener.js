@@ -3,17 +3,19 @@
 
 const { AsyncResource } = require('node:async_hooks');
 
+const { debug } = require('../debug.js');
 const { Server } = require('../server.js');
 
 /** @typedef {Parameters<import('../../binding.js').Listener['takeEvents']>} EventHandlers */
 
-/** After this number of changes, the event loop runs other code. */
+/** The most changes that are delivered in one turn, so that a flood cannot block the event loop. */
 const MAX_CHANGES = 256;
 
 /**
- * One period of listening, from a manager's start to its `destroy`.
+ * Wraps the native listener, which receives the UDP heartbeats of brokers, from the start of a
+ * manager until its `destroy()`. Only changes reach JavaScript: a broker joins, restarts or leaves.
  *
- * After `close`, no callback runs.
+ * After `close()`, no callback runs.
  */
 class HeartbeatListener {
     #bridge;
@@ -23,13 +25,17 @@ class HeartbeatListener {
     #sink;
     /** @type {Map<string, Server>} */
     #known = new Map();
-    /** Lines for the log. @type {Parameters<import('../logger.js').Report>[]} */
+    /**
+     * The log lines that wait for the end of `fetchEvents`.
+     *
+     * @type {Parameters<import('../logger.js').Report>[]}
+     */
     #lines = [];
-    #open = true;
+    #isOpen = true;
     #isKeyRemoved = false;
     /**
-     * Run callbacks in the async context of this manager. Otherwise they run in that of the first
-     * one.
+     * Callbacks run in the async context of this manager. Without this, they would run in the
+     * context of the first manager of the process.
      */
     #context = new AsyncResource('RustUDPClusterManager', { requireManualDestroy: true });
 
@@ -51,7 +57,7 @@ class HeartbeatListener {
         this.#sink = sink;
         this.#native = bridge.add(
             this,
-            (binding, native) => new binding.Listener(native, settings),
+            (binding, environment) => new binding.Listener(environment, settings),
         );
     }
 
@@ -60,12 +66,15 @@ class HeartbeatListener {
         return this.#known;
     }
 
-    /** For a transport, which reads the times of heartbeats on its own thread. */
+    /**
+     * The native listener. A transport reads the times of heartbeats from it, on the transport's
+     * thread.
+     */
     get native() {
         return this.#native;
     }
 
-    /** What the socket is bound to, or `undefined` while it is not. */
+    /** The address and the port of the UDP socket, or `undefined` while the socket is not bound. */
     get address() {
         const address = this.#native.address();
         return address === null ? undefined : { address, port: this.#settings.port };
@@ -100,10 +109,11 @@ class HeartbeatListener {
     /** Delivers changes, up to a limit, and returns whether there are more. */
     fetchEvents() {
         return (
-            this.#open &&
+            this.#isOpen &&
             this.#context.runInAsyncScope(() => {
                 const more = this.#native.takeEvents(MAX_CHANGES, this.#onChange, this.#onNotice);
-                // Wait for the last change: it may be older than the removal of the key.
+                // Report the removal of a key only after all changes, since some of those may be
+                // older.
                 if (!more && this.#isKeyRemoved) {
                     this.#isKeyRemoved = false;
                     this.#sink.keyRemoved();
@@ -117,7 +127,7 @@ class HeartbeatListener {
 
     /** @type {EventHandlers[1]} */
     #onChange = (kind, id, name, host, port, timeout, transport, detail) => {
-        if (!this.#open) {
+        if (!this.#isOpen) {
             return;
         }
         const server = new Server(
@@ -130,7 +140,13 @@ class HeartbeatListener {
         );
         const { endpoint } = server;
 
+        // `detail` is the reason for a removal, and the previous id for a restart.
         if (kind === 'remove') {
+            debug(
+                'broker %s: removed from the brokers with heartbeats, reason: %s',
+                endpoint,
+                detail,
+            );
             this.#known.delete(endpoint);
             this.#sink.left(
                 endpoint,
@@ -141,9 +157,16 @@ class HeartbeatListener {
         }
         this.#known.set(endpoint, server);
         if (kind === 'add') {
+            debug(
+                'broker %s: added, by a heartbeat with the name %s and the id %s',
+                endpoint,
+                name,
+                id,
+            );
             this.#sink.joined(endpoint);
             this.#notify('add', server.toRecord('up'));
         } else {
+            debug('broker %s: restarted, with the id %s instead of %s', endpoint, id, detail);
             this.#sink.restarted(endpoint);
             this.#notify('update', server.toRecord('up'), detail);
         }
@@ -151,7 +174,7 @@ class HeartbeatListener {
 
     /** @type {EventHandlers[2]} */
     #onNotice = (level, code, message) => {
-        if (!this.#open) {
+        if (!this.#isOpen) {
             return;
         }
         this.#lines.push([level, code, message]);
@@ -163,17 +186,19 @@ class HeartbeatListener {
     };
 
     close() {
-        if (this.#open) {
-            this.#open = false;
+        if (this.#isOpen) {
+            this.#isOpen = false;
             this.#native.close();
             this.#bridge.remove(this);
             this.#context.emitDestroy();
         }
     }
 
-    /** A cluster's callback may have closed this listener meanwhile. */
+    /**
+     * Emits an event of the manager, unless a callback of a cluster has just closed this listener.
+     */
     #notify(/** @type {string} */ event, /** @type {unknown[]} */ ...args) {
-        if (this.#open) {
+        if (this.#isOpen) {
             this.#sink.notify(event, ...args);
         }
     }

@@ -1,6 +1,8 @@
 // @ts-check
 'use strict';
 
+// Loads the native addon. If that fails, the error says why, and what to do.
+
 const { readFileSync } = require('node:fs');
 const { inspect } = require('node:util');
 
@@ -50,11 +52,13 @@ function findBinding() {
 }
 
 /**
- * Leaves the search to `binding.js`, which the napi CLI generates and which bundlers understand.
+ * Leaves the search for the binary to `binding.js`, which the napi CLI generates and which bundlers
+ * understand.
  *
- * In an image without `ldd` it asks Node for a diagnostic report, to find out whether this is musl.
- * Node then looks up the name of every connected peer, which can block the process for minutes. So
- * we give it a report that says only this one thing. Under `--permission`, it cannot read `ldd` either.
+ * `binding.js` has to know whether the C library is musl. If it cannot read `ldd`, as in a small
+ * image or under `--permission`, it asks Node.js for a diagnostic report. Node.js then looks up the
+ * name of every connected peer, which can block the process for minutes. So `process.report` is
+ * replaced for a moment, by a report that only answers the question about musl.
  */
 function requireBinding() {
     const original = Object.getOwnPropertyDescriptor(process, 'report') ?? {};
@@ -80,7 +84,10 @@ function platform() {
     return `${system}-${arch}${libraries[system] ?? ''}`;
 }
 
-/** Alpine Linux has another C library. A binary for the usual one may load there, but crashes. */
+/**
+ * Whether this process uses musl, as on Alpine Linux. A binary for glibc may load there, but
+ * crashes.
+ */
 function isMusl() {
     if (process.platform !== 'linux') {
         return false;
@@ -133,8 +140,10 @@ function explain(/** @type {unknown} */ error) {
 }
 
 /**
- * The first lines of the errors of all attempts, which `binding.js` chains as causes. Its own
- * headline is often wrong. It also tries WebAssembly, which this package does not have, and a
+ * Why each attempt to load the binary has failed. `binding.js` chains these errors as causes.
+ *
+ * Three kinds of error would mislead, and are left out: the headline of `binding.js`, which is
+ * often wrong; the attempt with WebAssembly, which this package does not have; and the missing
  * package for the platform, which a tarball does not use.
  */
 function reasonsOf(/** @type {any} */ error) {

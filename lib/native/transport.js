@@ -5,6 +5,7 @@ const { AsyncResource } = require('node:async_hooks');
 // Not the global one: fake timers in a service's tests would stop it.
 const { setImmediate } = require('node:timers');
 
+const { debug } = require('../debug.js');
 const { callUser, oneLine } = require('../logger.js');
 const { watchProcessEnd } = require('../process-end.js');
 const { Dispatcher } = require('./dispatcher.js');
@@ -17,81 +18,128 @@ const { Dispatcher } = require('./dispatcher.js');
 /** @typedef {{ resolve(value: any): void, reject(error: Error): void }} Resolvers */
 
 /**
- * @typedef {object} Owner
- * @property {(server: Server) => Pick<import('../../binding.js').BrokerOptions, 'asksForLogin' | 'login' | 'usesTls'>} accessTo
- * @property {(broker: import('../../index.js').CredentialsQuery) => Promise<import('../../binding.js').LoginOptions | string>} askForLogin - never rejects
+ * @typedef {object} Owner - what a transport needs from its pool (../transport-pool.js)
+ * @property {(server: Server) => Pick<import('../../binding.js').BrokerOptions, 'asksForLogin' |
+ *     'login' | 'usesTls'>} accessTo - how to connect and log in to a broker
+ * @property {(broker: import('../../index.js').CredentialsQuery) =>
+ *     Promise<import('../../binding.js').LoginOptions | string>} askForLogin - calls the option
+ *     `credentials`. A string is a problem. It never rejects
  * @property {import('../discovery.js').Discovery} discovery
  * @property {import('../logger.js').ThrottledLogger} logger
- * @property {(endpoint: string, isOpen: boolean, cause: import('../../index.js').CircuitCause) => void} onCircuit
- * @property {(error: SendError, count: number, firstTicket: number) => void} onFailed
+ * @property {(endpoint: string, isOpen: boolean, cause: import('../../index.js').CircuitCause) =>
+ *     void} onCircuit - the circuit breaker of a broker has opened or closed
+ * @property {(error: SendError, count: number, firstTicket: number) => void} onFailed - a batch of
+ *     messages has failed
  * @property {(code: string) => void} onNotice - the transport has a line for the log
- * @property {() => void} onUnused - it is about to close
+ * @property {() => void} onUnused - the last hold is released, and the transport is about to close
  */
 
-/** Handlers run in this context, so that they join the trace of no earlier caller. */
+/**
+ * Handlers run in this async context. In the context of an earlier caller, they would join its
+ * trace.
+ */
 const ROOT_CONTEXT = new AsyncResource('RustUDPClusterManager');
 
-// It still works, and Jest no longer lists it as an open handle.
+// The context still works after this call, and Jest no longer lists it as an open handle.
 ROOT_CONTEXT.emitDestroy();
 
-/** Its queues have flushed by then, so this is only for the ends of leases. */
+/**
+ * How long a closing transport waits for its brokers. The queues have flushed their messages by
+ * then, so this only limits the wait for the last acknowledgements and requeues of leases.
+ */
 const CLOSE_TIMEOUT_MS = 5000;
 
-/** A line of the transport may contain any text of a broker. */
+/** A log line of the transport can quote any text of a broker, so it is cut to this length. */
 const MAX_LINE_LENGTH = 400;
 
-const PROBLEMS = {
+/** How the message of a `SendError` begins, for each code. */
+const ERROR_PREFIXES = {
     ERR_NO_BROKER: 'no broker took',
     ERR_OUTCOME_UNKNOWN: 'a broker did not confirm',
 };
 
-/** The enum `HandlerOutcome` of the addon. A number crosses faster than a text. */
+/**
+ * The enum `HandlerOutcome` of the addon, where a number arrives faster than a string. ../reader.js
+ * explains the values.
+ */
 const HANDLER_OUTCOMES = { finished: 0, replyRefused: 1, undecodable: 2 };
 
 let lastTicket = 0;
 
-/** Messages and requests are numbered in their order, over all transports. */
+/**
+ * A *ticket* numbers a message or a request. Tickets grow in the order of the calls, over all
+ * transports.
+ */
 function nextTicket() {
     return ++lastTicket;
 }
 
-/** One native transport: the connections of a manager's queues that have the same login. */
+/**
+ * Wraps one native transport (crates/transport), which has the Redis connections of all queues of a
+ * manager that use the same login.
+ *
+ * Calls go to the transport's own thread, and results return as events: see `#sink`. This class
+ * matches those events with promises, error handlers and consumers. It closes when its last
+ * `hold()` is released.
+ */
 class Transport {
     #bridge;
-    /** By id. @type {Map<number, Consumer>} */
+    /** The readers and subscribers, by id. @type {Map<number, Consumer>} */
     #consumers = new Map();
     #dispatcher;
-    /** By ticket. @type {Map<number, (error: SendError) => void>} */
+    /**
+     * The `onError` of each unconfirmed message that has one, by ticket.
+     *
+     * @type {Map<number, (error: SendError) => void>}
+     */
     #errorHandlers = new Map();
     #exitHook;
     #holds = 0;
-    #isScheduled = false;
+    #isEndOfTurnScheduled = false;
     #openQueues = 0;
     #owner;
-    /** By the id of a message whose handler runs. @type {Map<number, () => void>} */
+    /**
+     * What to call if a running handler exceeds `handlerTimeout`, by the id of its message.
+     *
+     * @type {Map<number, () => void>}
+     */
     #timeoutHandlers = new Map();
-    /** The requests and the sends that wait, by id. @type {Map<number, Resolvers>} */
+    /**
+     * The promises of the requests and the sends that wait for the native side, by ticket.
+     *
+     * @type {Map<number, Resolvers>}
+     */
     #waiting = new Map();
-    /** What the source has said, by endpoint. @type {Map<string, { presence: string, server: Server }>} */
+    /**
+     * What the native transport was last told about each broker, by endpoint.
+     *
+     * @type {Map<string, { presence: string, server: Server }>}
+     */
     brokers = new Map();
 
     /**
-     * @param {import('./bridge.js').NativeBridge} bridge - of its own, so that its events wake nobody else
+     * @param {import('./bridge.js').NativeBridge} bridge - a bridge only for this transport, so that
+     *     its events wake no other wrapper
      * @param {import('../../binding.js').TransportOptions} options
      * @param {Owner} owner
      */
     constructor(bridge, options, owner) {
         this.#bridge = bridge;
         this.#owner = owner;
-        this.native = bridge.add(this, (binding, native) => new binding.Transport(native, options));
+        this.native = bridge.add(
+            this,
+            (binding, environment) => new binding.Transport(environment, options),
+        );
         this.#dispatcher = new Dispatcher(this.native);
         this.#exitHook = watchProcessEnd({
-            flush: (limit, isError) => {
-                this.native.shutDownNow(limit, isError);
+            flush: (timeoutMs, isError) => {
+                // This blocks while the last messages are sent and the leases end: see ../process-end.js.
+                this.native.shutDownNow(timeoutMs, isError);
                 while (this.#takeEvents()) {
-                    // The transport has ended, so no more are added.
+                    // Reports the messages that have failed. The loop ends, since no new events
+                    // arrive.
                 }
-                // The lines that are held back count the messages that are lost.
+                // The summaries of the throttled lines count the lost messages, so write them now.
                 owner.logger.flush();
             },
             onException: () => this.native.uncaughtException(),
@@ -103,9 +151,11 @@ class Transport {
     }
 
     /**
-     * Keeps it open until the result is called. After the last hold, that resolves when it has closed.
+     * Keeps the transport open until the returned function is called. Call that function only once.
+     * If it releases the last hold, its promise resolves when the transport has closed.
      *
-     * @param {{ isQueue?: boolean }} [options] - an open queue also keeps the process running, as its sockets do in core
+     * @param {{ isQueue?: boolean }} [options] - the hold of an open queue also keeps the process
+     *     running, as the sockets of a queue do in core
      */
     hold({ isQueue = false } = {}) {
         this.#holds += 1;
@@ -125,7 +175,11 @@ class Transport {
         };
     }
 
-    /** @type {(server: Server, presence: Parameters<Native['setBroker']>[1]) => void} */
+    /**
+     * Tells the native transport that a broker is in the fleet (`up`), or how that broker has left.
+     *
+     * @type {(server: Server, presence: Parameters<Native['setBroker']>[1]) => void}
+     */
     setBroker(server, presence) {
         this.brokers.set(server.endpoint, { presence, server });
         const { host, port, serverName } = server;
@@ -140,10 +194,16 @@ class Transport {
     }
 
     /**
-     * @param {number} sender - the id of a queue
-     * @param {{ answers?: number, callTimeout?: number, delay: number, id: string, key: string, packet: string }} message
+     * Gives a message to the native transport.
+     *
+     * @param {number} sender - the id of the sending queue
+     * @param {{ answers?: number, callTimeout?: number, delay: number, id: string, key: string,
+     *     packet: string }} message - `answers` is the id of the running message to which this
+     *     message is the reply
      * @param {(error: SendError) => void} [onError]
-     * @returns {Promise<void> | undefined} if the message has to wait: it settles before its first write
+     * @returns {Promise<void> | undefined} a promise only if the message cannot be written at once.
+     *     It resolves when the first write begins. If the message fails before that, the promise
+     *     rejects, unless there is an `onError`
      */
     send(sender, { answers, callTimeout, delay, id, key, packet }, onError) {
         const ticket = nextTicket();
@@ -171,17 +231,22 @@ class Transport {
     }
 
     /**
-     * @param {number} message - the id of a message whose handler runs
-     * @param {() => void} handler - is called if that handler exceeds `handlerTimeout`
+     * Registers what to call if the handlers of a message exceed `handlerTimeout`.
+     *
+     * @param {number} message - the id of the message
+     * @param {() => void} handler
      */
     onTimeout(message, handler) {
         this.#timeoutHandlers.set(message, handler);
     }
 
     /**
-     * @param {number} message - its id
+     * Tells the native transport that the handlers of a message have ended.
+     *
+     * @param {number} message - the id of the message
      * @param {HandlerOutcome} outcome
-     * @param {boolean} isUrgent - whether the message has a lease or a slot
+     * @param {boolean} isUrgent - whether the transport must act soon: to end a lease, or to free a
+     *     slot of the concurrency limit
      */
     handlerEnded(message, outcome, isUrgent) {
         this.#timeoutHandlers.delete(message);
@@ -192,7 +257,9 @@ class Transport {
     }
 
     /**
-     * @param {(id: number) => void} call - starts a request of the native transport
+     * Makes a request of the native transport, and waits for its result.
+     *
+     * @param {(requestId: number) => void} call - calls the native method
      * @returns {Promise<number>}
      */
     request(call) {
@@ -203,22 +270,27 @@ class Transport {
     }
 
     /**
-     * A request that keeps the transport open.
+     * Like `request`, but it also keeps the transport open until the result arrives.
      *
      * @param {(id: number) => void} call
      */
     heldRequest(call) {
-        const letGo = this.hold();
+        const release = this.hold();
 
-        return this.request(call).finally(letGo);
+        return this.request(call).finally(release);
     }
 
-    /** @type {(consumer: Consumer, call: (id: number) => void) => Promise<unknown>} */
+    /**
+     * Registers a reader or a subscriber. `call` makes the native request that starts it.
+     *
+     * @type {(consumer: Consumer, call: (id: number) => void) => Promise<unknown>}
+     */
     openConsumer(consumer, call) {
         this.#consumers.set(consumer.id, consumer);
         return this.request(call);
     }
 
+    /** Ends a reader or a subscriber. The leases of running handlers stay. */
     async closeConsumer(/** @type {Consumer} */ consumer) {
         await this.request(id => this.native.closeConsumer(id, consumer.id));
         this.#consumers.delete(consumer.id);
@@ -232,17 +304,21 @@ class Transport {
     /** @type {() => boolean} */
     #takeEvents = () => this.native.takeEvents(this.#sink);
 
-    /** Tells the transport when this turn of the event loop has sent all its messages. */
+    /**
+     * Tells the native transport when this turn of the event loop has ended. The transport can then
+     * write the messages of that turn together.
+     */
     #scheduleEndOfTurn() {
-        // While a batch is dispatched, the end of that batch ends the turn. So its replies are written together.
-        if (!this.#isScheduled && this.#dispatcher.isIdle) {
-            this.#isScheduled = true;
+        // While a batch is dispatched, the end of the batch counts as the end of the turn. So the
+        // replies to a batch are written together.
+        if (!this.#isEndOfTurnScheduled && this.#dispatcher.isIdle) {
+            this.#isEndOfTurnScheduled = true;
             ROOT_CONTEXT.runInAsyncScope(setImmediate, undefined, this.#endTurn);
         }
     }
 
     #endTurn = () => {
-        this.#isScheduled = false;
+        this.#isEndOfTurnScheduled = false;
         this.native.endTurn();
     };
 
@@ -261,8 +337,10 @@ class Transport {
         return resolvers;
     }
 
+    /** Keeps the process running while a promise waits, or while an open queue has brokers. */
     #updateRef() {
-        // A list may have no broker yet, and its queues still keep the process running.
+        // A `dns+` entry may have no address yet. The queues of a list keep the process running
+        // anyway.
         const hasWork =
             this.hasOpenQueues && (this.brokers.size > 0 || this.#owner.discovery.hasList);
 
@@ -273,7 +351,7 @@ class Transport {
         }
     }
 
-    /** @type {TransportSink} */
+    /** Takes the events of the native transport. @type {TransportSink} */
     #sink = {
         onMessages: (consumer, batch, endpoint, packets) =>
             this.#dispatcher.add(this.#consumers.get(consumer), batch, endpoint, packets),
@@ -285,11 +363,11 @@ class Transport {
         onAccepted: ticket => this.#endWait(ticket)?.resolve(undefined),
         onConfirmed: tickets => tickets.forEach(ticket => this.#errorHandlers.delete(ticket)),
         onFailed: (tickets, firstTicket, count, code, target, cause) => {
-            const what = count > 1 ? `${count} messages` : 'a message';
-            const error = sendError(code, `${what} for ${target}`, cause);
+            const subject = count > 1 ? `${count} messages` : 'a message';
+            const error = sendError(code, `${subject} for ${target}`, cause);
 
             this.#owner.onFailed(error, count, firstTicket);
-            // rpc sends its replies without an error handler.
+            // Always log the failure, since rpc sends its replies without an error handler.
             this.#owner.logger.report('error', 'sendFailed', error.message, code, count);
             tickets.forEach(ticket =>
                 this.#fail(ticket, sendError(code, `a message for ${target}`, cause)),
@@ -301,7 +379,12 @@ class Transport {
         onLost: endpoint => {
             const server = this.#owner.discovery.get(endpoint);
 
-            // The transport tries such a broker again by itself.
+            debug(
+                'broker %s: lost by the transport, which %s',
+                endpoint,
+                server ? 'will try it again' : 'forgets it',
+            );
+            // If the discovery still has the broker, the native transport reconnects by itself.
             if (server) {
                 this.brokers.set(endpoint, { presence: 'up', server });
             } else {
@@ -332,7 +415,9 @@ class Transport {
         },
     };
 
-    /** Each sender gets one error: by its handler, or else as a rejection. */
+    /**
+     * Reports a failed message exactly once: to its `onError`, or else by rejecting its `send()`.
+     */
     #fail(/** @type {number} */ ticket, /** @type {SendError} */ error) {
         const onError = this.#errorHandlers.get(ticket);
         const waiting = this.#endWait(ticket);
@@ -347,9 +432,11 @@ class Transport {
     }
 }
 
-/** @type {(code: SendError['code'], what: string, cause: string) => SendError} */
-function sendError(code, what, cause) {
-    const error = new Error(`${PROBLEMS[code]} ${what}: ${oneLine(cause, MAX_LINE_LENGTH)}`);
+/** @type {(code: SendError['code'], subject: string, cause: string) => SendError} */
+function sendError(code, subject, cause) {
+    const error = new Error(
+        `${ERROR_PREFIXES[code]} ${subject}: ${oneLine(cause, MAX_LINE_LENGTH)}`,
+    );
 
     return Object.assign(error, { cause: new Error(oneLine(cause, MAX_LINE_LENGTH)), code });
 }
