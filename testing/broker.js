@@ -23,11 +23,11 @@ const LOOPBACK_BROADCAST = '127.255.255.255';
  * @property {string} [sidecar] - the command of `imq-announcer`
  * @property {AbortSignal} signal - aborted when the fleet stops
  * @property {number} udpPort
- * @property {(broker: Broker, id?: string) => Promise<void>} whenDiscovered
+ * @property {(broker: LocalBroker, id?: string) => Promise<void>} whenDiscovered
  */
 
-/** One Redis and its announcer. Its public side is documented in types.d.ts. */
-class Broker {
+/** One Redis and its announcer. Users see it as `TestBroker` of types.d.ts. */
+class LocalBroker {
     /** @type {Announcer | undefined} */
     #announcer;
     /** @type {ServerProcess | undefined} */
@@ -167,4 +167,4 @@ class Broker {
     }
 }
 
-module.exports = { Broker, LOOPBACK_BROADCAST };
+module.exports = { LocalBroker, LOOPBACK_BROADCAST };

@@ -10,7 +10,7 @@ const { oldCoreAdvice } = require('../lib/old-core.js');
 const { readOptions } = require('../lib/options.js');
 const { now, sleep } = require('../lib/time.js');
 const validate = require('../lib/validate.js');
-const { Broker } = require('./broker.js');
+const { LocalBroker } = require('./broker.js');
 const { findServer } = require('./find-server.js');
 const { freeTcpPort, freeUdpPort } = require('./ports.js');
 const { reapOnExit } = require('./reaper.js');
@@ -72,7 +72,7 @@ class Fleet {
     #manager;
     #settings;
     #stopping = new AbortController();
-    /** @type {Broker[]} */
+    /** @type {LocalBroker[]} */
     brokers = [];
 
     /** @param {Omit<import('./broker.js').Settings, 'directory' | 'signal' | 'whenDiscovered'>} settings */
@@ -92,11 +92,11 @@ class Fleet {
         this.port = port;
     }
 
-    async add(/** @type {import('./types.js').BrokerOptions} */ options = {}) {
+    async add(/** @type {import('./types.js').TestBrokerOptions} */ options = {}) {
         const checks = { announce: validate.boolean, args: CHECKS.args };
         const { announce, args = [] } = readStrictly(options, {}, checks);
         const settings = { ...this.#settings, args: [...this.#settings.args, ...args] };
-        const broker = new Broker(await freeTcpPort(), settings);
+        const broker = new LocalBroker(await freeTcpPort(), settings);
 
         this.brokers.push(broker);
         try {
@@ -122,7 +122,7 @@ class Fleet {
     }
 
     /**
-     * @param {Broker} broker
+     * @param {LocalBroker} broker
      * @param {string} [id] - of its announcer, if it is known
      */
     async #whenDiscovered({ address, port }, id) {

@@ -25,7 +25,7 @@ export interface FleetOptions {
 }
 
 /** Options of {@link Fleet.add}. */
-export interface BrokerOptions {
+export interface TestBrokerOptions {
     /** Arguments for this Redis, after those of the fleet. */
     args?: readonly string[];
 
@@ -34,7 +34,7 @@ export interface BrokerOptions {
 }
 
 /** A Redis server on 127.0.0.1, without persistence, and its announcer. */
-export interface Broker {
+export interface TestBroker {
     readonly host: string;
 
     /** Its TCP port. It stays the same after a restart. */
@@ -53,7 +53,7 @@ export interface Broker {
     kill(): Promise<void>;
 
     /** Starts it again after {@link stop} or {@link kill}, empty and with a new id. */
-    start(options?: Pick<BrokerOptions, 'announce'>): Promise<void>;
+    start(options?: Pick<TestBrokerOptions, 'announce'>): Promise<void>;
 
     /** A hang: pauses Redis by SIGSTOP. Its connections stay open, and its announcer goes on. */
     freeze(): void;
@@ -83,10 +83,10 @@ export interface Fleet {
     readonly port: number;
 
     /** All brokers, oldest first. Those that were stopped stay in the list. */
-    readonly brokers: readonly Broker[];
+    readonly brokers: readonly TestBroker[];
 
     /** Starts one more broker. Resolves when it is discovered. Rejects with the log of a Redis that does not start. */
-    add(options?: BrokerOptions): Promise<Broker>;
+    add(options?: TestBrokerOptions): Promise<TestBroker>;
 
     /** Ends all brokers, and removes their files. Destroy your services and clients first. */
     stop(): Promise<void>;

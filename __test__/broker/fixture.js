@@ -1,6 +1,6 @@
 'use strict';
 
-const { Broker } = require('../helpers/broker.js');
+const { RedisProcess } = require('../helpers/broker.js');
 const { UdpRecorder } = require('../helpers/udp-recorder.js');
 const { freePort } = require('../helpers/udp.js');
 
@@ -14,7 +14,7 @@ const AT_ONCE_MS = 90;
  * Opens a `recorder` for each test, starts servers when the test asks for them, and ends all of them
  * after it. Announcements stay on this host.
  *
- * @param {object} [usual] - options of each Redis, as `Broker.start` takes them
+ * @param {object} [usual] - options of each Redis, as `RedisProcess.start` takes them
  */
 function createFixture({ env: usualEnv, ...usual } = {}) {
     const things = [];
@@ -29,7 +29,7 @@ function createFixture({ env: usualEnv, ...usual } = {}) {
         /** Starts a Redis. Its environment is added to the usual one. */
         async redis({ env, ...options } = {}) {
             return fixture.keep(
-                await Broker.start({
+                await RedisProcess.start({
                     ...usual,
                     ...options,
                     env: {

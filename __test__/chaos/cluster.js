@@ -10,7 +10,7 @@ const { promisify } = require('node:util');
 
 const { withTimeout } = require('../../lib/time.js');
 const { monotonicNow } = require('../workload/wait.js');
-const { Broker, modulePath } = require('../helpers/broker.js');
+const { RedisProcess, modulePath } = require('../helpers/broker.js');
 const { Lan } = require('../helpers/lan.js');
 const { LoggedProcess } = require('../helpers/logged-process.js');
 
@@ -66,7 +66,7 @@ class Cluster {
         const config = ['--protected-mode', 'no'];
         const within = this.#lan.within(broker.host);
 
-        broker.process = new Broker({ config, module: null, port: 6379, within });
+        broker.process = new RedisProcess({ config, module: null, port: 6379, within });
         this.#processes.push(broker.process);
         await broker.process.waitForLog('Ready to accept connections');
 

@@ -26,7 +26,7 @@ const ALLOWED = ['--enable-debug-command', 'yes', '--enable-module-command', 'ye
 const SYNC_AT_ONCE = ['--repl-diskless-sync-delay', '0'];
 
 /** A redis-server with a module, in its own directory. */
-class Broker extends LoggedProcess {
+class RedisProcess extends LoggedProcess {
     #clients = [];
 
     /**
@@ -45,7 +45,10 @@ class Broker extends LoggedProcess {
      * @param {string[]} [options.within] - the command that runs it, with its arguments
      */
     static async start({ wait = true, ...options } = {}) {
-        const broker = new Broker({ ...options, port: options.port ?? (await freeTcpPort()) });
+        const broker = new RedisProcess({
+            ...options,
+            port: options.port ?? (await freeTcpPort()),
+        });
         if (wait) {
             await broker.waitForLog(READY);
         }
@@ -177,4 +180,4 @@ function replicaOf(master) {
     return ['--replicaof', '127.0.0.1', String(master.port)];
 }
 
-module.exports = { Broker, modulePath, replicaOf };
+module.exports = { RedisProcess, modulePath, replicaOf };

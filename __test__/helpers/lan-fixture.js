@@ -1,7 +1,7 @@
 'use strict';
 
 const { startWorkload } = require('../workload/index.js');
-const { Broker } = require('./broker.js');
+const { RedisProcess } = require('./broker.js');
 const { Lan } = require('./lan.js');
 const { Sidecar } = require('./sidecar.js');
 const { UdpRecorder } = require('./udp-recorder.js');
@@ -13,7 +13,7 @@ const PORT = 63_000;
  * and ends all of them after it.
  *
  * @param {number} hosts - how many there are on the bridge
- * @param {object} [usual] - options of each Redis, as `Broker.start` takes them
+ * @param {object} [usual] - options of each Redis, as `RedisProcess.start` takes them
  */
 function createFixture(hosts, usual) {
     const things = [];
@@ -26,7 +26,7 @@ function createFixture(hosts, usual) {
         /** Starts a Redis that other hosts may use. The command `within` runs it on the host. */
         async redis(host, { config = [], within = [], ...options } = {}) {
             return keep(
-                await Broker.start({
+                await RedisProcess.start({
                     config: ['--protected-mode', 'no', ...config],
                     port: 6379,
                     within: [...fixture.lan.within(host), ...within],

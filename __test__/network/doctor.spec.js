@@ -4,7 +4,7 @@
 
 const { execFileSync } = require('node:child_process');
 
-const { Broker } = require('../helpers/broker.js');
+const { RedisProcess } = require('../helpers/broker.js');
 const { runCli } = require('../helpers/cli.js');
 const { isAnnounced } = require('../helpers/events.js');
 const { Lan, describeHosts } = require('../helpers/lan.js');
@@ -60,7 +60,7 @@ describeHosts('doctor on another host than the broker', () => {
     ])('should name %s first, and advise %s', async (code, fix, fault) => {
         const { env, exit = 1, host = '10.77.0.2', isSkewed, make, redis = [] } = fault;
         const port = nextPort++;
-        const broker = await Broker.start({
+        const broker = await RedisProcess.start({
             config: ['--protected-mode', 'no', ...redis],
             env: isSkewed ? clock.env : {},
             module: null,

@@ -42,7 +42,7 @@ class DevBroker {
     #settings;
 
     constructor(
-        /** @type {import('../../testing/types.js').Broker} */ redis,
+        /** @type {import('../../testing/types.js').TestBroker} */ redis,
         /** @type {Settings} */ settings,
     ) {
         this.redis = redis;

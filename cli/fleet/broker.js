@@ -29,7 +29,7 @@ const EXPELLED = {
 };
 
 /** One broker, by its address: it stays the same through restarts. Times are in ms. */
-class Broker {
+class ObservedBroker {
     name = '';
     interval = 0;
     /** Whether a list names it. It then needs no heartbeats. */
@@ -170,7 +170,7 @@ function received(/** @type {import('./poller.js').Reading} */ { info }) {
 }
 
 /** The error replies to a command since Redis started, for all its clients. */
-function failed(/** @type {Broker['reading']} */ { info }, /** @type {string} */ command) {
+function failed(/** @type {ObservedBroker['reading']} */ { info }, /** @type {string} */ command) {
     const counts = /rejected_calls=(\d+),failed_calls=(\d+)/.exec(
         info?.[`cmdstat_${command}`] ?? '',
     );
@@ -180,7 +180,7 @@ function failed(/** @type {Broker['reading']} */ { info }, /** @type {string} */
 }
 
 /** How many connections Redis has closed because of a buffer limit. Redis 6 does not say. */
-function dropped(/** @type {Broker['reading']} */ { info }) {
+function dropped(/** @type {ObservedBroker['reading']} */ { info }) {
     return info ? DROPS.reduce((sum, field) => sum + Number(info[field] ?? 0), 0) : NaN;
 }
 
@@ -188,7 +188,7 @@ function dropped(/** @type {Broker['reading']} */ { info }) {
  * Leaves out the addresses that add no broker, as services do. One Redis may be announced at several addresses: this
  * keeps one of them, if possible one that is up. And a list may name a primary together with its standby nodes.
  */
-function distinct(/** @type {Broker[]} */ brokers) {
+function distinct(/** @type {ObservedBroker[]} */ brokers) {
     const upLast = brokers.toSorted((a, b) => Number(!a.removed) - Number(!b.removed));
     const kept = new Set(new Map(upLast.map(it => [it.reading.info?.run_id ?? it, it])).values());
     const primaries = brokers.filter(({ reading }) => reading.isWritable);
@@ -198,7 +198,7 @@ function distinct(/** @type {Broker[]} */ brokers) {
     );
 }
 
-/** A replica of the primary, or another node of its cluster. @type {(primary: Broker, broker: Broker) => boolean} */
+/** A replica of the primary, or another node of its cluster. @type {(primary: ObservedBroker, broker: ObservedBroker) => boolean} */
 function isStandbyOf({ reading: { info = {} } }, { isListed, reading }) {
     const code = isListed && reading.fault?.code;
     const hasSameData =
@@ -209,4 +209,4 @@ function isStandbyOf({ reading: { info = {} } }, { isListed, reading }) {
     );
 }
 
-module.exports = { Broker, distinct };
+module.exports = { ObservedBroker, distinct };

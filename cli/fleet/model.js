@@ -13,7 +13,7 @@ const {
 } = require('./problems.js');
 const { MAX_QUEUES } = require('./scanner.js');
 
-/** @typedef {import('./broker.js').Broker} Broker */
+/** @typedef {import('./broker.js').ObservedBroker} ObservedBroker */
 
 /** How long a lost broker is still shown, and an empty queue whose consumers are gone. */
 const RETENTION_MS = 10 * 60_000;
@@ -27,7 +27,7 @@ const { compare } = new Intl.Collator('en', { numeric: true });
 
 /** Brokers, queues and their problems. No I/O, and the time is an argument, in ms. */
 class Fleet {
-    /** By address. @type {Map<string, Broker>} */
+    /** By address. @type {Map<string, ObservedBroker>} */
     brokers = new Map();
     /** The keys of the queues to count on each broker. @type {string[]} */
     queues = [];
@@ -126,7 +126,7 @@ class Fleet {
     }
 
     /** A queue that is read at once never has a key. Only its consumers show it. */
-    #findQueues(/** @type {Broker[]} */ brokers, /** @type {number} */ now) {
+    #findQueues(/** @type {ObservedBroker[]} */ brokers, /** @type {number} */ now) {
         const consumed = brokers.flatMap(({ reading }) => [...(reading.consumers?.keys() ?? [])]);
         const found = brokers.flatMap(({ reading }) => reading.found?.queues ?? []);
 
@@ -169,7 +169,7 @@ class Fleet {
 }
 
 /** What is not known about a broker. */
-function gapsOf(/** @type {Broker} */ { reading }, /** @type {string[]} */ queues) {
+function gapsOf(/** @type {ObservedBroker} */ { reading }, /** @type {string[]} */ queues) {
     const { counts, fault, found, pingMs, refusals = [] } = reading;
     const uncounted = queues.filter(key => counts && !counts.has(key));
 
@@ -184,13 +184,15 @@ function gapsOf(/** @type {Broker} */ { reading }, /** @type {string[]} */ queue
 
 /**
  * @param {string} key
- * @param {Broker[]} brokers
+ * @param {ObservedBroker[]} brokers
  * @param {'every' | 'some'} needed - how many parts of a sum must be known
  * @returns {import('./types.js').Totals}
  */
 function totals(key, brokers, needed = 'every') {
     const readings = brokers.map(({ reading }) => reading);
-    const sum = (/** @type {(reading: Broker['reading']) => number | undefined} */ read) => {
+    const sum = (
+        /** @type {(reading: ObservedBroker['reading']) => number | undefined} */ read,
+    ) => {
         const known = readings.flatMap(reading => read(reading) ?? []);
         const isEnough =
             known.length > 0 && (needed === 'some' || known.length === readings.length);

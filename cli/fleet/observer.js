@@ -8,7 +8,7 @@ const { UDPClusterManager } = require('../../index.js');
 const { endpointOf } = require('../../lib/server.js');
 const { now } = require('../../lib/time.js');
 const { UsageError } = require('../options.js');
-const { Broker, distinct } = require('./broker.js');
+const { ObservedBroker, distinct } = require('./broker.js');
 const { Fleet } = require('./model.js');
 const { BrokerPoller, OVERDUE_MS } = require('./poller.js');
 
@@ -31,11 +31,11 @@ class Observer extends EventEmitter {
     #settings;
     /** By address: the entry that names a broker itself. Its login and its scheme apply, however the broker is found. */
     #ownEntries;
-    /** @type {Map<Broker, { poller: BrokerPoller, running?: Promise<void> }>} */
+    /** @type {Map<ObservedBroker, { poller: BrokerPoller, running?: Promise<void> }>} */
     #polls = new Map();
     /** @type {InstanceType<typeof UDPClusterManager>[]} */
     #lists = [];
-    /** The text of the last change. @type {WeakMap<Broker, string>} */
+    /** The text of the last change. @type {WeakMap<ObservedBroker, string>} */
     #reported = new WeakMap();
 
     /** @throws {UsageError} if it cannot listen, such as with an unreadable key file */
@@ -83,7 +83,7 @@ class Observer extends EventEmitter {
         const address = endpointOf({ host, port });
         const { login, usesTls } = this.#ownEntries.get(address) ?? {};
         const broker =
-            this.fleet.brokers.get(address) ?? new Broker({ host, login, port, usesTls });
+            this.fleet.brokers.get(address) ?? new ObservedBroker({ host, login, port, usesTls });
 
         this.fleet.brokers.set(broker.address, broker);
         return broker;
@@ -239,7 +239,7 @@ class Observer extends EventEmitter {
     }
 
     /** One poll at a time for each broker. One that hangs delays no other. */
-    #poll(/** @type {Broker} */ broker) {
+    #poll(/** @type {ObservedBroker} */ broker) {
         const poll = this.#polls.get(broker) ?? {
             poller: new BrokerPoller(broker.endpoint, this.#settings),
         };
@@ -254,7 +254,7 @@ class Observer extends EventEmitter {
         return poll.running;
     }
 
-    #report(/** @type {Broker} */ broker, isRestart = false) {
+    #report(/** @type {ObservedBroker} */ broker, isRestart = false) {
         const { address, fault, name, state } = broker.view();
         const status = fault ? `${state}: ${fault.message}` : state;
 

@@ -7,7 +7,7 @@ const { list, plural } = require('../format.js');
 const { NEEDS_HASH_TAG } = require('./connection.js');
 const { isReplyQueue } = require('./keys.js');
 
-/** @typedef {import('./broker.js').Broker} Broker */
+/** @typedef {import('./broker.js').ObservedBroker} ObservedBroker */
 /** @typedef {import('./types.js').Problem} Problem */
 /** @typedef {Problem & { forMs?: number }} Symptom - a problem once it has lasted `forMs`, like an alert */
 
@@ -35,7 +35,7 @@ const warning = (code, message, subject) => ({ level: 'warning', code, subject, 
 const HASH_TAG = /^[^{]*\{[^}]+\}/;
 
 /**
- * @param {Broker} broker
+ * @param {ObservedBroker} broker
  * @param {string} prefix - of the queues
  * @param {number} now
  * @returns {Generator<Symptom>}
@@ -102,7 +102,7 @@ function* brokerSymptoms(broker, prefix, now) {
 /**
  * @param {string} key - of the queue
  * @param {string} name
- * @param {Broker[]} brokers - those that are not lost
+ * @param {ObservedBroker[]} brokers - those that are not lost
  * @returns {Generator<Symptom>}
  */
 function* queueSymptoms(key, name, brokers) {

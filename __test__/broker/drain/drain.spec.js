@@ -7,7 +7,7 @@ const { RedisQueue } = require('@imqueue/core');
 
 const { sleep, waitFor } = require('../../workload/wait.js');
 const { foreignElements } = require('../../fixtures/keys.json');
-const { Broker } = require('../../helpers/broker.js');
+const { RedisProcess } = require('../../helpers/broker.js');
 const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
 const { Sender, datagram } = require('../../helpers/udp.js');
 const { allIds, exit, fill, ids, message, numbers, testFleet } = require('./fleet.js');
@@ -371,7 +371,7 @@ describe('the end of a drain', () => {
         const drain = fleet.drain(from);
         await isLeaving(from);
         await from.close();
-        fleet.keep(await Broker.start({ module: null, port: from.port }));
+        fleet.keep(await RedisProcess.start({ module: null, port: from.port }));
 
         expect(await drain).toEqual(exit(1, 'it has restarted'));
     });

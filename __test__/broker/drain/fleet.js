@@ -1,7 +1,7 @@
 'use strict';
 
 const { freeTcpPort } = require('../../../testing/ports.js');
-const { Broker, modulePath } = require('../../helpers/broker.js');
+const { RedisProcess, modulePath } = require('../../helpers/broker.js');
 const { LoggedProcess } = require('../../helpers/logged-process.js');
 const { UdpRecorder } = require('../../helpers/udp-recorder.js');
 const { freePort } = require('../../helpers/udp.js');
@@ -35,7 +35,7 @@ class Fleet {
     /**
      * Starts a Redis, and waits until it is announced.
      *
-     * @param {object} [options] - also those of `Broker.start`
+     * @param {object} [options] - also those of `RedisProcess.start`
      * @param {'sidecar' | 'module' | null} [options.announcer]
      * @param {string[]} [options.setup] - a command that runs first. The test's connection stays logged in
      */
@@ -45,7 +45,7 @@ class Fleet {
         const tls = env.IMQ_ANNOUNCER_TLS ? ['--port', '0', '--tls-port', String(port)] : [];
         const module = announcer === 'module' ? 'promoter.so' : null;
         const broker = this.keep(
-            await Broker.start({
+            await RedisProcess.start({
                 ...options,
                 allowed: true,
                 config: [...config, ...tls],

@@ -15,7 +15,7 @@ function createFixture() {
         /**
          * Starts a sidecar.
          *
-         * @param {Broker | string} redis - or its address
+         * @param {RedisProcess | string} redis - or its address
          * @param {string[]} [args]
          * @param {object} [options] - of the sidecar
          * @param {string[]} [command] - with its flags

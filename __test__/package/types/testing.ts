@@ -1,10 +1,10 @@
 // Compiled, never run.
 import type { IMQOptions } from '@imqueue/core';
-import { type Broker, startFleet } from 'imqueue-udp-cluster/testing';
+import { type TestBroker, startFleet } from 'imqueue-udp-cluster/testing';
 
 export async function use(): Promise<Partial<IMQOptions>> {
     await using fleet = await startFleet({ args: ['--maxmemory', '10mb'], brokers: 2 });
-    const broker: Broker = await fleet.add({ announce: false });
+    const broker: TestBroker = await fleet.add({ announce: false });
 
     broker.freeze();
     await broker.kill();

@@ -1,6 +1,6 @@
 'use strict';
 
-const { Broker } = require('../../../cli/fleet/broker.js');
+const { ObservedBroker } = require('../../../cli/fleet/broker.js');
 const { isReplyQueue, parseConnectionName, parseKey } = require('../../../cli/fleet/keys.js');
 const { Fleet } = require('../../../cli/fleet/model.js');
 const { brokerTable, queueTable } = require('../../../cli/tables.js');
@@ -33,7 +33,7 @@ describe('the model, in virtual time', () => {
 
     beforeEach(() => {
         fleet = new Fleet('imq', -5000);
-        [a, b] = [1, 2].map(port => new Broker({ host: '10.244.100.100', port }));
+        [a, b] = [1, 2].map(port => new ObservedBroker({ host: '10.244.100.100', port }));
         for (const broker of [a, b]) {
             fleet.brokers.set(broker.address, broker);
             broker.announced(SERVER, 0);

@@ -22,7 +22,7 @@ const {
     stockService,
 } = require('./round-trip.js');
 
-/** @typedef {import('../../fleet/broker.js').Broker} Broker */
+/** @typedef {import('../../fleet/broker.js').ObservedBroker} ObservedBroker */
 /** @typedef {import('../../fleet/types.js').Problem} Problem */
 /** @typedef {Problem | string} Outcome - a string says why something could not be checked */
 /** @typedef {Iterable<Outcome> | AsyncIterable<Outcome>} Outcomes */
@@ -129,7 +129,7 @@ async function* checkBrokers(/** @type {Facts} */ facts) {
 /**
  * TLS on one side only looks like a network fault. Tries the other way, without the password.
  *
- * @type {(problem: Problem, broker: Broker, usesTls: boolean) => Promise<Problem>}
+ * @type {(problem: Problem, broker: ObservedBroker, usesTls: boolean) => Promise<Problem>}
  */
 async function explainTls(problem, { address, endpoint }, usesTls) {
     if (!['closed', 'timeout', 'tls'].includes(problem.code)) {
@@ -189,7 +189,7 @@ function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, mana
 }
 
 async function* checkSettings(
-    /** @type {Broker} */ { endpoint, evicts, reading },
+    /** @type {ObservedBroker} */ { endpoint, evicts, reading },
     /** @type {Facts} */ facts,
 ) {
     const { info = {} } = reading;
@@ -273,11 +273,11 @@ function* checkQueues(/** @type {Facts} */ { observer, snapshot }) {
 /**
  * Checks all brokers at once. A check that only reads also runs on a broker that refuses writes: it may find the cause.
  *
- * @type {(facts: Facts, check: (broker: Broker) => Outcomes, needs?: 'reads' | 'writes') => Outcomes}
+ * @type {(facts: Facts, check: (broker: ObservedBroker) => Outcomes, needs?: 'reads' | 'writes') => Outcomes}
  */
 async function* onEachBroker({ observer, snapshot }, check, needs = 'writes') {
     const results = snapshot.brokers.map(async ({ address, fault, pingMs }) => {
-        const broker = /** @type {Broker} */ (observer.fleet.brokers.get(address));
+        const broker = /** @type {ObservedBroker} */ (observer.fleet.brokers.get(address));
         // A drain would take our messages away, and Redis may stop at any moment.
         const isLeaving = broker.removed === 'leaving' || broker.reading.isDraining;
         const obstacle = needs === 'reads' && pingMs && !broker.isExpelled ? undefined : fault;

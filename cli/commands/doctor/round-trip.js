@@ -229,7 +229,7 @@ function explain(/** @type {BrokerError} */ fault, /** @type {string | undefined
  * Runs a test on new connections, as a service that starts now would have.
  *
  * @param {Test} test
- * @param {import('../../fleet/broker.js').Broker} broker
+ * @param {import('../../fleet/broker.js').ObservedBroker} broker
  * @param {import('../../options.js').Settings} settings
  * @returns {AsyncGenerator<Outcome>}
  */
