@@ -13,6 +13,13 @@ const BORDERS = ['top', 'bottom'].flatMap(side =>
 const RULES = ['left', 'left-mid', 'mid', 'mid-mid', 'right', 'right-mid', 'middle'];
 const CHARS = Object.fromEntries([...BORDERS, ...RULES].map(name => [name, '']));
 
+/** What the figures of a table mean. Each line fits into 80 columns. */
+const BROKER_NOTES = ['BATCHES/S counts LPUSH commands. Each carries one message or many.'];
+const QUEUE_NOTES = [
+    'The queue figures count what Redis holds right now, and not the traffic.',
+    'A busy queue shows 0 waiting messages while its consumers keep up.',
+];
+
 /** @type {<K extends string>(row: Record<K, number | null> & { atLeast: Record<K, number | null> }, field: K) => string | number | null} */
 const count = (row, field) =>
     row[field] ?? (row.atLeast[field] === null ? null : `at least ${row.atLeast[field]}`);
@@ -26,8 +33,8 @@ function brokerTable(/** @type {Snapshot} */ { brokers }, width = Infinity) {
         MEMORY:
             usedBytes && `${megabytes(usedBytes)}${maxBytes ? `/${megabytes(maxBytes)}` : ''} MB`,
         WAITING: count(broker, 'waiting'),
-        'WRITES/S': broker.rate,
-        WRITES: isWritable === null ? null : isWritable ? 'yes' : 'no',
+        'BATCHES/S': broker.rate,
+        WRITABLE: isWritable === null ? null : isWritable ? 'yes' : 'no',
         CONNECTIONS: broker.connections,
         PING: pingMs && `${pingMs.toFixed(1)} ms`,
         NAME: broker.name,
@@ -67,6 +74,15 @@ function deadLetterTable(/** @type {import('./fleet/types.js').DeadLetter[]} */ 
     return draw(rows, Infinity);
 }
 
+/** The lines that explain the tables of these brokers and queues. An empty table needs none. */
+function noteLines(/** @type {Partial<Snapshot>} */ { brokers = [], queues = [] }) {
+    const notes = [
+        ...(brokers.length > 0 ? BROKER_NOTES : []),
+        ...(queues.length > 0 ? QUEUE_NOTES : []),
+    ];
+    return notes.length > 0 ? ['', ...notes] : [];
+}
+
 function problemLines(/** @type {Pick<Snapshot, 'problems' | 'unknown'>} */ { problems, unknown }) {
     return [
         ...problems.map(problem => mark(problem.level, sentence(problem))),
@@ -86,4 +102,4 @@ function draw(rows, width, head = Object.keys(rows[0] ?? {})) {
     return fits ? lines : draw(rows, width, head.slice(0, -1));
 }
 
-module.exports = { brokerTable, deadLetterTable, problemLines, queueTable };
+module.exports = { brokerTable, deadLetterTable, noteLines, problemLines, queueTable };

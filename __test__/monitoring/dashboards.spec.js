@@ -46,6 +46,8 @@ needs('chromium')(
         await page.goto(url);
         await page.getByText('No problems found').waitFor();
         await page.getByRole('row', { name: /^Calculator 1 .* 1 · 1 · 1/ }).waitFor();
+        await page.getByText('A busy queue shows 0 waiting messages').waitFor();
+        await page.getByRole('columnheader', { name: 'Batches/s' }).waitFor();
         await page.locator('#rate .u-over').hover();
         await page.locator('#rate .u-value').getByText(/^\d+$/).first().waitFor();
         await page.locator('#brokers').getByText(brokers[1].address).selectText();

@@ -2,7 +2,7 @@
 'use strict';
 
 const { Observer } = require('../fleet/observer.js');
-const { brokerTable, problemLines } = require('../tables.js');
+const { brokerTable, noteLines, problemLines } = require('../tables.js');
 
 /** Prints the brokers once. Resolves with 1 if none was found. */
 exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {
@@ -11,6 +11,7 @@ exports.run = async (/** @type {import('../options.js').Settings} */ settings) =
     const lines = [
         ...brokerTable(snapshot, process.stdout.columns || undefined),
         ...problemLines(snapshot),
+        ...noteLines({ brokers }),
     ];
 
     console.log(settings.json ? JSON.stringify({ brokers, problems, unknown }) : lines.join('\n'));

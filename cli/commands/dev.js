@@ -112,6 +112,9 @@ exports.run = async (/** @type {Settings} */ settings) => {
         const end = interrupted();
         await Promise.all(brokers.map(broker => broker.start()));
         servers.forEach(({ address }, index) => console.log(`Broker ${index + 1} is ${address}`));
+        console.log(
+            `As a list, for IMQ_REDIS, REDIS_CLUSTER or --brokers: ${servers.map(({ address }) => address).join(',')}`,
+        );
         console.log(HELP);
         await Promise.race([end, obeyKeys(brokers)]);
         await Promise.all(brokers.map(broker => broker.leave()));

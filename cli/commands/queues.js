@@ -2,7 +2,7 @@
 'use strict';
 
 const { Observer } = require('../fleet/observer.js');
-const { problemLines, queueTable } = require('../tables.js');
+const { noteLines, problemLines, queueTable } = require('../tables.js');
 
 /** Prints the queues once. Resolves with 1 if they are not all known. */
 exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {
@@ -11,6 +11,7 @@ exports.run = async (/** @type {import('../options.js').Settings} */ settings) =
     const lines = [
         ...queueTable(snapshot, process.stdout.columns || undefined),
         ...problemLines(snapshot),
+        ...noteLines({ queues }),
     ];
     const text = lines.join('\n') || 'No queue has a consumer or a message.';
 

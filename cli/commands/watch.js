@@ -4,7 +4,7 @@
 const { Observer } = require('../fleet/observer.js');
 const { printable } = require('../format.js');
 const { interrupted } = require('../interrupted.js');
-const { brokerTable, problemLines, queueTable } = require('../tables.js');
+const { brokerTable, noteLines, problemLines, queueTable } = require('../tables.js');
 
 const { stdin, stdout } = process;
 
@@ -50,7 +50,11 @@ function draw(
         '',
         ...queueTable(visible, width),
     ];
-    const shown = lines.length < height ? lines : [...lines.slice(0, height - 2), '…'];
+    // On a small screen, the notes are left out first.
+    const shown = [[...lines, ...noteLines(snapshot)], lines].find(all => all.length < height) ?? [
+        ...lines.slice(0, height - 2),
+        '…',
+    ];
 
     // Over the old lines, and without line wrap. Clearing the screen would flicker.
     stdout.write(`\x1b[H\x1b[?7l${shown.map(line => `\x1b[K${line}\n`).join('')}\x1b[J\x1b[?7h`);

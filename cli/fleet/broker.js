@@ -164,7 +164,10 @@ class ObservedBroker {
     }
 }
 
-/** Counts writes: core sends one message with each LPUSH, and our transport a batch. */
+/**
+ * The batches (LPUSH commands) since Redis started. Core sends one message in each, and our transport one or many.
+ * Redis counts commands only for the whole server, so it cannot tell the messages of one queue.
+ */
 function received(/** @type {import('./poller.js').Reading} */ { info }) {
     return info ? Number(/^calls=(\d+)/.exec(info.cmdstat_lpush)?.[1] ?? 0) : null;
 }

@@ -37,7 +37,7 @@ export interface BrokerView {
     connections: number | null;
     /** Messages since Redis started. */
     received: number | null;
-    /** Writes a second. Each has one message, or a batch. */
+    /** Batches a second. A batch is one LPUSH command, with one message or many. */
     rate: number | null;
     waiting: number | null;
     /** The part that was counted. */

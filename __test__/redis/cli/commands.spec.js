@@ -119,6 +119,42 @@ scenario(
     },
 );
 
+scenario('dev should print its brokers as a list that --brokers takes', 0, async ({ serve }) => {
+    const { command } = await serve(['dev', '--brokers', 2]);
+
+    await command.logged('As a list');
+    const output = command.lines.join('\n');
+    const addresses = output.match(/(?<=Broker \d is )\S+/g);
+    const [list] = output.match(/(?<=--brokers: )\S+/);
+    const { stdout } = await runCli(['brokers', '--json', '--brokers', list]);
+
+    expect(list).toBe(`${addresses[0]},${addresses[1]}`);
+    expect(JSON.parse(stdout).brokers).toMatchObject(
+        addresses.map(address => ({ address, isUsable: true })),
+    );
+});
+
+scenario(
+    'the tables and metrics should count batches, and say so',
+    1,
+    async ({ brokers, run, serve }) => {
+        await brokers[0].call('LPUSH', 'imq:Orders', 1, 2, 3);
+        await brokers[0].call('LPUSH', 'imq:Orders:dead-letters', 4, 5);
+        const { url } = await serve();
+        const [brokerTable, queueTable] = await Promise.all([run(['brokers']), run(['queues'])]);
+        const metrics = await waitFor(async () => {
+            const text = await (await fetch(`${url}/metrics`)).text();
+            return text.includes('writes_total{') && text;
+        });
+
+        expect(metrics).toMatch(/writes_total\{.*\} 2$/m);
+        expect(metrics).toContain('writes_total Batches (LPUSH commands)');
+        expect(brokerTable.stdout).toMatch(/ BATCHES\/S .*\nBATCHES\/S counts LPUSH commands/s);
+        expect(queueTable.stdout).toMatch(/ DEAD .*\nOrders +0 +3 +0 +0 +0 +2 /);
+        expect(queueTable.stdout).toContain('A busy queue shows 0 waiting messages');
+    },
+);
+
 scenario('dev should break and repair a broker by keys', 0, async ({ fleet, keep }) => {
     const http = `127.0.0.1:${await freeTcpPort()}`;
     const dev = spawn(COMMAND[0], [COMMAND[1], 'dev', '--port', fleet.port, '--http', http]);

@@ -8,7 +8,11 @@ const { Counter, Gauge, Registry } = require('prom-client');
 const STATES = ['up', 'listed', 'silent', 'unannounced', 'lost'];
 
 const QUEUE_METRICS = /** @type {const} */ ([
-    ['waiting', 'waiting_messages', 'Messages that no consumer has taken'],
+    [
+        'waiting',
+        'waiting_messages',
+        'Messages that no consumer has taken yet (0 while consumers keep up)',
+    ],
     ['delayed', 'delayed_messages', 'Delayed messages'],
     ['overdue', 'overdue_messages', 'Delayed messages that should have been delivered'],
     ['leased', 'leased_messages', 'Messages being handled with safeDelivery'],
@@ -65,7 +69,7 @@ function collectMetrics(/** @type {import('../../fleet/types.js').Snapshot} */ s
     perBroker('connections', 'Connected clients', it => it.connections);
     perBroker(
         'writes_total',
-        'Writes to queues since Redis started, each of one or more messages',
+        'Batches (LPUSH commands) since Redis started. Each carries one message or many',
         it => it.received,
     );
 

@@ -122,7 +122,7 @@ function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queue
             Broker: broker.address,
             State: broker.fault ? `${broker.state}: ${broker.fault.message}` : broker.state,
             Memory: memory(broker),
-            'Writes/s': number(broker.rate),
+            'Batches/s': number(broker.rate),
             Connections: number(broker.connections),
             Ping: broker.pingMs ? `${broker.pingMs.toFixed(1)} ms` : '?',
             Name: broker.name,
