@@ -187,6 +187,6 @@ if (scenarios.length === 0 || !(trials >= 1)) {
 } else {
     const build = ['build', '--release', '--locked', '-p', 'imqueue-udp-net', '--example', 'flood'];
     execFileSync('cargo', build, { cwd: ROOT });
-    printHeader(['', "core's manager", 'ours']);
+    printHeader(['', "core's manager", 'this package']);
     scenarios.forEach(scenario => compare(scenario, Number(trials)));
 }

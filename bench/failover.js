@@ -29,8 +29,8 @@ const RECOVERY_MS = 10_000;
 
 const SUBJECTS = {
     "core's manager": { useCoreManager: true },
-    ours: {},
-    'ours with redeliver': { redeliver: true },
+    'this package': {},
+    'with redeliver': { redeliver: true },
 };
 
 /** `run` ends when the broker is well again. `lost` is our target without `redeliver`. */
@@ -201,7 +201,7 @@ async function compare({ bad = '1', list, only = '' }) {
     printHeader([
         `${bad} of 3 brokers`,
         ...Object.keys(SUBJECTS),
-        'ours uses it again after',
+        'broker is used again after',
         'targets',
     ]);
     for (const [name, fault] of faults) {

@@ -13,6 +13,7 @@ const BENCHMARKS = {
     failover: 'calls that are lost or late while a broker is bad',
     throughput: 'messages a second by the number of brokers',
     idle: 'the commands that an idle service and client send to Redis',
+    fleet: 'what a large idle fleet costs its brokers and services',
     drain: 'how long a drain takes for a million messages',
     discovery: 'startup time, and the CPU cost of heartbeats',
 };

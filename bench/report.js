@@ -7,7 +7,7 @@ const CHART = join(__dirname, '..', 'docs', 'gain');
 
 /** Grey for the control; then blue and green of the palette of Okabe and Ito. */
 const SERIES = { core: '#999999', 'this package': '#0072b2', 'with redeliver': '#009e73' };
-const [PANEL_WIDTH, LABEL_WIDTH, BAR_WIDTH, BAR_HEIGHT, TOP] = [420, 170, 190, 16, 58];
+const [PANEL_WIDTH, LABEL_WIDTH, BAR_WIDTH, BAR_HEIGHT, TOP] = [450, 180, 155, 16, 58];
 const ROW_HEIGHT = 4 * BAR_HEIGHT;
 
 /** Prints a row of a Markdown table. */
@@ -26,18 +26,20 @@ const bar = (x, y, width, index, label) =>
     `<rect x="${x}" y="${y}" width="${width}" height="${BAR_HEIGHT - 2}" fill="${Object.values(SERIES)[index]}"/>` +
     text(x + width + 5, y + BAR_HEIGHT - 4, label);
 
-function drawPanel({ note, rows, title }, column) {
+function drawPanel({ note, rows, showsRatios, title }, column) {
     const left = column * PANEL_WIDTH;
     const max = Math.max(1, ...Object.values(rows).flat());
     const drawRow = ([label, values], row) => {
         const [x, y] = [left + LABEL_WIDTH, TOP + row * ROW_HEIGHT];
+        const ratio = (value, index) =>
+            showsRatios && index > 0 ? ` (${(value / values[0]).toFixed(1)}×)` : '';
         const drawBar = (value, index) =>
             bar(
                 x,
                 y + index * BAR_HEIGHT,
                 1 + Math.round((BAR_WIDTH * value) / max),
                 index,
-                value.toLocaleString('en'),
+                value.toLocaleString('en') + ratio(value, index),
             );
 
         return [text(x - 10, y + 28, label, 'text-anchor="end"'), ...values.map(drawBar)];
@@ -54,7 +56,8 @@ function drawPanel({ note, rows, title }, column) {
  * Replaces one panel of the README's chart, docs/gain.svg. docs/gain.json keeps the other one.
  *
  * @param {'calls' | 'failover'} name
- * @param {{ title: string, note: string, rows: Record<string, number[]> }} panel - a value for each series
+ * @param {{ title: string, note: string, rows: Record<string, number[]>, showsRatios?: boolean }} panel - each row has
+ *     a value for each series. `showsRatios` adds how each value compares with that of core
  */
 function updateChart(name, panel) {
     const data = { ...JSON.parse(readFileSync(`${CHART}.json`, 'utf8')), [name]: panel };

@@ -29,8 +29,8 @@ const FLEETS = {
 };
 const SUBJECTS = {
     discoveryOnly: { discoveryOnly: true },
-    ours: {},
-    'ours with redeliver': { redeliver: true },
+    'this package': {},
+    'with redeliver': { redeliver: true },
 };
 
 /** Starts throughput-process.js. */
@@ -90,6 +90,7 @@ async function main() {
 
     printHeader(['brokers', ...Object.keys(SUBJECTS)]);
     rows.forEach(([name, rates]) => printRow([name, ...rates]));
+    console.log();
     judge('4 brokers against 1', routed[4] / routed[1], { min: 3.5 });
     judge('with a weak third broker against 2', routed[WEAK] / routed[2], { min: 0.9 });
 }

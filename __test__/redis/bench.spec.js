@@ -1,0 +1,37 @@
+'use strict';
+
+const { runNode } = require('../helpers/run-node.js');
+const { onLinux } = require('../helpers/skip-if.js');
+
+const timeout = 90_000;
+jest.setTimeout(timeout);
+
+const bench = line => runNode(['bench', ...line.split(' ')], { timeout });
+
+onLinux('benchmarks read /proc', describe)('npm run bench', () => {
+    it('should measure a small idle fleet', async () => {
+        const { code, stderr, stdout } = await bench(
+            'fleet --brokers 2 --managers 3 --clients 1 --processes 2 --seconds 2',
+        );
+        const rows = stdout
+            .match(/^\| (core|this).*/gm)
+            .map(line => line.split('|').slice(2, -1).map(Number));
+
+        expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
+        expect(rows).toHaveLength(3);
+        for (const row of rows) {
+            expect(row.map(Number.isFinite)).toEqual(Array(6).fill(true));
+            // Six readers, and at least one writer of each process.
+            expect(row[1]).toBeGreaterThanOrEqual(8);
+        }
+        // Leases add commands.
+        expect(rows[2][2]).toBeGreaterThan(rows[1][2]);
+    });
+
+    it('should refuse a size that is no positive integer', async () => {
+        expect(await bench('fleet --brokers 0')).toMatchObject({
+            code: 2,
+            stderr: 'bench: --brokers must be a positive integer, got 0\n',
+        });
+    });
+});

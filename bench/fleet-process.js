@@ -1,0 +1,48 @@
+'use strict';
+
+// Runs some of the managers of fleet.js, and answers its commands.
+
+const { Calculator, CalculatorClient } = require('../__test__/workload/calculator.js');
+const { queueOptions } = require('./subjects.js');
+
+/** So many services have different names. The other managers are their replicas. */
+const SERVICE_NAMES = 10;
+
+const { brokers, clients, managers, subject } = JSON.parse(process.argv[2]);
+
+const serviceName = number => `Service${number % SERVICE_NAMES}`;
+
+/** One service, and its clients of other services. Each client has a reply queue. */
+function startManager(number) {
+    const options = queueOptions(subject, brokers);
+    const service = new Calculator({ ...options }, serviceName(number));
+    const callers = Array.from({ length: clients }, (_, index) => {
+        const callee = serviceName(number + 1 + index);
+
+        return new CalculatorClient({ ...options }, callee, `${callee}Client`);
+    });
+
+    return Promise.all([service, ...callers].map(party => party.start()));
+}
+
+const COMMANDS = {
+    async start() {
+        for (const number of managers) {
+            await startManager(number);
+        }
+        return 'started';
+    },
+
+    /** CPU time in µs, and memory in bytes. */
+    usage() {
+        const { system, user } = process.cpuUsage();
+
+        return { cpu: system + user, memory: process.memoryUsage.rss() };
+    },
+};
+
+// Each service and client of rpc listens for signals.
+process.setMaxListeners(0);
+process.on('disconnect', () => process.exit());
+process.on('message', async command => process.send(await COMMANDS[command]()));
+process.send('loaded');

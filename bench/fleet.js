@@ -1,0 +1,154 @@
+'use strict';
+
+// What a large fleet costs while nobody makes a call. Each manager stands for one pod: it has an rpc
+// service and some clients, and all of them read from every broker.
+//
+//   --brokers N     default: 20
+//   --managers N    default: 100
+//   --clients N     of each manager. Each has a reply queue. Default: 3
+//   --processes N   that share the managers. Default: 1. Core shares its writers within a process, so
+//                   it needs fewer connections than in a real fleet, unless each manager has a process
+//   --seconds N     how long to measure. Default: 20
+
+const { fork } = require('node:child_process');
+const { once } = require('node:events');
+
+const ensureRedis = require('../testing/ensure-redis.js');
+const { startFleet } = require('../testing/index.js');
+const { coreVersion } = require('../__test__/workload/imqueue.js');
+const { waitForReaders } = require('../__test__/workload/index.js');
+const { monotonicNow, sleep } = require('../__test__/workload/wait.js');
+const { readCounts } = require('./options.js');
+const { printHeader, printRow } = require('./report.js');
+const { SUBJECTS } = require('./subjects.js');
+const { countCommands, cpuTime } = require('./usage.js');
+
+const DEFAULTS = { brokers: 20, clients: 3, managers: 100, processes: 1, seconds: 20 };
+const COMPARED = [
+    'core alone',
+    'this package',
+    'this package, with `redeliver` and `safeDelivery`',
+];
+
+/** The longest wait for the readers of a broker, after all queues have started. */
+const READERS_TIMEOUT_MS = 120_000;
+
+const sum = numbers => numbers.reduce((total, number) => total + number, 0);
+const format = (number, digits = 0) =>
+    number.toLocaleString('en', { maximumFractionDigits: digits, minimumFractionDigits: digits });
+
+/** Resolves when fleet-process.js has loaded its modules. */
+async function startProcess(settings) {
+    const child = fork(require.resolve('./fleet-process.js'), [JSON.stringify(settings)]);
+    const exited = once(child, 'exit');
+    const reply = async () => {
+        const failed = exited.then(() => Promise.reject(new Error('a service process has exited')));
+
+        return (await Promise.race([once(child, 'message'), failed]))[0];
+    };
+
+    await reply();
+    return {
+        ask(command) {
+            child.send(command, () => {});
+            return reply();
+        },
+        async kill() {
+            child.kill('SIGKILL');
+            await exited;
+        },
+    };
+}
+
+/** Deals the managers out to the processes. */
+function startProcesses(subject, fleet, { clients, managers, processes }) {
+    const brokers = fleet.brokers.map(({ host, port }) => ({ host, port }));
+    const numbers = [...Array(managers).keys()];
+
+    return Promise.all(
+        Array.from({ length: processes }, (_, index) => {
+            const share = numbers.filter(number => number % processes === index);
+
+            return startProcess({ brokers, clients, managers: share, subject });
+        }),
+    );
+}
+
+/** The CPU time so far in µs, and the memory in bytes. Each is a sum. */
+async function readUsage(brokers, children) {
+    const services = await Promise.all(children.map(child => child.ask('usage')));
+
+    return {
+        at: monotonicNow(),
+        brokerCpu: cpuTime(brokers.map(broker => broker.pid)),
+        memory: sum(services.map(usage => usage.memory)),
+        serviceCpu: sum(services.map(usage => usage.cpu)),
+    };
+}
+
+async function countConnections(broker) {
+    const info = await broker.call('INFO', 'clients');
+
+    // Without the connection that asks.
+    return Number(/connected_clients:(\d+)/.exec(info)[1]) - 1;
+}
+
+/** The cells of one row. */
+async function measure(subject, sizes) {
+    const fleet = await startFleet({ brokers: sizes.brokers, interval: 1 });
+    const { brokers } = fleet;
+    const children = await startProcesses(subject, fleet, sizes);
+    const queues = sizes.managers * (1 + sizes.clients);
+    const measuredMs = 1000 * sizes.seconds;
+    const startedAt = monotonicNow();
+
+    await Promise.all(children.map(child => child.ask('start')));
+    await Promise.all(brokers.map(broker => waitForReaders(broker, queues, READERS_TIMEOUT_MS)));
+    const startMs = monotonicNow() - startedAt;
+
+    // The work that follows a start is not the cost of an idle fleet.
+    await sleep(measuredMs / 2);
+    const before = await readUsage(brokers, children);
+    const commands = await Promise.all(
+        brokers.map(broker => countCommands(broker, () => sleep(measuredMs))),
+    );
+    const after = await readUsage(brokers, children);
+    const connections = await Promise.all(brokers.map(countConnections));
+    const percentOfCore = field => (after[field] - before[field]) / (after.at - before.at) / 10;
+
+    await Promise.all(children.map(child => child.kill()));
+    await fleet.stop();
+    return [
+        format(startMs / 1000, 1),
+        format(sum(connections) / brokers.length),
+        format(sum(commands) / brokers.length / sizes.seconds),
+        format(percentOfCore('brokerCpu') / brokers.length, 1),
+        format(percentOfCore('serviceCpu'), 1),
+        format(after.memory / 1e6),
+    ];
+}
+
+async function main() {
+    const sizes = readCounts(DEFAULTS);
+    const flags = Object.entries(sizes).map(([name, count]) => `--${name} ${count}`);
+
+    ensureRedis();
+    console.log(`Core ${coreVersion}, Node.js ${process.version}, ${flags.join(' ')}\n`);
+    printHeader([
+        'setup',
+        'start, s',
+        'connections of a broker',
+        'commands a second of a broker',
+        'CPU of a broker, %',
+        'CPU of all services, %',
+        'memory of all services, MB',
+    ]);
+    for (const name of COMPARED) {
+        printRow([name, ...(await measure(SUBJECTS[name], sizes))]);
+    }
+}
+
+main().catch(error => {
+    console.error(`bench: ${error.message}`);
+    process.exit(2);
+});

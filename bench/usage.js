@@ -1,0 +1,28 @@
+'use strict';
+
+// What processes and brokers use: CPU time and commands.
+
+const { readFileSync, readdirSync } = require('node:fs');
+
+/** The CPU time of these processes in µs: of their main threads, or of all. */
+function cpuTime(pids, threadsOf = pid => readdirSync(`/proc/${pid}/task`)) {
+    const files = pids.flatMap(pid =>
+        threadsOf(pid).map(thread => `/proc/${pid}/task/${thread}/schedstat`),
+    );
+
+    return files.reduce((sum, file) => sum + Number.parseInt(readFileSync(file, 'utf8')) / 1000, 0);
+}
+
+/** The commands that Redis runs during some work. */
+async function countCommands(broker, work) {
+    await broker.call('CONFIG', 'RESETSTAT');
+    await work();
+    const stats = await broker.call('INFO', 'commandstats');
+    const counts = [
+        ...stats.matchAll(/^cmdstat_(?!config\|resetstat|client\|setinfo).*?:calls=(\d+)/gm),
+    ];
+
+    return counts.reduce((sum, [, calls]) => sum + Number(calls), 0);
+}
+
+module.exports = { countCommands, cpuTime };
