@@ -354,19 +354,30 @@ export interface RoutingOptions {
     openFor?: number;
     /** The longest time to which `openFor` can grow. */
     maxOpenFor?: number;
-    /** After this silence, a broker without heartbeats is dropped, and `start()` no longer waits for a broker. */
+    /** After this silence, a broker whose heartbeats have stopped is dropped. */
     pingTimeout?: number;
     /** After this silence, the senders of unconfirmed messages get `ERR_OUTCOME_UNKNOWN`. */
     writeTimeout?: number;
+    /**
+     * After this silence, the connection of a reader, of a subscriber or for leases counts as
+     * broken, and is replaced.
+     */
+    readTimeout?: number;
+    /**
+     * How long `start()`, `stop()` and `clear()` wait for a silent broker, and how long `publish()`
+     * waits for a first broker.
+     */
+    requestTimeout?: number;
     /**
      * How long a message waits while no broker accepts writes. Then its sender gets
      * `ERR_NO_BROKER`.
      */
     sendTimeout?: number;
     /**
-     * With `redeliver`: after this silence, the messages of a broker are written to another broker.
+     * After this silence plus one round trip, a broker is `hung`. With `redeliver`, its messages
+     * are then written to another broker.
      */
-    redeliverAfter?: number;
+    hungAfter?: number;
     /** With `redeliver`: if a client cannot read from a broker for this time, it sends that broker's unanswered calls again. */
     resendAfter?: number;
     /**

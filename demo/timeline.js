@@ -41,7 +41,7 @@ class Timeline {
             `${this.name(broker)} ${count || '-'}`.padEnd(7),
         );
 
-        this.print(`${calls} calls/s answered    writes/s: ${columns.join('').trimEnd()}`);
+        this.print(`${calls} calls/s answered    batches/s: ${columns.join('').trimEnd()}`);
         return rate(before.sent, after.sent);
     }
 

@@ -83,8 +83,10 @@ const ROUTING_CHECKS = {
     maxOpenFor: checkTiming,
     pingTimeout: checkTiming,
     writeTimeout: checkTiming,
+    readTimeout: checkTiming,
+    requestTimeout: checkTiming,
     sendTimeout: checkTiming,
-    redeliverAfter: checkTiming,
+    hungAfter: checkTiming,
     resendAfter: checkTiming,
     pollInterval: checkTiming,
 };

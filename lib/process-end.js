@@ -21,7 +21,7 @@
 //    a reply, its message is requeued (`Reader.receive` in reader.js).
 // 5. A handler that still runs keeps its lease, also after `destroy()`. At `process.exit()`,
 //    `onExit` blocks while the transport sends its last messages and requeues the messages of
-//    those handlers (`LeaseTable::abandon_handlers` in crates/transport/src/leases/table.rs).
+//    those handlers (`LeaseTable::abandon_handlers` in crates/transport/src/leases/shutdown.rs).
 //
 // A *requeued* message goes to the front of its queue, and no crash is counted. In two cases, the
 // transport leaves the lease in Redis instead: if the process had an uncaught exception while the

@@ -31,7 +31,7 @@ const MAX_RUNNING_FOR_BATCHES = 256;
  *
  * The reader tells the transport how the handlers of each message have ended. That outcome decides
  * about the lease of the message (`LeaseTable::on_handler_ended` in
- * crates/transport/src/leases/table.rs):
+ * crates/transport/src/leases/handlers.rs):
  *
  * - `finished`: the handlers have returned or thrown. The message is acknowledged. If a handler has
  *   sent a reply, a broker has to confirm that reply first.

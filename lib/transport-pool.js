@@ -109,7 +109,7 @@ class TransportPool {
     /** Why the started queues cannot send or read, in words. `undefined` if they can. */
     notReadyReason() {
         const used = [...this.#transports.values()].filter(transport => transport.hasOpenQueues);
-        const reason = used.map(({ native }) => native.obstacle()).find(Boolean);
+        const reason = used.map(({ native }) => native.notReadyReason()).find(Boolean);
 
         if (this.startedQueues.size === 0) {
             return 'no queue is started';

@@ -1,9 +1,13 @@
 'use strict';
 
-// What the JavaScript side writes with NODE_DEBUG=imqueue-udp-cluster.
+// What a service writes with NODE_DEBUG=imqueue-udp-cluster.
+
+const { spawn } = require('node:child_process');
+const { once } = require('node:events');
+const { createInterface } = require('node:readline');
 
 const { startFleet } = require('../../testing/index.js');
-const { runScript } = require('../helpers/run-node.js');
+const { ROOT, runScript } = require('../helpers/run-node.js');
 
 /** A worker that gets SIGTERM while its handler runs. Its login and its message contain "secret". */
 const worker = address => `
@@ -20,6 +24,19 @@ const worker = address => `
 
     queue.on('message', () => new Promise(() => process.kill(process.pid, 'SIGTERM')));
     queue.start().then(() => queue.send('Work', { text: 'secret-payload' }));`;
+
+/** Handles so many leased messages that their lines exceed the log's buffer, and then prints "done". */
+const busyWorker = address => `
+    require('reflect-metadata');
+    const { ClusteredRedisQueue } = require('@imqueue/core');
+    const { RustUDPClusterManager } = require('./index.js');
+    const logger = { log() {}, info() {}, warn() {}, error() {} };
+    const manager = new RustUDPClusterManager({ brokers: ['${address}'], logger });
+    const queue = new ClusteredRedisQueue('Work', { clusterManagers: [manager], logger, safeDelivery: true });
+    let left = 5000;
+
+    queue.on('message', () => --left || console.log('done'));
+    queue.start().then(() => Array.from({ length: left }, (_, number) => queue.send('Work', { number })));`;
 
 describe('the debug log', () => {
     let broker;
@@ -52,6 +69,62 @@ describe('the debug log', () => {
         expect(stderr).not.toContain('secret');
         expect(code).toBe(0);
         expect(await broker.call('LLEN', 'imq:Work')).toBe(1);
+    });
+
+    it('should show each change of a broker, a connection and a lease', async () => {
+        const { stderr } = await run('imqueue-udp-cluster');
+        const leaseChanges = [...stderr.matchAll(/lease changed .* from=(\w+) to=(\w+)/g)];
+
+        expect(leaseChanges.map(([, from, to]) => `${from} ${to}`)).toEqual([
+            'Reserved Read',
+            'Read Running',
+            'Running Ended',
+        ]);
+        for (const line of [
+            `broker changed broker=${broker.address} from=Connecting(Up) to=Connected(Up)`,
+            `connection opened broker=${broker.address} role=reader queue=imq:Work`,
+            'connection failed broker=127.0.0.1:1 role=writer queue=imq:Work reason="ECONNREFUSED"',
+            'verdict=Requeue reason="the process ends before the handler does"',
+            // This line is written after `process.exit()` was called.
+            'verdict=Requeue outcome=Done',
+        ]) {
+            expect(stderr).toContain(line);
+        }
+    });
+
+    it('should give the reason of a refused write, without the payload', async () => {
+        await broker.call('SET', 'imq:Other', 'this key is no list');
+        const script = worker(broker.address).replace(
+            'queue.start()',
+            `new Promise(resolve => queue.send('Other', { text: 'secret' }, 0, resolve))
+                .then(() => queue.start())`,
+        );
+        const { stderr } = await runScript(script, {
+            env: { IMQ_SHUTDOWN_TIMEOUT: '50', NODE_DEBUG: 'imqueue-udp-cluster' },
+        });
+
+        expect(stderr).toMatch(/write refused .* queue=imq:Other messages=1 reason="WRONGTYPE/);
+        expect(stderr).toMatch(/send failed queue=imq:Other messages=1 failure=NoBroker/);
+        expect(stderr).not.toContain('secret');
+    });
+
+    it('should drop and count lines, and not stall the transport, if nobody reads stderr', async () => {
+        const child = spawn(process.execPath, ['-e', busyWorker(broker.address)], {
+            cwd: ROOT,
+            env: { ...process.env, NODE_DEBUG: 'imqueue-udp-cluster' },
+        });
+
+        try {
+            await once(child.stdout, 'data');
+            for await (const line of createInterface(child.stderr)) {
+                if (/\d+ lines of the debug log were dropped/.test(line)) {
+                    return;
+                }
+            }
+            throw new Error('the log does not say that lines were dropped');
+        } finally {
+            child.kill('SIGKILL');
+        }
     });
 
     it('should be silent unless NODE_DEBUG names the package', async () => {

@@ -7,6 +7,7 @@ const { readFileSync } = require('node:fs');
 const { inspect } = require('node:util');
 
 const { version } = require('../../package.json');
+const { debug } = require('../debug.js');
 
 /** @typedef {typeof import('../../binding.js')} Binding */
 
@@ -21,7 +22,12 @@ let binding;
  * @throws {Error} with the code `ERR_NATIVE_BINDING`; the next call tries again
  */
 function loadBinding() {
-    binding ??= checkVersion(findBinding());
+    if (!binding) {
+        binding = checkVersion(findBinding());
+        if (debug.enabled) {
+            binding.enableDebugLog();
+        }
+    }
     return binding;
 }
 

@@ -280,8 +280,8 @@ async function* onEachBroker({ observer, snapshot }, check, needs = 'writes') {
         const broker = /** @type {ObservedBroker} */ (observer.fleet.brokers.get(address));
         // A drain would take our messages away, and Redis may stop at any moment.
         const isLeaving = broker.removed === 'leaving' || broker.reading.isDraining;
-        const obstacle = needs === 'reads' && pingMs && !broker.isExpelled ? undefined : fault;
-        const reason = obstacle?.message ?? (isLeaving && 'is leaving');
+        const blockingFault = needs === 'reads' && pingMs && !broker.isExpelled ? undefined : fault;
+        const reason = blockingFault?.message ?? (isLeaving && 'is leaving');
         const outcomes = reason ? [reason] : await collect(check(broker));
 
         return outcomes.map(it =>

@@ -31,10 +31,10 @@ async function overSlowLinks(world, rates) {
     };
 }
 
-exports['slow links: leases end although a round trip takes longer than pingTimeout'] = {
+exports['slow links: leases end although a round trip takes longer than readTimeout'] = {
     brokers: 0,
     control: false,
-    manager: { routing: { pingTimeout: 100 } },
+    manager: { routing: { readTimeout: 100 } },
     async run(world) {
         const { broker, proxy } = await world.remoteBroker();
 

@@ -107,3 +107,34 @@ impl HealthMonitor {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::broker_record::RequestKind;
+    use super::*;
+
+    /// Judges a broker that has been silent for this time, in a fleet with this round trip.
+    fn judge(silence_ms: u64, round_trip_ms: u64) -> Health {
+        let sent_at = Duration::from_millis(round_trip_ms);
+        let mut monitor = HealthMonitor::new(Config::default());
+        monitor.on_reply(Time::ZERO, sent_at);
+        let mut broker = BrokerRecord::new(0, "broker".into(), Time::ZERO);
+        broker.begin(RequestKind::Other, 0, sent_at);
+        monitor.previous_tick = sent_at + Duration::from_millis(silence_ms);
+        monitor.health(&broker)
+    }
+
+    #[test]
+    fn a_broker_is_hung_only_after_the_round_trip_of_the_fleet() {
+        assert!(!judge(900, 1).is_hung);
+        assert!(judge(1100, 1).is_hung);
+        assert!(!judge(2400, 1500).is_hung);
+        assert!(judge(2600, 1500).is_hung);
+    }
+
+    #[test]
+    fn a_huge_round_trip_does_not_hide_a_new_failure() {
+        let health = judge(5100, 60_000);
+        assert!(health.is_suspect && health.has_missed_ping && health.has_timed_out);
+    }
+}

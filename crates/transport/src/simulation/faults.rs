@@ -22,7 +22,7 @@ const RESEND_TIME: Duration = seconds(14);
 /// After an outage: the next heartbeat of the broker, or the backoff of a connection.
 const RECONNECT_TIME: Duration = seconds(4);
 
-/// A silent connection is replaced: the longest pop, `pingTimeout`, and a check of its broker.
+/// A silent connection is replaced: the longest pop, `readTimeout`, and a check of its broker.
 const REPLACEMENT_TIME: Duration = seconds(8);
 
 /// A message that a blocked event loop has not started reaches another process.
