@@ -4,8 +4,8 @@
 // What happens to messages and their leases when the process ends.
 //
 // With `safeDelivery`, Redis keeps a message under a *lease* while the handler runs. The transport
-// owns the leases (crates/transport/src/leases/). JavaScript only tells the transport three things:
-// that a handler has ended, that a queue has stopped, and that the process exits.
+// owns the leases (crates/transport/src/leases/). JavaScript only reports what happens: a handler
+// starts, replies or ends, a queue stops, an exception is uncaught, or the process exits.
 //
 // At SIGTERM, SIGINT or SIGABRT:
 //
@@ -13,18 +13,20 @@
 //    owns the shutdown: it decides when to stop and destroy the queues, and when to exit. Steps 3
 //    to 5 still apply.
 // 2. Otherwise each queue runs `Queue.#shutDownAtSignal` (queue.js). The queue stops reading, waits
-//    up to IMQ_SHUTDOWN_TIMEOUT for its handlers, and is destroyed. Then `onSignal` exits.
+//    up to IMQ_SHUTDOWN_TIMEOUT for its handlers, and is destroyed. Then `onSignal` exits. A queue
+//    with `handleSignals: false` is not stopped. A second signal kills the process at once.
 // 3. Messages that were read, but whose handlers have not started, are requeued when their queue
 //    stops (native/dispatcher.js).
 // 4. If a handler ends before `destroy()`, or has replied, its message is acknowledged once a
 //    broker has confirmed the reply, if there is one. If a handler ends after `destroy()` without
-//    a reply, its message is requeued (`Reader.receive` in reader.js).
+//    a reply, its message is requeued (`Reader.receive` in reader.js). The rules for a reply that
+//    fails are in crates/transport/src/leases/handlers.rs.
 // 5. A handler that still runs keeps its lease, also after `destroy()`. At `process.exit()`,
 //    `onExit` blocks while the transport sends its last messages and requeues the messages of
 //    those handlers (`LeaseTable::abandon_handlers` in crates/transport/src/leases/shutdown.rs).
 //
-// A *requeued* message goes to the front of its queue, and no crash is counted. In two cases, the
-// transport leaves the lease in Redis instead: if the process had an uncaught exception while the
+// A *requeued* message goes to the front of its queue, and no crash is counted. In two cases,
+// step 5 leaves the lease in Redis instead: if the process had an uncaught exception while the
 // handler ran, and if the exit code is not 0 and the queue was not stopped. Another consumer then
 // *retries* the message, which counts one crash towards a dead letter.
 //
@@ -43,7 +45,8 @@ const { now } = require('./time.js');
 
 /**
  * How long an exit waits for all transports together. The wait blocks the process, so a broker that
- * does not reply must not delay the exit for long.
+ * does not reply must not delay the exit for long. If the time is not enough, another consumer
+ * returns the leases a few seconds later.
  */
 const EXIT_TIMEOUT_MS = 1000;
 

@@ -104,16 +104,16 @@ class Reader {
         const end = () => {
             // From 3.5.2, core refuses a reply after `destroy()`, and we cannot see the attempt. An
             // acknowledgement could then lose the call, so the message has to run again.
-            const isRefused =
+            const mayHaveLostReply =
                 this.hasLeases && pendingHandlers && isDestroyed() && !message.isAnswered;
 
-            if (isRefused) {
+            if (mayHaveLostReply) {
                 debug(
                     'queue %s: a handler has ended after destroy() without a reply, so its message runs again',
                     this.#context.imq.name,
                 );
             }
-            this.#reportEnd(id, isRefused ? 'replyRefused' : 'finished');
+            this.#reportEnd(id, mayHaveLostReply ? 'replyRefused' : 'finished');
             running.end(message);
         };
 

@@ -75,6 +75,9 @@ function isPromise(value) {
     return typeof value?.then === 'function';
 }
 
+/** About 35 years. The limit keeps `Infinity` from overflowing a date in the transport. */
+const MAX_DURATION_MS = 2 ** 40;
+
 /**
  * Reads a duration in ms. A numeric string counts too, since options often come from environment
  * variables. A missing, negative or non-numeric value gives the default.
@@ -82,7 +85,7 @@ function isPromise(value) {
 function toMs(/** @type {unknown} */ value, /** @type {number} */ defaultMs) {
     const ms = Number(value ?? NaN);
 
-    return ms >= 0 ? Math.min(ms, 2 ** 40) : defaultMs;
+    return ms >= 0 ? Math.min(ms, MAX_DURATION_MS) : defaultMs;
 }
 
 module.exports = { after, isPromise, now, sleep, withTimeout, toMs };

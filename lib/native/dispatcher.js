@@ -10,12 +10,12 @@ const { now } = require('../time.js');
 
 /**
  * If all handlers of a batch were started within this time, this process keeps up, and the next
- * batch may be larger.
+ * batch may be larger. The time is short, since timers and sockets wait while a batch starts.
  */
 const FAST_BATCH_MS = 5;
 /**
  * If starting the handlers of a batch takes longer, the remaining messages are requeued, so that
- * another process can take them.
+ * another process can take them. A shorter time would requeue at each garbage collection.
  */
 const BATCH_TIMEOUT_MS = 50;
 

@@ -12,8 +12,8 @@ use std::fmt;
 use std::rc::Rc;
 
 use imqueue_transport::{
-    self as transport, BrokerState, CallOptions, CircuitState, Command, ConsumerKind, HandlerEnd,
-    Outgoing, Presence, Publication, QueueOptions, Request,
+    self as transport, BrokerState, CallOptions, CircuitState, Command, ConsumerKind, Outgoing,
+    Presence, Publication, QueueOptions, Request,
 };
 use napi::bindgen_prelude::{FnArgs, Function, Object};
 use napi::{Either, Env, Result};
@@ -189,9 +189,9 @@ impl Transport {
     #[napi(catch_unwind)]
     pub fn handler_ended(&self, message: i64, how: HandlerOutcome, is_urgent: bool) {
         let how = match how {
-            HandlerOutcome::Finished => HandlerEnd::Finished,
-            HandlerOutcome::ReplyRefused => HandlerEnd::ReplyRefused,
-            HandlerOutcome::Undecodable => HandlerEnd::Undecodable,
+            HandlerOutcome::Finished => transport::HandlerOutcome::Finished,
+            HandlerOutcome::ReplyRefused => transport::HandlerOutcome::ReplyRefused,
+            HandlerOutcome::Undecodable => transport::HandlerOutcome::Undecodable,
         };
         let message = message as u64;
         self.command(Command::HandlerEnded {

@@ -12,7 +12,8 @@ use imqueue_redis::Tls;
 use imqueue_udp_net::Level;
 
 use crate::{
-    Cause, CircuitState, Config, Counters, Failure, HandlerEnd, OutboxStats, Presence, QueueStats,
+    Cause, CircuitState, Config, Counters, Failure, HandlerOutcome, OutboxStats, Presence,
+    QueueStats,
 };
 
 /// What all queues of a transport share.
@@ -188,7 +189,7 @@ pub enum Command {
         /// The id of the message.
         message: u64,
         /// How the handlers have ended, which decides what becomes of the lease.
-        how: HandlerEnd,
+        how: HandlerOutcome,
         /// Whether the message holds a lease or a concurrency slot. Otherwise this command is not worth waking the
         /// transport's thread.
         is_urgent: bool,
@@ -202,7 +203,8 @@ pub enum Command {
     Request(u64, Request),
 }
 
-/// A command whose end the user waits for. Each request stops waiting for a broker that stays silent.
+/// A command whose end the user waits for. Each request stops waiting for a broker that stays silent, except `Flush`:
+/// that request lasts for as long as its messages may wait.
 #[derive(Debug)]
 pub enum Request {
     /// Waits until the known brokers have a writer.
@@ -272,8 +274,9 @@ pub enum Event {
         /// The cause, for the text of the error.
         cause: String,
     },
-    /// The request with this id has ended. Only the result of [`Request::Length`] has a meaning, and is
-    /// [`Failure::NoBroker`] if no broker has replied.
+    /// The request with this id has ended. The number is the count of messages for [`Request::Length`], the count of
+    /// subscribers for [`Request::Publish`], and otherwise 0. `Length` fails with [`Failure::NoBroker`] if no broker
+    /// has replied.
     Done(u64, Result<u64, (Failure, String)>),
     /// The Redis at this endpoint has ended, cannot be reached, or was banned. While the source still has the broker,
     /// the transport tries to connect again.

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{self, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -200,9 +200,9 @@ impl Connection {
     }
 
     /// Sends the next token if that is due. The owner of the connection sees neither this AUTH nor its reply.
-    fn renew_login_if_due(&mut self, context: &mut Context<'_>) {
+    fn renew_login_if_due(&mut self, task_context: &mut task::Context<'_>) {
         let renewal = self.renewal.as_mut();
-        let Some(token) = renewal.and_then(|renewal| renewal.take_due_token(context)) else {
+        let Some(token) = renewal.and_then(|renewal| renewal.take_due_token(task_context)) else {
             return;
         };
         debug!(peer = %self.peer, "renewing the login of a connection");
@@ -211,7 +211,11 @@ impl Connection {
     }
 
     /// Consumes the replies to a renewal's AUTH and to an ignored command. Returns any other reply.
-    fn filter_reply(&mut self, reply: Reply, context: &Context<'_>) -> io::Result<Option<Reply>> {
+    fn filter_reply(
+        &mut self,
+        reply: Reply,
+        task_context: &task::Context<'_>,
+    ) -> io::Result<Option<Reply>> {
         if self.is_subscriber && reply.items().first().and_then(Reply::text) == Some("message") {
             return Ok(Some(reply));
         }
@@ -225,7 +229,7 @@ impl Connection {
             let renewal = self.renewal.take();
             self.renewal = renewal.and_then(|renewal| renewal.after_reply(&token, &reply));
             // The next poll starts the timer of the next renewal.
-            context.waker().wake_by_ref();
+            task_context.waker().wake_by_ref();
             return Ok(None);
         }
         match reply.error() {
@@ -292,19 +296,22 @@ impl Connection {
 
     /// Waits for the next reply. The future may be dropped at any time without losing bytes.
     pub(crate) async fn reply(&mut self) -> io::Result<Reply> {
-        poll_fn(|context| self.poll_reply(context)).await
+        poll_fn(|task_context| self.poll_reply(task_context)).await
     }
 
-    pub(crate) fn poll_reply(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Reply>> {
-        self.renew_login_if_due(context);
+    pub(crate) fn poll_reply(
+        &mut self,
+        task_context: &mut task::Context<'_>,
+    ) -> Poll<io::Result<Reply>> {
+        self.renew_login_if_due(task_context);
         // After a failed write, the replies that have arrived still count. One of those replies may name the cause.
-        let write_error = match self.poll_flush(context) {
+        let write_error = match self.poll_flush(task_context) {
             Poll::Ready(Err(error)) => Some(error),
             _ => None,
         };
         loop {
             // All connections share one thread. A flood of replies must leave time for the others.
-            let budget = ready!(coop::poll_proceed(context));
+            let budget = ready!(coop::poll_proceed(task_context));
             if let Some(reply) = self
                 .parser
                 .take(&mut self.input)
@@ -316,14 +323,14 @@ impl Connection {
                     // An idle connection keeps no buffer.
                     self.input = BytesMut::new();
                 }
-                match self.filter_reply(reply, context)? {
+                match self.filter_reply(reply, task_context)? {
                     Some(reply) => return Poll::Ready(Ok(reply)),
                     None => continue,
                 }
             }
             drop(budget);
             if self.parser.reply_bytes() > LARGE_REPLY_BYTES && self.large_reply_permit.is_none() {
-                self.large_reply_permit = ready!(self.large_replies.poll_acquire(context));
+                self.large_reply_permit = ready!(self.large_replies.poll_acquire(task_context));
             }
             // Reserve the whole size at once. A buffer that grows step by step would leave as much garbage behind as
             // it holds.
@@ -334,7 +341,7 @@ impl Connection {
             let mut chunk = [MaybeUninit::uninit(); CHUNK_BYTES];
             let mut chunk = ReadBuf::uninit(&mut chunk);
             match (
-                Pin::new(&mut self.stream).poll_read(context, &mut chunk)?,
+                Pin::new(&mut self.stream).poll_read(task_context, &mut chunk)?,
                 chunk.filled(),
             ) {
                 (Poll::Pending, _) => {
@@ -349,9 +356,9 @@ impl Connection {
         }
     }
 
-    fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_flush(&mut self, task_context: &mut task::Context<'_>) -> Poll<io::Result<()>> {
         while !self.output.is_empty() {
-            let count = ready!(Pin::new(&mut self.stream).poll_write(context, &self.output))?;
+            let count = ready!(Pin::new(&mut self.stream).poll_write(task_context, &self.output))?;
             if count == 0 {
                 return Poll::Ready(Err(ErrorKind::WriteZero.into()));
             }
@@ -359,7 +366,7 @@ impl Connection {
             self.output.advance(count);
         }
         self.output = BytesMut::new();
-        Pin::new(&mut self.stream).poll_flush(context)
+        Pin::new(&mut self.stream).poll_flush(task_context)
     }
 }
 

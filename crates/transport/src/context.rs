@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use crate::broker::Broker;
 use crate::connection::describe;
 use crate::consumer::Consumer;
-use crate::leases::{self, LeaseId, LeaseTable};
+use crate::leases::{LeaseAction, LeaseId, LeaseTable};
 use crate::login::CredentialsProvider;
 use crate::mailbox::Mailbox;
 use crate::routing::{Action, BrokerId, ConnectionState, Health, Message, Router, Time};
@@ -163,13 +163,13 @@ impl Context {
         drop(table);
         for action in actions {
             match action {
-                leases::Action::Wake(endpoint) => {
+                LeaseAction::Wake(endpoint) => {
                     if let Some(broker) = self.broker_at(&endpoint) {
                         broker.has_lease_work.notify_one();
                     }
                 }
-                leases::Action::TimedOut(message) => self.emit(Event::TimedOut(message)),
-                leases::Action::Log {
+                LeaseAction::TimedOut(message) => self.emit(Event::TimedOut(message)),
+                LeaseAction::Log {
                     queue,
                     notice,
                     count,

@@ -6,7 +6,7 @@
 //!
 //! # The files
 //!
-//! Each row uses only the rows below it.
+//! Each row calls only the rows below it. A few plain types, such as the id of a lease, are shared more widely.
 //!
 //! | file | what it does |
 //! | --- | --- |
@@ -25,6 +25,9 @@
 //!
 //! `simulation/` tests all of this together, under faults and in virtual time.
 //!
+//! Two words have a second meaning here. A *consumer* is one reader or subscriber (`consumer.rs`), but in `leases/` it
+//! is a whole process, as other processes see it. A *call* is an rpc call, but in `calls.rs` it is a command to Redis.
+//!
 //! # Where the retry delays are set
 //!
 //! | what is tried again | the delay |
@@ -33,12 +36,14 @@
 //! | A connection, or a round of lease commands | `Backoff` in `calls.rs` |
 //! | A broker that is lost | `worker/sources.rs`: its next heartbeat, or `LISTED_RETRY_DELAY` |
 //! | A broker whose circuit is open | `open_for` in `routing/config.rs` |
-//! | A write that one broker has refused | none: the write goes to another broker at once |
+//! | A write that one broker has refused | none: the write goes to another broker at once. If a replica refuses a write twice: `retry_after` |
 //! | A reply or a redelivery that all brokers have refused | `retry_after` in `routing/config.rs` |
 //! | The messages of a hung or disconnected broker, with `redeliver` | `hung_after` and `reconnect_within` in `routing/config.rs` |
 //! | The open calls of a lost broker, with `redeliver` | `resend_after` in `routing/config.rs` |
 //! | A pop that Redis has refused | `REFUSED_POP_DELAY` in `tasks/reader/mod.rs` |
-//! | A lease command that Redis has refused | `REPEAT_INTERVAL` in `leases/outcomes.rs` |
+//! | A lease command that Redis has refused | `REPEAT_INTERVAL` in `leases/outcomes.rs`. For a renewal: `renewal_interval` in `leases/table.rs` |
+//! | A delayed message whose broker is unknown, with `redeliver` | `search_after` in `routing/config.rs` |
+//! | A task after a panic | `RESTART_DELAY` in `context.rs` |
 //! | The renewal of a token | `renewal_delay` in `login.rs` |
 //!
 //! # The debug log
@@ -76,6 +81,6 @@ pub use api::{
     Settings, Stats,
 };
 pub use handle::Transport;
-pub use leases::{HandlerEnd, QueueStats};
+pub use leases::{HandlerOutcome, QueueStats};
 pub use packet::decompress_zstd;
 pub use routing::{Cause, CircuitState, Config, Counters, Failure, OutboxStats, Presence};

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{self, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -40,7 +40,8 @@ const LAST_TOKEN_AFTER: Duration = Duration::from_secs(1);
 /// A function with a cache may return the same token until that expires. Renewals then pause for at least this time.
 const MIN_RENEWAL_DELAY: Duration = Duration::from_millis(250);
 
-/// The time between two renewals on a connection that Redis has left open, although its token has expired.
+/// The time between two renewals on a connection that Redis has left open, although its token has expired. The
+/// provider has been failing for a while by then, and should not be flooded.
 const EXPIRED_RENEWAL_DELAY: Duration = Duration::from_secs(5);
 
 /// Credentials, with their expiry on our clock.
@@ -152,7 +153,7 @@ impl BrokerLogin {
             Login::Fixed(credentials) => return Ok(Some(Token::new(credentials))),
             Login::Provided(query) => query,
         };
-        // A task of its own, so that a late answer is still kept, and a hang is still logged.
+        // A task of its own, so that a late answer is still kept, and a timeout is still logged.
         let mut asking = spawn_local(Rc::clone(self).ask(query));
         let result = match timeout(LAST_TOKEN_AFTER, &mut asking).await {
             Ok(result) => result?,
@@ -227,8 +228,8 @@ impl Renewal {
     }
 
     /// The token that the connection has to send now, if there is one.
-    pub(crate) fn take_due_token(&mut self, context: &mut Context<'_>) -> Option<Token> {
-        let Poll::Ready(token) = self.next_token.as_mut()?.poll_unpin(context) else {
+    pub(crate) fn take_due_token(&mut self, task_context: &mut task::Context<'_>) -> Option<Token> {
+        let Poll::Ready(token) = self.next_token.as_mut()?.poll_unpin(task_context) else {
             return None;
         };
         self.next_token = None;

@@ -109,11 +109,11 @@ impl ErrorReply {
 #[derive(Deserialize)]
 struct Envelope {
     id: String,
-    message: Request,
+    message: RpcRequest,
 }
 
 #[derive(Deserialize)]
-struct Request {
+struct RpcRequest {
     from: String,
     method: String,
 }

@@ -13,8 +13,9 @@ use tokio::time::timeout;
 
 use crate::system::lookup_host;
 
-/// If a lookup takes longer, the last answer is used.
+/// If a lookup takes longer, the last answer is used. So a slow DNS hardly delays a reconnect.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
+/// The timeout of a lookup while there is no earlier answer to fall back on, so that a longer wait costs nothing.
 const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct Resolver {

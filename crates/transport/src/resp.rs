@@ -52,7 +52,7 @@ enum Expected {
     SkippedText { length: usize, bytes_left: usize },
 }
 
-enum Progress {
+enum ParseStep {
     Element(Reply),
     /// The parser has read the line that announces an array or a string.
     Header,
@@ -89,14 +89,14 @@ impl Parser {
     /// Consumes the input up to the end of the next reply. Returns `None` if that reply is not complete yet.
     pub(crate) fn take(&mut self, input: &mut BytesMut) -> Result<Option<Reply>, Malformed> {
         loop {
-            let progress = self.advance(input)?;
+            let step = self.advance(input)?;
             if self.reply_bytes > self.max_reply_bytes() {
                 return Err(Malformed);
             }
-            match progress {
-                Progress::NeedsInput => return Ok(None),
-                Progress::Header => {}
-                Progress::Element(element) => {
+            match step {
+                ParseStep::NeedsInput => return Ok(None),
+                ParseStep::Header => {}
+                ParseStep::Element(element) => {
                     self.expected = Expected::Line;
                     if let Some(reply) = self.add_to_arrays(element) {
                         self.reply_bytes = 0;
@@ -107,10 +107,10 @@ impl Parser {
         }
     }
 
-    fn advance(&mut self, input: &mut BytesMut) -> Result<Progress, Malformed> {
+    fn advance(&mut self, input: &mut BytesMut) -> Result<ParseStep, Malformed> {
         match &mut self.expected {
             Expected::Line => self.read_line(input),
-            Expected::Text { length } if input.len() < *length + 2 => Ok(Progress::NeedsInput),
+            Expected::Text { length } if input.len() < *length + 2 => Ok(ParseStep::NeedsInput),
             Expected::Text { length } => {
                 let text = input.split_to(*length).freeze();
                 end_of_text(input, Reply::Text(text))
@@ -120,16 +120,16 @@ impl Parser {
                 input.advance(count);
                 *bytes_left -= count;
                 match input.len() {
-                    0 | 1 => Ok(Progress::NeedsInput),
+                    0 | 1 => Ok(ParseStep::NeedsInput),
                     _ => end_of_text(input, Reply::TooLarge(*length)),
                 }
             }
         }
     }
 
-    fn read_line(&mut self, input: &mut BytesMut) -> Result<Progress, Malformed> {
+    fn read_line(&mut self, input: &mut BytesMut) -> Result<ParseStep, Malformed> {
         let Some((&kind, rest)) = input.split_first() else {
-            return Ok(Progress::NeedsInput);
+            return Ok(ParseStep::NeedsInput);
         };
         if !b"+-:$*>%".contains(&kind) {
             return Err(Malformed);
@@ -138,7 +138,7 @@ impl Parser {
         let line = match pairs.position(|pair| pair == b"\r\n") {
             Some(length) => &rest[..length],
             None if rest.len() > MAX_LINE_BYTES => return Err(Malformed),
-            None => return Ok(Progress::NeedsInput),
+            None => return Ok(ParseStep::NeedsInput),
         };
         self.reply_bytes += ELEMENT_BYTES + line.len();
         let number = || {
@@ -147,22 +147,22 @@ impl Parser {
                 .and_then(|digits| digits.parse::<i64>().ok())
                 .ok_or(Malformed)
         };
-        let progress = match kind {
-            b'+' => Progress::Element(Reply::Text(Bytes::copy_from_slice(line))),
-            b'-' => Progress::Element(Reply::Error(without_arguments(line))),
-            b':' => Progress::Element(Reply::Integer(number()?)),
+        let step = match kind {
+            b'+' => ParseStep::Element(Reply::Text(Bytes::copy_from_slice(line))),
+            b'-' => ParseStep::Element(Reply::Error(without_arguments(line))),
+            b':' => ParseStep::Element(Reply::Integer(number()?)),
             _ => match usize::try_from(number()?) {
-                Err(_) => Progress::Element(Reply::Nil),
+                Err(_) => ParseStep::Element(Reply::Nil),
                 Ok(length) if kind == b'$' => self.begin_text(length),
                 Ok(pairs) if kind == b'%' => self.begin_array(pairs.saturating_mul(2))?,
                 Ok(length) => self.begin_array(length)?,
             },
         };
         input.advance(line.len() + 3);
-        Ok(progress)
+        Ok(step)
     }
 
-    fn begin_text(&mut self, length: usize) -> Progress {
+    fn begin_text(&mut self, length: usize) -> ParseStep {
         if length <= self.max_text_bytes {
             self.expected = Expected::Text { length };
             self.reply_bytes += length;
@@ -173,18 +173,18 @@ impl Parser {
             };
             self.reply_bytes += SKIPPED_TEXT_BYTES;
         }
-        Progress::Header
+        ParseStep::Header
     }
 
-    fn begin_array(&mut self, length: usize) -> Result<Progress, Malformed> {
+    fn begin_array(&mut self, length: usize) -> Result<ParseStep, Malformed> {
         if self.arrays.len() == MAX_DEPTH || length > self.max_reply_bytes() / ELEMENT_BYTES {
             return Err(Malformed);
         }
         if length == 0 {
-            return Ok(Progress::Element(Reply::Array(Vec::new())));
+            return Ok(ParseStep::Element(Reply::Array(Vec::new())));
         }
         self.arrays.push((Vec::new(), length));
-        Ok(Progress::Header)
+        Ok(ParseStep::Header)
     }
 
     /// Adds an element to the innermost unfinished array. Returns the whole reply if that was the reply's last
@@ -201,12 +201,12 @@ impl Parser {
     }
 }
 
-fn end_of_text(input: &mut BytesMut, text: Reply) -> Result<Progress, Malformed> {
+fn end_of_text(input: &mut BytesMut, text: Reply) -> Result<ParseStep, Malformed> {
     if !input.starts_with(b"\r\n") {
         return Err(Malformed);
     }
     input.advance(2);
-    Ok(Progress::Element(text))
+    Ok(ParseStep::Element(text))
 }
 
 /// The text of an error reply. For an unknown or renamed command, Redis repeats the arguments, which may be a payload.

@@ -57,7 +57,8 @@ pub(crate) struct Broker {
     /// new token.
     pub(crate) redis_lost: RefCell<CancellationToken>,
     pub(crate) state_changed: Notify,
-    /// Whether the last attempt to open a writer has failed.
+    /// Whether to wait for a writer is pointless now: the last attempt to open one has failed, or the broker is a
+    /// duplicate that stands by.
     pub(crate) has_failed: Cell<bool>,
     pub(crate) writer: RefCell<Option<Writer>>,
     /// The connections to this broker share these permits to read a large reply.

@@ -7,7 +7,7 @@ use imqueue_redis::keys::{
 use redis::Cmd;
 
 use super::lease::Verdict;
-use super::outcomes::{KeyOutcome, Outcome};
+use super::outcomes::{KeyOutcome, StepOutcome};
 use super::peers::ConsumerHeartbeat;
 use super::steps::{Step, Task};
 use crate::connection::command;
@@ -113,9 +113,9 @@ impl Step {
     }
 
     /// Reads the replies to [`commands`](Self::commands).
-    pub(crate) fn outcome(&self, replies: &[Reply]) -> Outcome {
+    pub(crate) fn outcome(&self, replies: &[Reply]) -> StepOutcome {
         if replies.iter().any(|reply| reply.error().is_some()) {
-            return Outcome::Refused;
+            return StepOutcome::Refused;
         }
         let items = replies.first().map_or(&[][..], Reply::items);
         match self.task {
@@ -124,25 +124,25 @@ impl Step {
                 ..
             } => self.outcome_without_scripts(replies),
             Task::End { .. } | Task::Recover { .. } | Task::Renew { .. } => {
-                let outcomes = items.iter().map(|item| match item {
+                let outcomes = items.iter().map(|reply| match reply {
                     Reply::Integer(0) => KeyOutcome::Missing,
                     Reply::Integer(2) => KeyOutcome::DeadLetter,
                     _ => KeyOutcome::Done,
                 });
-                Outcome::Keys(outcomes.collect())
+                StepOutcome::Keys(outcomes.collect())
             }
             Task::ReadHeartbeats => {
                 let heartbeats = items.chunks_exact(2).filter_map(|pair| {
                     let score = pair[1].text()?.parse::<f64>().ok()?;
                     Some((pair[0].text()?.to_owned(), ConsumerHeartbeat(score as i64)))
                 });
-                Outcome::Heartbeats(heartbeats.collect())
+                StepOutcome::Heartbeats(heartbeats.collect())
             }
             Task::Audit | Task::TakeOver(_) => {
                 let names = items.iter().filter_map(Reply::text);
-                Outcome::Index(names.map(String::from).collect())
+                StepOutcome::Index(names.map(String::from).collect())
             }
-            _ => Outcome::Done,
+            _ => StepOutcome::Done,
         }
     }
 
@@ -196,9 +196,9 @@ impl Step {
     }
 
     /// Reads the replies to [`commands_without_scripts`](Self::commands_without_scripts).
-    pub(crate) fn outcome_without_scripts(&self, replies: &[Reply]) -> Outcome {
+    pub(crate) fn outcome_without_scripts(&self, replies: &[Reply]) -> StepOutcome {
         if replies.is_empty() || replies.iter().any(|reply| reply.error().is_some()) {
-            return Outcome::Refused;
+            return StepOutcome::Refused;
         }
         let outcomes = replies
             .iter()
@@ -207,7 +207,7 @@ impl Step {
                 Reply::Nil | Reply::Integer(0) => KeyOutcome::Missing,
                 _ => KeyOutcome::Done,
             });
-        Outcome::Keys(outcomes.collect())
+        StepOutcome::Keys(outcomes.collect())
     }
 
     /// The leases of a batch have consecutive numbers, so one command usually removes all of them.

@@ -1,9 +1,21 @@
 //! What a handler and its reply do to a lease.
 //!
-//! A message is acknowledged only when two things have happened: its handler has ended, and a broker has confirmed
-//! each reply of that handler. If the process dies in between, the lease makes the message run again.
+//! Usually, a message is acknowledged when two things have happened: its handler has ended, and a broker has
+//! confirmed each reply of that handler. If the process dies in between, the lease makes the message run again. The
+//! exceptions:
+//!
+//! - If the router gives up on a reply, the message is retried.
+//!
+//! - If a handler ends after `destroy()` without a reply, the message is requeued, since core may have refused the
+//!   reply.
+//!
+//! - A reply on another broker than its request holds the lease longer: until the client has taken the reply, a
+//!   minute has passed, or the process exits.
+//!
+//! - If all brokers are out of memory and refuse the reply, the message is acknowledged early, to make room for the
+//!   reply (`worker/actions.rs`). If the process dies before the reply is written, that call is lost.
 
-use super::lease::{HandlerEnd, Lease, LeaseState, Verdict};
+use super::lease::{HandlerOutcome, Lease, LeaseState, Verdict};
 use super::{Endpoint, LeaseId, LeaseTable, Time};
 
 impl LeaseTable {
@@ -19,7 +31,7 @@ impl LeaseTable {
         }
     }
 
-    pub(crate) fn on_handler_ended(&mut self, id: LeaseId, how: HandlerEnd, now: Time) {
+    pub(crate) fn on_handler_ended(&mut self, id: LeaseId, how: HandlerOutcome, now: Time) {
         let Some(lease) = self.leases.get_mut(&id) else {
             return;
         };
@@ -30,23 +42,23 @@ impl LeaseTable {
             return;
         }
         match how {
-            HandlerEnd::Finished => {
+            HandlerOutcome::Finished => {
                 lease.set_state(id, LeaseState::Replying, "the handler has ended");
                 self.end_if_answered(id, now);
             }
-            HandlerEnd::ReplyRefused if lease.has_seen_exception => self.end(
+            HandlerOutcome::ReplyRefused if lease.has_seen_exception => self.end(
                 id,
                 Verdict::Retry,
                 "the handler has ended after an uncaught exception, without a reply",
                 now,
             ),
-            HandlerEnd::ReplyRefused => self.end(
+            HandlerOutcome::ReplyRefused => self.end(
                 id,
                 Verdict::Requeue,
                 "the handler has ended after destroy(), without a reply",
                 now,
             ),
-            HandlerEnd::Undecodable => {
+            HandlerOutcome::Undecodable => {
                 self.end(id, Verdict::DeadLetter, "the packet cannot be decoded", now)
             }
         }
@@ -76,7 +88,9 @@ impl LeaseTable {
     pub(super) fn end_diverted_replies(&mut self, diverted_by: Time, now: Time) {
         let is_due = |lease: &Lease| {
             matches!(lease.state, LeaseState::Replying)
-                && lease.diverted_at.is_some_and(|at| at <= diverted_by)
+                && lease
+                    .diverted_at
+                    .is_some_and(|diverted_at| diverted_at <= diverted_by)
         };
         for id in self.ids_where(is_due) {
             self.on_reply_ended(id, true, now);

@@ -4,7 +4,9 @@
 //! Reserved ──▶ Read ──▶ Running ──▶ Replying ──▶ Ended
 //!  │    │       │          │           ▲           ▲
 //!  │    │       │          ├▶ TimedOut ┘           │
-//!  │    │       │          └▶ Abandoned            │
+//!  │    │       │          ├▶ Abandoned            │
+//!  │    │       │          └─ shutdown, or ────────┤
+//!  │    │       │             undecodable          │
 //!  │    │       └────────── not started ───────────┤
 //!  │    └▶ Duplicate ───── its original ends ──────┤
 //!  └▶ InDoubt ─────────────────────────────────────┘
@@ -72,7 +74,7 @@ pub(crate) enum Verdict {
 
 /// How the handlers of a message have ended.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum HandlerEnd {
+pub enum HandlerOutcome {
     /// The handlers have returned or thrown.
     Finished,
     /// The handlers have ended after `destroy()`, without a reply. From version 3.5.2, core refuses such a reply.

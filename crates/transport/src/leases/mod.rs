@@ -7,12 +7,12 @@
 //!
 //! | event | the message is | counts as a crash |
 //! | --- | --- | --- |
-//! | The handler has ended, and its reply is confirmed. A diverted reply has to be taken by its client | acknowledged | no |
+//! | The handler has ended, and its reply is confirmed. `handlers.rs` has the exceptions | acknowledged | no |
 //! | The process ends in order before the handler does | requeued | no |
 //! | The handler ends after `destroy()`, without a reply | requeued | no |
 //! | The event loop does not start the handler in time | requeued | no |
 //! | The broker was away, or a drain has moved the lease | found in the index, and resumed | no |
-//! | The consumer misses five heartbeats, exits with an error, or ends after an uncaught exception | retried | yes |
+//! | The consumer dies or exits with an error before `stop()`, or ends after an uncaught exception (`shutdown.rs`) | retried | yes |
 //! | The handler exceeds `handlerTimeout`, or no broker takes its reply | retried | yes |
 //! | The packet cannot be decoded | a dead letter | |
 //!
@@ -59,9 +59,9 @@ use std::sync::Arc;
 
 #[cfg(test)]
 pub(crate) use commands::SCRIPTS;
-pub use lease::HandlerEnd;
+pub use lease::HandlerOutcome;
 pub(crate) use notice::Notice;
-pub(crate) use outcomes::Outcome;
+pub(crate) use outcomes::StepOutcome;
 pub use queue::QueueStats;
 pub(crate) use queue::{ConcurrencyLimiter, QueueSettings, Slot};
 pub(crate) use steps::Step;
@@ -78,7 +78,7 @@ pub(crate) type LeaseId = u64;
 
 /// What the owner of a table has to do.
 #[derive(Debug, Eq, PartialEq)]
-pub(crate) enum Action {
+pub(crate) enum LeaseAction {
     /// [`LeaseTable::next_steps`] has work for this broker.
     Wake(Endpoint),
     /// The handler of this message has exceeded `handlerTimeout`.

@@ -12,12 +12,13 @@ use super::peers::ConsumerHeartbeat;
 use super::steps::{LeaseKey, Step, Task};
 use super::{Endpoint, LeaseTable, Notice, Time};
 
-/// The delay before a step that Redis has refused is tried again, and between two checks of a key that is in doubt.
+/// The delay before a refused verdict is tried again, and between two checks of a key that is in doubt. The cause of
+/// a refusal is usually a setting, which a quicker retry would not change.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What Redis has answered to a step.
 #[derive(Debug)]
-pub(crate) enum Outcome {
+pub(crate) enum StepOutcome {
     /// One outcome for each key of the step.
     Keys(Vec<KeyOutcome>),
     Heartbeats(Vec<(String, ConsumerHeartbeat)>),
@@ -42,7 +43,7 @@ impl LeaseTable {
         &mut self,
         broker: &Endpoint,
         steps: Vec<Step>,
-        outcomes: Vec<Outcome>,
+        outcomes: Vec<StepOutcome>,
         now: Time,
     ) {
         for (step, outcome) in steps.into_iter().zip(outcomes) {
@@ -82,14 +83,14 @@ impl LeaseTable {
         }
     }
 
-    fn on_outcome(&mut self, broker: &Endpoint, step: Step, outcome: Outcome, now: Time) {
+    fn on_outcome(&mut self, broker: &Endpoint, step: Step, outcome: StepOutcome, now: Time) {
         let Step {
             queue,
             consumer,
             task,
         } = step;
         match (task, outcome) {
-            (Task::End { verdict, keys, .. }, Outcome::Keys(outcomes)) => {
+            (Task::End { verdict, keys, .. }, StepOutcome::Keys(outcomes)) => {
                 for (key, outcome) in keys.into_iter().zip(outcomes) {
                     // Each empty pop is acknowledged too, which would flood the log.
                     if verdict != Verdict::Acknowledge {
@@ -99,12 +100,12 @@ impl LeaseTable {
                     self.drop_key(broker, &key, outcome);
                 }
             }
-            (Task::Renew { key, .. }, Outcome::Keys(outcomes))
+            (Task::Renew { key, .. }, StepOutcome::Keys(outcomes))
                 if outcomes == [KeyOutcome::Missing] =>
             {
                 self.drop_key(broker, &key, KeyOutcome::Missing);
             }
-            (Task::Renew { key, new_name }, Outcome::Keys(_)) => {
+            (Task::Renew { key, new_name }, StepOutcome::Keys(_)) => {
                 let due_at = now + self.renewal_interval(&queue);
                 if let Some(stored) = self.stored_key(broker, &key) {
                     stored.name = new_name;
@@ -119,18 +120,18 @@ impl LeaseTable {
             }
             // If Redis refuses our heartbeat, Redis also refuses the heartbeats of the other consumers. So those
             // consumers must not count as dead.
-            (Task::SendHeartbeat(_) | Task::ReadHeartbeats, Outcome::Refused) => {
+            (Task::SendHeartbeat(_) | Task::ReadHeartbeats, StepOutcome::Refused) => {
                 if let Some(work) = self.brokers.get_mut(broker) {
                     work.peers.remove(&queue);
                 }
             }
-            (Task::ReadHeartbeats, Outcome::Heartbeats(heartbeats)) => {
+            (Task::ReadHeartbeats, StepOutcome::Heartbeats(heartbeats)) => {
                 self.judge_peers(broker, &queue, heartbeats)
             }
-            (Task::TakeOver(verdict), Outcome::Index(names)) => {
+            (Task::TakeOver(verdict), StepOutcome::Index(names)) => {
                 self.take_over(broker, &queue, &consumer, verdict, names)
             }
-            (Task::Audit, Outcome::Index(names)) => self.audit(broker, &queue, names, now),
+            (Task::Audit, StepOutcome::Index(names)) => self.audit(broker, &queue, names, now),
             _ => {}
         }
     }

@@ -1,21 +1,26 @@
 //! What the end of the process does to a lease, for example after SIGTERM.
 //!
-//! The transport sees no signals. It sees what JavaScript does about a signal, in up to three steps:
+//! The transport sees no signals. `lib/process-end.js` explains what JavaScript does about a signal. The transport
+//! sees at most two events:
 //!
-//! 1. `stop()` or `destroy()` of a queue closes its reader ([`LeaseTable::close_reader`]). Messages that no handler has
-//!    started are requeued. Running handlers go on, their leases are still renewed, and a handler that ends in time is
-//!    acknowledged as usual. From now on, the consumer's heartbeat says "stopped".
-//! 2. The process exits, and `lib/process-end.js` calls the transport. `shut_down` in `worker/requests.rs` then calls
-//!    [`LeaseTable::abandon_handlers`], waits for the last replies, and calls [`LeaseTable::close`].
-//! 3. If the process is killed before step 2, its heartbeat stands still. After five missed heartbeats, another
-//!    consumer takes over the leases (`peers.rs`).
+//! - **The stop.** `stop()` or `destroy()` of a queue closes its reader ([`LeaseTable::close_reader`]). Messages that
+//!   no handler has started are requeued. Running handlers go on, and their leases are still renewed. `handlers.rs`
+//!   decides about each handler that ends. From now on, the consumer's heartbeat says "stopped".
+//! - **The exit.** `shut_down` in `worker/requests.rs` calls [`LeaseTable::abandon_handlers`], waits for the last
+//!   replies, and calls [`LeaseTable::close`].
 //!
-//! | how the process ends | a message whose handler still runs is | counts as a crash |
+//! For a message whose handler still runs when the process ends, the first matching row applies:
+//!
+//! | how the process ends | the message is | counts as a crash |
 //! | --- | --- | --- |
-//! | with exit code 0, or with any code after step 1 | requeued by this process, before the process is gone | no |
-//! | killed after step 1, as by SIGKILL at the end of a grace period | requeued by another consumer | no |
-//! | with an error code and without step 1, or after an uncaught exception | retried by another consumer, within about 1 s | yes |
-//! | killed without step 1 | retried by another consumer | yes |
+//! | It is killed after the stop, as by SIGKILL at the end of a grace period | requeued by another consumer, after five missed heartbeats | no |
+//! | It is killed without a stop | retried by another consumer, after five missed heartbeats | yes |
+//! | It exits, and had an uncaught exception while the handler ran | retried by another consumer, within about 1 s | yes |
+//! | It exits with an error code, without a stop | retried by another consumer, within about 1 s | yes |
+//! | It exits in any other way. This is the usual case after SIGTERM | requeued by this process | no |
+//!
+//! The exit has a time limit. If a broker does not reply in that time, its leases stay in Redis, as if the process
+//! had been killed. `peers.rs` says how another consumer then takes over.
 
 use super::lease::{LeaseState, Protection, Verdict};
 use super::{LeaseTable, Notice, Time};
@@ -58,7 +63,7 @@ impl LeaseTable {
     }
 
     /// The transport ends, and waits for no more confirmations. A message whose reply is still unconfirmed is
-    /// requeued.
+    /// requeued. A message whose reply a broker has confirmed is acknowledged, even if that reply was diverted.
     pub(crate) fn close(&mut self, now: Time) {
         self.is_closing = true;
         self.end_diverted_replies(now, now);

@@ -18,7 +18,7 @@ use imqueue_redis::keys;
 use super::lease::{LeaseState, Verdict};
 use super::peers::{ConsumerHeartbeat, Peers};
 use super::queue::Queue;
-use super::{Action, Endpoint, LeaseId, LeaseTable, Time};
+use super::{Endpoint, LeaseAction, LeaseId, LeaseTable, Time};
 
 /// The time between two consumer heartbeats. Five missed heartbeats mean a dead consumer (`peers.rs`), so this sets
 /// how soon the messages of a crashed process run again.
@@ -29,7 +29,8 @@ const AUDIT_INTERVAL: Duration = Duration::from_secs(5);
 /// A Lua script takes only a few thousand arguments, and blocks Redis while it runs.
 const MAX_KEYS_IN_STEP: usize = 500;
 
-/// Redis remembers the crashes of a message for this time, plus the time that its handler may take.
+/// Redis remembers the crashes of a message for this time, plus the time that its handler may take. The count has to
+/// outlast a long backlog, in which the retried message may wait.
 const CRASH_COUNT_TTL: Duration = Duration::from_secs(24 * 3600);
 
 /// One thing to do for one queue.
@@ -173,7 +174,7 @@ impl LeaseTable {
             if let Some(work) = self.brokers.get_mut(&key.broker) {
                 if work.due.is_empty() {
                     self.actions
-                        .push(Action::Wake(Endpoint::clone(&key.broker)));
+                        .push(LeaseAction::Wake(Endpoint::clone(&key.broker)));
                 }
                 work.due.insert(id);
             }
@@ -185,7 +186,8 @@ impl LeaseTable {
         if self.queues.get(queue).is_some_and(Queue::has_index) {
             for (broker, work) in &mut self.brokers {
                 work.urgent_heartbeats.insert(Rc::clone(queue));
-                self.actions.push(Action::Wake(Endpoint::clone(broker)));
+                self.actions
+                    .push(LeaseAction::Wake(Endpoint::clone(broker)));
             }
         }
     }
@@ -196,7 +198,7 @@ impl LeaseTable {
             .iter()
             .filter(|(_, work)| work.next_heartbeat_at <= now);
         self.actions
-            .extend(due.map(|(broker, _)| Action::Wake(Endpoint::clone(broker))));
+            .extend(due.map(|(broker, _)| LeaseAction::Wake(Endpoint::clone(broker))));
     }
 
     /// Lets the next heartbeat round on each broker include an audit.
@@ -314,7 +316,8 @@ impl LeaseTable {
     pub(super) fn add_step(&mut self, broker: &Endpoint, step: Step) {
         if let Some(work) = self.brokers.get_mut(broker) {
             if work.steps.is_empty() {
-                self.actions.push(Action::Wake(Endpoint::clone(broker)));
+                self.actions
+                    .push(LeaseAction::Wake(Endpoint::clone(broker)));
             }
             work.steps.push(step);
         }

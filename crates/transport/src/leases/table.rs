@@ -12,7 +12,7 @@ use super::duplicates::{Duplicates, Fingerprint, FirstCopy};
 use super::lease::{Lease, LeaseState, Protection, StoredKey, Verdict};
 use super::queue::{ConcurrencyLimiter, Queue, QueueSettings, QueueStats, Slot};
 use super::steps::BrokerWork;
-use super::{Action, Endpoint, LeaseId, Notice, Time};
+use super::{Endpoint, LeaseAction, LeaseId, Notice, Time};
 use crate::packet::{self, Mark};
 
 /// The shortest TTL of a lease. A shorter lease could expire between two renewals.
@@ -46,7 +46,7 @@ pub(crate) struct LeaseTable {
     pub(super) next_scan_at: Time,
     /// Whether the transport is about to end.
     pub(super) is_closing: bool,
-    pub(super) actions: Vec<Action>,
+    pub(super) actions: Vec<LeaseAction>,
     /// The lines for the log, each with its count of messages.
     notices: BTreeMap<(Rc<str>, Notice), usize>,
 }
@@ -74,9 +74,9 @@ impl LeaseTable {
         &self.consumer_id
     }
 
-    pub(crate) fn take_actions(&mut self) -> Vec<Action> {
+    pub(crate) fn take_actions(&mut self) -> Vec<LeaseAction> {
         while let Some(((queue, notice), count)) = self.notices.pop_first() {
-            self.actions.push(Action::Log {
+            self.actions.push(LeaseAction::Log {
                 queue,
                 notice,
                 count,

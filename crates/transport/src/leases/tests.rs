@@ -8,8 +8,8 @@ use super::outcomes::KeyOutcome;
 use super::peers::ConsumerHeartbeat;
 use super::steps::Task;
 use super::{
-    Action, Endpoint, HandlerEnd, LeaseId, LeaseTable, Notice, Outcome, QueueSettings, QueueStats,
-    Time,
+    Endpoint, HandlerOutcome, LeaseAction, LeaseId, LeaseTable, Notice, QueueSettings, QueueStats,
+    StepOutcome, Time,
 };
 
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(100);
@@ -78,7 +78,7 @@ impl World {
 
     fn finish(&mut self, id: LeaseId) {
         self.table
-            .on_handler_ended(id, HandlerEnd::Finished, self.now);
+            .on_handler_ended(id, HandlerOutcome::Finished, self.now);
     }
 
     fn wait(&mut self, seconds: u64) {
@@ -109,13 +109,13 @@ impl World {
         self.table
             .on_round_done(&self.broker, steps, outcomes, self.now);
         for action in self.table.take_actions() {
-            if let Action::Log { notice, .. } = action {
+            if let LeaseAction::Log { notice, .. } = action {
                 self.notices.push(notice);
             }
         }
     }
 
-    fn execute(&mut self, task: &Task) -> Outcome {
+    fn execute(&mut self, task: &Task) -> StepOutcome {
         let mut take = |name: &String| match self.index.extract_if(.., |key| key == name).count() {
             0 => KeyOutcome::Missing,
             _ => KeyOutcome::Done,
@@ -127,28 +127,28 @@ impl World {
                     .iter()
                     .filter(|outcome| **outcome == KeyOutcome::Done);
                 self.verdicts.extend(found.map(|_| *verdict));
-                Outcome::Keys(outcomes)
+                StepOutcome::Keys(outcomes)
             }
             Task::Renew { key, new_name } => {
                 let outcome = take(&key.name);
                 self.index
                     .extend((outcome == KeyOutcome::Done).then(|| new_name.clone()));
-                Outcome::Keys(vec![outcome])
+                StepOutcome::Keys(vec![outcome])
             }
             Task::SendHeartbeat(heartbeat) => {
                 self.own_heartbeat = Some(*heartbeat);
-                Outcome::Done
+                StepOutcome::Done
             }
-            Task::Audit => Outcome::Index(self.index.clone()),
-            Task::ReadHeartbeats => Outcome::Heartbeats(Vec::from_iter(
+            Task::Audit => StepOutcome::Index(self.index.clone()),
+            Task::ReadHeartbeats => StepOutcome::Heartbeats(Vec::from_iter(
                 self.peer_heartbeat.map(|beat| ("peer".into(), beat)),
             )),
             Task::TakeOver(verdict) => {
                 self.takeovers.push((self.now, *verdict));
                 self.peer_heartbeat = None;
-                Outcome::Index(Vec::new())
+                StepOutcome::Index(Vec::new())
             }
-            _ => Outcome::Done,
+            _ => StepOutcome::Done,
         }
     }
 }
@@ -239,7 +239,7 @@ fn an_exception_counts_only_against_the_handlers_that_ran_then() {
     for (id, verdict) in [(earlier, Verdict::Retry), (later, Verdict::Requeue)] {
         world
             .table
-            .on_handler_ended(id, HandlerEnd::ReplyRefused, world.now);
+            .on_handler_ended(id, HandlerOutcome::ReplyRefused, world.now);
         assert_eq!(world.verdicts(), [verdict]);
     }
 }
@@ -262,7 +262,7 @@ fn a_later_copy_is_dropped_only_if_the_first_was_answered() {
     let first = world.receive(PACKET).unwrap();
     world
         .table
-        .on_handler_ended(first, HandlerEnd::ReplyRefused, world.now);
+        .on_handler_ended(first, HandlerOutcome::ReplyRefused, world.now);
     assert_eq!(world.verdicts(), [Verdict::Requeue]);
 
     let second = world.receive(PACKET).unwrap();

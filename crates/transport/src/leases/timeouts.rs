@@ -5,9 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::lease::{Lease, LeaseState, Protection, Verdict};
-use super::{Action, LeaseTable, Notice, QueueStats, Time};
+use super::{LeaseAction, LeaseTable, Notice, QueueStats, Time};
 
-/// How often all leases are checked. Each timeout can be late by this much.
+/// How often all leases are checked. A check walks the whole table, so each tick would be too often. Each timeout can
+/// be late by this much.
 const SCAN_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long a lease stays in doubt. A pop whose connection we have closed can still reach Redis, if a proxy has held
@@ -28,7 +29,8 @@ const LOST_AFTER: Duration = Duration::from_secs(5);
 /// bounds the memory. If the key of a forgotten lease turns up later, its message is requeued.
 const FORGET_AFTER: Duration = Duration::from_secs(3600);
 
-/// The log warns if all slots of a queue are busy, and none was freed for this time.
+/// The log warns if all slots of a queue are busy, and none was freed for this time. A shorter time would warn of
+/// ordinary long handlers.
 const BUSY_WARNING_AFTER: Duration = Duration::from_secs(60);
 
 /// The running handlers of one queue.
@@ -79,7 +81,7 @@ impl LeaseTable {
             );
             self.count(&queue, |counters| &mut counters.timeouts);
             self.log(&queue, notice, 1);
-            self.actions.push(Action::TimedOut(id));
+            self.actions.push(LeaseAction::TimedOut(id));
         }
     }
 

@@ -159,7 +159,7 @@ impl Backlog {
     pub(super) fn poll(&mut self, key: Rc<str>) -> Poll {
         let newest = self.entries.back().filter(|_| self.polled_length > 0);
         let mut asked = Vec::from_iter(newest.and(self.marker.as_ref()).into_iter().chain(newest));
-        asked.dedup_by(|a, b| Rc::ptr_eq(&a.message, &b.message));
+        asked.dedup_by(|next, previous| Rc::ptr_eq(&next.message, &previous.message));
         let packets = asked
             .iter()
             .map(|entry| entry.message.packet.clone())
@@ -197,8 +197,9 @@ impl Backlog {
         let Some(length) = result.length else {
             return Vec::new();
         };
-        if let (Some(message), Some(first), Some(&position)) =
-            (newest, result.positions.first(), result.positions.last())
+        if let Some(message) = newest
+            && let Some(first) = result.positions.first()
+            && let Some(&position) = result.positions.last()
         {
             self.follow_marker(*first);
             self.set_marker(Entry { message, position });

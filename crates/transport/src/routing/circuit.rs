@@ -51,7 +51,7 @@ impl CircuitBreaker {
             let is_first = state == CircuitState::Closed
                 && self
                     .closed_at
-                    .is_none_or(|at| now > at + config.reset_after);
+                    .is_none_or(|closed_at| now > closed_at + config.reset_after);
             self.open_for = match is_first {
                 true => config.open_for,
                 false => config.max_open_for.min(2 * self.open_for),

@@ -114,6 +114,20 @@ impl Config {
         self.slow_after
     }
 
+    /// How long a reader waits for a silent broker to requeue messages, before the messages go to another broker.
+    /// That can make duplicates, so the wait is short only if the user has accepted duplicates by `redeliver`.
+    pub(crate) fn requeue_timeout(&self) -> Duration {
+        match self.outbox_bytes {
+            Some(_) => self.hung_after,
+            None => self.write_timeout,
+        }
+    }
+
+    /// How long a refused batch waits for a broker that is still connecting. The sender waits as for a write.
+    pub(crate) fn untried_broker_timeout(&self) -> Duration {
+        self.write_timeout
+    }
+
     /// How long `stop()` waits for a reader to requeue its messages. A requeue is a write, so it gets the time of one.
     pub(crate) fn reader_close_timeout(&self) -> Duration {
         self.write_timeout

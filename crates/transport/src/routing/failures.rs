@@ -126,7 +126,7 @@ impl Router {
                 };
                 let may_come =
                     now < self.config.discovery_time || self.brokers.iter().any(is_untried);
-                !may_come || now > batch.since + self.config.write_timeout
+                !may_come || now > batch.since + self.config.untried_broker_timeout()
             }
         };
         // Nothing holds back the senders of refused replies, so only the outbox can limit how many replies wait.
@@ -244,7 +244,7 @@ impl Router {
         } else if health.has_timed_out {
             self.time_out_writes(index);
             if !self.balancer.has_alternative(&self.brokers, id, now) {
-                self.actions.push(Action::AllHung(id));
+                self.actions.push(Action::LastBrokerTimedOut(id));
             }
         }
     }

@@ -7,16 +7,20 @@
 //! - *Lag* compares the broker with the rest of the fleet. If a request from 100 ms has its reply, a broker that
 //!   still owes the reply to a request from 70 ms lags by 30 ms. So a slow network counts against no broker.
 //!
-//! The longer a broker fails to reply, the more the transport does about that:
+//! The longer a broker fails to reply, the more the transport does about that. `failures.rs` and `redelivery.rs` have
+//! the exact consequences.
 //!
-//! | the broker | by default after | consequence |
+//! | the broker | by default after | main consequence |
 //! | --- | --- | --- |
 //! | lags | a lag of 10 ms | The balancer prefers other brokers |
-//! | is slow | a lag of 300 ms | The circuit breaker opens |
-//! | is suspect | a silence of 300 ms plus a round trip | The broker gets no redeliveries, and new messages only as the last resort |
-//! | is hung | a silence of 1 s plus a round trip | `stats()` says `hung`. With `redeliver`, the messages go to another broker |
-//! | has missed its ping | a silence of 2 s | The broker is dropped, if its heartbeats have stopped too |
-//! | has timed out | a silence of 5 s | Senders get `ERR_OUTCOME_UNKNOWN`, and a new connection may replace the writer |
+//! | is slow | 300 ms plus a round trip, if another broker has answered a later request | The circuit breaker opens |
+//! | is suspect | a silence of 300 ms plus a round trip, which counts up to 1 s | The broker gets no redeliveries, and new messages only as the last resort |
+//! | is hung | a silence of 1 s plus a round trip | `stats()` says `hung`. With `redeliver`, the messages go to another broker, if one works |
+//! | has missed its ping | a silence of 2 s, of a PING or any other request | The broker is dropped, if its heartbeats have stopped or have said `down` |
+//! | has timed out | a silence of 5 s | Without `redeliver`, senders get `ERR_OUTCOME_UNKNOWN`. A new connection may replace the writer |
+//!
+//! A single wait, such as that of `start()`, may have its own limit for the silence. Such a limit ends only that wait,
+//! and changes nothing about the broker.
 
 use std::time::Duration;
 

@@ -11,7 +11,8 @@
 //! | The broker is silent, or the connection closes | reports an unknown outcome. Only a message in the outbox is written again |
 //!
 //! `router.rs` implements the first row of this table, and `failures.rs` the others. `balancer.rs` picks brokers,
-//! `health.rs` judges how well a broker replies, `state.rs` tracks its connection, and `config.rs` has all timings.
+//! `health.rs` judges how well a broker replies, `state.rs` tracks its connection, and `config.rs` has the timings
+//! that these files share.
 //!
 //! The other files matter only with `redeliver`, when the sender keeps a copy of each message in an outbox
 //! (`outbox.rs`). `redelivery.rs`, `backlog.rs` and `unlocated.rs` keep a message until a consumer has taken it.
@@ -64,7 +65,8 @@ pub(crate) type RedisId = u64;
 pub enum Failure {
     /// The message was not written, so the user can send it again without a duplicate.
     NoBroker,
-    /// The message was written, but not confirmed. The message may have arrived, or may still arrive.
+    /// The message may have arrived, or may still arrive. An event that has waited in vain for a broker also fails in
+    /// this way, although it was not sent.
     OutcomeUnknown,
 }
 
@@ -109,7 +111,7 @@ pub(crate) enum Action {
     CircuitOpened(BrokerId, Cause),
     CircuitClosed(BrokerId, Cause),
     /// The writes to this broker have timed out, and no other broker works.
-    AllHung(BrokerId),
+    LastBrokerTimedOut(BrokerId),
     /// The outbox was full, and has dropped its copies of this many messages.
     OutboxOverflowed(u64),
 }

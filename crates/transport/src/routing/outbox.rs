@@ -90,7 +90,10 @@ impl Outbox {
     /// Returns what to write in place of a message that may be lost: a marked copy of an rpc request, or else the
     /// message itself.
     pub(super) fn next_copy(&mut self, message: Rc<Message>) -> Rc<Message> {
-        let (Some(call), Some(slot)) = (&message.call, message.outbox_slot.get()) else {
+        let Some(call) = &message.call else {
+            return message;
+        };
+        let Some(slot) = message.outbox_slot.get() else {
             return message;
         };
         let copy = Rc::new(message.hand_over_to_marked_copy(call));

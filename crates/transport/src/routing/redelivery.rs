@@ -21,6 +21,9 @@ use super::broker_record::{BacklogName, RequestKind};
 use super::message::Batch;
 use super::{Action, BrokerId, ConnectionState, Message, Router, Time};
 
+/// How often the timeout of a redelivered batch may double. Without a limit, a hung broker would keep a copy for minutes.
+const MAX_TIMEOUT_DOUBLINGS: u32 = 3;
+
 impl Router {
     /// Adds a confirmed batch to the backlog of its broker. `length` is the reply to LPUSH.
     pub(super) fn keep(
@@ -215,8 +218,8 @@ impl Router {
 
         let config = &self.config;
         let is_overdue = |batch: &Batch| {
-            // Copies slow each other down, so each copy gets twice the time of the last, up to eight times.
-            let timeout = config.hung_after * (1 << batch.losses.min(3));
+            // Copies slow each other down, so each copy gets twice the time of the last.
+            let timeout = config.hung_after * (1 << batch.losses.min(MAX_TIMEOUT_DOUBLINGS));
             // A delayed message that is not due soon can wait longer for its confirmation.
             let is_urgent = batch.messages[0].is_due_by(now + config.search_ahead);
             health.overdue > timeout && (is_urgent || health.overdue > config.write_timeout)
@@ -236,7 +239,10 @@ impl Router {
     fn poll(&mut self, index: usize, now: Time) {
         let broker = &mut self.brokers[index];
         let due = broker.backlogs.iter().filter_map(|(name, backlog)| {
-            Some((backlog.poll_at.filter(|at| *at <= now)?, name.clone()))
+            Some((
+                backlog.poll_at.filter(|poll_at| *poll_at <= now)?,
+                name.clone(),
+            ))
         });
         let mut due = Vec::from_iter(due);
         due.sort();

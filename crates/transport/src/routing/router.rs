@@ -27,6 +27,15 @@ use super::{
 /// be written.
 const MAX_OVERTAKEN_BATCHES: usize = 256;
 
+/// What the router contributes to the `stats()` of one broker.
+pub(crate) struct RoutingStats {
+    pub(crate) broker: BrokerId,
+    pub(crate) circuit: CircuitState,
+    /// How many requests wait for a reply.
+    pub(crate) pending: usize,
+    pub(crate) counters: Counters,
+}
+
 /// Decides where and when each message is written. After each call of a method, the owner has to take and execute the
 /// [`actions`](Self::actions).
 #[derive(Debug)]
@@ -333,19 +342,12 @@ impl Router {
         self.balancer.monitor.health(&self.brokers[index])
     }
 
-    /// For each broker: its circuit, how many requests wait for its reply, and its counters.
-    pub(crate) fn stats(
-        &self,
-        now: Time,
-    ) -> impl Iterator<Item = (BrokerId, CircuitState, usize, Counters)> {
-        let brokers = self.brokers.iter();
-        brokers.map(move |broker| {
-            (
-                broker.id,
-                broker.circuit.state(now),
-                broker.requests.len(),
-                broker.counters,
-            )
+    pub(crate) fn stats(&self, now: Time) -> impl Iterator<Item = RoutingStats> {
+        self.brokers.iter().map(move |broker| RoutingStats {
+            broker: broker.id,
+            circuit: broker.circuit.state(now),
+            pending: broker.requests.len(),
+            counters: broker.counters,
         })
     }
 

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_local};
 use uuid::Uuid;
 
+/// TCP keepalive. The probes come far more often than firewalls and load balancers drop an idle connection.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(15))
     .with_interval(Duration::from_secs(5));

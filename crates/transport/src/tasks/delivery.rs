@@ -161,18 +161,14 @@ impl Deliverer {
         let config = &context.settings.routing;
         let redelivers = config.outbox_bytes.is_some();
         let is_back = if is_leased {
-            let limit = if redelivers {
-                config.hung_after
-            } else {
-                config.write_timeout
-            };
-            lease_manager::flush(context, broker, limit).await;
+            lease_manager::flush(context, broker, config.requeue_timeout()).await;
             let table = context.lease_table.borrow();
             Some(!messages.iter().any(|message| table.is_in_redis(message.id)))
         } else if redelivers {
             // With `redeliver`, the user accepts duplicates. So we do not wait for a silent broker, and send the
             // messages elsewhere.
-            let pushed = broker.unless_silent(context, config.hung_after, self.push_back(messages));
+            let pushed =
+                broker.unless_silent(context, config.requeue_timeout(), self.push_back(messages));
             Some(pushed.await == Some(Some(true)))
         } else {
             self.push_back(messages).await

@@ -19,11 +19,12 @@ use crate::broker::Broker;
 use crate::calls::Backoff;
 use crate::connection::{Connection, MAX_CONTROL_TEXT_BYTES, describe, even_if_full};
 use crate::context::Context;
-use crate::leases::{Outcome, Step};
+use crate::leases::{Step, StepOutcome};
 use crate::resp::Reply;
 use crate::system::{random, unix_millis};
 
-/// While a round waits on the writer, the round checks this often whether the connection for leases has opened.
+/// While a round waits on the writer, the round checks this often whether the connection for leases has opened. That
+/// is half the interval of heartbeats, so at most one heartbeat is late.
 const SWITCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs for as long as the Redis of this broker lives.
@@ -121,7 +122,7 @@ impl LeaseManager<'_> {
     }
 
     /// Executes the steps of one round. Returns `None` if the connection has failed.
-    async fn execute(&self, steps: &[Step]) -> Option<Vec<Outcome>> {
+    async fn execute(&self, steps: &[Step]) -> Option<Vec<StepOutcome>> {
         let fraction = || random() as f64 / u64::MAX as f64;
         let commands = steps
             .iter()

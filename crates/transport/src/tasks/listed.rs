@@ -28,7 +28,8 @@ const STANDBY_TIME: Duration = Duration::from_secs(30);
 /// An unlisted broker is dropped after it has been empty for this time. Until then, other processes may still have
 /// the address in a DNS cache, and write there.
 const EMPTY_FOR: Duration = Duration::from_secs(60);
-/// How often an unlisted broker is asked whether it still has messages.
+/// How often an unlisted broker is asked whether it still has messages. Nobody waits for the answer, so once a second
+/// is enough.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the broker that is connected to the Redis with this `run_id`.
@@ -74,7 +75,7 @@ pub(crate) async fn moved(context: &Context, broker: &Broker) {
                 .resolver
                 .addresses()
                 .await
-                .is_ok_and(|all| !all.contains(&old))
+                .is_ok_and(|addresses| !addresses.contains(&old))
             && let Ok((connection, id)) = broker.open_writer(context).await
         {
             if id.is_none() || id != *broker.run_id.borrow() {

@@ -25,10 +25,12 @@ use crate::{Event, Failure, Publication};
 /// An idle subscription gets a PING after this time. Nothing else would show that its connection is broken.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// At the end of a subscription, the events that are on their way have this time to arrive.
+/// At the end of a subscription, the events that are on their way have this time to arrive. `unsubscribe()` waits
+/// meanwhile, so the time is short.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// How often a waiting event checks whether its broker has confirmed enough of the earlier bytes.
+/// How often a waiting event checks whether its broker has confirmed enough of the earlier bytes. All later events
+/// wait behind that event, so the interval is short.
 const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// While this many bytes of events wait for the event loop, we stop reading, and further events wait in Redis.

@@ -39,7 +39,7 @@ pub(crate) fn state(context: &Context, broker: &Broker) -> BrokerState {
     let is_denied = broker
         .denied_at
         .get()
-        .is_some_and(|at| at.elapsed() < DENIAL_TIME);
+        .is_some_and(|denied_at| denied_at.elapsed() < DENIAL_TIME);
     match context.state(broker) {
         ConnectionState::Connected(_) if context.health(broker).is_hung => BrokerState::Hung,
         ConnectionState::Connected(_) if is_denied || broker.probe_refusal.borrow().is_some() => {

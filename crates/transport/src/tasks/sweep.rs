@@ -20,7 +20,8 @@ use crate::context::Context;
 use crate::resp::Reply;
 use crate::system::unix_millis;
 
-/// While this process reads no queue, the sweep checks this often whether a reader has started.
+/// While this process reads no queue, the sweep checks this often whether a reader has started. The check sends no
+/// command.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The owner of a suspect lease has this time to return. The owner may only have lost its connection, or may have
@@ -118,7 +119,11 @@ impl Sweep<'_> {
         let clients = self.clients(self.broker).await;
         let is_gone = |owner| {
             let clients = clients.as_ref();
-            clients.is_some_and(|all| all.iter().all(|client| client.owner != printable(owner)))
+            clients.is_some_and(|clients| {
+                clients
+                    .iter()
+                    .all(|client| client.owner != printable(owner))
+            })
         };
         self.context.leases(|table, _| {
             for (key, lease) in leases {
@@ -179,7 +184,10 @@ impl Sweep<'_> {
     fn spare_keys_of(&mut self, queues: &BTreeSet<String>) {
         self.orphans.retain(|key, _| {
             let key = printable(key);
-            let mut ends = key.match_indices(':').map(|(at, _)| at).chain([key.len()]);
+            let mut ends = key
+                .match_indices(':')
+                .map(|(offset, _)| offset)
+                .chain([key.len()]);
             !ends.any(|end| queues.contains(&key[..end]))
         });
     }

@@ -25,7 +25,8 @@ use crate::resp::Reply;
 use crate::routing::{Outcome, Presence, RedisId, StateInput, is_fault_of_request, is_not_primary};
 use crate::system::random;
 
-/// How long a writer that leaves its Redis waits for the pending replies. New messages wait meanwhile.
+/// How long a writer that leaves its Redis waits for the pending replies. New messages may wait meanwhile, so the
+/// limit is well below `write_timeout`.
 const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a writer can no longer be used.
@@ -232,7 +233,7 @@ impl Broker {
 
     /// Passes on the replies to the oldest request. Returns the error reply if Redis is not the primary any more.
     async fn take_reply(&self, context: &Context) -> io::Result<Option<String>> {
-        let (purpose, replies) = poll_fn(|task| self.poll_replies(task)).await?;
+        let (purpose, replies) = poll_fn(|task_context| self.poll_replies(task_context)).await?;
         let not_primary = replies[0]
             .error()
             .filter(|error| is_not_primary(error))
@@ -298,16 +299,16 @@ impl Broker {
     /// Ready when all replies to the oldest request have arrived.
     fn poll_replies(
         &self,
-        task: &mut std::task::Context<'_>,
+        task_context: &mut std::task::Context<'_>,
     ) -> Poll<io::Result<(Purpose, Vec<Reply>)>> {
         let mut writer = self.writer.borrow_mut();
         // The broker was dropped, and this task is about to end.
         let Some(writer) = &mut *writer else {
             return Poll::Pending;
         };
-        writer.waker.clone_from(task.waker());
+        writer.waker.clone_from(task_context.waker());
         loop {
-            let reply = std::task::ready!(writer.connection.poll_reply(task))?;
+            let reply = std::task::ready!(writer.connection.poll_reply(task_context))?;
             let written = writer.connection.written;
             if writer
                 .pending

@@ -59,7 +59,7 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
         }
         Action::CircuitOpened(id, cause) => report_circuit(id, true, cause),
         Action::CircuitClosed(id, cause) => report_circuit(id, false, cause),
-        Action::AllHung(id) => with_broker(id, &|broker| {
+        Action::LastBrokerTimedOut(id) => with_broker(id, &|broker| {
             let problem = "it does not reply, and no other broker works".to_owned();
             context.log_about(broker, Level::Warn, "allHung", problem);
         }),

@@ -117,21 +117,21 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
 
 fn stats(context: &Context) -> Stats {
     let router = context.router.borrow();
-    let brokers = router.stats(context.started_at.elapsed()).filter_map(
-        |(id, circuit, pending, counters)| {
+    let brokers = router
+        .stats(context.started_at.elapsed())
+        .filter_map(|routing| {
             let broker = context
-                .broker(id)
+                .broker(routing.broker)
                 .filter(|broker| !broker.is_duplicate.get())?;
             Some(BrokerStats {
                 endpoint: Arc::clone(&broker.endpoint),
                 state: readiness::state(context, &broker),
                 last_error: broker.last_error.borrow().clone(),
-                circuit,
-                pending,
-                counters,
+                circuit: routing.circuit,
+                pending: routing.pending,
+                counters: routing.counters,
             })
-        },
-    );
+        });
     Stats {
         brokers: brokers.collect(),
         outbox: router.outbox_stats(),

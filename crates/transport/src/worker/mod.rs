@@ -32,7 +32,7 @@ pub(crate) async fn run(settings: Settings, mailbox: Arc<Mailbox>) {
                 // without that wait.
                 match mail
                     .iter()
-                    .filter(|item| matches!(item, Mail::Send { .. }))
+                    .filter(|mail| matches!(mail, Mail::Send { .. }))
                     .count()
                 {
                     0 => {}

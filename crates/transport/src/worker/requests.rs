@@ -214,8 +214,8 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
     // Each reader that waits for the event loop now stops waiting, and requeues the rest of its batch.
     context.batches.borrow_mut().clear();
 
-    // The messages get three quarters of the limit. A hung broker must leave time for the leases on the other
-    // brokers.
+    // A silent broker must not use up the whole limit. The last quarter is for the leases on the other brokers.
+    let flush_deadline = start + limit * 3 / 4;
     let closed = join_all(consumers.iter().map(|consumer| close(context, consumer)));
     let flushed = async {
         closed.await;
@@ -224,7 +224,7 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
         })
         .await;
     };
-    timeout_at(start + limit * 3 / 4, flushed).await.ok();
+    timeout_at(flush_deadline, flushed).await.ok();
 
     context.leases(LeaseTable::close);
     let silence_limit = context.settings.routing.final_requeue_timeout();

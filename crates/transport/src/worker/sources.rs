@@ -17,10 +17,12 @@ use crate::routing::{ConnectionState, StateInput};
 use crate::tasks::{self, listed};
 use crate::{BrokerAddress, Presence};
 
-/// A lost broker without heartbeats is tried again after this time.
+/// A lost broker without heartbeats is tried again after this time. An attempt is cheap, and a restarted Redis should
+/// be in use within a second.
 const LISTED_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// How often to look for a new heartbeat of a lost broker.
+/// How often to look for a new heartbeat of a lost broker. A look only reads memory, and the interval adds to the
+/// time until the broker is used again.
 const HEARTBEAT_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The source reports on a broker. Adds the broker if it is new, and otherwise passes the report to the router.
@@ -103,7 +105,12 @@ pub(super) async fn await_return(context: &Rc<Context>, endpoint: &str) {
             return;
         };
         let heartbeat_age = address.heartbeat_age.as_ref().and_then(|age| age.0());
-        if heartbeat_age.unwrap_or(LISTED_RETRY_DELAY) < lost_at.elapsed() {
+        let may_be_back = match heartbeat_age {
+            // The last heartbeat is newer than the loss.
+            Some(age) => age < lost_at.elapsed(),
+            None => lost_at.elapsed() > LISTED_RETRY_DELAY,
+        };
+        if may_be_back {
             debug!(broker = %endpoint, "trying a lost broker again");
             return on_source(context, address, Presence::Up);
         }

@@ -223,8 +223,8 @@ impl World {
         let stats = self
             .router
             .stats(Time::ZERO)
-            .find(|row| row.0 == index as u64);
-        stats.map(|row| row.3).unwrap_or_default()
+            .find(|row| row.broker == index as u64);
+        stats.map(|row| row.counters).unwrap_or_default()
     }
 
     /// How many messages were consumed so often.

@@ -13,7 +13,7 @@ use super::{Packet, Process, REPLY_READER};
 use crate::simulation::history::{Job, JobId, Kind, Run};
 use crate::simulation::scenario::Work;
 use crate::simulation::{ms, now, seconds};
-use crate::{Command, Event, HandlerEnd, Outgoing};
+use crate::{Command, Event, HandlerOutcome, Outgoing};
 
 /// Of an inner call, which a weak setting may lose. No fault may delay a call for so long.
 const CALL_TIMEOUT: Duration = seconds(90);
@@ -83,7 +83,7 @@ impl Process {
             let packet = Packet::decode(&packet);
             if consumer == REPLY_READER {
                 self.take_reply(&packet);
-                self.end_handler(message, HandlerEnd::Finished);
+                self.end_handler(message, HandlerOutcome::Finished);
             } else {
                 self.start_handler(message, packet, &broker);
             }
@@ -109,7 +109,7 @@ impl Process {
     fn start_handler(self: &Rc<Self>, message: u64, request: Packet, broker: &str) {
         let work = self.world.history.borrow().jobs[request.job()].work;
         if work == Work::Undecodable {
-            return self.end_handler(message, HandlerEnd::Undecodable);
+            return self.end_handler(message, HandlerOutcome::Undecodable);
         }
         self.note_start(request.job(), broker);
         if let Work::Blocks(duration) = work {
@@ -160,14 +160,14 @@ impl Process {
         }
         // As in `lib/reader.js`.
         let how = if self.is_destroyed.get() && !replies && self.world.scenario.safe_delivery {
-            HandlerEnd::ReplyRefused
+            HandlerOutcome::ReplyRefused
         } else {
-            HandlerEnd::Finished
+            HandlerOutcome::Finished
         };
         self.end_handler(message, how);
     }
 
-    fn end_handler(&self, message: u64, how: HandlerEnd) {
+    fn end_handler(&self, message: u64, how: HandlerOutcome) {
         let scenario = &self.world.scenario;
         let is_urgent =
             scenario.safe_delivery || scenario.concurrency.is_some() || scenario.backlog > 0;

@@ -52,6 +52,9 @@ const SLOT_HOLD_TIME: Duration = Duration::from_millis(50);
 /// a slow broker would never be served.
 const LONG_SLOT_HOLD_TIME: Duration = Duration::from_secs(2);
 
+/// How long a message whose pop has lost its slots waits for a new slot. No message waits longer for the event loop.
+const NEW_SLOT_TIMEOUT: Duration = START_TIMEOUT;
+
 /// While a reader waits for a slot, the reader sends a command this often. So `doctor` can tell a busy process from a
 /// frozen one.
 const SIGN_OF_LIFE_INTERVAL: Duration = Duration::from_secs(1);
@@ -65,6 +68,9 @@ const REPLY_QUEUE_BLOCK_TIME: Duration = Duration::from_secs(5);
 
 /// How long a pop blocks if the ACL forbids `CLIENT UNBLOCK`. `stop()` then has to wait for the end of the pop.
 const SHORT_BLOCK_TIME: Duration = Duration::from_millis(250);
+
+/// No pop blocks for less than this. For Redis, 0 means for ever, and old versions round down.
+const SHORTEST_BLOCK_TIME: Duration = Duration::from_millis(2);
 
 /// The delay before the next pop, after Redis has refused a pop. The cause is usually a setting, which a quick retry
 /// would not change.
@@ -277,7 +283,7 @@ impl Reader {
             // The pop was so slow that its slots went to other brokers. Wait briefly for a new slot, since an
             // immediate requeue would starve a slow broker.
             if let Some(limiter) = limiter.filter(|_| slots.is_empty()) {
-                match timeout(START_TIMEOUT, self.unless_ended(limiter.acquire())).await {
+                match timeout(NEW_SLOT_TIMEOUT, self.unless_ended(limiter.acquire())).await {
                     Ok(slot) => slots.extend(slot),
                     Err(_) => self.slot_hold_time = LONG_SLOT_HOLD_TIME,
                 }
@@ -368,8 +374,8 @@ impl Reader {
         let watch = &self.watch;
         let timeout = block_time + self.deliverer.context.settings.routing.read_timeout;
         let mut received = None;
-        let reply = poll_fn(|task| {
-            let poll = connection.poll_reply(task);
+        let reply = poll_fn(|task_context| {
+            let poll = connection.poll_reply(task_context);
             if poll.is_pending()
                 && received.replace(connection.received) != Some(connection.received)
             {
@@ -436,9 +442,8 @@ impl Reader {
             } else {
                 SHORT_BLOCK_TIME
             };
-            // Block for at least 2 ms: for Redis, 0 means for ever, and old versions round down.
-            let until_due =
-                Duration::from_millis(self.next_due.saturating_sub(unix_millis()).max(2));
+            let until_due = Duration::from_millis(self.next_due.saturating_sub(unix_millis()))
+                .max(SHORTEST_BLOCK_TIME);
             let until_renewal = self.connection.longest_block_time();
             return self
                 .pop(longest.min(until_due).min(until_renewal), taken)

@@ -13,7 +13,7 @@ use imqueue_redis::keys::{register_leases, scratch_key};
 use redis::Cmd;
 use tokio::time::sleep;
 
-use super::{BURST_TIMEOUT, MAX_BATCH_BYTES, Reader};
+use super::{MAX_BATCH_BYTES, Reader, SHORTEST_BLOCK_TIME};
 use crate::connection::{command, even_if_full};
 use crate::leases::Reservation;
 use crate::resp::Reply;
@@ -21,9 +21,9 @@ use crate::scripts::{LEASE_MORE, POP_MORE};
 use crate::system::unix_millis;
 use crate::tasks::delivery::Taken;
 
-/// The block time that stands in for RPOP if the ACL forbids that command. For Redis, 0 means for ever, and old
-/// versions round down.
-const SHORTEST_BLOCK_TIME: Duration = Duration::from_millis(2);
+/// How often an empty queue is polled while Redis is out of memory, and refuses a blocking pop. The interval is added
+/// to the latency of a message.
+const FULL_REDIS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The most messages in one batch while Redis is out of memory. Those pops have no limit of bytes, and a full Redis
 /// has no room for many large replies.
@@ -181,7 +181,7 @@ impl Reader {
             }
             replies.resize(keys.len(), Reply::Nil);
             if replies[0] == Reply::Nil {
-                sleep(block_time.min(BURST_TIMEOUT)).await;
+                sleep(block_time.min(FULL_REDIS_POLL_INTERVAL)).await;
             }
         }
         Ok(())
