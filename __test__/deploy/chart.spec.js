@@ -172,6 +172,19 @@ it('gives the dashboard only the user of users.acl', () => {
     ]);
 });
 
+it.each([
+    ['', ''],
+    ['https://git.example/fleet', 'https://git.example/fleet/'],
+    ['https://git.example/fleet/', 'https://git.example/fleet/'],
+])('links each alert to the runbook below "%s"', (runbookBaseUrl, prefix) => {
+    const objects = render(`alerts.enabled=true,alerts.runbookBaseUrl=${runbookBaseUrl}`);
+    const rules = ofKind(objects, 'PrometheusRule')[0].spec.groups.flatMap(group => group.rules);
+
+    expect(rules.map(rule => rule.annotations.runbook_url)).toEqual(
+        rules.map(rule => `${prefix}docs/troubleshooting.md#${rule.alert.toLowerCase()}`),
+    );
+});
+
 it('keeps two releases apart', () => {
     const [blue, green] = [render(ALL, 'blue'), render(ALL, 'green')];
     const ids = idsOf([...blue, ...green]);

@@ -126,6 +126,8 @@ podMonitor:
 alerts:
   enabled: false
   labels: {}
+  # Where your copy of the folder docs/ is published, without "docs/". Each alert links to its section there.
+  runbookBaseUrl: ""
 
 # That of the brokers.
 serviceAccount:

@@ -1,5 +1,6 @@
 # Prometheus alert rules for the metrics of `imqueue-udp-cluster serve`.
 # `namespace` and `job` keep fleets apart. `max` merges the replicas of one `serve`.
+# `runbook_url` is a path in the package. The chart puts its value `alerts.runbookBaseUrl` in front.
 groups:
   - name: imqueue
     rules:
@@ -10,6 +11,7 @@ groups:
           severity: critical
         annotations:
           summary: "Usable brokers: {{ $value }}. Failover needs two."
+          runbook_url: "docs/troubleshooting.md#imqueuetoofewbrokers"
 
       - alert: ImqueueBrokerUnusable
         expr: max by (namespace, job, broker) (imqueue_broker_up) == 0
@@ -18,6 +20,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.broker }} takes no messages."
+          runbook_url: "docs/troubleshooting.md#imqueuebrokerunusable"
 
       - alert: ImqueueBrokerNearlyFull
         expr: max by (namespace, job, broker) (imqueue_broker_memory_used_bytes / imqueue_broker_memory_max_bytes) > 0.8
@@ -26,6 +29,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.broker }} uses {{ $value | humanizePercentage }} of its maxmemory."
+          runbook_url: "docs/troubleshooting.md#imqueuebrokernearlyfull"
 
       # For each broker, so that it also fires if the consumers miss only one.
       - alert: ImqueueNoConsumer
@@ -35,6 +39,7 @@ groups:
           severity: critical
         annotations:
           summary: "Messages of {{ $labels.queue }} wait on a broker that no consumer reads."
+          runbook_url: "docs/troubleshooting.md#imqueuenoconsumer"
 
       - alert: ImqueueOverdueMessages
         expr: max by (namespace, job, queue) (imqueue_queue_overdue_messages) > 0
@@ -43,6 +48,7 @@ groups:
           severity: critical
         annotations:
           summary: "Delayed messages of {{ $labels.queue }} are due, but not delivered."
+          runbook_url: "docs/troubleshooting.md#imqueueoverduemessages"
 
       - alert: ImqueueDeadLetters
         expr: max by (namespace, job, queue) (imqueue_queue_dead_letters) > 0
@@ -51,6 +57,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.queue }} has dead letters: messages whose consumers kept dying."
+          runbook_url: "docs/troubleshooting.md#imqueuedeadletters"
 
       - alert: ImqueueQueueGrowing
         expr: max by (namespace, job, queue) (imqueue_fleet_waiting_messages > 100 and delta(imqueue_fleet_waiting_messages[5m]) > 0)
@@ -59,6 +66,7 @@ groups:
           severity: warning
         annotations:
           summary: "The backlog of {{ $labels.queue }} has grown for 10 minutes."
+          runbook_url: "docs/troubleshooting.md#imqueuequeuegrowing"
 
       # The rules above are silent about what `serve` cannot see.
       - alert: ImqueueMonitoringIncomplete
@@ -70,3 +78,4 @@ groups:
           severity: warning
         annotations:
           summary: "serve is down, or cannot see all queues."
+          runbook_url: "docs/troubleshooting.md#imqueuemonitoringincomplete"

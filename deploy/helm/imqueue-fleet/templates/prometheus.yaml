@@ -26,6 +26,9 @@ metadata:
 {{- range $alerts.groups }}
   {{- range .rules }}
     {{- $_ := regexReplaceAll `\bimqueue_\w+` .expr (printf "${0}{%s}" $job) | replace "}{" "," | set . "expr" }}
+    {{- if $.Values.alerts.runbookBaseUrl }}
+      {{- $_ := printf "%s/%s" (trimSuffix "/" $.Values.alerts.runbookBaseUrl) .annotations.runbook_url | set .annotations "runbook_url" }}
+    {{- end }}
   {{- end }}
 {{- end }}
 spec: {{- toYaml $alerts | nindent 2 }}
