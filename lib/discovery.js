@@ -18,7 +18,8 @@ const NO_DATAGRAMS = {
 
 /**
  * Knows which brokers a manager has, from its start until its `destroy()`. Brokers come from two
- * sources: UDP heartbeats, and the option `brokers`. If both have the same endpoint, the list wins.
+ * sources: UDP heartbeats, and the option `brokers`. If both have the same endpoint, connections
+ * use the list's entry, and `servers()` shows the record of the heartbeat.
  */
 class Discovery {
     /**

@@ -32,6 +32,7 @@ const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS = {
     address: EVERY_INTERFACE,
     aliveTimeoutCorrection: 5000,
     useAliveCheck: aliveCheck ?? true,
+    // Accepted for compatibility with core's manager, and ignored. The option of the queue counts.
     handleSignals: true,
     logger: console,
     discoveryOnly: false,

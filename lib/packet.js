@@ -54,6 +54,10 @@ function encode(envelope, { compressAbove = 0, useGzip }) {
  * @throws {Error} if the packet is malformed, or expands to more than `maxBytes`
  */
 function decode(packet, maxBytes = MAX_MESSAGE_BYTES) {
+    // The transport skips a message that is too large, and passes an empty packet in its place.
+    if (packet === '') {
+        throw new RangeError('the packet is larger than "maxMessageBytes", or is empty');
+    }
     const json = decompress(packet, maxBytes);
 
     if (json.length > MAX_HARMLESS_RATIO * packet.length) {

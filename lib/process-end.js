@@ -11,7 +11,7 @@
 //
 // 1. `onSignal` checks whether other code listens for the signal, as rpc does. If so, that code
 //    owns the shutdown: it decides when to stop and destroy the queues, and when to exit. Steps 3
-//    to 5 still apply.
+//    to 5 still apply. By default, rpc destroys its queue, and exits with 0 a second later.
 // 2. Otherwise each queue runs `Queue.#shutDownAtSignal` (queue.js). The queue stops reading, waits
 //    up to IMQ_SHUTDOWN_TIMEOUT for its handlers, and is destroyed. Then `onSignal` exits. A queue
 //    with `handleSignals: false` is not stopped. A second signal kills the process at once.
@@ -46,7 +46,8 @@ const { now } = require('./time.js');
 /**
  * How long an exit waits for all transports together. The wait blocks the process, so a broker that
  * does not reply must not delay the exit for long. If the time is not enough, another consumer
- * returns the leases a few seconds later.
+ * returns the leases a few seconds later. A transport whose thread is stuck adds up to 1 s to the
+ * wait, and the debug log up to 0.5 s.
  */
 const EXIT_TIMEOUT_MS = 1000;
 

@@ -35,8 +35,8 @@ const MAX_RUNNING_FOR_BATCHES = 256;
  *
  * - `finished`: the handlers have returned or thrown. The message is acknowledged. If a handler has
  *   sent a reply, a broker has to confirm that reply first.
- * - `replyRefused`: the handlers have ended after `destroy()`, without a reply. The message is
- *   requeued.
+ * - `endedAfterDestroy`: the handlers have ended after `destroy()`, without a reply. The message
+ *   is requeued, or is retried if the process has had an uncaught exception meanwhile.
  * - `undecodable`: no handler was called. The message becomes a dead letter.
  *
  * process-end.js explains what happens if the process ends before a handler does.
@@ -113,7 +113,7 @@ class Reader {
                     this.#context.imq.name,
                 );
             }
-            this.#reportEnd(id, mayHaveLostReply ? 'replyRefused' : 'finished');
+            this.#reportEnd(id, mayHaveLostReply ? 'endedAfterDestroy' : 'finished');
             running.end(message);
         };
 

@@ -31,8 +31,8 @@ const LINGER_MS = 1000;
  *
  * Queues share a transport, which closes when nothing holds it. A queue is *open*, and holds the
  * transport, from its first start or subscription until `destroy()`. A queue that is not open can
- * still send, as when a handler replies after `destroy()`. The handle then holds the transport just
- * for that call.
+ * still send, as when a handler replies after `destroy()`, which core allows before 3.5.2. The
+ * handle then holds the transport just for that call.
  */
 class TransportHandle {
     /** @type {{ openedAt: number, release(): Promise<void>, transport: Transport } | undefined} */
@@ -147,7 +147,10 @@ class TransportHandle {
         sleep(LINGER_MS).then(release);
     }
 
-    /** Waits until each message that this queue has sent is confirmed, or has failed. */
+    /**
+     * Waits until each message that this queue has sent is confirmed, or has failed. `closeSender`
+     * ends only the unlimited wait of those messages for a broker. The queue can send again later.
+     */
     #flush(/** @type {Transport} */ transport) {
         return transport.request(requestId =>
             transport.native.closeSender(requestId, this.#options.senderId),

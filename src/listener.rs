@@ -18,7 +18,7 @@ use crate::environment::{Environment, Owned};
 use crate::error::{failed, invalid};
 use crate::stats;
 
-/// `(kind, id, name, host, port, timeout in ms, transport, detail)`. For a `remove`, the detail is the
+/// `(kind, id, name, host, port, heartbeat interval in ms, transport, detail)`. For a `remove`, the detail is the
 /// reason: `unauthenticated`, `lapsed`, `leaving` or `replaced`. For an `update`, it is the previous id.
 type ChangeArgs<'a> = (
     &'a str,

@@ -62,7 +62,7 @@ const ERROR_PREFIXES = {
  * The enum `HandlerOutcome` of the addon, where a number arrives faster than a string. ../reader.js
  * explains the values.
  */
-const HANDLER_OUTCOMES = { finished: 0, replyRefused: 1, undecodable: 2 };
+const HANDLER_OUTCOMES = { finished: 0, endedAfterDestroy: 1, undecodable: 2 };
 
 let lastTicket = 0;
 

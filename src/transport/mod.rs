@@ -34,7 +34,7 @@ pub enum HandlerOutcome {
     /// The handlers have returned or thrown.
     Finished,
     /// The handlers have ended after `destroy()`, without a reply.
-    ReplyRefused,
+    EndedAfterDestroy,
     /// The packet cannot be decoded.
     Undecodable,
 }
@@ -190,7 +190,7 @@ impl Transport {
     pub fn handler_ended(&self, message: i64, how: HandlerOutcome, is_urgent: bool) {
         let how = match how {
             HandlerOutcome::Finished => transport::HandlerOutcome::Finished,
-            HandlerOutcome::ReplyRefused => transport::HandlerOutcome::ReplyRefused,
+            HandlerOutcome::EndedAfterDestroy => transport::HandlerOutcome::EndedAfterDestroy,
             HandlerOutcome::Undecodable => transport::HandlerOutcome::Undecodable,
         };
         let message = message as u64;

@@ -248,10 +248,10 @@ async fn refusal_of_replica(
 pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(1);
 
 /// The first delay of a [`Backoff`]. It is short, since most closed connections can be opened again at once.
-const MIN_BACKOFF: Duration = Duration::from_millis(20);
+const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(20);
 
 /// The longest delay of a [`Backoff`], before jitter. A broker that is back should be in use within two seconds.
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 /// The delays between the attempts to reach a broker. Each delay is twice the last, and jitter adds up to 100 %.
 pub(crate) struct Backoff(ExponentialBackoff);
@@ -259,8 +259,8 @@ pub(crate) struct Backoff(ExponentialBackoff);
 impl Backoff {
     pub(crate) fn new() -> Self {
         let delays = ExponentialBuilder::new()
-            .with_min_delay(MIN_BACKOFF)
-            .with_max_delay(MAX_BACKOFF)
+            .with_min_delay(MIN_RECONNECT_DELAY)
+            .with_max_delay(MAX_RECONNECT_DELAY)
             .with_jitter()
             .with_jitter_seed(random())
             .without_max_times();
@@ -269,7 +269,7 @@ impl Backoff {
 
     /// Sleeps before the next attempt. `role` names the connection in the debug log.
     pub(crate) async fn wait(&mut self, broker: &Broker, role: &str) {
-        let delay = self.0.next().unwrap_or(MAX_BACKOFF);
+        let delay = self.0.next().unwrap_or(MAX_RECONNECT_DELAY);
         debug!(broker = %broker.endpoint, %role, delay_ms = delay.as_millis(), "retrying after a backoff");
         sleep(delay).await;
     }

@@ -25,6 +25,9 @@
 //!
 //! `simulation/` tests all of this together, under faults and in virtual time.
 //!
+//! *Core* is `@imqueue/core`, and a *stock service* is one that uses core without this package. *Core's ACL* is the
+//! least set of Redis rights that core needs (docs/acl.md). A *drain* moves the messages of a broker to the others.
+//!
 //! Two words have a second meaning here. A *consumer* is one reader or subscriber (`consumer.rs`), but in `leases/` it
 //! is a whole process, as other processes see it. A *call* is an rpc call, but in `calls.rs` it is a command to Redis.
 //!
@@ -45,6 +48,7 @@
 //! | A delayed message whose broker is unknown, with `redeliver` | `search_after` in `routing/config.rs` |
 //! | A task after a panic | `RESTART_DELAY` in `context.rs` |
 //! | The renewal of a token | `renewal_delay` in `login.rs` |
+//! | A lookup of a `dns+` entry, and a broker that core could not add | `lib/broker-list.js` and `lib/manager.js` |
 //!
 //! # The debug log
 //!

@@ -49,7 +49,7 @@ pub(crate) enum Mail {
 
 /// What waits for the transport's thread.
 #[derive(Default)]
-struct Incoming {
+struct ToTransport {
     mail: Vec<Mail>,
     /// Whether the transport's thread has been woken for this mail.
     is_announced: bool,
@@ -59,7 +59,7 @@ struct Incoming {
 
 /// What waits for the user's thread.
 #[derive(Default)]
-struct Outbound {
+struct ToEventLoop {
     events: VecDeque<Event>,
     confirmed: Vec<u64>,
     published_bytes: usize,
@@ -67,9 +67,9 @@ struct Outbound {
 
 /// What the two threads share.
 pub(crate) struct Mailbox {
-    incoming: Mutex<Incoming>,
+    to_transport: Mutex<ToTransport>,
     has_mail: Notify,
-    outbound: Mutex<Outbound>,
+    to_event_loop: Mutex<ToEventLoop>,
     /// For each batch: the messages that the event loop may still start. The event loop takes a message out to start
     /// it, and the transport takes the rest out to requeue it. The lock ensures that no message is both started and
     /// requeued.
@@ -93,9 +93,9 @@ impl fmt::Debug for Mailbox {
 impl Mailbox {
     pub(crate) fn new(waker: Waker) -> Self {
         Self {
-            incoming: Mutex::default(),
+            to_transport: Mutex::default(),
             has_mail: Notify::new(),
-            outbound: Mutex::default(),
+            to_event_loop: Mutex::default(),
             offers: Mutex::default(),
             answered_calls: Mutex::default(),
             waker,
@@ -107,14 +107,14 @@ impl Mailbox {
 
     /// Posts mail. The first mail of a turn wakes the transport's thread, which then waits for the end of the turn.
     pub(crate) fn post(&self, mail: Mail, ends_turn: bool) {
-        let mut incoming = lock(&self.incoming);
-        if incoming.is_closed {
+        let mut to_transport = lock(&self.to_transport);
+        if to_transport.is_closed {
             return;
         }
-        let is_first = !mem::replace(&mut incoming.is_announced, true);
-        incoming.mail.push(mail);
-        incoming.is_turn_open = !ends_turn && (is_first || incoming.is_turn_open);
-        drop(incoming);
+        let is_first = !mem::replace(&mut to_transport.is_announced, true);
+        to_transport.mail.push(mail);
+        to_transport.is_turn_open = !ends_turn && (is_first || to_transport.is_turn_open);
+        drop(to_transport);
         if is_first || ends_turn {
             self.has_mail.notify_one();
         }
@@ -123,14 +123,14 @@ impl Mailbox {
     /// Posts mail without waking the transport's thread. The mail travels with the next mail, or with
     /// [`remind`](Self::remind).
     pub(crate) fn post_quietly(&self, mail: Mail) {
-        let mut incoming = lock(&self.incoming);
-        if !incoming.is_closed {
-            incoming.mail.push(mail);
+        let mut to_transport = lock(&self.to_transport);
+        if !to_transport.is_closed {
+            to_transport.mail.push(mail);
         }
     }
 
     pub(crate) fn end_turn(&self) {
-        if mem::take(&mut lock(&self.incoming).is_turn_open) {
+        if mem::take(&mut lock(&self.to_transport).is_turn_open) {
             self.has_mail.notify_one();
         }
     }
@@ -139,39 +139,39 @@ impl Mailbox {
     /// call is not delayed.
     pub(crate) async fn receive(&self, expects_batch: bool) -> Vec<Mail> {
         self.has_mail.notified().await;
-        if expects_batch && lock(&self.incoming).is_turn_open {
+        if expects_batch && lock(&self.to_transport).is_turn_open {
             timeout(TURN_TIMEOUT, self.has_mail.notified()).await.ok();
         }
-        mem::take(&mut *lock(&self.incoming)).mail
+        mem::take(&mut *lock(&self.to_transport)).mail
     }
 
     pub(crate) fn close(&self) {
-        *lock(&self.incoming) = Incoming {
+        *lock(&self.to_transport) = ToTransport {
             is_closed: true,
-            ..Incoming::default()
+            ..ToTransport::default()
         };
     }
 
     pub(crate) fn emit(&self, event: Event) {
-        let mut outbound = lock(&self.outbound);
-        outbound.published_bytes += published_bytes(&event);
-        outbound.events.push_back(event);
-        drop(outbound);
+        let mut to_event_loop = lock(&self.to_event_loop);
+        to_event_loop.published_bytes += published_bytes(&event);
+        to_event_loop.events.push_back(event);
+        drop(to_event_loop);
         (self.waker)();
     }
 
     /// The oldest events, and whether more are left.
     pub(crate) fn take_events(&self) -> (Vec<Event>, bool) {
-        let mut outbound = lock(&self.outbound);
-        let confirmed = mem::take(&mut outbound.confirmed);
+        let mut to_event_loop = lock(&self.to_event_loop);
+        let confirmed = mem::take(&mut to_event_loop.confirmed);
         let mut events =
             Vec::from_iter((!confirmed.is_empty()).then_some(Event::Confirmed(confirmed)));
-        let count = outbound.events.len().min(MAX_EVENTS_IN_TURN);
-        events.extend(outbound.events.drain(..count));
-        outbound.published_bytes -= events.iter().map(published_bytes).sum::<usize>();
-        let has_more = !outbound.events.is_empty();
+        let count = to_event_loop.events.len().min(MAX_EVENTS_IN_TURN);
+        events.extend(to_event_loop.events.drain(..count));
+        to_event_loop.published_bytes -= events.iter().map(published_bytes).sum::<usize>();
+        let has_more = !to_event_loop.events.is_empty();
         if !has_more {
-            outbound.events.shrink_to(MAX_EVENTS_IN_TURN);
+            to_event_loop.events.shrink_to(MAX_EVENTS_IN_TURN);
         }
         (events, has_more)
     }
@@ -179,22 +179,22 @@ impl Mailbox {
     /// Queues confirmations without waking the user. They travel with the next event, or with
     /// [`remind`](Self::remind).
     pub(crate) fn confirm(&self, tickets: impl Iterator<Item = u64>) {
-        lock(&self.outbound).confirmed.extend(tickets);
+        lock(&self.to_event_loop).confirmed.extend(tickets);
     }
 
     /// Wakes each thread for which mail or confirmations were queued quietly. Each tick calls this.
     pub(crate) fn remind(&self) {
-        if !lock(&self.incoming).mail.is_empty() {
+        if !lock(&self.to_transport).mail.is_empty() {
             self.has_mail.notify_one();
         }
-        if !lock(&self.outbound).confirmed.is_empty() {
+        if !lock(&self.to_event_loop).confirmed.is_empty() {
             (self.waker)();
         }
     }
 
     /// The size of the published events that the user has not taken yet, in bytes.
     pub(crate) fn published_bytes(&self) -> usize {
-        lock(&self.outbound).published_bytes
+        lock(&self.to_event_loop).published_bytes
     }
 
     /// From now on, the event loop may start these messages.

@@ -3,8 +3,9 @@
 //! The connections of the `redis` crate hide how far a request has got, and its parser for streams is not
 //! public. So that crate only encodes our commands.
 //!
-//! Without keys, anybody can announce a server that sends any bytes. So the parser looks at each byte once, and
-//! limits the memory of a whole reply. `fuzz/fuzz_targets/replies.rs` includes this file, so it uses nothing else of this crate.
+//! Unless the UDP heartbeats are signed, anybody can announce a false broker that sends any bytes. So the parser
+//! looks at each byte once, and limits the memory of a whole reply. `fuzz/fuzz_targets/replies.rs` includes this
+//! file, so the file uses nothing else of this crate.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -30,7 +31,7 @@ pub(crate) enum Reply {
     Array(Vec<Self>),
 }
 
-/// The bytes are not from a Redis.
+/// The bytes are no valid RESP, or the reply exceeds our limits of size or depth. A real Redis sends neither.
 #[derive(Debug, Eq, PartialEq)]
 pub(crate) struct Malformed;
 

@@ -146,9 +146,10 @@ impl Step {
         }
     }
 
-    /// The step as plain commands, or nothing if the step has no such form. An acknowledgement always uses these.
-    /// Other steps use them only if Redis forbids scripts: messages then still return, but no crash is counted
-    /// and no lease is renewed.
+    /// The step as plain commands, or nothing if the step has no such form. An acknowledgement always uses these
+    /// commands. Other steps use them only if Redis forbids scripts: messages then still return, but no crash is
+    /// counted and no lease is renewed. `Unlist` then cannot check that the index is empty. If a lease is left, the
+    /// sweep lists its consumer again once the lease has expired.
     pub(crate) fn commands_without_scripts(&self) -> Vec<Cmd> {
         let queue = &*self.queue;
         let leases = self.key_names();

@@ -9,9 +9,11 @@
 -- Returns  { 0 } if the lease is gone, or { 2 }
 local index, queue, dead_letters, lease, reply_queue = unpack(KEYS)
 
+-- This write changes nothing, but lets the rest of the script run on a full Redis.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 local packet = redis.call('LMOVE', lease, dead_letters, 'LEFT', 'LEFT')
 redis.call('ZADD', index, 'XX', 0, lease)
+-- Removes what was given this score above. That stands in for ZREM, which core's ACL lacks.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 if not packet then
   return { 0 }

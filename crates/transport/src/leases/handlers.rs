@@ -46,13 +46,13 @@ impl LeaseTable {
                 lease.set_state(id, LeaseState::Replying, "the handler has ended");
                 self.end_if_answered(id, now);
             }
-            HandlerOutcome::ReplyRefused if lease.has_seen_exception => self.end(
+            HandlerOutcome::EndedAfterDestroy if lease.has_seen_exception => self.end(
                 id,
                 Verdict::Retry,
                 "the handler has ended after an uncaught exception, without a reply",
                 now,
             ),
-            HandlerOutcome::ReplyRefused => self.end(
+            HandlerOutcome::EndedAfterDestroy => self.end(
                 id,
                 Verdict::Requeue,
                 "the handler has ended after destroy(), without a reply",

@@ -78,7 +78,7 @@ pub enum HandlerOutcome {
     /// The handlers have returned or thrown.
     Finished,
     /// The handlers have ended after `destroy()`, without a reply. From version 3.5.2, core refuses such a reply.
-    ReplyRefused,
+    EndedAfterDestroy,
     /// The handlers were not called, because the packet cannot be decoded.
     Undecodable,
 }

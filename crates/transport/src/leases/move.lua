@@ -9,6 +9,7 @@
 local index, list = KEYS[1], KEYS[2]
 local found = {}
 
+-- This write changes nothing, but lets the rest of the script run on a full Redis.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 for position = 3, #KEYS do
   local lease = KEYS[position]
@@ -18,5 +19,6 @@ for position = 3, #KEYS do
     redis.call('ZADD', index, 'XX', 0, lease)
   end
 end
+-- Removes what was given this score above. That stands in for ZREM, which core's ACL lacks.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 return found

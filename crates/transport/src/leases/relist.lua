@@ -9,6 +9,7 @@
 -- Returns  an empty array
 local index, heartbeats, lease = KEYS[1], KEYS[2], KEYS[3]
 
+-- This write changes nothing, but lets the rest of the script run on a full Redis.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 if redis.call('EXISTS', lease) == 1 then
   redis.call('ZADD', heartbeats, 'NX', 1, ARGV[1])

@@ -42,6 +42,7 @@ local function retry(packet)
   return 1
 end
 
+-- This write changes nothing, but lets the rest of the script run on a full Redis.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 -- This reads the lease, and leaves it as it is. Core's ACL has no LINDEX.
 local packet = redis.call('LMOVE', lease, lease, 'LEFT', 'LEFT')
@@ -51,5 +52,6 @@ if outcome == 2 then
   return { outcome }
 end
 redis.call('ZADD', index, 'XX', 0, lease)
+-- Removes what was given this score above. That stands in for ZREM, which core's ACL lacks.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 return { outcome }

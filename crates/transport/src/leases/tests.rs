@@ -239,7 +239,7 @@ fn an_exception_counts_only_against_the_handlers_that_ran_then() {
     for (id, verdict) in [(earlier, Verdict::Retry), (later, Verdict::Requeue)] {
         world
             .table
-            .on_handler_ended(id, HandlerOutcome::ReplyRefused, world.now);
+            .on_handler_ended(id, HandlerOutcome::EndedAfterDestroy, world.now);
         assert_eq!(world.verdicts(), [verdict]);
     }
 }
@@ -262,7 +262,7 @@ fn a_later_copy_is_dropped_only_if_the_first_was_answered() {
     let first = world.receive(PACKET).unwrap();
     world
         .table
-        .on_handler_ended(first, HandlerOutcome::ReplyRefused, world.now);
+        .on_handler_ended(first, HandlerOutcome::EndedAfterDestroy, world.now);
     assert_eq!(world.verdicts(), [Verdict::Requeue]);
 
     let second = world.receive(PACKET).unwrap();

@@ -5,7 +5,8 @@
 -- ARGV[1]    the limit of bytes
 -- Returns    the packets, oldest first. They fill the first keys
 --
--- A full Redis refuses this script. The reader then first makes sure that its index lists the keys.
+-- A full Redis refuses this script. The reader then forces the entries of its index, and after those
+-- single pops, through even_if_full.lua.
 local room = tonumber(ARGV[1])
 local taken = {}
 

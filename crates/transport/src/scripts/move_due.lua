@@ -8,6 +8,7 @@
 local delayed, queue = KEYS[1], KEYS[2]
 local now, room = tonumber(ARGV[1]), 1000000
 
+-- This write changes nothing, but lets the rest of the script run on a full Redis.
 redis.call('ZREMRANGEBYSCORE', delayed, 1, 0)
 for count = 0, 500 do
   local packet, score = unpack(redis.call('ZRANGEBYSCORE', delayed, '-inf', '+inf', 'WITHSCORES', 'LIMIT', 0, 1))
@@ -19,6 +20,7 @@ for count = 0, 500 do
   -- Redis does not roll a script back, so the message is copied before it is removed.
   redis.call('LPUSH', queue, packet)
   redis.call('ZADD', delayed, '-inf', packet)
+  -- Removes what was given this score above. That stands in for ZREM, which core's ACL lacks.
   redis.call('ZREMRANGEBYSCORE', delayed, '-inf', '-inf')
   room = room - #packet
 end

@@ -1,4 +1,4 @@
--- Pops several messages, and stops after the first one that exceeds a limit of bytes. A plain RPOP of many large
+-- Pops several messages, and stops once their total size has reached a limit. A plain RPOP of many large
 -- messages would need their size once more in Redis, and could exceed the limit for the output of a client.
 --
 -- KEYS[1]  the queue

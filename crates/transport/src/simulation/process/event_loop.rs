@@ -160,7 +160,7 @@ impl Process {
         }
         // As in `lib/reader.js`.
         let how = if self.is_destroyed.get() && !replies && self.world.scenario.safe_delivery {
-            HandlerOutcome::ReplyRefused
+            HandlerOutcome::EndedAfterDestroy
         } else {
             HandlerOutcome::Finished
         };
