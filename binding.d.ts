@@ -172,12 +172,15 @@ export declare function decompressZstd(frame: Uint8Array, maxBytes: number): str
 /** Switches the debug log on, for all transports of this process. Further calls do nothing. */
 export declare function enableDebugLog(): void
 
+/** Blocks until the waiting lines of the debug log are written, but at most for half a second. */
+export declare function flushDebugLog(): void
+
 /** How the handlers of a message have ended. */
 export declare const enum HandlerOutcome {
   /** The handlers have returned or thrown. */
   Finished = 0,
   /** The handlers have ended after `destroy()`, without a reply. */
-  ReplyRefused = 1,
+  EndedAfterDestroy = 1,
   /** The packet cannot be decoded. */
   Undecodable = 2,
 }
@@ -266,3 +269,6 @@ export interface TransportOptions {
 
 /** The version of this binary. `lib/native/load.js` refuses a binary of another version. */
 export declare const VERSION: string
+
+/** Adds a line of `lib/` to the debug log. */
+export declare function writeDebugLine(line: string): void

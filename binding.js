@@ -841,5 +841,7 @@ module.exports.Listener = nativeBinding.Listener
 module.exports.Transport = nativeBinding.Transport
 module.exports.decompressZstd = nativeBinding.decompressZstd
 module.exports.enableDebugLog = nativeBinding.enableDebugLog
+module.exports.flushDebugLog = nativeBinding.flushDebugLog
 module.exports.HandlerOutcome = nativeBinding.HandlerOutcome
 module.exports.VERSION = nativeBinding.VERSION
+module.exports.writeDebugLine = nativeBinding.writeDebugLine

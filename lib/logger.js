@@ -7,8 +7,6 @@ const { channel } = require('node:diagnostics_channel');
 // Not the global ones: fake timers in tests would stop them, and in jsdom they return numbers.
 const { clearTimeout, setTimeout } = require('node:timers');
 
-const { debug } = require('./debug.js');
-
 /** @typedef {'info' | 'warn' | 'error'} Level */
 /** @typedef {import('../index.js').Logger} Logger */
 /** @typedef {(level: Level, code: string, message: string) => void} Report - writes to the log */
@@ -109,7 +107,6 @@ class ThrottledLogger {
         const held = this.#held.get(key);
 
         if (held) {
-            debug('held back from the log: %s [%s]', message, code);
             Object.assign(held, {
                 count: held.count + 1,
                 level,

@@ -1,4 +1,4 @@
-//! Writes the `tracing` events of the transport to stderr, if `NODE_DEBUG` names this package.
+//! Writes the `tracing` events of the transport, and the lines of `lib/debug.js`, to stderr, if `NODE_DEBUG` names this package.
 //!
 //! Until JavaScript calls [`enable_debug_log`], no subscriber exists, and each event costs one comparison.
 //!
@@ -19,7 +19,7 @@ use tracing::Level;
 /// If stderr is this many lines behind, further lines are dropped and counted.
 const MAX_WAITING_LINES: usize = 10_000;
 
-/// How long a transport that ends waits for its last lines. Those lines say what became of its leases.
+/// How long a process that exits waits for its last lines. Those lines say what became of its leases.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How often to try a full pipe again, and to check whether a flush is done.
@@ -46,8 +46,15 @@ pub fn enable_debug_log() {
     });
 }
 
-/// Blocks until the waiting lines are written, but at most for [`FLUSH_TIMEOUT`].
-pub(crate) fn flush() {
+/// Adds a line of `lib/` to the debug log.
+#[napi(catch_unwind)]
+pub fn write_debug_line(line: String) {
+    tracing::debug!("{line}");
+}
+
+/// Blocks until the waiting lines of the debug log are written, but at most for half a second.
+#[napi(catch_unwind)]
+pub fn flush_debug_log() {
     let deadline = Instant::now() + FLUSH_TIMEOUT;
     while WAITING_LINES.load(Relaxed) > 0 && Instant::now() < deadline {
         thread::sleep(POLL_INTERVAL);
@@ -75,10 +82,14 @@ impl Write for LineQueue {
 }
 
 fn write_lines(lines: &Receiver<Vec<u8>>) {
-    // `util.debuglog` begins the lines of `lib/` in the same way.
+    // The debug logs of Node.js itself begin in the same way.
     let prefix = format!("IMQUEUE-UDP-CLUSTER {}: ", process::id());
     for line in lines {
-        write_to_stderr(&[prefix.as_bytes(), &line].concat());
+        // The name of a queue may come from a request. A control character in that name could forge a line.
+        let line = String::from_utf8_lossy(&line)
+            .trim_end()
+            .replace(char::is_control, " ");
+        write_to_stderr(format!("{prefix}{line}\n").as_bytes());
         if let count @ 1.. = DROPPED_LINES.swap(0, Relaxed) {
             let notice = format!(
                 "{prefix}{count} lines of the debug log were dropped, since stderr is too slow\n"

@@ -19,7 +19,7 @@ mod transport;
 use napi_derive::napi;
 
 pub use announcer::Announcer;
-pub use debug_log::enable_debug_log;
+pub use debug_log::{enable_debug_log, flush_debug_log, write_debug_line};
 pub use environment::Environment;
 pub use listener::Listener;
 pub use transport::{

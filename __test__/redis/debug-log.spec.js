@@ -75,6 +75,7 @@ describe('the debug log', () => {
         const { stderr } = await run('imqueue-udp-cluster');
         const leaseChanges = [...stderr.matchAll(/lease changed .* from=(\w+) to=(\w+)/g)];
 
+        expect(stderr).toMatch(/message leased lease=\d+ message_id=[\da-f-]{36}/);
         expect(leaseChanges.map(([, from, to]) => `${from} ${to}`)).toEqual([
             'Reserved Read',
             'Read Running',
@@ -92,19 +93,21 @@ describe('the debug log', () => {
         }
     });
 
-    it('should give the reason of a refused write, without the payload', async () => {
-        await broker.call('SET', 'imq:Other', 'this key is no list');
+    it('should give the reason of a refused write, on one line and without the payload', async () => {
+        await broker.call('SET', 'imq:Other\nline', 'this key is no list');
         const script = worker(broker.address).replace(
             'queue.start()',
-            `new Promise(resolve => queue.send('Other', { text: 'secret' }, 0, resolve))
+            `new Promise(resolve => queue.send('Other\\nline', { text: 'secret' }, 0, resolve))
                 .then(() => queue.start())`,
         );
         const { stderr } = await runScript(script, {
             env: { IMQ_SHUTDOWN_TIMEOUT: '50', NODE_DEBUG: 'imqueue-udp-cluster' },
         });
 
-        expect(stderr).toMatch(/write refused .* queue=imq:Other messages=1 reason="WRONGTYPE/);
-        expect(stderr).toMatch(/send failed queue=imq:Other messages=1 failure=NoBroker/);
+        expect(stderr).toMatch(
+            /write refused .* queue=imq:Other line messages=1 reason="WRONGTYPE/,
+        );
+        expect(stderr).toMatch(/send failed queue=imq:Other line messages=1 failure=NoBroker/);
         expect(stderr).not.toContain('secret');
     });
 
@@ -125,6 +128,17 @@ describe('the debug log', () => {
         } finally {
             child.kill('SIGKILL');
         }
+    });
+
+    it('should not end the process if stderr is closed', async () => {
+        const child = spawn(process.execPath, ['-e', worker(broker.address)], {
+            cwd: ROOT,
+            env: { ...process.env, IMQ_SHUTDOWN_TIMEOUT: '50', NODE_DEBUG: 'imqueue-udp-cluster' },
+        });
+
+        child.stderr.destroy();
+        expect(await once(child, 'exit')).toEqual([0, null]);
+        expect(await broker.call('LLEN', 'imq:Work')).toBe(1);
     });
 
     it('should be silent unless NODE_DEBUG names the package', async () => {

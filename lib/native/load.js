@@ -7,7 +7,7 @@ const { readFileSync } = require('node:fs');
 const { inspect } = require('node:util');
 
 const { version } = require('../../package.json');
-const { debug } = require('../debug.js');
+const { startNativeDebugLog } = require('../debug.js');
 
 /** @typedef {typeof import('../../binding.js')} Binding */
 
@@ -24,9 +24,7 @@ let binding;
 function loadBinding() {
     if (!binding) {
         binding = checkVersion(findBinding());
-        if (debug.enabled) {
-            binding.enableDebugLog();
-        }
+        startNativeDebugLog(binding);
     }
     return binding;
 }

@@ -22,7 +22,7 @@ use napi_derive::napi;
 use self::events::deliver;
 use self::options::duration;
 pub use self::options::{BrokerOptions, LoginOptions, ReadOptions, TlsOptions, TransportOptions};
-use crate::debug_log;
+use crate::debug_log::flush_debug_log;
 use crate::environment::{Environment, Owned};
 use crate::error::{failed, invalid};
 use crate::listener::Listener;
@@ -306,7 +306,7 @@ impl Transport {
     pub fn shut_down_now(&self, limit: f64, is_error: bool) {
         self.native
             .with(|transport| transport.shut_down_now(duration(limit), is_error));
-        debug_log::flush();
+        flush_debug_log();
     }
 
     /// Calls a method of the sink for each of the next events. The methods must not throw. Returns whether more
@@ -403,7 +403,6 @@ impl Transport {
     #[napi(catch_unwind)]
     pub fn close(&self) {
         self.native.end();
-        debug_log::flush();
     }
 }
 

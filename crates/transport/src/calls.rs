@@ -267,10 +267,10 @@ impl Backoff {
         Self(delays.build())
     }
 
-    /// Sleeps before the next attempt. `role` names the connection in the debug log.
-    pub(crate) async fn wait(&mut self, broker: &Broker, role: &str) {
+    /// Sleeps before the next attempt. `role` names the connection in the debug log, and `reason` its failure.
+    pub(crate) async fn wait(&mut self, broker: &Broker, role: &str, reason: &str) {
         let delay = self.0.next().unwrap_or(MAX_RECONNECT_DELAY);
-        debug!(broker = %broker.endpoint, %role, delay_ms = delay.as_millis(), "retrying after a backoff");
+        debug!(broker = %broker.endpoint, %role, reason, delay_ms = delay.as_millis(), "retrying after a backoff");
         sleep(delay).await;
     }
 }

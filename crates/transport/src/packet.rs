@@ -42,6 +42,14 @@ pub(crate) fn mark(packet: &[u8]) -> Mark {
     last_bytes.take_while(|byte| **byte == b' ').count() as Mark
 }
 
+/// The id of a message, for the debug log. `None` for a compressed packet, and for an id that is no UUID.
+pub(crate) fn id(packet: &[u8]) -> Option<uuid::Uuid> {
+    let id = packet
+        .strip_prefix(br#"{"id":""#)?
+        .get(..uuid::fmt::Hyphenated::LENGTH)?;
+    uuid::Uuid::try_parse_ascii(id).ok()
+}
+
 /// The part of a packet that is the same in all of its copies.
 pub(crate) fn without_mark(packet: &[u8]) -> &[u8] {
     if packet.starts_with(GZIP_START) {

@@ -304,7 +304,7 @@ exports['limits: a compression bomb and an oversized message become dead letters
         world.check(`at most 256 MB, not ${grownMb()}`, grownMb() <= 256);
         world.check(
             `the option is named: ${errors}`,
-            errors.filter(error => error.includes('maxMessageBytes')).length === 3,
+            errors.filter(error => error.includes('maxMessageBytes')).length === 4,
         );
         world.check('a line', /34000000 bytes.*maxMessageBytes.*dead letter/.test(world.warnings));
         world.check('a count', world.manager.stats().failures.tooLarge === 1);

@@ -177,7 +177,14 @@ impl Lease {
     /// Notes whether Redis still has a key of this lease, and writes a change to the debug log.
     pub(super) fn set_protection(&mut self, id: LeaseId, protection: Protection) {
         if mem::replace(&mut self.protection, protection) != protection {
-            debug!(lease = id, queue = %self.queue, to = ?protection, "protection of a lease changed");
+            let reason = match protection {
+                Protection::NotNeeded => "the verdict is executed",
+                Protection::Held => "a broker has the key again",
+                Protection::ProbablyAcknowledged => "the acknowledgement got no reply",
+                Protection::Missing { .. } => "the key or its broker is gone",
+                Protection::Lost => "the key stays missing, so the lease is lost",
+            };
+            debug!(lease = id, queue = %self.queue, reason, "protection of a lease changed");
         }
     }
 

@@ -78,7 +78,7 @@ impl LeaseTable {
                 && lease.verdict() == Some(Verdict::Acknowledge)
                 && lease.protection != Protection::NotNeeded
             {
-                lease.protection = Protection::ProbablyAcknowledged;
+                lease.set_protection(id, Protection::ProbablyAcknowledged);
             }
         }
     }

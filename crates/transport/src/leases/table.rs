@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use imqueue_redis::keys;
-use tracing::debug;
+use tracing::{debug, field};
 
 use super::duplicates::{Duplicates, Fingerprint, FirstCopy};
 use super::lease::{Lease, LeaseState, Protection, StoredKey, Verdict};
@@ -177,6 +177,11 @@ impl LeaseTable {
 
         let lease = self.leases.get_mut(&id)?;
         if reserved.is_some() {
+            debug!(
+                lease = id,
+                message_id = packet::id(packet).map(field::display),
+                "message leased"
+            );
             lease.protection = Protection::Held;
         }
         match first_copy {

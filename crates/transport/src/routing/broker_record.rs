@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::backlog::Backlog;
 use super::circuit::{CircuitBreaker, CircuitState};
 use super::message::Batch;
-use super::{BrokerId, Config, ConnectionState, Presence, RedisId, Time};
+use super::{BrokerId, Config, ConnectionState, Health, Presence, RedisId, Time};
 
 /// What a transport has sent to one broker. index.d.ts explains each counter.
 #[derive(Clone, Copy, Debug, Default)]
@@ -68,6 +68,8 @@ pub(super) struct BrokerRecord {
     pub(super) connected_at: Time,
     /// When the broker last replied, or took bytes of the oldest request.
     pub(super) progress_at: Time,
+    /// What the debug log has last said about the health of the broker.
+    pub(super) logged_health: &'static str,
     pub(super) circuit: CircuitBreaker,
     pub(super) counters: Counters,
     /// The unanswered requests, oldest first. That is also the order of the replies.
@@ -92,6 +94,7 @@ impl BrokerRecord {
             known_since: now,
             connected_at: now,
             progress_at: now,
+            logged_health: Health::default().summary(),
             circuit: CircuitBreaker::default(),
             counters: Counters::default(),
             requests: VecDeque::new(),

@@ -14,8 +14,8 @@ use super::backlog::Loss;
 use super::broker_record::{BrokerRecord, PendingRequest, RequestKind};
 use super::message::Batch;
 use super::{
-    Action, BrokerId, Cause, ConnectionState, Failure, Message, PollResult, Presence, Router,
-    StateInput, Time,
+    Action, BrokerId, Cause, CircuitState, ConnectionState, Failure, Message, PollResult, Presence,
+    Router, StateInput, Time,
 };
 
 impl Router {
@@ -48,8 +48,10 @@ impl Router {
 
     fn open_circuit(&mut self, index: usize, cause: Cause, now: Time) {
         let broker = &mut self.brokers[index];
-        if broker.circuit.on_failure(&cause, now, &self.config) {
+        if broker.circuit.state(now) != CircuitState::Open {
             debug!(broker = %broker.endpoint, ?cause, "circuit opened");
+        }
+        if broker.circuit.on_failure(&cause, now, &self.config) {
             broker.counters.circuit_opens += 1;
             self.actions.push(Action::CircuitOpened(broker.id, cause));
         }
@@ -225,6 +227,9 @@ impl Router {
         let broker = &mut self.brokers[index];
         let id = broker.id;
         let state = broker.state;
+        if mem::replace(&mut broker.logged_health, health.summary()) != health.summary() {
+            debug!(broker = %broker.endpoint, to = health.summary(), silence_ms = health.silence.as_millis(), "health changed");
+        }
         broker.forget_old_lengths(now, &self.config);
         if state.is_connected()
             && broker.requests.is_empty()

@@ -44,6 +44,21 @@ pub(crate) struct Health {
     pub(crate) has_timed_out: bool,
 }
 
+impl Health {
+    /// The worst level of silence that applies, for the debug log. Lags change too often to be logged.
+    pub(super) fn summary(&self) -> &'static str {
+        if self.has_timed_out {
+            "timed out"
+        } else if self.is_hung {
+            "hung"
+        } else if self.is_suspect {
+            "suspect"
+        } else {
+            "not silent"
+        }
+    }
+}
+
 /// Measures how fast the fleet replies, which is the yardstick for each single broker.
 #[derive(Debug)]
 pub(super) struct HealthMonitor {

@@ -20,6 +20,7 @@ use super::backlog::{Backlog, Loss, PollResult};
 use super::broker_record::{BacklogName, RequestKind};
 use super::message::Batch;
 use super::{Action, BrokerId, ConnectionState, Message, Router, Time};
+use crate::packet;
 
 /// How often the timeout of a redelivered batch may double. Without a limit, a hung broker would keep a copy for minutes.
 const MAX_TIMEOUT_DOUBLINGS: u32 = 3;
@@ -154,7 +155,9 @@ impl Router {
         now: Time,
     ) {
         if let Some(first) = messages.first() {
-            debug!(from = index.map(|index| field::display(&self.brokers[index].endpoint)), queue = %first.key, messages = messages.len(), reason, "redelivering");
+            debug!(from = index.map(|index| field::display(&self.brokers[index].endpoint)), queue = %first.key, messages = messages.len(),                 reason,
+message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&message.packet))),
+                "redelivering");
             if let Some(index) = index {
                 self.brokers[index].counters.redelivered += messages.len() as u64;
             }

@@ -86,11 +86,16 @@ impl LeaseManager<'_> {
                     .leases(|table, now| table.on_round_done(endpoint, steps, outcomes, now));
                 backoff = Backoff::new();
             } else {
-                debug!(broker = %endpoint, steps = steps.len(), "round of lease commands failed");
                 self.context
                     .leases(|table, now| table.on_round_failed(endpoint, &steps, now));
                 self.broker.lease_waiters.borrow_mut().extend(waiters);
-                backoff.wait(self.broker, "leases").await;
+                backoff
+                    .wait(
+                        self.broker,
+                        "leases",
+                        "a round of lease commands got no reply",
+                    )
+                    .await;
             }
         }
     }
@@ -115,7 +120,7 @@ impl LeaseManager<'_> {
                 }
                 Err(error) => {
                     self.context.connection_failed(self.broker, &error);
-                    backoff.wait(self.broker, "leases").await;
+                    backoff.wait(self.broker, "leases", &describe(&error)).await;
                 }
             }
         }
@@ -191,6 +196,9 @@ impl LeaseManager<'_> {
             .await?;
         for (index, reply) in refused.into_iter().zip(forced) {
             replies[index] = reply;
+        }
+        if let Some(reason) = replies.iter().find_map(Reply::error) {
+            debug!(broker = %self.broker.endpoint, reason, "lease command refused");
         }
         if replies.iter().any(Reply::is_forbidden) {
             let consequence =

@@ -15,7 +15,7 @@ use super::{pubsub, reader};
 use crate::ConsumerKind;
 use crate::broker::Broker;
 use crate::calls::{Backoff, STABLE_AFTER};
-use crate::connection::command;
+use crate::connection::{command, describe};
 use crate::consumer::{Consumer, Link};
 use crate::context::Context;
 
@@ -81,13 +81,17 @@ impl Consumer {
             }
             let opened_at = Instant::now();
             link.ready.cancel();
-            let closed = |reason: &str| debug!(broker = %broker.endpoint, %role, queue = %self.queue, reason, "connection closed");
-            match (opened, &self.kind) {
-                (Err(error), _) => context.connection_failed(broker, &error),
+            let was_open = opened.is_ok();
+            let reason = match (opened, &self.kind) {
+                (Err(error), _) => {
+                    context.connection_failed(broker, &error);
+                    describe(&error)
+                }
                 (Ok((connection, id)), ConsumerKind::Reader(_)) => {
                     link.is_reading.set(true);
-                    closed(&reader::read(context, self, link, connection, id.integer()).await);
+                    let reason = reader::read(context, self, link, connection, id.integer()).await;
                     link.is_reading.set(false);
+                    reason
                 }
                 (Ok((connection, reply)), ConsumerKind::Subscriber(_)) => {
                     if reply.error().is_none() && mem::replace(&mut has_subscribed, true) {
@@ -97,13 +101,19 @@ impl Consumer {
                         );
                         context.log_about(broker, Level::Warn, "subscriptionCut", problem);
                     }
-                    closed(pubsub::listen(context, self, link, connection, &reply).await);
+                    pubsub::listen(context, self, link, connection, &reply)
+                        .await
+                        .to_owned()
                 }
+            };
+            if was_open {
+                debug!(broker = %broker.endpoint, %role, queue = %self.queue, reason, "connection closed");
             }
             if opened_at.elapsed() > STABLE_AFTER {
                 backoff = Backoff::new();
             } else {
-                self.unless_ended(link, backoff.wait(broker, role)).await?;
+                self.unless_ended(link, backoff.wait(broker, role, &reason))
+                    .await?;
             }
             // Wait for a reply on the writer, which finds out whether this is still the same Redis.
             self.unless_ended(link, broker.replied(context, &cmd("PING")))

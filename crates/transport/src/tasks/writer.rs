@@ -128,7 +128,8 @@ impl Broker {
                     }
                 }
             }
-            backoff.wait(self, "writer").await;
+            let reason = self.last_error.borrow().clone().unwrap_or_default();
+            backoff.wait(self, "writer", &reason).await;
         }
     }
 

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use imqueue_redis::keys::{is_reply_queue, timer_key};
+use tracing::debug;
 
 use super::requests::{begin, shut_down};
 use super::sources::{on_source, read_until_empty};
@@ -52,6 +53,7 @@ pub(super) fn take_mail(context: &Rc<Context>, mail: Vec<Mail>) {
                 // If queues are still read, Node.js has terminated their worker thread. That counts as an exit with
                 // an error.
                 shut_down(context, limit, true).await;
+                debug!("transport ended, and closes all of its connections");
                 context.ended.cancel();
             }),
         }

@@ -106,6 +106,7 @@ async fn serve(
             .await;
         }
         Request::Shutdown { limit, is_error } => {
+            debug!(limit_ms = limit.as_millis(), is_error, "shutting down");
             shut_down(context, limit, is_error).await;
             context.route(|router, _| router.abort("the transport has ended"));
             context.shutdown_waiters.borrow_mut().clear();
@@ -207,7 +208,6 @@ async fn flush_leases(context: &Context, limit: Duration) {
 /// Ends the transport's work within `limit`: stops the readers, writes the last messages, and requeues the leases.
 /// `is_error` says whether the process exits with an error. `leases/shutdown.rs` has the rules for the leases.
 pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool) {
-    debug!(limit_ms = limit.as_millis(), is_error, "shutting down");
     let start = Instant::now();
     let consumers = context.consumers();
     context.leases(|table, now| table.abandon_handlers(is_error, now));
