@@ -78,7 +78,9 @@ function codeIn(node) {
     }
     if (ts.isShorthandPropertyAssignment(node)) {
         // `{ code, signal }` is how a process has ended.
-        return node.parent.properties.some(it => nameOf(it) === 'signal') ? undefined : node.name;
+        return node.parent.properties.some(property => nameOf(property) === 'signal')
+            ? undefined
+            : node.name;
     }
     return ts.isPropertyAssignment(node) || ts.isPropertyDeclaration(node)
         ? node.initializer
@@ -192,7 +194,10 @@ function codesOfTransport(files) {
     const text = files.map(simplify).join('\n');
     const isCode = parameter => /^code: &('static )?str$/.test(parameter);
     const loggers = listsIn(text, /\bfn (\w+)\(/g)
-        .map(({ items, name }) => ({ name, parameters: items.filter(it => !it.endsWith('self')) }))
+        .map(({ items, name }) => ({
+            name,
+            parameters: items.filter(item => !item.endsWith('self')),
+        }))
         .filter(({ parameters }) => parameters.some(isCode));
     const logCodes = text.split(/\bfn \w+/).flatMap(body => {
         const items = [
@@ -203,7 +208,7 @@ function codesOfTransport(files) {
             ),
             ...listsIn(body, /\bEvent::Log\s*\{/g)
                 .filter(({ rest }) => !/^\s*=/.test(rest))
-                .map(event => event.items.find(it => /^code\b/.test(it)) ?? unreadable(body))
+                .map(event => event.items.find(item => /^code\b/.test(item)) ?? unreadable(body))
                 .map(field => field.replace(/^code:\s*/, '')),
             ...listsIn(body, /(?<![\w!])\((?=\s*Level::)/g)
                 .filter(tuple => tuple.items.length === 3)
