@@ -2,7 +2,8 @@
 'use strict';
 
 // Parses the entries of the option `brokers` and of the variable REDIS_CLUSTER. An entry may
-// contain a password, so no error shows an entry as it was written.
+// contain a password, so errors hide each part that could be one. The exception is a bare
+// `user:password`, which looks like a host with a mistyped port.
 
 const { isIP } = require('node:net');
 

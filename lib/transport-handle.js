@@ -149,7 +149,8 @@ class TransportHandle {
 
     /**
      * Waits until each message that this queue has sent is confirmed, or has failed. `closeSender`
-     * ends only the unlimited wait of those messages for a broker. The queue can send again later.
+     * limits the wait of those messages for a broker to `routing.writeTimeout`, and then removes the
+     * queue's open calls from the outbox. The queue can send again later.
      */
     #flush(/** @type {Transport} */ transport) {
         return transport.request(requestId =>

@@ -1,5 +1,6 @@
 //! Reads the value of `drain --to`. It has the forms of the manager's option `brokers`, so an entry may be a
-//! URL with a password. No error of this file shows a password.
+//! URL with a password. Errors hide passwords, except in a bare `user:password`, which looks like a host with a
+//! mistyped port.
 
 use std::collections::HashMap;
 

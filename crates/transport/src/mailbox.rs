@@ -40,7 +40,7 @@ pub(crate) enum Mail {
     NotReadyReason(sync_mpsc::Sender<Option<String>>),
     /// From a task: a DNS name no longer leads to the Redis at this address, which has this `run_id`. That Redis is
     /// read until its queues are empty.
-    Abandoned(BrokerAddress, Option<String>),
+    NameMoved(BrokerAddress, Option<String>),
     /// The user blocks on the other end of this channel. The sender is dropped when the next shutdown is done.
     ShutdownWaiter(sync_mpsc::Sender<()>),
     /// The transport was dropped. Shuts down within this time, and closes all connections.

@@ -15,8 +15,9 @@ const MAX_MISSED_HEARTBEATS: u32 = 5;
 pub(crate) struct ConsumerHeartbeat(pub(crate) i64);
 
 impl ConsumerHeartbeat {
-    /// The last heartbeat of a consumer that exits with an error. The other consumers take over at once, without
-    /// waiting for five missed heartbeats. No regular count gets this high, and Redis stores the number exactly.
+    /// The last heartbeat of a consumer whose exit counts as a crash (`shutdown.rs`). The other consumers take over at
+    /// once, without waiting for five missed heartbeats. No regular count gets this high, and Redis stores the number
+    /// exactly.
     pub(super) const CRASHED: Self = Self(1 << 50);
 
     /// Makes a heartbeat from a count above 0. A consumer that has stopped reading sends the negative count. If that

@@ -18,6 +18,8 @@ local index, queue, delayed, lease = unpack(KEYS)
 local now, random, count_ttl = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3]
 
 -- The longest backoff after the first, second, third and fourth crash, in ms. The fifth makes a dead letter.
+-- The first retry is immediate, since most crashes have nothing to do with the message. The later ranges grow
+-- fourfold, so that even long handlers are unlikely to run together each time.
 local MAX_BACKOFF = { 0, 5000, 20000, 80000 }
 
 local function retry(packet)

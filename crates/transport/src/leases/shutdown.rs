@@ -19,8 +19,9 @@
 //! | It exits with an error code, without a stop | retried by another consumer, within about 1 s | yes |
 //! | It exits in any other way. This is the usual case after SIGTERM | requeued by this process | no |
 //!
-//! The exit has a time limit. If a broker does not reply in that time, its leases stay in Redis, as if the process
-//! had been killed. `peers.rs` says how another consumer then takes over.
+//! The exit has a time limit. If a broker does not reply in that time, its leases stay in Redis until another
+//! consumer takes over (`peers.rs`). That consumer requeues the messages if the broker has stored the heartbeat that
+//! says "stopped". Otherwise the messages are retried, which counts as a crash.
 
 use super::lease::{LeaseState, Protection, Verdict};
 use super::{LeaseTable, Notice, Time};

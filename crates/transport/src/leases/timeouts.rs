@@ -16,7 +16,7 @@ const SCAN_INTERVAL: Duration = Duration::from_millis(250);
 const DOUBT_TIME: Duration = Duration::from_secs(60);
 
 /// Replaces [`DOUBT_TIME`] while the transport ends, and cannot wait a minute. By this time, a pop that had reached
-/// Redis has stopped blocking.
+/// Redis has stopped blocking, except on a reply queue, whose client is ending too.
 const SHORTEST_DOUBT_TIME: Duration = Duration::from_secs(2);
 
 /// The longest time for which a diverted reply holds its lease. A living client takes its reply much sooner.

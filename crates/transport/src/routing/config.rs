@@ -6,11 +6,15 @@ use std::time::Duration;
 
 /// The timings and limits of routing.
 ///
-/// A timeout measures silence, not duration: the timeout starts again whenever bytes leave or a reply comes. So a
-/// large message on a slow link does not time out. `health.rs` explains *lag*, *silence* and *hung*.
+/// A timeout for a reply measures silence, not duration: the timeout starts again whenever bytes leave or a reply
+/// comes. So a large message on a slow link does not time out. `health.rs` explains *lag*, *silence* and *hung*.
+///
+/// The limits for opening or closing a consumer, for finding a broker for an event, and for a second publish are
+/// plain durations.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
-    /// How often the timeouts are checked. A timeout can be two ticks late.
+    /// How often the timeouts are checked, and how often a task that waits for a broker looks again. A timeout can be
+    /// two ticks late, so the default is well below `slow_after`.
     pub tick_interval: Duration,
     /// An idle broker gets a PING after this time, so that its failure shows before a message is written there.
     pub ping_interval: Duration,
@@ -28,8 +32,9 @@ pub struct Config {
     /// After this silence, the senders of unconfirmed messages get [`OutcomeUnknown`](crate::Failure::OutcomeUnknown).
     /// Such an error may cause a duplicate, so the default outlasts the usual pauses of Redis, such as a fork.
     pub write_timeout: Duration,
-    /// After this silence, the connection of a reader, of a subscriber or for leases counts as broken. The default
-    /// leaves time for a new connection before a consumer has missed five heartbeats.
+    /// After this silence, the connection for leases counts as broken. So does the connection of a reader or a
+    /// subscriber, if the broker still replies on the writer. The default leaves time for a new connection before a
+    /// consumer has missed five heartbeats.
     pub read_timeout: Duration,
     /// How long `start()`, `stop()`, `clear()` and `cleanup` wait for a silent broker, and `publish()` for any
     /// broker. The default is longer than `discovery_time`.
@@ -52,10 +57,12 @@ pub struct Config {
     pub discovery_time: Duration,
 
     /// How long a circuit stays open before one write tests the broker. The time doubles after each failed test.
+    /// Each test can delay one batch, so the default keeps the tests seconds apart.
     pub open_for: Duration,
     /// The limit of that doubling, so that a broker that has recovered soon gets its share again.
     pub max_open_for: Duration,
-    /// After a circuit has stayed closed for this time, its next opening lasts only `open_for` again.
+    /// After a circuit has stayed closed for this time, its next opening lasts only `open_for` again. Until then, the
+    /// doubling goes on, so that a broker which stalls every few seconds is used less and less.
     pub reset_after: Duration,
 
     /// A queue with more messages is *long* on its broker. Its next batch goes to a broker with a shorter queue.
@@ -72,7 +79,7 @@ pub struct Config {
     /// A broker with this many unconfirmed bytes gets no more, so that a faster broker can take the rest.
     pub window_bytes: usize,
 
-    /// The limit of the outbox. `None` means no `redeliver`, and the fields below then do not apply.
+    /// The limit of the outbox. `None` means no `redeliver`, and of the fields below, only `retry_after` then applies.
     pub outbox_bytes: Option<usize>,
     /// If a client could read no reply from a broker for this time, the client sends the open calls of that broker
     /// again. The default outlasts a network cut of 10 s, and the 2 s that new connections can take afterwards.
@@ -91,11 +98,13 @@ pub struct Config {
     pub reconnect_within: Duration,
     /// A delayed message whose broker is unknown is searched after this time, which is enough for a drain.
     pub search_after: Duration,
-    /// If the message is due earlier, the search begins this long before the message is due.
+    /// If the message is due earlier, the search begins this long before the message is due. A message that is
+    /// already due leaves the set of delayed messages, where the search looks.
     pub search_ahead: Duration,
     /// A drain begins to move messages at most this long before we hear its `down`.
     pub down_within: Duration,
     /// The backoff after all brokers have refused a redelivery or a reply, or after a replica has refused twice.
+    /// A full broker or a failover needs seconds to recover, so faster attempts would only add load.
     pub retry_after: Duration,
     /// A message that is lost this often in a row may itself be the cause. Its next unconfirmed write fails.
     pub max_losses: u32,
@@ -109,7 +118,7 @@ impl Config {
     }
 
     /// How long a transport that shuts down waits for a silent broker to requeue leases. If the wait ends too
-    /// early, another consumer requeues the leases a few seconds later.
+    /// early, another consumer returns the messages about five seconds after the broker replies again.
     pub(crate) fn final_requeue_timeout(&self) -> Duration {
         self.slow_after
     }

@@ -22,6 +22,7 @@ use crate::scripts::PUSH_FRONT;
 use crate::system::random;
 
 /// A message that the event loop has not started within this time is requeued, so that another process can take it.
+/// The time outlasts the usual pauses of an event loop, such as a garbage collection.
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// When a blocked event loop goes on, its readers wait for a random part of this time. Otherwise the nearest
@@ -168,10 +169,10 @@ impl Deliverer {
             // With `redeliver`, the user accepts duplicates. So we do not wait for a silent broker, and send the
             // messages elsewhere.
             let pushed =
-                broker.unless_silent(context, config.requeue_timeout(), self.push_back(messages));
+                broker.unless_silent(context, config.requeue_timeout(), self.push_to_front(messages));
             Some(pushed.await == Some(Some(true)))
         } else {
-            self.push_back(messages).await
+            self.push_to_front(messages).await
         };
 
         let copies = messages.iter().map(|message| Message {
@@ -197,7 +198,7 @@ impl Deliverer {
 
     /// Requeues messages that have no lease. Returns whether Redis has taken the messages, or `None` if the outcome
     /// is unknown.
-    async fn push_back(&self, messages: &[Accepted]) -> Option<bool> {
+    async fn push_to_front(&self, messages: &[Accepted]) -> Option<bool> {
         let queue = &*self.consumer.queue;
         let newest_first = messages.iter().rev().map(|message| &message.packet[..]);
         let packets = Vec::from_iter(newest_first);

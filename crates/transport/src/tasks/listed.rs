@@ -97,7 +97,7 @@ pub(crate) fn abandon(context: &Context, broker: &Broker, old: SocketAddr, run_i
         login: broker.login.login.borrow().clone(),
         heartbeat_age: None,
     };
-    context.mailbox.post(Mail::Abandoned(address, run_id), true);
+    context.mailbox.post(Mail::NameMoved(address, run_id), true);
 }
 
 /// Drops an unlisted broker after it has had no message of our queues for [`EMPTY_FOR`], or has not replied for that

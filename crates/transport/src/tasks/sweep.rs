@@ -2,7 +2,8 @@
 //! queues that nobody has any more. There is no election: each step may run in several processes at once.
 //!
 //! A consumer of this package has a heartbeat and an index, and `leases/` watches both. The sweep is for the leases
-//! that have only an expiry: the leases of stock services and of reply queues.
+//! that have only an expiry: the leases of stock services and of reply queues. If a lease of this package has
+//! expired, the sweep only puts that lease back into the index of its consumer.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;

@@ -29,6 +29,10 @@ use crate::system::random;
 /// limit is well below `write_timeout`.
 const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The pause between two attempts to replace a writer that has timed out. Each attempt opens a connection, so a
+/// broker in trouble must not get them in a tight loop.
+const REPLACEMENT_INTERVAL: Duration = Duration::from_millis(500);
+
 /// Why a writer can no longer be used.
 enum WriterEnd {
     Closed(io::Error),
@@ -342,7 +346,7 @@ impl Broker {
         let limit = context.settings.routing.write_timeout;
         loop {
             let time_left = limit.saturating_sub(context.health(self).silence);
-            sleep(time_left.max(REPLACEMENT_GRACE)).await;
+            sleep(time_left.max(REPLACEMENT_INTERVAL)).await;
             if context.health(self).has_timed_out
                 && let Ok((mut connection, id)) = self.open_writer(context).await
             {

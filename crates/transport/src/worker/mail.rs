@@ -45,7 +45,7 @@ pub(super) fn take_mail(context: &Rc<Context>, mail: Vec<Mail>) {
                 flush(&mut messages);
                 begin(context, id, request);
             }
-            Mail::Abandoned(place, run_id) => read_until_empty(context, place, run_id),
+            Mail::NameMoved(place, run_id) => read_until_empty(context, place, run_id),
             Mail::Stats(sender) => drop(sender.send(stats(context))),
             Mail::NotReadyReason(sender) => drop(sender.send(readiness::not_ready_reason(context))),
             Mail::ShutdownWaiter(waiter) => context.shutdown_waiters.borrow_mut().push(waiter),

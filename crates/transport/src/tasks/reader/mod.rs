@@ -444,9 +444,9 @@ impl Reader {
             };
             let until_due = Duration::from_millis(self.next_due.saturating_sub(unix_millis()))
                 .max(SHORTEST_BLOCK_TIME);
-            let until_renewal = self.connection.longest_block_time();
+            let until_next_login = self.connection.longest_block_time();
             return self
-                .pop(longest.min(until_due).min(until_renewal), taken)
+                .pop(longest.min(until_due).min(until_next_login), taken)
                 .await;
         }
         let hold_time = self.slot_hold_time;
