@@ -271,8 +271,8 @@ export interface RustUDPClusterManagerOptions {
      * It protects the memory of a service from a hostile broker and from a compression bomb.
      *
      * @remarks
-     * The log reports each larger message. With `safeDelivery`, such a message becomes a dead
-     * letter. Otherwise it is dropped.
+     * The log reports each larger message. With `safeDelivery`, a request or a plain message
+     * becomes a dead letter. Anything else is dropped.
      *
      * @defaultValue 33,554,432, which is 32 MiB
      */
@@ -554,7 +554,7 @@ export interface ClusterStats {
      */
     brokers: Record<string, BrokerStats>;
 
-    /** The queues that get discovery only although that option is off: the reason, by the name of the queue. */
+    /** The queues that have fallen back to `discoveryOnly`. Each key is the name of a queue, and its value is the reason. */
     discoveryOnly: Record<string, string>;
 
     /** What has gone wrong since the start. The log has a line for each. */
@@ -622,9 +622,10 @@ export interface BrokerStats {
      * - `ready`: the broker is connected, and accepts writes.
      * - `leaving`: the broker works, but has left the fleet or the DNS. It gets writes only if no
      *   other broker works.
-     * - `refusing`: the broker refuses writes, as a full Redis or a replica does. It is still read.
-     * - `hung`: the broker has left a request unanswered for longer than its round trip allows.
-     * - `disconnected`: there is no connection to the broker, or the broker has refused the login.
+     * - `refusing`: the broker refuses writes, as a full Redis does. The broker is still read.
+     * - `hung`: the broker has left a request unanswered for `routing.hungAfter` plus one round trip.
+     * - `disconnected`: there is no connection to the broker, or the broker has refused the login,
+     *   or is a replica.
      */
     state: 'ready' | 'leaving' | 'refusing' | 'hung' | 'disconnected';
     /**
