@@ -200,6 +200,35 @@ exports['limits: publish() waits for a broker that hangs'] = {
     },
 };
 
+for (const [others, deadBrokers] of Object.entries({
+    'no other broker': [],
+    'a dead broker': ['127.0.0.1:1'],
+})) {
+    exports[`limits: at most 16 MB of events wait for a hung broker, beside ${others}`] = scenario(
+        async (world, broker) => {
+            const brokers = [broker.address, ...deadBrokers];
+            const manager = world.createManager({ brokers, port: undefined });
+            const queue = await world.queue({ clusterManagers: [manager] });
+            const event = { text: 'x'.repeat(MB) };
+
+            world.defer(() => manager.destroy());
+            broker.freeze();
+            await world.expect(
+                'the broker is hung',
+                () => manager.stats().brokers[broker.address].state === 'hung',
+            );
+            const published = times(30, () => queue.publish(event, 'News'));
+
+            // 2 MB are written to the broker, and 16 MB wait.
+            await world.expect('12 events fail', () => manager.stats().failures.events >= 12);
+            broker.resume();
+            await Promise.all(published);
+            await world.send(queue);
+        },
+        { brokers: 1 },
+    );
+}
+
 exports['limits: an exit waits for the events that have found no room yet'] = scenario(
     async (world, broker) => {
         await (await world.queue()).subscribe('News', world.receive);

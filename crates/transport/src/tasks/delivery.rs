@@ -168,8 +168,11 @@ impl Deliverer {
         } else if redelivers {
             // With `redeliver`, the user accepts duplicates. So we do not wait for a silent broker, and send the
             // messages elsewhere.
-            let pushed =
-                broker.unless_silent(context, config.requeue_timeout(), self.push_to_front(messages));
+            let pushed = broker.unless_silent(
+                context,
+                config.requeue_timeout(),
+                self.push_to_front(messages),
+            );
             Some(pushed.await == Some(Some(true)))
         } else {
             self.push_to_front(messages).await

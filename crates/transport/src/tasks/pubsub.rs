@@ -36,7 +36,7 @@ const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// While this many bytes of events wait for the event loop, we stop reading, and further events wait in Redis.
 const MAX_UNTAKEN_BYTES: usize = 32_000_000;
 
-/// While this many bytes of outgoing events wait, and all brokers are hung, a further event fails at once.
+/// While this many bytes of outgoing events wait, and all connected brokers are hung, a further event fails at once.
 const MAX_WAITING_BYTES: usize = 16_000_000;
 
 /// The memory that a waiting event needs beside its payload, in bytes.
@@ -85,13 +85,7 @@ async fn wait_for_broker(
     let config = &context.settings.routing;
     let unsent = |cause: &str| Err((Failure::OutcomeUnknown, format!("it was not sent: {cause}")));
     let waiting_bytes = &context.waiting_event_bytes;
-    let is_stalled = || {
-        context
-            .brokers()
-            .iter()
-            .all(|broker| context.health(broker).is_hung)
-    };
-    if waiting_bytes.get() > MAX_WAITING_BYTES && is_stalled() {
+    if waiting_bytes.get() > MAX_WAITING_BYTES && are_connected_brokers_hung(context) {
         return unsent("no broker replies, and 16 MB of events wait already");
     }
     let began_at = Instant::now();
@@ -121,6 +115,16 @@ async fn wait_for_broker(
     };
     waiting_bytes.update(|sum| sum - bytes);
     result
+}
+
+/// Whether each broker that could get an event is hung. A dead broker owes no reply and so is never hung, which must
+/// not hide the state of the others.
+///
+/// False if no broker is connected, as in a new process. Events then wait only for `request_timeout`.
+fn are_connected_brokers_hung(context: &Context) -> bool {
+    let mut brokers = context.brokers();
+    brokers.retain(|broker| context.state(broker).is_connected());
+    !brokers.is_empty() && brokers.iter().all(|broker| context.health(broker).is_hung)
 }
 
 /// Tries a second broker for an event that had no subscriber, since the subscribers may only be unable to reach the
