@@ -242,6 +242,8 @@ exports['queues end while a broker hangs'] = {
         await world.queue({ name: 'Other' });
         await queue.subscribe('News', world.receiveEvent);
         await world.publish(queue);
+        // Redis confirms an event before writing it to the subscribers. After one more reply, both are written.
+        await broker.call('PING');
         broker.freeze();
         await world.resolves('unsubscribe()', queue.unsubscribe());
         await world.destroy(queue);
