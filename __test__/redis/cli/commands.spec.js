@@ -2,7 +2,9 @@
 
 const { spawn } = require('node:child_process');
 const { once } = require('node:events');
+const { existsSync } = require('node:fs');
 const { tmpdir } = require('node:os');
+const { resolve } = require('node:path');
 const { Redis } = require('ioredis');
 
 const { Connection } = require('../../../cli/fleet/connection.js');
@@ -118,6 +120,13 @@ scenario(
         expect(await probeTcp(redis.options)).toMatchObject({ code: 'ECONNREFUSED' });
     },
 );
+
+scenario('doctor should name a page that exists, from any folder', 0, async ({ run }) => {
+    const { stdout } = await run(['doctor'], { cwd: tmpdir() });
+    const [page] = stdout.match(/(?<=: )[^:]*troubleshooting\.md/);
+
+    expect(existsSync(resolve(tmpdir(), page))).toBe(true);
+});
 
 scenario('dev should print its brokers as a list that --brokers takes', 0, async ({ serve }) => {
     const { command } = await serve(['dev', '--brokers', 2]);

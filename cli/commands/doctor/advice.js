@@ -1,10 +1,14 @@
 // @ts-check
 'use strict';
 
+const { join } = require('node:path');
+
 /** Only a release has a homepage. @type {{ name: string, homepage?: string }} */
 const manifest = require('../../../package.json');
 
-const DOCS = manifest.homepage ? `${manifest.homepage}/blob/main/docs` : 'docs';
+const DOCS = manifest.homepage
+    ? `${manifest.homepage}/blob/main/docs`
+    : join(__dirname, '../../../docs');
 
 /**
  * What to do about a problem.
