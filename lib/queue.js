@@ -200,13 +200,20 @@ class Queue {
         } catch (error) {
             const { code, message } = /** @type {import('../index.js').SendError} */ (error);
 
+            debug('an event of %s has failed: %s', channel, message);
             this.#pool.failures.events += 1;
             // In core, `publish()` does not reject just because a broker does not reply, and few
             // services catch a rejection. So an unknown outcome is reported, but not thrown.
             if (code !== 'ERR_OUTCOME_UNKNOWN') {
                 throw error;
             }
-            this.#pool.logger.report('error', 'publishFailed', `${channel}: ${message}`, '', 1);
+            this.#pool.logger.report(
+                'error',
+                'publishFailed',
+                `${channel}: ${message}`,
+                message,
+                1,
+            );
             this.#reportError(error, 'OnPublish');
         }
     }

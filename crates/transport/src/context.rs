@@ -57,6 +57,8 @@ pub(crate) struct Context {
     /// Published events wait at this lock for a broker. The lock is fair, so the events keep their order.
     pub(crate) event_queue: Mutex<()>,
     pub(crate) waiting_event_bytes: Cell<usize>,
+    /// The broker for which the event that holds `event_queue` waits. All later events wait behind that event.
+    pub(crate) awaited_event_broker: Cell<Option<BrokerId>>,
     /// The number of published events that are neither confirmed nor given up.
     pub(crate) unsettled_events: Cell<u64>,
     forbidden_commands: RefCell<BTreeSet<&'static str>>,
@@ -88,6 +90,7 @@ impl Context {
             batches: RefCell::default(),
             event_queue: Mutex::default(),
             waiting_event_bytes: Cell::new(0),
+            awaited_event_broker: Cell::default(),
             unsettled_events: Cell::new(0),
             forbidden_commands: RefCell::default(),
             last_failure: RefCell::default(),

@@ -200,33 +200,40 @@ exports['limits: publish() waits for a broker that hangs'] = {
     },
 };
 
-for (const [others, deadBrokers] of Object.entries({
-    'no other broker': [],
-    'a dead broker': ['127.0.0.1:1'],
+for (const [otherName, breakBroker] of Object.entries({
+    'a dead broker': broker => broker.kill(),
+    'a broker that refuses events': broker => broker.call('ACL', 'SETUSER', 'default', '-publish'),
 })) {
-    exports[`limits: at most 16 MB of events wait for a hung broker, beside ${others}`] = scenario(
-        async (world, broker) => {
-            const brokers = [broker.address, ...deadBrokers];
+    exports[`limits: at most 16 MB of events wait for a hung broker, beside ${otherName}`] =
+        scenario(async (world, broker, other) => {
+            const brokers = [broker.address, other.address];
             const manager = world.createManager({ brokers, port: undefined });
             const queue = await world.queue({ clusterManagers: [manager] });
             const event = { text: 'x'.repeat(MB) };
+            const publish = count => times(count, () => queue.publish(event, 'News'));
+            const failures = () => manager.stats().failures.events;
 
             world.defer(() => manager.destroy());
+            await breakBroker(other);
             broker.freeze();
             await world.expect(
                 'the broker is hung',
                 () => manager.stats().brokers[broker.address].state === 'hung',
             );
-            const published = times(30, () => queue.publish(event, 'News'));
+            // Two events fill the broker's 2 MB and time out. The third one waits.
+            const published = publish(3);
 
-            // 2 MB are written to the broker, and 16 MB wait.
-            await world.expect('12 events fail', () => manager.stats().failures.events >= 12);
+            await world.expect('2 events time out', () => failures() === 2);
+            published.push(...publish(25));
+            await world.expect('15 more events wait, and 10 fail', () => failures() === 12);
+            world.check(
+                'the log names the limit, although it has just named the timeouts',
+                world.warnings.some(line => line.includes('16 MB of events')),
+            );
             broker.resume();
             await Promise.all(published);
             await world.send(queue);
-        },
-        { brokers: 1 },
-    );
+        });
 }
 
 exports['limits: an exit waits for the events that have found no room yet'] = scenario(

@@ -36,7 +36,10 @@ const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// While this many bytes of events wait for the event loop, we stop reading, and further events wait in Redis.
 const MAX_UNTAKEN_BYTES: usize = 32_000_000;
 
-/// While this many bytes of outgoing events wait, and all connected brokers are hung, a further event fails at once.
+/// While this many bytes of outgoing events wait, and the first of them waits for a hung broker, a further event
+/// fails at once.
+///
+/// A larger burst may wait for a broker that works, or for `request_timeout` if no broker is connected.
 const MAX_WAITING_BYTES: usize = 16_000_000;
 
 /// The memory that a waiting event needs beside its payload, in bytes.
@@ -58,7 +61,7 @@ pub(crate) async fn publish(context: &Context, event: &Publication) -> Published
         tried.push(broker.id);
         match publish_to(context, broker, event).await {
             Err(failure @ (Failure::NoBroker, _)) => {
-                debug!(channel = %event.channel, reason = failure.1, "retrying an event on another broker");
+                debug!(channel = %event.channel, reason = failure.1, "event refused, looking for another broker");
                 refusal = Some(failure);
             }
             Ok(0) => match publish_once_more(context, event, &tried).await {
@@ -85,7 +88,13 @@ async fn wait_for_broker(
     let config = &context.settings.routing;
     let unsent = |cause: &str| Err((Failure::OutcomeUnknown, format!("it was not sent: {cause}")));
     let waiting_bytes = &context.waiting_event_bytes;
-    if waiting_bytes.get() > MAX_WAITING_BYTES && are_connected_brokers_hung(context) {
+    let is_stalled = || {
+        let awaited = context.awaited_event_broker.get();
+        awaited
+            .and_then(|id| context.broker(id))
+            .is_some_and(|broker| context.health(&broker).is_hung)
+    };
+    if waiting_bytes.get() > MAX_WAITING_BYTES && is_stalled() {
         return unsent("no broker replies, and 16 MB of events wait already");
     }
     let began_at = Instant::now();
@@ -96,6 +105,7 @@ async fn wait_for_broker(
         let picked = context.route(|router, now| {
             router.pick_for_event(&event.channel, event.settle_time, tried, now)
         });
+        context.awaited_event_broker.set(picked);
         match picked.and_then(|id| context.broker(id)) {
             Some(broker) if context.router.borrow().has_room(broker.id) => break Ok(Some(broker)),
             Some(broker)
@@ -113,18 +123,9 @@ async fn wait_for_broker(
             None => sleep(config.tick_interval).await,
         }
     };
+    context.awaited_event_broker.set(None);
     waiting_bytes.update(|sum| sum - bytes);
     result
-}
-
-/// Whether each broker that could get an event is hung. A dead broker owes no reply and so is never hung, which must
-/// not hide the state of the others.
-///
-/// False if no broker is connected, as in a new process. Events then wait only for `request_timeout`.
-fn are_connected_brokers_hung(context: &Context) -> bool {
-    let mut brokers = context.brokers();
-    brokers.retain(|broker| context.state(broker).is_connected());
-    !brokers.is_empty() && brokers.iter().all(|broker| context.health(broker).is_hung)
 }
 
 /// Tries a second broker for an event that had no subscriber, since the subscribers may only be unable to reach the
