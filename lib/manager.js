@@ -270,14 +270,14 @@ class ClusterManager extends EventEmitter {
     #onCircuit = (endpoint, isOpen, cause) => {
         const event = isOpen ? 'circuitOpen' : 'circuitClose';
         const change = isOpen
-            ? 'circuit opened, other brokers are preferred'
-            : 'circuit closed, it has recovered';
+            ? `circuit opened, other brokers are preferred (${cause.message})`
+            : `circuit closed, the broker has recovered (the problem was: ${cause.message})`;
 
         if (this.#discovery) {
             this.#logger.report(
                 isOpen ? 'warn' : 'info',
                 event,
-                `${endpoint}: ${change} (${cause.message})`,
+                `${endpoint}: ${change}`,
                 endpoint,
             );
             this.#notify(event, validate.readEndpoint(endpoint), { ...cause });
