@@ -1,6 +1,6 @@
 'use strict';
 
-const { useOwnTmpdir } = require('./__test__/workload/own-tmpdir.js');
+const { useOwnTmpdir } = require('./scripts/workload/own-tmpdir.js');
 
 useOwnTmpdir();
 
@@ -16,7 +16,7 @@ function project(name, options) {
     };
 }
 
-const withRedis = { globalSetup: '<rootDir>/testing/ensure-redis.js' };
+const withRedis = { globalSetup: '<rootDir>/lib/testing/ensure-redis.js' };
 
 module.exports = {
     projects: [

@@ -10,11 +10,11 @@
 
 const { availableParallelism } = require('node:os');
 
-const ensureRedis = require('../testing/ensure-redis.js');
-const { startFleet } = require('../testing/index.js');
-const { startEcho } = require('../__test__/workload/echo.js');
-const { coreVersion } = require('../__test__/workload/imqueue.js');
-const { median } = require('../__test__/workload/median.js');
+const ensureRedis = require('../lib/testing/ensure-redis.js');
+const { startFleet } = require('../lib/testing/index.js');
+const { startEcho } = require('../scripts/workload/echo.js');
+const { coreVersion } = require('../scripts/workload/imqueue.js');
+const { median } = require('../scripts/workload/median.js');
 const { readCounts } = require('./options.js');
 const { judge, printHeader, printRow, updateChart } = require('./report.js');
 const { cpuTime } = require('./usage.js');

@@ -13,10 +13,10 @@ const { join, resolve } = require('node:path');
 const { pathToFileURL } = require('node:url');
 const { parseArgs, promisify } = require('node:util');
 
-const { freeUdpPort } = require('../testing/ports.js');
-const { corePath } = require('../__test__/workload/imqueue.js');
-const { median } = require('../__test__/workload/median.js');
-const { sleep, waitFor } = require('../__test__/workload/wait.js');
+const { freeUdpPort } = require('../lib/testing/ports.js');
+const { corePath } = require('../scripts/workload/imqueue.js');
+const { median } = require('../scripts/workload/median.js');
+const { sleep, waitFor } = require('../scripts/workload/wait.js');
 const { printHeader, printRow } = require('./report.js');
 
 const ROOT = join(__dirname, '..');

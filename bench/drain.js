@@ -11,10 +11,10 @@ const { readFileSync } = require('node:fs');
 const { join } = require('node:path');
 const { parseArgs, promisify } = require('node:util');
 
-const ensureRedis = require('../testing/ensure-redis.js');
-const { startFleet } = require('../testing/index.js');
-const { median } = require('../__test__/workload/median.js');
-const { monotonicNow, sleep } = require('../__test__/workload/wait.js');
+const ensureRedis = require('../lib/testing/ensure-redis.js');
+const { startFleet } = require('../lib/testing/index.js');
+const { median } = require('../scripts/workload/median.js');
+const { monotonicNow, sleep } = require('../scripts/workload/wait.js');
 const { printHeader, printRow } = require('./report.js');
 
 const SIDECAR = join(__dirname, '..', 'dist', 'imq-announcer');

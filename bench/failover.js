@@ -14,11 +14,11 @@ const { execFileSync, spawnSync } = require('node:child_process');
 const { join } = require('node:path');
 const { parseArgs } = require('node:util');
 
-const ensureRedis = require('../testing/ensure-redis.js');
-const { startFleet } = require('../testing/index.js');
-const { coreVersion } = require('../__test__/workload/imqueue.js');
-const { countMessages, startWorkload, waitForReaders } = require('../__test__/workload/index.js');
-const { monotonicNow, sleep, waitFor } = require('../__test__/workload/wait.js');
+const ensureRedis = require('../lib/testing/ensure-redis.js');
+const { startFleet } = require('../lib/testing/index.js');
+const { coreVersion } = require('../scripts/workload/imqueue.js');
+const { countMessages, startWorkload, waitForReaders } = require('../scripts/workload/index.js');
+const { monotonicNow, sleep, waitFor } = require('../scripts/workload/wait.js');
 const { printHeader, printRow, updateChart } = require('./report.js');
 
 const ROOT = join(__dirname, '..');

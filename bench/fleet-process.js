@@ -2,7 +2,7 @@
 
 // Runs some of the managers of fleet.js, and answers its commands.
 
-const { Calculator, CalculatorClient } = require('../__test__/workload/calculator.js');
+const { Calculator, CalculatorClient } = require('../scripts/workload/calculator.js');
 const { queueOptions } = require('./subjects.js');
 
 /** So many services have different names. The other managers are their replicas. */

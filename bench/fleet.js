@@ -13,11 +13,11 @@
 const { fork } = require('node:child_process');
 const { once } = require('node:events');
 
-const ensureRedis = require('../testing/ensure-redis.js');
-const { startFleet } = require('../testing/index.js');
-const { coreVersion } = require('../__test__/workload/imqueue.js');
-const { waitForReaders } = require('../__test__/workload/index.js');
-const { monotonicNow, sleep } = require('../__test__/workload/wait.js');
+const ensureRedis = require('../lib/testing/ensure-redis.js');
+const { startFleet } = require('../lib/testing/index.js');
+const { coreVersion } = require('../scripts/workload/imqueue.js');
+const { waitForReaders } = require('../scripts/workload/index.js');
+const { monotonicNow, sleep } = require('../scripts/workload/wait.js');
 const { readCounts } = require('./options.js');
 const { printHeader, printRow } = require('./report.js');
 const { SUBJECTS } = require('./subjects.js');

@@ -3,11 +3,11 @@
 // The commands that one service and one client send to one Redis: while they are idle, and for each call at a low rate.
 // Some providers bill each command. Redis also counts the commands that a script runs.
 
-const ensureRedis = require('../testing/ensure-redis.js');
-const { startFleet } = require('../testing/index.js');
-const { Calculator, CalculatorClient } = require('../__test__/workload/calculator.js');
-const { coreVersion } = require('../__test__/workload/imqueue.js');
-const { sleep } = require('../__test__/workload/wait.js');
+const ensureRedis = require('../lib/testing/ensure-redis.js');
+const { startFleet } = require('../lib/testing/index.js');
+const { Calculator, CalculatorClient } = require('../scripts/workload/calculator.js');
+const { coreVersion } = require('../scripts/workload/imqueue.js');
+const { sleep } = require('../scripts/workload/wait.js');
 const { printHeader, printRow } = require('./report.js');
 const { SUBJECTS, queueOptions } = require('./subjects.js');
 const { countCommands } = require('./usage.js');

@@ -6,7 +6,7 @@
 const { spawnSync } = require('node:child_process');
 const { join } = require('node:path');
 
-const { useOwnTmpdir } = require('../__test__/workload/own-tmpdir.js');
+const { useOwnTmpdir } = require('../scripts/workload/own-tmpdir.js');
 
 const BENCHMARKS = {
     calls: 'calls a second, CPU time and latency, against core alone',

@@ -3,8 +3,8 @@
 // A queue that sends messages to itself, in a closed loop. throughput.js starts it.
 
 const { RustUDPClusterManager } = require('../index.js');
-const { core } = require('../__test__/workload/imqueue.js');
-const { monotonicNow, sleep } = require('../__test__/workload/wait.js');
+const { core } = require('../scripts/workload/imqueue.js');
+const { monotonicNow, sleep } = require('../scripts/workload/wait.js');
 
 const MESSAGE = { text: 'x'.repeat(100) };
 

@@ -7,12 +7,12 @@
 const { fork } = require('node:child_process');
 const { once } = require('node:events');
 
-const ensureRedis = require('../testing/ensure-redis.js');
-const { startFleet } = require('../testing/index.js');
-const { limitCpu } = require('../__test__/workload/cpu-quota.js');
-const { coreVersion } = require('../__test__/workload/imqueue.js');
-const { waitForReaders } = require('../__test__/workload/index.js');
-const { median } = require('../__test__/workload/median.js');
+const ensureRedis = require('../lib/testing/ensure-redis.js');
+const { startFleet } = require('../lib/testing/index.js');
+const { limitCpu } = require('../scripts/workload/cpu-quota.js');
+const { coreVersion } = require('../scripts/workload/imqueue.js');
+const { waitForReaders } = require('../scripts/workload/index.js');
+const { median } = require('../scripts/workload/median.js');
 const { judge, printHeader, printRow } = require('./report.js');
 
 /** Of one CPU, for each broker. A fifth of it is the least that Linux allows. */

@@ -1,9 +1,9 @@
 // @ts-check
 'use strict';
 
-const { ThrottledLogger } = require('./logger.js');
+const { ThrottledLogger } = require('./util/logger.js');
 const { readAnnouncerOptions } = require('./options.js');
-const { endpointOf } = require('./server.js');
+const { endpointOf } = require('./util/server.js');
 
 /**
  * Sends the heartbeats of one Redis, through a native announcer that exists from `start()` until

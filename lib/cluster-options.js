@@ -3,9 +3,9 @@
 
 // The exported function `clusterOptions`, which sets a manager up from environment variables.
 
-const { parseEntry, readBrokerList } = require('./broker-entry.js');
+const { parseEntry, readBrokerList } = require('./discovery/broker-entry.js');
 const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS } = require('./options.js');
-const { readFlag } = require('./validate.js');
+const { readFlag } = require('./util/validate.js');
 
 /** @typedef {Record<string, string | undefined>} Variables */
 /** @typedef {Partial<import('../index.js').RustUDPClusterManagerOptions>} Options */

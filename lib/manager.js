@@ -6,20 +6,20 @@ const { EventEmitter } = require('node:events');
 // Not the global ones: fake timers in a service's tests would stop them.
 const { clearInterval, setInterval } = require('node:timers');
 
-const validate = require('./validate.js');
-const { ClusterSync } = require('./cluster-sync.js');
-const { debug } = require('./debug.js');
-const { Discovery } = require('./discovery.js');
-const { Failures } = require('./failures.js');
-const { ThrottledLogger, callUser, errorText } = require('./logger.js');
-const { oldCoreAdvice } = require('./old-core.js');
+const validate = require('./util/validate.js');
+const { ClusterSync } = require('./discovery/cluster-sync.js');
+const { debug } = require('./util/debug.js');
+const { Discovery } = require('./discovery/index.js');
+const { Failures } = require('./transport/failures.js');
+const { ThrottledLogger, callUser, errorText } = require('./util/logger.js');
+const { oldCoreAdvice } = require('./util/old-core.js');
 const { readManagerOptions } = require('./options.js');
-const { takeOver } = require('./placeholder.js');
-const { after, sleep } = require('./time.js');
-const { fallbackError } = require('./tls.js');
-const { TransportPool } = require('./transport-pool.js');
+const { takeOver } = require('./queue/placeholder.js');
+const { after, sleep } = require('./util/time.js');
+const { fallbackError } = require('./transport/tls.js');
+const { TransportPool } = require('./transport/pool.js');
 
-/** @typedef {import('./cluster-sync.js').Cluster} Cluster */
+/** @typedef {import('./discovery/cluster-sync.js').Cluster} Cluster */
 
 /**
  * How often the manager checks that each synced cluster still has all brokers. index.d.ts promises
@@ -50,9 +50,9 @@ const DISCOVERY_ONLY_REASON =
  * public members.
  *
  * Each queue of core calls `init()` with a *cluster*: an object with `add`, `remove` and `find`.
- * The manager finds brokers (discovery.js), and serves each cluster in one of two ways:
+ * The manager finds brokers (discovery/), and serves each cluster in one of two ways:
  *
- * - Usually, our transport carries the messages (placeholder.js, queue.js, transport-pool.js).
+ * - Usually, our transport carries the messages (queue/, transport/).
  * - With *discovery only*, the cluster just gets the brokers (cluster-sync.js).
  */
 class ClusterManager extends EventEmitter {

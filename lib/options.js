@@ -7,11 +7,11 @@
 const { randomUUID } = require('node:crypto');
 const { isIPv6 } = require('node:net');
 
-const { checkEntries, parseEntry } = require('./broker-entry.js');
-const { MAX_MESSAGE_BYTES } = require('./packet.js');
-const validate = require('./validate.js');
+const { checkEntries, parseEntry } = require('./discovery/broker-entry.js');
+const { MAX_MESSAGE_BYTES } = require('./queue/packet.js');
+const validate = require('./util/validate.js');
 
-/** @typedef {import('./validate.js').Check} Check */
+/** @typedef {import('./util/validate.js').Check} Check */
 /** @typedef {import('../index.js').AnnouncerOptions} AnnouncerOptions */
 /** @typedef {import('../index.js').RustUDPClusterManagerOptions} ManagerOptions */
 
@@ -224,7 +224,7 @@ function readManagerOptions(given) {
  * so with such a setting, core must never carry the messages.
  *
  * @param {Partial<ManagerOptions>} options
- * @param {import('./broker-entry.js').Entry[]} entries
+ * @param {import('./discovery/broker-entry.js').Entry[]} entries
  * @returns {string | undefined} the first such setting, in words
  */
 function describeOwnAccess({ credentials }, entries) {

@@ -71,16 +71,12 @@ function tarballHasTheRightFiles() {
         'SECURITY.md',
         'binding.d.ts',
         'binding.js',
-        'cli',
         'docs',
         'examples',
         'index.d.ts',
         'index.js',
         'lib',
         'package.json',
-        'probes',
-        'register',
-        'testing',
     ]);
     const tarball = pack(directory);
     run('npx', ['attw', '--no-definitely-typed', tarball]);

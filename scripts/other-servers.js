@@ -5,7 +5,7 @@
 const { existsSync } = require('node:fs');
 const { join } = require('node:path');
 
-const { CACHE, installFromConda } = require('../testing/conda.js');
+const { CACHE, installFromConda } = require('../lib/testing/conda.js');
 
 const SERVERS = ['redis-server=6.2', 'redis-server=8.8', 'valkey-server=9.1'].map(spec => {
     const [name, version] = spec.split('=');

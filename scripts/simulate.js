@@ -10,7 +10,7 @@
 const { spawnSync } = require('node:child_process');
 const { parseArgs } = require('node:util');
 
-const ensureRedis = require('../testing/ensure-redis.js');
+const ensureRedis = require('../lib/testing/ensure-redis.js');
 
 const { positionals, values } = parseArgs({
     allowPositionals: true,

@@ -16,9 +16,9 @@ const { connect } = require('node:net');
 const { basename, join } = require('node:path');
 const { createServer } = require('node:tls');
 
-const { IMQClient, IMQService, expose } = require('../__test__/workload/imqueue.js').rpc;
+const { IMQClient, IMQService, expose } = require('./workload/imqueue.js').rpc;
 const { Announcer, RustUDPClusterManager } = require('../index.js');
-const { freeUdpPort } = require('../testing/ports.js');
+const { freeUdpPort } = require('../lib/testing/ports.js');
 
 const TIMEOUT_MS = 120_000;
 
@@ -85,7 +85,7 @@ async function tryHeartbeats(redis) {
 
 /** Node.js does the server's part of TLS, so the Redis needs no certificate. */
 async function tryTls(redis) {
-    const pem = readFileSync(join(__dirname, '../__test__/fixtures/localhost.pem'));
+    const pem = readFileSync(join(__dirname, 'localhost.pem'));
     const proxy = createServer({ cert: pem, key: pem }, client => {
         const server = connect(redis);
 

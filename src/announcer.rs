@@ -4,7 +4,7 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use imqueue_udp_core::{Announcement, Transport};
+use imqueue_membership::{Announcement, Transport};
 use imqueue_udp_net as net;
 use napi::Result;
 use napi::bindgen_prelude::{FnArgs, Function};

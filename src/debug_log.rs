@@ -1,4 +1,4 @@
-//! Writes the `tracing` events of the transport, and the lines of `lib/debug.js`, to stderr, if `NODE_DEBUG` names this package.
+//! Writes the `tracing` events of the transport, and the lines of `lib/util/debug.js`, to stderr, if `NODE_DEBUG` names this package.
 //!
 //! Until JavaScript calls [`enable_debug_log`], no subscriber exists, and each event costs one comparison.
 //!

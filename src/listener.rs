@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use imqueue_membership::{Change, FleetConfig, Server, Signatures, Transport};
 use imqueue_transport::HeartbeatAge;
-use imqueue_udp_core::{Change, FleetConfig, Server, Signatures, Transport};
 use imqueue_udp_net as net;
 use napi::Result;
 use napi::bindgen_prelude::{FnArgs, Function};

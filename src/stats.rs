@@ -1,6 +1,6 @@
 //! The counters of a listener under their JavaScript names.
 
-use imqueue_udp_core::{AuthError, IgnoreReason, ParseError};
+use imqueue_membership::{AuthError, IgnoreReason, ParseError};
 use imqueue_udp_net::ListenerStats;
 
 /// Calls `each` with the name and the value of every counter. In a name with a dot, the first part is the

@@ -1,6 +1,6 @@
 'use strict';
 
-const { sleep, waitForEvent } = require('../workload/wait.js');
+const { sleep, waitForEvent } = require('../../scripts/workload/wait.js');
 const { collect, startListener } = require('./fixture.js');
 
 const BROKERS = Array.from({ length: 500 }, (_, number) => ({

@@ -1,6 +1,6 @@
 'use strict';
 
-const { waitFor } = require('../workload/wait.js');
+const { waitFor } = require('../../scripts/workload/wait.js');
 const { counterReaches } = require('../helpers/events.js');
 const { Program } = require('../helpers/program.js');
 const { onLinux } = require('../helpers/skip-if.js');

@@ -8,8 +8,8 @@ const { join } = require('node:path');
 const { createInterface } = require('node:readline');
 const { promisify } = require('node:util');
 
-const { withTimeout } = require('../../lib/time.js');
-const { monotonicNow } = require('../workload/wait.js');
+const { withTimeout } = require('../../lib/util/time.js');
+const { monotonicNow } = require('../../scripts/workload/wait.js');
 const { RedisProcess, modulePath } = require('../helpers/broker.js');
 const { Lan } = require('../helpers/lan.js');
 const { LoggedProcess } = require('../helpers/logged-process.js');

@@ -7,8 +7,8 @@ const { fork } = require('node:child_process');
 const { once } = require('node:events');
 const { Option, program } = require('commander');
 
-const ensureRedis = require('../../testing/ensure-redis.js');
-const { coreVersion } = require('../workload/imqueue.js');
+const ensureRedis = require('../../lib/testing/ensure-redis.js');
+const { coreVersion } = require('../../scripts/workload/imqueue.js');
 const { noNamespaces } = require('../helpers/skip-if.js');
 
 const MODES = {

@@ -4,9 +4,9 @@
 // SIGUSR2 stops its calls, and SIGALRM destroys it. It leaves SIGTERM to @imqueue/rpc.
 
 const { RustUDPClusterManager } = require('../../index.js');
-const { Calculator, CalculatorClient } = require('../workload/calculator.js');
-const { core, rpc } = require('../workload/imqueue.js');
-const { sleep } = require('../workload/wait.js');
+const { Calculator, CalculatorClient } = require('../../scripts/workload/calculator.js');
+const { core, rpc } = require('../../scripts/workload/imqueue.js');
+const { sleep } = require('../../scripts/workload/wait.js');
 const { print } = require('../helpers/ipc.js');
 const { createRandom } = require('./random.js');
 

@@ -388,7 +388,7 @@ it.each([
     }));
 
     writeFileSync(join(cwd, 'replies.json'), JSON.stringify(replies));
-    cpSync(join(__dirname, '../fixtures/scripted-cli.js'), join(cwd, 'cli/index.js'));
+    cpSync(join(__dirname, '../fixtures/scripted-cli.js'), join(cwd, 'lib/cli/index.js'));
     expect(spawnSync(program, args, { cwd, encoding: 'utf8' })).toMatchObject({
         status: exitCode,
         stdout: expect.stringContaining('room for 163 MiB'),

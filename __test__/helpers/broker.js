@@ -6,9 +6,9 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { Redis } = require('ioredis');
 
-const { findServer } = require('../../testing/find-server.js');
-const { freeTcpPort } = require('../../testing/ports.js');
-const { monotonicNow, waitFor } = require('../workload/wait.js');
+const { findServer } = require('../../lib/testing/find-server.js');
+const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { monotonicNow, waitFor } = require('../../scripts/workload/wait.js');
 const { LoggedProcess } = require('./logged-process.js');
 
 const DIST = join(__dirname, '..', '..', 'dist');

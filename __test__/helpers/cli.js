@@ -2,11 +2,11 @@
 
 const { execFile } = require('node:child_process');
 
-const { startFleet } = require('../../testing/index.js');
-const { freeTcpPort } = require('../../testing/ports.js');
+const { startFleet } = require('../../lib/testing/index.js');
+const { freeTcpPort } = require('../../lib/testing/ports.js');
 const { LoggedProcess } = require('./logged-process.js');
 
-const COMMAND = [process.execPath, require.resolve('../../cli/index.js')];
+const COMMAND = [process.execPath, require.resolve('../../lib/cli/index.js')];
 
 /** Runs the command line to its end, inside the command `within`. Gives `code`, `stdout` and `stderr`. */
 function runCli(args, { cwd, env, within = [] } = {}) {

@@ -6,7 +6,6 @@ const { readFileSync, readdirSync } = require('node:fs');
 const { join } = require('node:path');
 const ts = require('typescript');
 
-const SCRIPT_FOLDERS = ['lib', 'probes', 'register', 'testing'];
 const LOG_METHODS = ['once', 'report', 'write'];
 
 /** The callbacks that get their codes from Rust. */
@@ -21,7 +20,8 @@ function findCodes(root) {
         readdirSync(join(root, folder), { recursive: true })
             .filter(name => pattern.test(name) && !/\b(tests?|simulation)\b/.test(name))
             .map(name => readFileSync(join(root, folder, name), 'utf8'));
-    const scripts = SCRIPT_FOLDERS.flatMap(folder => read(folder, /\.[cm]?js$/));
+    // Without the command line: `doctor` prints its advice beside each code, so those have no sections.
+    const scripts = read('lib', /^(?!cli\b).*\.[cm]?js$/);
     const codes = [
         ...[readFileSync(join(root, 'index.js'), 'utf8'), ...scripts].flatMap(codesOfScript),
         ...codesOfTransport([...read('crates/transport/src', /\.rs$/), ...read('src', /\.rs$/)]),

@@ -1,6 +1,6 @@
 'use strict';
 
-const { sleep } = require('../workload/wait.js');
+const { sleep } = require('../../scripts/workload/wait.js');
 
 // Reads the events that listen-process.js, announce-process.js and similar programs print.
 

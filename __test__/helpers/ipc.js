@@ -4,7 +4,7 @@
 
 const { createInterface } = require('node:readline');
 
-const { monotonicNow } = require('../workload/wait.js');
+const { monotonicNow } = require('../../scripts/workload/wait.js');
 
 /** Prints an event, with the time. */
 function print(event, more) {

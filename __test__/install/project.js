@@ -6,7 +6,7 @@ const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
 const { promisify } = require('node:util');
 
-const { CACHE } = require('../../testing/conda.js');
+const { CACHE } = require('../../lib/testing/conda.js');
 
 const ROOT = join(__dirname, '..', '..');
 

@@ -6,8 +6,8 @@ const { copyFileSync, existsSync, readdirSync } = require('node:fs');
 const { join } = require('node:path');
 
 const { name, version } = require('../../package.json');
-const { freeTcpPort } = require('../../testing/ports.js');
-const { ServerProcess } = require('../../testing/server-process.js');
+const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { ServerProcess } = require('../../lib/testing/server-process.js');
 const { Project, ROOT } = require('./project.js');
 
 const PLATFORMS = readdirSync(join(ROOT, 'npm'));

@@ -9,8 +9,8 @@ const { createInterface } = require('node:readline');
 const { IMQDelay } = require('@imqueue/rpc');
 const { UDPClusterManager } = require('imqueue-udp-cluster');
 
-const { Calculator, CalculatorClient } = require('../workload/calculator.js');
-const { waitFor } = require('../workload/wait.js');
+const { Calculator, CalculatorClient } = require('../../scripts/workload/calculator.js');
+const { waitFor } = require('../../scripts/workload/wait.js');
 
 const DELAY_MS = 8000;
 

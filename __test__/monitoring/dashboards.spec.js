@@ -7,9 +7,9 @@ const { join } = require('node:path');
 const { chromium } = require('playwright-core');
 
 const grafana = require('../../deploy/grafana/fleet.json');
-const { freeTcpPort } = require('../../testing/ports.js');
-const { startWorkload } = require('../workload/index.js');
-const { waitFor } = require('../workload/wait.js');
+const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { startWorkload } = require('../../scripts/workload/index.js');
+const { waitFor } = require('../../scripts/workload/wait.js');
 const { withFleet } = require('../helpers/cli.js');
 const { LoggedProcess } = require('../helpers/logged-process.js');
 const { skipIf } = require('../helpers/skip-if.js');

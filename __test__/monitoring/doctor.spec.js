@@ -9,10 +9,10 @@ const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
 const { Redis } = require('ioredis');
 
-const { freeTcpPort } = require('../../testing/ports.js');
-const { startWorkload, waitForReaders } = require('../workload/index.js');
-const { makeCertificates } = require('../workload/kubernetes/certificates.js');
-const { waitFor } = require('../workload/wait.js');
+const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { startWorkload, waitForReaders } = require('../../scripts/workload/index.js');
+const { makeCertificates } = require('../helpers/kubernetes/certificates.js');
+const { waitFor } = require('../../scripts/workload/wait.js');
 const { withFleet } = require('../helpers/cli.js');
 const { startFakeTcpServer } = require('../helpers/fake-tcp-server.js');
 

@@ -11,11 +11,11 @@ const { join } = require('node:path');
 const { promisify } = require('node:util');
 
 const { SERVERS } = require('../../scripts/other-servers.js');
-const { findServer } = require('../../testing/find-server.js');
-const { freeTcpPort } = require('../../testing/ports.js');
-const { startWorkload } = require('../workload/index.js');
-const { QUICK_SYNC, replicate } = require('../workload/replication.js');
-const { waitFor } = require('../workload/wait.js');
+const { findServer } = require('../../lib/testing/find-server.js');
+const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { startWorkload } = require('../../scripts/workload/index.js');
+const { QUICK_SYNC, replicate } = require('../helpers/replication.js');
+const { waitFor } = require('../../scripts/workload/wait.js');
 const { runCli, withFleet } = require('../helpers/cli.js');
 const { startFakeTcpServer } = require('../helpers/fake-tcp-server.js');
 const { LoggedProcess } = require('../helpers/logged-process.js');

@@ -68,7 +68,7 @@ describeHosts('a host without broadcast on loopback', () => {
     });
 
     it('should discover the brokers of startFleet', () => {
-        const script = `require('./testing').startFleet().then(fleet => {
+        const script = `require('./lib/testing').startFleet().then(fleet => {
             console.log(fleet.options.clusterManagers[0].servers.length + ' brokers');
             return fleet.stop();
         })`;

@@ -1,7 +1,7 @@
 'use strict';
 
-const { waitForReaders } = require('../workload/index.js');
-const { sleep, waitFor } = require('../workload/wait.js');
+const { waitForReaders } = require('../../scripts/workload/index.js');
+const { sleep, waitFor } = require('../../scripts/workload/wait.js');
 const { createFixture } = require('../helpers/lan-fixture.js');
 const { describeHosts } = require('../helpers/lan.js');
 

@@ -4,8 +4,8 @@
 // @imqueue/core. Their brokers run on other hosts. The test runs once for each module, and for each
 // command of imq-announcer that finds the services by itself.
 
-const { countMessages, waitForReaders } = require('../workload/index.js');
-const { sleep, waitFor } = require('../workload/wait.js');
+const { countMessages, waitForReaders } = require('../../scripts/workload/index.js');
+const { sleep, waitFor } = require('../../scripts/workload/wait.js');
 const { isRemove } = require('../helpers/events.js');
 const { createFixture } = require('../helpers/lan-fixture.js');
 const { describeHosts } = require('../helpers/lan.js');

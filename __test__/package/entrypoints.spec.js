@@ -36,15 +36,15 @@ describe('entry points', () => {
         expect(code).toBe(0);
     });
 
-    it('should not be required by any file of lib/', () => {
-        const files = readdirSync(path.join(ROOT, 'lib'), { recursive: true }).filter(name =>
-            name.endsWith('.js'),
+    it('should be required in lib/ only by the other entry points', () => {
+        const files = readdirSync(path.join(ROOT, 'lib'), { recursive: true }).filter(
+            name => name.endsWith('.js') && !/^(cli|probes|testing|register.index)\b/.test(name),
         );
         const offenders = files.filter(name =>
             filesRequiredBy(path.join(ROOT, 'lib', name)).includes(path.join(ROOT, 'index.js')),
         );
 
-        expect(files).toContain('register.js');
+        expect(files).toContain('manager.js');
         expect(offenders).toEqual([]);
     });
 

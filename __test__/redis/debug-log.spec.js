@@ -6,7 +6,7 @@ const { spawn } = require('node:child_process');
 const { once } = require('node:events');
 const { createInterface } = require('node:readline');
 
-const { startFleet } = require('../../testing/index.js');
+const { startFleet } = require('../../lib/testing/index.js');
 const { ROOT, runScript } = require('../helpers/run-node.js');
 
 /** A worker that gets SIGTERM while its handler runs. Its login and its message contain "secret". */

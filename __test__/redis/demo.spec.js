@@ -7,7 +7,7 @@ jest.setTimeout(timeout);
 
 describe('npm run demo', () => {
     it('should answer calls while brokers join, leave, crash, fill up and freeze, and a host dies', async () => {
-        const { code, stderr, stdout } = await runNode(['demo'], { timeout });
+        const { code, stderr, stdout } = await runNode(['scripts/demo'], { timeout });
 
         expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
         expect(stdout).toMatch(/[\d,]+ {2}@imqueue\/core alone\n +[\d,]+ {2}with this package/);

@@ -7,9 +7,9 @@ require('reflect-metadata');
 const core = require('@imqueue/core');
 
 const { RustUDPClusterManager } = require('../../index.js');
-const { startFleet } = require('../../testing/index.js');
+const { startFleet } = require('../../lib/testing/index.js');
 const { createLogger } = require('../helpers/harness.js');
-const { waitFor } = require('../workload/wait.js');
+const { waitFor } = require('../../scripts/workload/wait.js');
 
 describe('an error in the log of a queue', () => {
     const failure = new Error('the handler throws');

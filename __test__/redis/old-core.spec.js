@@ -15,7 +15,7 @@ test('a fleet and a manager name core 1.x at once, before the service can crash'
     writeFileSync(join(core, 'package.json'), '{ "version": "1.15.0" }');
     const { stderr } = await runScript(`
         require(${JSON.stringify(core)});
-        require('./testing').startFleet({ brokers: 0 }).then(({ port }) => {
+        require('./lib/testing').startFleet({ brokers: 0 }).then(({ port }) => {
             new (require('.').UDPClusterManager)({ port });
             setImmediate(process.exit);
         });

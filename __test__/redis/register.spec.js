@@ -4,8 +4,8 @@ const { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } = r
 const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
 
-const { startFleet } = require('../../testing/index.js');
-const { corePath } = require('../workload/imqueue.js');
+const { startFleet } = require('../../lib/testing/index.js');
+const { corePath } = require('../../scripts/workload/imqueue.js');
 const { ROOT, runNode } = require('../helpers/run-node.js');
 const { freePort } = require('../helpers/udp.js');
 
@@ -165,10 +165,10 @@ test.each([
 });
 
 test('it stops the process if there is no core', async () => {
-    for (const name of ['index.js', 'lib', 'package.json', 'register']) {
+    for (const name of ['index.js', 'lib', 'package.json']) {
         cpSync(join(ROOT, name), place(`copy/${name}`), { recursive: true });
     }
-    const { code, stderr } = await run('--require', '../copy/register', '--eval', '0');
+    const { code, stderr } = await run('--require', '../copy/lib/register', '--eval', '0');
 
     expect(stderr).toContain('register cannot work: @imqueue/core is installed neither');
     expect(code).toBe(1);

@@ -3,9 +3,9 @@
 const { existsSync } = require('node:fs');
 const { startFleet } = require('imqueue-udp-cluster/testing');
 
-const { probeTcp } = require('../../cli/fleet/probe-tcp.js');
-const { withTimeout } = require('../../lib/time.js');
-const { waitFor, waitForEvent } = require('../workload/wait.js');
+const { probeTcp } = require('../../lib/cli/fleet/probe-tcp.js');
+const { withTimeout } = require('../../lib/util/time.js');
+const { waitFor, waitForEvent } = require('../../scripts/workload/wait.js');
 const { runScript } = require('../helpers/run-node.js');
 
 describe('startFleet', () => {
@@ -79,7 +79,7 @@ describe('startFleet', () => {
         ['is killed', "process.kill(process.pid, 'SIGKILL')", { signal: 'SIGKILL' }],
     ])('should leave no process and no file when its owner %s', async (_, end, status) => {
         const result = await runScript(`
-            require('./testing').startFleet().then(async fleet => {
+            require('./lib/testing').startFleet().then(async fleet => {
                 const [, directory] = await fleet.brokers[0].call('CONFIG', 'GET', 'dir');
                 fleet.brokers[0].freeze();
                 console.log(JSON.stringify([directory, ...fleet.brokers.map(({ port }) => port)]));
@@ -100,7 +100,7 @@ describe('startFleet', () => {
     });
 
     it('should say how to install Redis if there is none', async () => {
-        const { stderr } = await runScript("require('./testing').startFleet()", {
+        const { stderr } = await runScript("require('./lib/testing').startFleet()", {
             env: { HOME: '/no/such/folder', PATH: '/no/such/folder' },
         });
 

@@ -5,7 +5,7 @@
 const { execFile } = require('node:child_process');
 const { promisify } = require('node:util');
 
-const { waitFor } = require('../workload/wait.js');
+const { waitFor } = require('../../scripts/workload/wait.js');
 const { Program } = require('../helpers/program.js');
 const { ROOT } = require('../helpers/run-node.js');
 const { onLinux } = require('../helpers/skip-if.js');

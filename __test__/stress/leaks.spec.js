@@ -72,9 +72,9 @@ describe('a thousand transports, one after the other', () => {
             const source = `
             const { readdirSync } = require('node:fs');
             const { RustUDPClusterManager } = require('./index.js');
-            const { startFleet } = require('./testing/index.js');
-            const { core } = require('./__test__/workload/imqueue.js');
-            const { sleep } = require('./__test__/workload/wait.js');
+            const { startFleet } = require('./lib/testing/index.js');
+            const { core } = require('./scripts/workload/imqueue.js');
+            const { sleep } = require('./scripts/workload/wait.js');
             const logger = { log() {}, info() {}, warn() {}, error() {} };
             const text = 'x'.repeat(20_000);
 

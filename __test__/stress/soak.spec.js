@@ -6,10 +6,10 @@
 const fc = require('fast-check');
 
 const { Announcer, RustUDPClusterManager } = require('../../index.js');
-const { startFleet } = require('../../testing/index.js');
-const { startWorkload, waitForReaders, wasInFlight } = require('../workload/index.js');
-const { median } = require('../workload/median.js');
-const { monotonicNow, sleep, waitFor } = require('../workload/wait.js');
+const { startFleet } = require('../../lib/testing/index.js');
+const { startWorkload, waitForReaders, wasInFlight } = require('../../scripts/workload/index.js');
+const { median } = require('../../scripts/workload/median.js');
+const { monotonicNow, sleep, waitFor } = require('../../scripts/workload/wait.js');
 const { resourceUsage } = require('../helpers/resource-usage.js');
 const { onLinux } = require('../helpers/skip-if.js');
 const { LOOPBACK, LOOPBACK_BROADCAST } = require('../helpers/udp.js');

@@ -3,7 +3,7 @@
 const { inspect } = require('node:util');
 const fc = require('fast-check');
 
-const { parseEntry, readBrokerList } = require('../../lib/broker-entry.js');
+const { parseEntry, readBrokerList } = require('../../lib/discovery/broker-entry.js');
 const { readManagerOptions } = require('../../lib/options.js');
 
 /** All that a user could see of the error. */

@@ -2,7 +2,7 @@
 
 jest.mock('node:timers', () => require('./global-timers.js'));
 
-const { ThrottledLogger } = require('../../lib/logger.js');
+const { ThrottledLogger } = require('../../lib/util/logger.js');
 const { createLogger } = require('../helpers/harness.js');
 
 describe('ThrottledLogger', () => {

@@ -37,12 +37,10 @@ COPY package.json package-lock.json ./
 RUN npm ci --omit=dev --omit=peer --omit=optional --ignore-scripts && npm cache clean --force
 COPY index.js binding.js ./
 COPY lib lib
-COPY cli cli
-COPY testing testing
 COPY --from=build /build/target/release/libimqueue_udp_cluster.so addon.node
 ENV NAPI_RS_NATIVE_LIBRARY_PATH=/app/addon.node
 USER 65534
-ENTRYPOINT ["node", "cli/index.js"]
+ENTRYPOINT ["node", "lib/cli/index.js"]
 
 # The service and the client of examples/. @imqueue/rpc is a development dependency, and needs a compiler.
 FROM node:22.20.0-bookworm AS example
@@ -51,7 +49,7 @@ COPY --from=cli /app ./
 RUN npm ci
 COPY examples examples
 # For the pods of `npm run test:kubernetes`.
-COPY __test__/workload __test__/workload
+COPY scripts/workload scripts/workload
 ENV NAPI_RS_NATIVE_LIBRARY_PATH=/app/addon.node
 USER 65534
 CMD ["node", "examples/service.js"]

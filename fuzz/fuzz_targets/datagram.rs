@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use imqueue_udp_core::{Announcement, Datagram, DatagramKind, MAX_INTERVAL};
+use imqueue_membership::{Announcement, Datagram, DatagramKind, MAX_INTERVAL};
 use libfuzzer_sys::fuzz_target;
 
 const MAX_NAME: usize = 255;

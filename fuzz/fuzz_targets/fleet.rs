@@ -4,7 +4,7 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../crates/core/tests/model/scenario.rs"]
+#[path = "../../crates/membership/tests/model/scenario.rs"]
 mod scenario;
 
 fuzz_target!(|bytes: &[u8]| scenario::run(bytes));

@@ -4,7 +4,7 @@
 // Not the global one: fake timers in a service's tests would stop it.
 const { setImmediate } = require('node:timers');
 
-const { now } = require('../time.js');
+const { now } = require('../util/time.js');
 
 /** @import { Consumer } from './types.js' */
 

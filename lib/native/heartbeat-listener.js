@@ -3,8 +3,8 @@
 
 const { AsyncResource } = require('node:async_hooks');
 
-const { debug } = require('../debug.js');
-const { Server } = require('../server.js');
+const { debug } = require('../util/debug.js');
+const { Server } = require('../util/server.js');
 
 /** @typedef {Parameters<import('../../binding.js').Listener['takeEvents']>} EventHandlers */
 
@@ -28,7 +28,7 @@ class HeartbeatListener {
     /**
      * The log lines that wait for the end of `fetchEvents`.
      *
-     * @type {Parameters<import('../logger.js').Report>[]}
+     * @type {Parameters<import('../util/logger.js').Report>[]}
      */
     #lines = [];
     #isOpen = true;
@@ -48,7 +48,7 @@ class HeartbeatListener {
      * @param {(endpoint: string) => void} sink.restarted - a broker announces itself under a new id
      * @param {() => void} sink.keyRemoved - a key was removed from the key file
      * @param {(event: string, ...args: unknown[]) => void} sink.notify - emits an event
-     * @param {(level: import('../logger.js').Level, code: string, message: string) => void} sink.log - writes a line to the log
+     * @param {(level: import('../util/logger.js').Level, code: string, message: string) => void} sink.log - writes a line to the log
      * @throws {Error} when the native listener cannot be started
      */
     constructor(bridge, settings, sink) {

@@ -7,7 +7,7 @@ const { readFileSync } = require('node:fs');
 const { inspect } = require('node:util');
 
 const { version } = require('../../package.json');
-const { startNativeDebugLog } = require('../debug.js');
+const { startNativeDebugLog } = require('../util/debug.js');
 
 /** @typedef {typeof import('../../binding.js')} Binding */
 

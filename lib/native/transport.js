@@ -5,27 +5,27 @@ const { AsyncResource } = require('node:async_hooks');
 // Not the global one: fake timers in a service's tests would stop it.
 const { setImmediate } = require('node:timers');
 
-const { debug } = require('../debug.js');
-const { callUser, oneLine } = require('../logger.js');
-const { watchProcessEnd } = require('../process-end.js');
+const { debug } = require('../util/debug.js');
+const { callUser, oneLine } = require('../util/logger.js');
+const { watchProcessEnd } = require('./process-end.js');
 const { Dispatcher } = require('./dispatcher.js');
 
 /** @import { Consumer, TransportSink } from './types.js' */
-/** @import { Server } from '../server.js' */
+/** @import { Server } from '../util/server.js' */
 /** @import { SendError } from '../../index.js' */
 /** @typedef {import('../../binding.js').Transport} Native */
 /** @typedef {keyof typeof HANDLER_OUTCOMES} HandlerOutcome */
 /** @typedef {{ resolve(value: any): void, reject(error: Error): void }} Resolvers */
 
 /**
- * @typedef {object} Owner - what a transport needs from its pool (../transport-pool.js)
+ * @typedef {object} Owner - what a transport needs from its pool (../transport/pool.js)
  * @property {(server: Server) => Pick<import('../../binding.js').BrokerOptions, 'asksForLogin' |
  *     'login' | 'usesTls'>} accessTo - how to connect and log in to a broker
  * @property {(broker: import('../../index.js').CredentialsQuery) =>
  *     Promise<import('../../binding.js').LoginOptions | string>} askForLogin - calls the option
  *     `credentials`. A string is a problem. It never rejects
- * @property {import('../discovery.js').Discovery} discovery
- * @property {import('../logger.js').ThrottledLogger} logger
+ * @property {import('../discovery/index.js').Discovery} discovery
+ * @property {import('../util/logger.js').ThrottledLogger} logger
  * @property {(endpoint: string, isOpen: boolean, cause: import('../../index.js').CircuitCause) =>
  *     void} onCircuit - the circuit breaker of a broker has opened or closed
  * @property {(error: SendError, count: number, firstTicket: number) => void} onFailed - a batch of

@@ -1,6 +1,6 @@
 'use strict';
 
-const { freeTcpPort } = require('../../../testing/ports.js');
+const { freeTcpPort } = require('../../../lib/testing/ports.js');
 const { RedisProcess, modulePath } = require('../../helpers/broker.js');
 const { LoggedProcess } = require('../../helpers/logged-process.js');
 const { UdpRecorder } = require('../../helpers/udp-recorder.js');

@@ -5,8 +5,8 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { SERVERS } = require('../../../scripts/other-servers.js');
-const { makeCertificates } = require('../../workload/kubernetes/certificates.js');
-const { waitFor } = require('../../workload/wait.js');
+const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
+const { waitFor } = require('../../../scripts/workload/wait.js');
 const { replicaOf } = require('../../helpers/broker.js');
 const { skipIf } = require('../../helpers/skip-if.js');
 const { exit, fill, ids, message, numbers, testFleet } = require('./fleet.js');

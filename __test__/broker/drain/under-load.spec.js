@@ -6,9 +6,9 @@ const { promisify } = require('node:util');
 const { ClusteredRedisQueue } = require('@imqueue/core');
 
 const { RustUDPClusterManager } = require('../../../index.js');
-const { startFleet } = require('../../../testing/index.js');
-const { startWorkload, waitForReaders } = require('../../workload/index.js');
-const { waitFor } = require('../../workload/wait.js');
+const { startFleet } = require('../../../lib/testing/index.js');
+const { startWorkload, waitForReaders } = require('../../../scripts/workload/index.js');
+const { waitFor } = require('../../../scripts/workload/wait.js');
 const { modulePath } = require('../../helpers/broker.js');
 const { runNode } = require('../../helpers/run-node.js');
 
@@ -34,7 +34,7 @@ describe('a fleet that grows to five brokers, and is drained to one', () => {
     }
 
     it('should lose nothing in `npm run demo -- --scale`', async () => {
-        const { code, stderr, stdout } = await runNode(['demo', '--scale'], {
+        const { code, stderr, stdout } = await runNode(['scripts/demo', '--scale'], {
             timeout: TIMEOUT_MS,
         });
 

@@ -4,8 +4,8 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freeTcpPort } = require('../../../testing/ports.js');
-const { makeCertificates } = require('../../workload/kubernetes/certificates.js');
+const { freeTcpPort } = require('../../../lib/testing/ports.js');
+const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
 const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
 const { allIds, exit, fill, ids, numbers, testFleet } = require('./fleet.js');
 

@@ -5,9 +5,9 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freeTcpPort } = require('../../../testing/ports.js');
-const { makeCertificates } = require('../../workload/kubernetes/certificates.js');
-const { monotonicNow, sleep, waitFor } = require('../../workload/wait.js');
+const { freeTcpPort } = require('../../../lib/testing/ports.js');
+const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
+const { monotonicNow, sleep, waitFor } = require('../../../scripts/workload/wait.js');
 const { createFixture } = require('../fixture.js');
 const { describeModules } = require('../servers.js');
 

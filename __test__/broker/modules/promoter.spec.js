@@ -4,7 +4,7 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { monotonicNow, sleep } = require('../../workload/wait.js');
+const { monotonicNow, sleep } = require('../../../scripts/workload/wait.js');
 const { modulePath, replicaOf } = require('../../helpers/broker.js');
 const { sign } = require('../../helpers/signature.js');
 const { AT_ONCE_MS, createFixture } = require('../fixture.js');

@@ -4,9 +4,9 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freeTcpPort } = require('../../../testing/ports.js');
-const { makeCertificates } = require('../../workload/kubernetes/certificates.js');
-const { sleep } = require('../../workload/wait.js');
+const { freeTcpPort } = require('../../../lib/testing/ports.js');
+const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
+const { sleep } = require('../../../scripts/workload/wait.js');
 const { createFixture } = require('./fixture.js');
 
 describe('a sidecar that has to log in', () => {

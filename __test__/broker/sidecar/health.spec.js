@@ -4,8 +4,8 @@ const { once } = require('node:events');
 const { connect } = require('node:net');
 const { pipeline } = require('node:stream');
 
-const { freeTcpPort } = require('../../../testing/ports.js');
-const { monotonicNow, sleep, waitFor } = require('../../workload/wait.js');
+const { freeTcpPort } = require('../../../lib/testing/ports.js');
+const { monotonicNow, sleep, waitFor } = require('../../../scripts/workload/wait.js');
 const { replicaOf } = require('../../helpers/broker.js');
 const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
 const { HERE, createFixture } = require('./fixture.js');

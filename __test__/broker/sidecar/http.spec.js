@@ -2,7 +2,7 @@
 
 const { connect } = require('node:net');
 
-const { waitFor } = require('../../workload/wait.js');
+const { waitFor } = require('../../../scripts/workload/wait.js');
 const { Sidecar } = require('../../helpers/sidecar.js');
 const { HERE, createFixture } = require('./fixture.js');
 

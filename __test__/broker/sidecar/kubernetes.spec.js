@@ -2,8 +2,8 @@
 
 const { join } = require('node:path');
 
-const { KubernetesApi } = require('../../workload/kubernetes/fake-api.js');
-const { monotonicNow, waitFor } = require('../../workload/wait.js');
+const { KubernetesApi } = require('../../helpers/kubernetes/fake-api.js');
+const { monotonicNow, waitFor } = require('../../../scripts/workload/wait.js');
 const { createFixture } = require('./fixture.js');
 
 describe('a sidecar in a Kubernetes cluster', () => {

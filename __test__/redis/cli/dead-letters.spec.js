@@ -2,7 +2,7 @@
 
 const { Redis } = require('ioredis');
 
-const { encode } = require('../../../lib/packet.js');
+const { encode } = require('../../../lib/queue/packet.js');
 const { RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
 
 const [QUEUE, DEAD] = ['imq:Orders', 'imq:Orders:dead-letters'];

@@ -1,8 +1,8 @@
 'use strict';
 
-const { freeTcpPort } = require('../../../testing/ports.js');
+const { freeTcpPort } = require('../../../lib/testing/ports.js');
 const { RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
-const { TcpProxy } = require('../../workload/tcp-proxy.js');
+const { TcpProxy } = require('../../helpers/tcp-proxy.js');
 
 const FLEET = { brokers: 2 };
 

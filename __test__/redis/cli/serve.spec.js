@@ -4,7 +4,7 @@ const { once } = require('node:events');
 const { request } = require('node:http');
 const { gzipSync } = require('node:zlib');
 
-const { waitFor } = require('../../workload/wait.js');
+const { waitFor } = require('../../../scripts/workload/wait.js');
 const { foreignElements, keys } = require('../../fixtures/keys.json');
 const { withFleet } = require('../../helpers/cli.js');
 

@@ -6,10 +6,10 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { createServer } = require('node:tls');
 
-const { encode } = require('../../../lib/packet.js');
-const { freeTcpPort } = require('../../../testing/ports.js');
-const { makeCertificates } = require('../../workload/kubernetes/certificates.js');
-const { waitFor } = require('../../workload/wait.js');
+const { encode } = require('../../../lib/queue/packet.js');
+const { freeTcpPort } = require('../../../lib/testing/ports.js');
+const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
+const { waitFor } = require('../../../scripts/workload/wait.js');
 const { RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
 const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
 

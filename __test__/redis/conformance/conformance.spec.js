@@ -7,7 +7,7 @@ const { mkdtempSync, rmSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { coreVersion } = require('../../workload/imqueue.js');
+const { coreVersion } = require('../../../scripts/workload/imqueue.js');
 const { runNode } = require('../../helpers/run-node.js');
 const { SCENARIOS } = require('./scenarios/index.js');
 

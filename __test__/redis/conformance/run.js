@@ -3,7 +3,7 @@
 // Runs one scenario with one manager, and prints the result: `node run.js NAME ours|core|acl`.
 // `acl` is ours, with a user that has only the rights of core.
 
-const { startFleet } = require('../../../testing/index.js');
+const { startFleet } = require('../../../lib/testing/index.js');
 const { SCENARIOS } = require('./scenarios/index.js');
 const { CORE_ACL } = require('./scenarios/lease-helpers.js');
 const { World } = require('./world.js');

@@ -2,7 +2,7 @@
 
 // An rpc service in a process of its own. It handles SIGTERM as rpc does.
 
-const { Calculator } = require('../../workload/calculator.js');
+const { Calculator } = require('../../../scripts/workload/calculator.js');
 const { SILENT, createManager } = require('./world.js');
 
 const [kind, port] = process.argv.slice(2);

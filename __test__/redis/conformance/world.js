@@ -5,9 +5,9 @@ const { once } = require('node:events');
 const { readFileSync, readdirSync, readlinkSync } = require('node:fs');
 
 const { Announcer, RustUDPClusterManager } = require('../../../index.js');
-const imqueue = require('../../workload/imqueue.js');
-const { TcpProxy } = require('../../workload/tcp-proxy.js');
-const { sleep, waitFor } = require('../../workload/wait.js');
+const imqueue = require('../../../scripts/workload/imqueue.js');
+const { TcpProxy } = require('../../helpers/tcp-proxy.js');
+const { sleep, waitFor } = require('../../../scripts/workload/wait.js');
 
 const SILENT = { log() {}, info() {}, warn() {}, error() {} };
 
@@ -128,7 +128,7 @@ class World {
     /** A program whose body has a `queue` with our manager, which is not started, and `messages`. */
     script(body, { manager, messages = [], name = 'Sender', options }) {
         return `const { SILENT, createManager } = require(${JSON.stringify(__filename)});
-            const { core } = require(${JSON.stringify(require.resolve('../../workload/imqueue.js'))});
+            const { core } = require(${JSON.stringify(require.resolve('../../../scripts/workload/imqueue.js'))});
             const manager = createManager('ours', { ...${JSON.stringify(manager)}, port: ${this.fleet.port} });
             const queue = new core.ClusteredRedisQueue('${name}', { ...${JSON.stringify({ ...this.#login, ...options })}, clusterManagers: [manager], logger: SILENT });
             const messages = ${JSON.stringify(messages)};
@@ -147,7 +147,7 @@ class World {
 
     /** An rpc service in this process, which reads from these brokers. */
     async service({ brokers = this.fleet.brokers, ...options } = {}) {
-        const { Calculator } = require('../../workload/calculator.js');
+        const { Calculator } = require('../../../scripts/workload/calculator.js');
 
         await this.own(new Calculator({ ...this.options, ...options })).start();
         await this.connected(brokers, 'Calculator:reader');
@@ -166,7 +166,7 @@ class World {
 
     /** An rpc client that is not started. */
     createClient(options) {
-        const { CalculatorClient } = require('../../workload/calculator.js');
+        const { CalculatorClient } = require('../../../scripts/workload/calculator.js');
 
         return this.own(new CalculatorClient({ ...this.options, ...options }));
     }

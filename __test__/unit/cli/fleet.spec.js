@@ -1,9 +1,9 @@
 'use strict';
 
-const { ObservedBroker } = require('../../../cli/fleet/broker.js');
-const { isReplyQueue, parseConnectionName, parseKey } = require('../../../cli/fleet/keys.js');
-const { Fleet } = require('../../../cli/fleet/model.js');
-const { brokerTable, queueTable } = require('../../../cli/tables.js');
+const { ObservedBroker } = require('../../../lib/cli/fleet/broker.js');
+const { isReplyQueue, parseConnectionName, parseKey } = require('../../../lib/cli/fleet/keys.js');
+const { Fleet } = require('../../../lib/cli/fleet/model.js');
+const { brokerTable, queueTable } = require('../../../lib/cli/tables.js');
 const { connections, keys } = require('../../fixtures/keys.json');
 
 describe('the names of all cores', () => {

@@ -3,8 +3,8 @@
 jest.mock('../../../index.js', () => ({}));
 jest.useFakeTimers();
 
-const { Observer } = require('../../../cli/fleet/observer.js');
-const { BrokerPoller } = require('../../../cli/fleet/poller.js');
+const { Observer } = require('../../../lib/cli/fleet/observer.js');
+const { BrokerPoller } = require('../../../lib/cli/fleet/poller.js');
 
 it('should count the queues of a slow broker on a faster one, too', async () => {
     // The second poll of the faster broker starts after 1 s, and is still running when the slow broker answers.

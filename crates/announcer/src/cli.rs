@@ -10,7 +10,7 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use imqueue_broker::Selection;
 use imqueue_broker::settings::{DEFAULT_NAME, interval, name, port, selection, yes_or_no};
-use imqueue_udp_core::{MAX_INTERVAL, Signatures};
+use imqueue_membership::{MAX_INTERVAL, Signatures};
 use imqueue_udp_net::DEFAULT_PORT;
 
 use crate::broker_list::without_login;

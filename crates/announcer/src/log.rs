@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
-use imqueue_udp_core::Throttle;
+use imqueue_membership::Throttle;
 use imqueue_udp_net::Level;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tracing::{error, info, warn};

@@ -6,8 +6,8 @@ use std::net::Ipv6Addr;
 use imqueue_broker::RESPONSE_TIMEOUT;
 use imqueue_broker::settings::{DEFAULT_INTERVAL, port};
 use imqueue_kubernetes::{ApiServer, PodsOptions};
+use imqueue_membership::{Announcement, FleetConfig, Signatures, Transport};
 use imqueue_redis::{ConnectionAddr, ConnectionInfo, Password, RedisUrl, TlsOptions};
-use imqueue_udp_core::{Announcement, FleetConfig, Signatures, Transport};
 use imqueue_udp_net::{Destination, KeyFile, ListenerOptions};
 use thiserror::Error;
 

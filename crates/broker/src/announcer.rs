@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use imqueue_udp_core::{Announcement, DatagramKind, TOMBSTONE_TTL, Transport};
+use imqueue_membership::{Announcement, DatagramKind, TOMBSTONE_TTL, Transport};
 use imqueue_udp_net::{
     Announcer, AnnouncerOptions, AnnouncerStats, Destination, Level, Notice, NoticeCode, Waker,
 };

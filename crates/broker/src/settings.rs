@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use imqueue_udp_core::Announcement;
+use imqueue_membership::Announcement;
 
 use crate::{NoPattern, Selection};
 

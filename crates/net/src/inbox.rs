@@ -5,7 +5,7 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use imqueue_udp_core::Throttle;
+use imqueue_membership::Throttle;
 
 use crate::Notice;
 

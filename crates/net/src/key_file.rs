@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::mem;
 use std::path::{Path, PathBuf};
 
-use imqueue_udp_core::Keys;
+use imqueue_membership::Keys;
 
 /// A file of this size is rejected: it is probably no key file.
 const MAX_SIZE: u64 = 64 * 1024;

@@ -1,5 +1,5 @@
 //! Receives and sends the announcements of brokers, on one background thread of the process. The
-//! rules of the fleet are in [`imqueue_udp_core`].
+//! rules of the fleet are in [`imqueue_membership`].
 //!
 //! A [`Listener`] follows the fleet on a port. It calls your waker when the fleet has changed, or when
 //! there is something for the log. Then call [`Listener::take`] to get everything since the last call.
@@ -7,7 +7,7 @@
 //! stop it.
 //!
 //! ```
-//! use imqueue_udp_core::{Announcement, Change};
+//! use imqueue_membership::{Announcement, Change};
 //! use imqueue_udp_net::{Announcer, AnnouncerOptions, Listener, ListenerOptions};
 //! use std::sync::{Arc, mpsc};
 //! use std::time::Duration;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use imqueue_udp_core::AuthError;
+use imqueue_membership::AuthError;
 
 use crate::key_file::KeyFileError;
 use crate::loopback::is_relayed;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use imqueue_broker::drain::{LEAVING_KEY, RECOVERY_INTERVAL, recover_args, recovery_report};
 use imqueue_broker::{HealthStatus, broker_id};
-use imqueue_udp_core::Transport;
+use imqueue_membership::Transport;
 use imqueue_udp_net::Level;
 use uuid::Uuid;
 

@@ -15,7 +15,7 @@ use imqueue_broker::{
     Address, AddressError, HealthStatus, LogLine, RESPONSE_TIMEOUT, RedisAnnouncer, Selection,
     address_towards, broadcast_addresses, is_listened_on,
 };
-use imqueue_udp_core::Transport;
+use imqueue_membership::Transport;
 use imqueue_udp_net::{Destination, Level, spawn_without_signals};
 use signal_hook_registry::SigId;
 use uuid::Uuid;

@@ -48,7 +48,7 @@
 //! | A delayed message whose broker is unknown, with `redeliver` | `search_after` in `routing/config.rs` |
 //! | A task after a panic | `RESTART_DELAY` in `context.rs` |
 //! | The renewal of a token | `renewal_delay` in `login.rs` |
-//! | A lookup of a `dns+` entry, and a broker that core could not add | `lib/broker-list.js` and `lib/manager.js` |
+//! | A lookup of a `dns+` entry, and a broker that core could not add | `lib/discovery/broker-list.js` and `lib/manager.js` |
 //!
 //! # The debug log
 //!

@@ -1,4 +1,4 @@
-//! The few things that the transport reads or writes inside a packet. JavaScript does the rest, in `lib/packet.js`.
+//! The few things that the transport reads or writes inside a packet. JavaScript does the rest, in `lib/queue/packet.js`.
 //! The source is "Messages in Redis" in docs/protocol.md.
 
 use std::io::{self, BufReader, Read, Write};

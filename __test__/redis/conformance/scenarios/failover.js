@@ -2,10 +2,10 @@
 
 // A primary and its replica swap their roles, and servers that are no usable primary. __test__/network/dns.spec.js has a name that moves.
 
-const { freeTcpPort } = require('../../../../testing/ports.js');
+const { freeTcpPort } = require('../../../../lib/testing/ports.js');
 const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
-const { QUICK_SYNC, failOver, replicate } = require('../../../workload/replication.js');
-const { TcpProxy } = require('../../../workload/tcp-proxy.js');
+const { QUICK_SYNC, failOver, replicate } = require('../../../helpers/replication.js');
+const { TcpProxy } = require('../../../helpers/tcp-proxy.js');
 const { SAFE, scenario } = require('./lease-helpers.js');
 const { useList } = require('./list-helpers.js');
 

@@ -2,7 +2,7 @@
 
 // The option `concurrency`, and `flush()`.
 
-const { sleep } = require('../../../workload/wait.js');
+const { sleep } = require('../../../../scripts/workload/wait.js');
 
 const scenario = (run, more) => ({ control: false, run, ...more });
 const times = (count, action) => Array.from({ length: count }, action);

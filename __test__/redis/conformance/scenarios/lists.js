@@ -4,8 +4,8 @@
 
 const { once } = require('node:events');
 
-const { TcpProxy } = require('../../../workload/tcp-proxy.js');
-const { sleep } = require('../../../workload/wait.js');
+const { TcpProxy } = require('../../../helpers/tcp-proxy.js');
+const { sleep } = require('../../../../scripts/workload/wait.js');
 const { useList } = require('./list-helpers.js');
 
 const scenario = (run, more) => ({ control: false, run, ...more });

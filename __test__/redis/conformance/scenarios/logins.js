@@ -5,7 +5,7 @@
 const { inspect } = require('node:util');
 
 const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
-const { TcpProxy } = require('../../../workload/tcp-proxy.js');
+const { TcpProxy } = require('../../../helpers/tcp-proxy.js');
 const { SAFE, scenario } = require('./lease-helpers.js');
 const { useList } = require('./list-helpers.js');
 

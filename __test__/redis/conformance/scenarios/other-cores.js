@@ -4,8 +4,8 @@
 
 const { zstdCompressSync } = require('node:zlib');
 
-const imqueue = require('../../../workload/imqueue.js');
-const { sleep } = require('../../../workload/wait.js');
+const imqueue = require('../../../../scripts/workload/imqueue.js');
+const { sleep } = require('../../../../scripts/workload/wait.js');
 
 /** Core 2.x leaves a reader open after `destroy()`, and fails when it closes. */
 function releaseReaders(world) {

@@ -7,7 +7,7 @@ const { execFileSync } = require('node:child_process');
 const { once } = require('node:events');
 const { Worker } = require('node:worker_threads');
 
-const { sleep } = require('../../../workload/wait.js');
+const { sleep } = require('../../../../scripts/workload/wait.js');
 
 const block = ms => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 const times = (count, action) => Array.from({ length: count }, action);

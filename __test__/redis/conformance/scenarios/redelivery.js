@@ -4,7 +4,7 @@
 
 const { once } = require('node:events');
 
-const { sleep } = require('../../../workload/wait.js');
+const { sleep } = require('../../../../scripts/workload/wait.js');
 
 const scenario = (run, more) => ({
     control: false,

@@ -8,9 +8,9 @@ const { mkdtempSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freeTcpPort } = require('../../../../testing/ports.js');
+const { freeTcpPort } = require('../../../../lib/testing/ports.js');
 const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
-const { makeCertificates } = require('../../../workload/kubernetes/certificates.js');
+const { makeCertificates } = require('../../../helpers/kubernetes/certificates.js');
 
 /** Announces a broker that wants a client certificate. Returns the options that work. */
 async function addTlsBroker(world, args = []) {

@@ -2,7 +2,7 @@
 
 // A broker is announced, but cannot be used.
 
-const { freeTcpPort } = require('../../../../testing/ports.js');
+const { freeTcpPort } = require('../../../../lib/testing/ports.js');
 const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
 
 const fake = reply => async world => {

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use backon::ExponentialBackoff;
 use futures_util::future::join_all;
+use imqueue_membership::{Change, Signatures, Transport};
 use imqueue_redis::{ConnectionAddr, ConnectionInfo, backoff};
-use imqueue_udp_core::{Change, Signatures, Transport};
 use imqueue_udp_net::{Level, Listener, ListenerOptions, StartError};
 use tokio::task::JoinSet;
 use tokio::time::sleep;

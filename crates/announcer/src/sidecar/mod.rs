@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 
 use imqueue_broker::{HealthStatus, RedisAnnouncer};
 use imqueue_kubernetes::{Pods, PodsEvent, PodsOptions};
+use imqueue_membership::Transport;
 use imqueue_redis::ConnectionInfo;
-use imqueue_udp_core::Transport;
 use imqueue_udp_net::{Destination, Level};
 use thiserror::Error;
 use tokio::net::TcpListener;

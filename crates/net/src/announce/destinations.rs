@@ -9,7 +9,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use imqueue_udp_core::DatagramKind;
+use imqueue_membership::DatagramKind;
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::sleep;

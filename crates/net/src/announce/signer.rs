@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use imqueue_udp_core::{Announcement, DatagramKind, KeyId};
+use imqueue_membership::{Announcement, DatagramKind, KeyId};
 
 use crate::key_file::{KeyFile, KeyFileError};
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use imqueue_udp_core::{Event, Fleet, FleetCounters, RemovalReason, Server, join_host_port};
+use imqueue_membership::{Event, Fleet, FleetCounters, RemovalReason, Server, join_host_port};
 
 use crate::notice::sender;
 use crate::{Level, Notice, NoticeCode};
@@ -203,7 +203,7 @@ fn nothing_heard(port: u16, stats: &ListenerStats, fleet: &FleetCounters) -> Not
 mod tests {
     use std::net::Ipv4Addr;
 
-    use imqueue_udp_core::FleetConfig;
+    use imqueue_membership::FleetConfig;
 
     use super::*;
 

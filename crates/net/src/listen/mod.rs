@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use imqueue_udp_core::Change;
+use imqueue_membership::Change;
 use tokio::sync::mpsc::{self, UnboundedSender, WeakUnboundedSender};
 
 use crate::inbox::{Inbox, Waker};

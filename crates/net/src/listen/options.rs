@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-use imqueue_udp_core::FleetConfig;
+use imqueue_membership::FleetConfig;
 
 use crate::DEFAULT_PORT;
 

@@ -10,7 +10,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
-use imqueue_udp_core::{Datagram, Outcome};
+use imqueue_membership::{Datagram, Outcome};
 
 use crate::loopback::{self, LOOPBACK_GROUP, RELAY};
 
@@ -165,7 +165,7 @@ impl RateLimiter {
 
 #[cfg(test)]
 mod tests {
-    use imqueue_udp_core::{IgnoreReason, ParseError};
+    use imqueue_membership::{IgnoreReason, ParseError};
 
     use super::*;
 

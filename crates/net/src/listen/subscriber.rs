@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use imqueue_udp_core::{Changes, FleetCounters};
+use imqueue_membership::{Changes, FleetCounters};
 
 use crate::inbox::{Inbox, Notices};
 

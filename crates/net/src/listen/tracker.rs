@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use imqueue_udp_core::{
+use imqueue_membership::{
     AuthError, Datagram, DatagramKind, Event, Fleet, IgnoreReason, KeyId, Keys, Outcome,
     Signatures, Throttle, join_host_port,
 };
@@ -341,7 +341,7 @@ mod tests {
     use std::net::Ipv4Addr;
     use std::sync::{Mutex, Weak};
 
-    use imqueue_udp_core::Change;
+    use imqueue_membership::Change;
 
     use super::*;
     use crate::arrival::Arrival;

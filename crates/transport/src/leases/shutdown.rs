@@ -1,6 +1,6 @@
 //! What the end of the process does to a lease, for example after SIGTERM.
 //!
-//! The transport sees no signals. `lib/process-end.js` explains what JavaScript does about a signal. The transport
+//! The transport sees no signals. `lib/native/process-end.js` explains what JavaScript does about a signal. The transport
 //! sees at most two events:
 //!
 //! - **The stop.** `stop()` or `destroy()` of a queue closes its reader ([`LeaseTable::close_reader`]). Messages that

@@ -46,7 +46,7 @@ spec:
             - -c
             - |
               node -e '
-                const args = ["cli/index.js", "brokers", "--json", "--brokers=dns+{{ include "fleet.fullname" . }}-broker:6379"];
+                const args = ["lib/cli/index.js", "brokers", "--json", "--brokers=dns+{{ include "fleet.fullname" . }}-broker:6379"];
                 let [brokers, answering] = [[], []];
                 for (let attempt = 0; attempt < 3 && (answering.length === 0 || answering.length < brokers.length); attempt++) {
                   const { stdout } = child_process.spawnSync("node", args, { stdio: ["ignore", "pipe", "inherit"] });

@@ -94,7 +94,7 @@ impl Process {
             .command(Command::Dispatched { batch, is_fast });
     }
 
-    /// As `lib/reader.js` and rpc's client do.
+    /// As `lib/queue/reader.js` and rpc's client do.
     fn take_reply(&self, reply: &Packet) {
         if self.world.scenario.redeliver && !self.transport().claim_reply(reply.request_id()) {
             return;
@@ -158,7 +158,7 @@ impl Process {
                 ..self.outgoing(format!("imq:{}", request.from), request.reply(bytes))
             });
         }
-        // As in `lib/reader.js`.
+        // As in `lib/queue/reader.js`.
         let how = if self.is_destroyed.get() && !replies && self.world.scenario.safe_delivery {
             HandlerOutcome::EndedAfterDestroy
         } else {

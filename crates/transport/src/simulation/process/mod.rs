@@ -45,7 +45,7 @@ const SENDER: u32 = 1;
 
 /// After SIGTERM, rpc exits after this time.
 const SHUTDOWN_TIMEOUT: Duration = seconds(1);
-/// As in `lib/process-end.js`.
+/// As in `lib/native/process-end.js`.
 const EXIT_TIMEOUT: Duration = seconds(1);
 /// A process that has crashed is replaced after this time.
 const RESTART_DELAY: Duration = ms(300);
@@ -389,7 +389,7 @@ impl Process {
         }
     }
 
-    /// `process.exit()`, with the exit hook of `lib/process-end.js`.
+    /// `process.exit()`, with the exit hook of `lib/native/process-end.js`.
     async fn exit(&self, is_error: bool) {
         self.is_exiting.set(true);
         self.request(Request::Shutdown {

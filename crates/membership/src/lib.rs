@@ -1,0 +1,57 @@
+//! Reads and writes the datagrams of brokers, and decides which brokers there are. It has no sockets,
+//! threads, clock or log: bytes and times are arguments, so a test runs a day within milliseconds.
+//! `docs/protocol.md` describes the datagrams and the rules.
+//!
+//! - A listener gives what it receives to a [`Fleet`], and gets [`Event`]s. [`Changes`] sums them up
+//!   for a subscriber that reads them only now and then.
+//! - An announcer sends an [`Announcement`].
+//! - A [`Throttle`] keeps a log short.
+//!
+//! ```
+//! use imqueue_membership::{Event, Fleet, FleetConfig};
+//! use std::time::{Duration, Instant};
+//!
+//! let mut fleet = Fleet::new(FleetConfig::default());
+//! let mut events = Vec::new();
+//! let now = Instant::now();
+//!
+//! let up = b"imq-broker\tid-1\tup\t10.0.4.12:6379\t1";
+//! fleet.handle_datagram(now, up, "10.0.4.12:49152".parse()?, &mut events);
+//! assert!(matches!(&events[..], [Event::Added(server)] if server.port == 6379));
+//!
+//! // The broker falls silent. Its deadline is its last heartbeat + its interval + 5 s + 1 ms.
+//! let deadline = fleet.poll_timeout().expect("there is a broker");
+//! assert_eq!(deadline, now + Duration::from_millis(6001));
+//! fleet.handle_timeout(deadline, &mut events);
+//! assert!(matches!(&events[..], [_, Event::Removed(..)]));
+//! # Ok::<(), std::net::AddrParseError>(())
+//! ```
+
+#![forbid(unsafe_code)]
+#![warn(clippy::missing_errors_doc)]
+
+mod announcement;
+mod changes;
+mod config;
+mod counters;
+mod error;
+mod event;
+mod fleet;
+mod keys;
+mod outcome;
+mod server;
+mod throttle;
+mod wire;
+
+pub use announcement::Announcement;
+pub use changes::{Change, Changes};
+pub use config::{FleetConfig, Signatures};
+pub use counters::FleetCounters;
+pub use error::{AnnouncementError, ParseError};
+pub use event::{Event, RemovalReason};
+pub use fleet::{Fleet, TOMBSTONE_TTL};
+pub use keys::{KeyError, KeyId, Keys};
+pub use outcome::{AuthError, IgnoreReason, Outcome};
+pub use server::Server;
+pub use throttle::Throttle;
+pub use wire::{Datagram, DatagramKind, MAX_INTERVAL, Transport, join_host_port};

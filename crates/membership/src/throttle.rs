@@ -1,0 +1,91 @@
+//! Keeps a log short.
+
+use std::time::{Duration, Instant};
+
+/// The time between two lines for the same cause.
+const WINDOW: Duration = Duration::from_secs(60);
+
+/// Allows one log line for each cause and minute, and counts the others.
+///
+/// It never forgets a cause. So use only a few, such as the variants of an enum, and never text from the
+/// network.
+///
+/// ```
+/// use imqueue_membership::Throttle;
+/// use std::time::{Duration, Instant};
+///
+/// let now = Instant::now();
+/// let mut throttle = Throttle::new();
+/// assert_eq!(throttle.admit(now, "bind failed"), Some(0));
+/// assert_eq!(throttle.admit(now, "bind failed"), None);
+/// assert_eq!(throttle.admit(now + Duration::from_secs(60), "bind failed"), Some(1));
+/// ```
+#[derive(Clone, Debug)]
+pub struct Throttle<C> {
+    causes: Vec<Entry<C>>,
+}
+
+#[derive(Clone, Debug)]
+struct Entry<C> {
+    cause: C,
+    admitted: Instant,
+    suppressed: u64,
+}
+
+impl<C: PartialEq> Throttle<C> {
+    /// A throttle that has allowed no line yet.
+    pub const fn new() -> Self {
+        Self { causes: Vec::new() }
+    }
+
+    /// `Some` if there may be a line for `cause` at `now`, with the number of lines that were not
+    /// allowed since the last one. Otherwise `None`.
+    pub fn admit(&mut self, now: Instant, cause: C) -> Option<u64> {
+        let Some(known) = self.causes.iter_mut().find(|known| known.cause == cause) else {
+            self.causes.push(Entry {
+                cause,
+                admitted: now,
+                suppressed: 0,
+            });
+            return Some(0);
+        };
+        if now.saturating_duration_since(known.admitted) < WINDOW {
+            known.suppressed += 1;
+            return None;
+        }
+        known.admitted = now;
+        Some(std::mem::take(&mut known.suppressed))
+    }
+}
+
+impl<C: PartialEq> Default for Throttle<C> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn causes_do_not_silence_each_other() {
+        let now = Instant::now();
+        let mut throttle = Throttle::new();
+        assert_eq!(throttle.admit(now, 'a'), Some(0));
+        assert_eq!(throttle.admit(now, 'b'), Some(0));
+        assert_eq!(throttle.admit(now, 'a'), None);
+        assert_eq!(throttle.admit(now + WINDOW, 'b'), Some(0));
+        assert_eq!(throttle.admit(now + WINDOW, 'a'), Some(1));
+    }
+
+    #[test]
+    fn a_steady_cause_is_admitted_once_a_minute_and_nothing_is_lost() {
+        let start = Instant::now();
+        let mut throttle = Throttle::new();
+        let admitted: Vec<u64> = (0..180)
+            .filter_map(|second| throttle.admit(start + Duration::from_secs(second), ()))
+            .collect();
+        assert_eq!(admitted, [0, 59, 59]);
+    }
+}

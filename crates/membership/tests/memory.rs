@@ -1,0 +1,97 @@
+//! Nothing that attackers send makes a fleet remember more than its limit allows.
+
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use imqueue_membership::{Fleet, FleetConfig};
+
+/// The system's allocator, which counts the bytes that each thread holds.
+struct Counting;
+
+thread_local! {
+    static HELD: Cell<isize> = const { Cell::new(0) };
+}
+
+// SAFETY: everything is passed on to the system's allocator unchanged; counting allocates nothing,
+// since the cells are initialised at compile time and need no destructor.
+unsafe impl GlobalAlloc for Counting {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        HELD.set(HELD.get() + layout.size().cast_signed());
+        // SAFETY: the caller keeps the contract of `alloc`.
+        unsafe { System.alloc(layout) }
+    }
+
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        HELD.set(HELD.get() - layout.size().cast_signed());
+        // SAFETY: the caller keeps the contract of `dealloc`, and `pointer` is the system's.
+        unsafe { System.dealloc(pointer, layout) }
+    }
+
+    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        HELD.set(HELD.get() + size.cast_signed() - layout.size().cast_signed());
+        // SAFETY: the caller keeps the contract of `realloc`, and `pointer` is the system's.
+        unsafe { System.realloc(pointer, layout, size) }
+    }
+}
+
+#[global_allocator]
+static ALLOCATOR: Counting = Counting;
+
+#[test]
+fn attackers_cannot_make_a_fleet_remember_more_than_its_limit_allows() {
+    const LIMIT: usize = 32;
+    /// Name, id and host at their longest (undecodable bytes take three), some of them twice where
+    /// a broker has just restarted or left, and a share of the tables: 4 KB, and as much to spare.
+    const PER_SERVER: isize = 8_192;
+
+    let mut now = Instant::now();
+    let config = FleetConfig {
+        max_servers: LIMIT,
+        ..FleetConfig::default()
+    };
+    let mut fleet = Fleet::new(config);
+    let before = HELD.get();
+    let source = "127.0.0.1:1".parse().unwrap();
+    let mut random = 1_u64;
+    for turn in 0..10_000_u64 {
+        // Xorshift: a sequence that is the same in each run.
+        random ^= random << 13;
+        random ^= random >> 7;
+        random ^= random << 17;
+        // More endpoints than there is room for, half of the time with their usual owner.
+        let port = random >> 16 & 0x3f;
+        let attacker = random >> 8 & 0xff;
+        let id = if random & 0x10_0000_0000 == 0 {
+            port
+        } else {
+            attacker
+        };
+        let kind = if random.is_multiple_of(3) {
+            "down"
+        } else {
+            "up"
+        };
+        let mut line = [[0xff; 255].as_slice(), b"\t", &[0xff; 120]].concat();
+        line.extend(format!("{id}\t{kind}\t{:h>253}:{}\t{}", "", port + 1, random % 9).bytes());
+        // Fields that are ignored, and must not be remembered.
+        line.extend_from_slice(&[b'\t'; 16_384]);
+        // Short pauses fill the list of brokers that left. In long ones, brokers time out.
+        let pause = if turn / 1_000 % 2 == 0 { 1 } else { 200 };
+        now += Duration::from_millis(pause);
+
+        let mut events = Vec::new();
+        fleet.handle_datagram(now, &line, source, &mut events);
+        if random.is_multiple_of(16) {
+            fleet.handle_timeout(now, &mut events);
+        }
+        drop((events, line));
+        let held = HELD.get() - before;
+        assert!(held < PER_SERVER * LIMIT.cast_signed(), "{held} bytes");
+    }
+    let counters = fleet.counters();
+    let left = counters.removed - counters.lapsed;
+    assert!(counters.updated > 100 && counters.lapsed > 100 && left > 100);
+    drop(fleet);
+    assert_eq!(HELD.get(), before);
+}

@@ -1,0 +1,13 @@
+//! Random steps: see [`scenario`]. A failure prints the shortest list of steps that was found. For more:
+//! `PROPTEST_CASES=100000 cargo test --release -p imqueue-membership --test model`.
+
+mod scenario;
+
+use proptest::prelude::*;
+
+proptest! {
+    #[test]
+    fn the_fleet_does_what_the_model_does(bytes in prop::collection::vec(any::<u8>(), 1..1200)) {
+        scenario::run(&bytes);
+    }
+}

@@ -1,0 +1,42 @@
+// @ts-check
+'use strict';
+
+const { Announcer } = require('../../../index.js');
+const { endpointOf, isLoopback } = require('../../util/server.js');
+const { LOOPBACK_BROADCAST } = require('../../testing/broker.js');
+const { interrupted } = require('../interrupted.js');
+const { UsageError } = require('../options.js');
+
+/** @typedef {import('../options.js').Settings} Settings */
+
+const LIMITED_BROADCAST = '255.255.255.255';
+
+/** Announces Redis servers until it is interrupted. */
+async function run(/** @type {Settings} */ settings) {
+    const { endpoints } = settings;
+    // Before the first heartbeat, so that each one is followed by a `down`.
+    const end = interrupted();
+    const announcers = await Promise.all(endpoints.map(it => startAnnouncer(it, settings)));
+
+    console.log(`Announcing ${endpoints.map(endpointOf).join(', ')} until you press Ctrl+C`);
+    await end;
+    await Promise.all(announcers.map(announcer => announcer.stop()));
+    return 0;
+}
+
+/** @type {(endpoint: Settings['http'], settings: Settings) => Promise<import('../../../index.js').Announcer>} */
+async function startAnnouncer({ host, port }, settings) {
+    const { keyFile, name = 'imq-broker' } = settings;
+    const logger = { info() {}, warn: console.error, error: console.error };
+    // Other hosts cannot connect to a loopback address.
+    const destination = isLoopback(host) ? LOOPBACK_BROADCAST : LIMITED_BROADCAST;
+    const destinations = [`${destination}:${settings.port}`];
+
+    try {
+        return await new Announcer({ destinations, host, keyFile, logger, name, port }).start();
+    } catch (/** @type {any} */ error) {
+        throw new UsageError(error.message);
+    }
+}
+
+module.exports = { run, startAnnouncer };

@@ -1,0 +1,319 @@
+// @ts-check
+'use strict';
+
+const { createRequire } = require('node:module');
+const { networkInterfaces } = require('node:os');
+const { resolve } = require('node:path');
+
+const { endpointOf, isLoopback } = require('../../../util/server.js');
+const { now } = require('../../../util/time.js');
+const { readEndpoint } = require('../../../util/validate.js');
+const { Connection } = require('../../fleet/connection.js');
+const { error, warning } = require('../../fleet/problems.js');
+const { list, plural } = require('../../format.js');
+const {
+    delayedMessage,
+    event,
+    isOlder,
+    leasedMessage,
+    message,
+    optionalCommands,
+    roundTrip,
+    stockService,
+} = require('./round-trip.js');
+
+/** @typedef {import('../../fleet/broker.js').ObservedBroker} ObservedBroker */
+/** @typedef {import('../../fleet/types.js').Problem} Problem */
+/** @typedef {Problem | string} Outcome - a string says why something could not be checked */
+/** @typedef {Iterable<Outcome> | AsyncIterable<Outcome>} Outcomes */
+
+/**
+ * @typedef {object} Facts
+ * @property {import('../../options.js').Settings} settings
+ * @property {import('../../fleet/observer.js').Observer} observer
+ * @property {import('../../fleet/types.js').Snapshot} snapshot
+ * @property {Map<string, string>} notices - what the manager has logged, by code
+ */
+
+/** Older ones ignore the option `clusterManagers`. */
+const OLDEST_CORE = '2.0.26';
+
+const MAX_CLOCK_SKEW_MS = 5000;
+const MAX_KEEPALIVE_SECONDS = 60;
+
+/** What a drain needs beyond the commands of the round trips. `rename-command` can remove each. */
+const DRAIN_COMMANDS =
+    'DEL EVAL EXEC LTRIM MULTI PEXPIRE RENAMENX SADD SCAN SREM TYPE WATCH ZRANGE ZREMRANGEBYRANK'.split(
+        ' ',
+    );
+
+/**
+ * Causes come before their effects: the first error is the one to fix. A check passes only if it
+ * yields nothing.
+ *
+ * @type {(facts: Facts) => [name: string, passed: string, outcomes: Outcomes][]}
+ */
+function checks(facts) {
+    const { brokers, queues } = facts.snapshot;
+    const waiting = queues.reduce((sum, queue) => sum + Number(queue.waiting), 0);
+    const read = `${plural(queues.length, 'queue')} with consumers, ${plural(waiting, 'message')} waiting`;
+    const delivered = 'sent and received on each broker';
+    const trip = (/** @type {import('./round-trip.js').Test} */ test) =>
+        onEachBroker(facts, broker => roundTrip(test, broker, facts.settings));
+
+    return [
+        ['core', 'supports cluster managers', checkCore()],
+        ['brokers', 'all answer', checkBrokers(facts)],
+        [
+            'discovery',
+            `${plural(brokers.length, 'broker')} ${facts.settings.list ? 'found' : 'heard'}`,
+            checkDiscovery(facts),
+        ],
+        ['messages', delivered, trip(message)],
+        ['delayed messages', delivered, trip(delayedMessage)],
+        ['events', delivered, trip(event)],
+        ['safeDelivery', 'leased and acknowledged on each broker', trip(leasedMessage)],
+        ['optional commands', 'allowed on each broker', trip(optionalCommands)],
+        ['stock services', 'find what they need on each broker', trip(stockService)],
+        [
+            'settings',
+            'as recommended',
+            onEachBroker(facts, it => checkSettings(it, facts), 'reads'),
+        ],
+        ['queues', read, facts.settings.queues ? checkQueues(facts) : ['--no-queues is set']],
+    ];
+}
+
+/** The core that rpc loads in this folder, or else the folder's own. */
+function* checkCore() {
+    const here = createRequire(resolve('index.js'));
+
+    for (const find of [() => createRequire(here.resolve('@imqueue/rpc')), () => here]) {
+        try {
+            const { version } = find()('@imqueue/core/package.json');
+            if (isOlder(version, OLDEST_CORE)) {
+                yield error('coreTooOld', `@imqueue/core ${version} is older than ${OLDEST_CORE}`);
+            }
+            return;
+        } catch {
+            // Not installed.
+        }
+    }
+    yield '@imqueue/core is not installed in this folder';
+}
+
+async function* checkBrokers(/** @type {Facts} */ facts) {
+    const { observer, settings, snapshot } = facts;
+    const own = Object.values(networkInterfaces()).flatMap((found = []) =>
+        found.map(it => it.address),
+    );
+    const isOwn = (/** @type {string} */ host) => isLoopback(host) || own.includes(host);
+
+    for (const { host, port, source } of observer.manager?.servers ?? []) {
+        if (isOwn(host) && source !== 'relay' && !isOwn(readEndpoint(source)?.host ?? '')) {
+            yield error(
+                'wrongAddress',
+                `is on this host, but ${source} announces it`,
+                endpointOf({ host, port }),
+            );
+        }
+    }
+    const problems = snapshot.problems.flatMap(problem => {
+        const broker = observer.fleet.brokers.get(String(problem.subject));
+        const usesTls = Boolean(settings.access.tls || broker?.endpoint.usesTls);
+        return broker ? [explainTls(problem, broker, usesTls)] : [];
+    });
+    yield* snapshot.brokers.length > 0 ? await Promise.all(problems) : ['no broker was found'];
+}
+
+/**
+ * TLS on one side only looks like a network fault. Tries the other way, without the password.
+ *
+ * @type {(problem: Problem, broker: ObservedBroker, usesTls: boolean) => Promise<Problem>}
+ */
+async function explainTls(problem, { address, endpoint }, usesTls) {
+    if (!['closed', 'timeout', 'tls'].includes(problem.code)) {
+        return problem;
+    }
+    const withoutLogin = { ...endpoint, login: undefined, usesTls: false };
+    const otherWay = usesTls ? {} : { tls: { rejectUnauthorized: false } };
+
+    try {
+        (await Connection.open(withoutLogin, otherWay)).close();
+    } catch (/** @type {any} */ fault) {
+        if (!fault.isReply) {
+            return problem;
+        }
+    }
+    return usesTls
+        ? error('tlsNeedless', 'does not use TLS', address)
+        : error('tlsMissing', 'needs TLS', address);
+}
+
+function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, manager }, settings }) {
+    const { expect = 1, name, port } = settings;
+    const heard = fleet.announced;
+
+    for (const entry of fleet.unresolved) {
+        yield error('lookupFailed', 'has no address', entry);
+    }
+    if (!manager) {
+        if (heard > 0 && heard < expect) {
+            yield error('tooFewBrokers', `The list has ${heard} of ${expect} expected brokers`);
+        }
+        return;
+    }
+    const { unauthenticated, ignored, rejectedFrom } = manager.stats();
+    const names = [...new Set(manager.servers.map(server => server.name))];
+
+    for (const [code, text] of notices) {
+        if (Object.hasOwn(unauthenticated, code)) {
+            yield error(code, text);
+        }
+    }
+    if (!manager.listening || (heard === 0 && notices.has('bindFailed'))) {
+        yield error('portHeld', `Another program holds UDP port ${port}, and does not share it`);
+    } else if (heard === 0 && ignored.name > 0) {
+        yield error('otherName', `Brokers were heard, but none is named "${name}"`);
+    } else if (heard === 0) {
+        const garbage = rejectedFrom ? `. What ${rejectedFrom} sent was rejected` : '';
+        yield error('nothingHeard', `No broker was heard on UDP port ${port}${garbage}`);
+    } else if (heard < expect) {
+        yield error('tooFewBrokers', `Heard ${heard} of ${expect} expected brokers`);
+    } else if (fleet.unresolved.size === 0 && !fleet.isDiscovered(now())) {
+        yield 'too little time to hear all brokers: raise --wait';
+    }
+    if (names.length > 1) {
+        yield warning('severalNames', `Several fleets use port ${port}: ${list(names)}`);
+    }
+}
+
+async function* checkSettings(
+    /** @type {ObservedBroker} */ { endpoint, evicts, reading },
+    /** @type {Facts} */ facts,
+) {
+    const { info = {} } = reading;
+    let connection;
+
+    if (!reading.info) {
+        yield 'forbids INFO';
+    }
+    if (evicts === 'volatile') {
+        yield warning(
+            'evictionPolicy',
+            'evicts keys that expire when it is full, such as the timers of delayed messages',
+        );
+    } else if (evicts && !Number(info.evicted_keys)) {
+        yield warning('evictionPolicy', 'evicts queues when it is full');
+    }
+    try {
+        connection = await Connection.open(endpoint, facts.settings.access);
+        // A provider may refuse the command of one check, and allow those of the others.
+        for (const check of [checkClock, checkDrainCommands, checkBufferLimit, checkKeepalive]) {
+            yield* await collect(check(connection)).catch(fault => [String(fault.message)]);
+        }
+    } catch (/** @type {any} */ fault) {
+        yield String(fault.message);
+    } finally {
+        connection?.close();
+    }
+}
+
+/** Services use their own clocks. The clock of Redis only hints that the hosts are not synchronized. */
+async function* checkClock(/** @type {Connection} */ { call }) {
+    const skew = Math.abs(1000 * (await call('TIME'))[0] - Date.now());
+
+    if (skew > MAX_CLOCK_SKEW_MS) {
+        yield warning(
+            'clockSkew',
+            `has a clock that differs from ours by ${Math.round(skew / 1000)} s`,
+        );
+    }
+}
+
+async function* checkDrainCommands(/** @type {Connection} */ { call }) {
+    const known = await call('COMMAND INFO', ...DRAIN_COMMANDS);
+    const missing = DRAIN_COMMANDS.filter((_, index) => !known[index]);
+
+    if (missing.length > 0) {
+        yield warning('missingCommand', `lacks ${missing.join(', ')}, which a drain needs`);
+    }
+}
+
+async function* checkBufferLimit(/** @type {Connection} */ { call }) {
+    const [, limits] = await call('CONFIG GET', 'client-output-buffer-limit');
+
+    if (limits === undefined) {
+        yield 'hides client-output-buffer-limit';
+    } else if (/normal (?!0 0 )/.test(limits)) {
+        yield warning('bufferLimit', 'drops long replies, with the messages in them');
+    }
+}
+
+async function* checkKeepalive(/** @type {Connection} */ { call }) {
+    const [, keepalive] = await call('CONFIG GET', 'tcp-keepalive');
+
+    if (keepalive === undefined) {
+        yield 'hides tcp-keepalive';
+    } else if (keepalive === '0' || keepalive > MAX_KEEPALIVE_SECONDS) {
+        yield warning('keepalive', 'needs minutes to notice that the host of a consumer is gone');
+    }
+}
+
+function* checkQueues(/** @type {Facts} */ { observer, snapshot }) {
+    const { brokers, problems, queues, unknown } = snapshot;
+
+    yield* problems.filter(({ subject }) => subject && !observer.fleet.brokers.has(subject));
+    yield* brokers.length > 0 ? unknown : ['no broker was found'];
+    if (queues.length === 0 && unknown.length === 0) {
+        yield 'no service is connected, and no message waits';
+    }
+}
+
+/**
+ * Checks all brokers at once. A check that only reads also runs on a broker that refuses writes: it may find the cause.
+ *
+ * @type {(facts: Facts, check: (broker: ObservedBroker) => Outcomes, needs?: 'reads' | 'writes') => Outcomes}
+ */
+async function* onEachBroker({ observer, snapshot }, check, needs = 'writes') {
+    const results = snapshot.brokers.map(async ({ address, fault, pingMs }) => {
+        const broker = /** @type {ObservedBroker} */ (observer.fleet.brokers.get(address));
+        // A drain would take our messages away, and Redis may stop at any moment.
+        const isLeaving = broker.removed === 'leaving' || broker.reading.isDraining;
+        const blockingFault = needs === 'reads' && pingMs && !broker.isExpelled ? undefined : fault;
+        const reason = blockingFault?.message ?? (isLeaving && 'is leaving');
+        const outcomes = reason ? [reason] : await collect(check(broker));
+
+        return outcomes.map(it =>
+            typeof it === 'string' ? `${address} ${it}` : { ...it, subject: address },
+        );
+    });
+    yield* results.length > 0 ? (await Promise.all(results)).flat() : ['no broker was found'];
+}
+
+/** `Array.fromAsync` of Node 22. */
+async function collect(/** @type {Outcomes} */ outcomes) {
+    const all = [];
+    for await (const outcome of outcomes) {
+        all.push(outcome);
+    }
+    return all;
+}
+
+/** Runs all checks, one after the other. A result has `passed`, or `findings` and `skipped`. */
+async function runChecks(/** @type {Facts} */ facts) {
+    const results = [];
+
+    for (const [check, passed, outcomes] of checks(facts)) {
+        const all = await collect(outcomes);
+        results.push({
+            check,
+            passed: all.length === 0 ? passed : undefined,
+            findings: all.filter(outcome => typeof outcome !== 'string'),
+            skipped: [...new Set(all.filter(outcome => typeof outcome === 'string'))],
+        });
+    }
+    return results;
+}
+
+exports.runChecks = runChecks;

@@ -1,0 +1,227 @@
+// @ts-check
+'use strict';
+
+const { isIP } = require('node:net');
+const { Redis } = require('ioredis');
+
+const { oneLine } = require('../../util/logger.js');
+const { probeTcp } = require('./probe-tcp.js');
+const { withTimeout } = require('../../util/time.js');
+
+/**
+ * @typedef {object} Endpoint
+ * @property {string} host
+ * @property {number} port
+ * @property {string} [primaryAddress] - if `host` is a name with several addresses: the one that leads to the primary
+ * @property {string} [serverName] - the name in its certificate, if that is not `host`
+ * @property {import('../../discovery/broker-entry.js').Login} [login] - of its URL. It replaces the common login as a whole
+ * @property {boolean} [usesTls] - whether its URL has the scheme `rediss`
+ */
+
+/** @typedef {{ username?: string, password?: string, tls?: object }} Access - for all brokers. `tls` is for `tls.connect()` */
+
+const TIMEOUT_MS = 2000;
+
+const NEEDS_HASH_TAG = 'is in cluster mode, so the prefix must be a hash tag, such as "{imq}"';
+
+/** The error of Redis or of the system, its code, and our text. @type {[RegExp, string, string][]} */
+const FAULTS = [
+    [/^NOAUTH/, 'passwordMissing', 'needs a password'],
+    [/^WRONGPASS|invalid password/, 'passwordWrong', 'refuses the password or the user'],
+    [
+        /^NOPERM|^ERR (unknown (sub)?command|Unknown Redis command|The user|ACL)/i,
+        'forbidden',
+        'forbids COMMAND',
+    ],
+    [/^DENIED/, 'protected', 'is in protected mode'],
+    [/^OOM/, 'memoryFull', 'is full (maxmemory)'],
+    [/^MISCONF/, 'cannotSave', 'cannot save, and refuses writes'],
+    [/^READONLY|^MASTERDOWN/, 'replica', 'is a replica'],
+    [/^NOREPLICAS/, 'noReplicas', 'has too few replicas, and refuses writes'],
+    [
+        /^CLUSTERDOWN|^MOVED|^ASK /,
+        'cluster',
+        'is a node of a Redis Cluster, and does not serve our keys',
+    ],
+    [/^CROSSSLOT/, 'hashTagMissing', NEEDS_HASH_TAG],
+    [/^this is Sentinel/, 'sentinel', 'is the port of Sentinel, which holds no queues'],
+    [/^ERR timeout is not an integer/, 'redisTooOld', 'is older than Redis 6.0'],
+    [/^WRONGTYPE/, 'wrongType', 'has a key of the wrong type'],
+    [/^LOADING/, 'loading', 'is loading its data'],
+    [/^ERR max number of clients/, 'maxClients', 'accepts no more connections'],
+    [/ECONNREFUSED/, 'refused', 'refuses connections'],
+    [/ENOTFOUND|EAI_AGAIN/, 'unknownHost', 'has an unknown host name'],
+    [/EHOSTUNREACH|ENETUNREACH/, 'unreachable', 'is unreachable'],
+    [/^no long reply/, 'largePackets', 'answers short commands, but long packets do not arrive'],
+    [/^no write/, 'writesPaused', 'answers reads, but no writes'],
+    [/ETIMEDOUT|^no answer/, 'timeout', 'does not answer'],
+    [/certificate|SSL|TLS|altnames/i, 'tls', 'fails the TLS handshake: REASON'],
+    [/^this is no Redis|^Protocol error/, 'noRedis', 'is no Redis'],
+    [/ECONNRESET|EPIPE|closed/, 'closed', 'has closed the connection'],
+];
+
+/** Begins each script, and gives it `call`. The error of `redis.call` would not name the command. */
+const LUA_CALL = `
+local function call(command, ...)
+  local reply = redis.pcall(command, ...)
+  if type(reply) == 'table' and reply.err then
+    error(command .. ' fails: <' .. reply.err .. '>', 0)
+  end
+  return reply
+end`;
+
+/** Its message continues a sentence that begins with the broker. */
+class BrokerError extends Error {
+    constructor(/** @type {any} */ cause, command = 'a command') {
+        const whole = String(cause.message || cause.code || cause);
+        const [, inScript, inner = whole] =
+            /\b([A-Z]{1,20}) fails: <([^>]{1,500})>/.exec(whole) ?? [];
+        const reason = oneLine(inner);
+        const [, code = 'other', text = 'fails COMMAND: REASON'] =
+            FAULTS.find(([pattern]) => pattern.test(reason)) ?? [];
+
+        // A reply to AUTH may repeat the password.
+        const isReply = cause.name === 'ReplyError';
+        const shown = isReply && command === 'AUTH' ? 'an error reply' : reason;
+
+        super(text.replace('COMMAND', inScript ?? command).replace('REASON', () => shown));
+        this.code = code;
+        /** Whether Redis replied with it. The connection then still works. */
+        this.isReply = isReply;
+        /** Whether Redis does not have the command: it is too old, or the command was removed. */
+        this.isUnknownCommand = /^ERR unknown (sub|Redis )?command/i.test(reason);
+    }
+}
+
+/** One connection, which is never reopened. All methods reject with a `BrokerError`. */
+class Connection {
+    /** Why it closed. ioredis tells commands only that it did. @type {Error | undefined} */
+    #error;
+
+    constructor(/** @type {Endpoint} */ endpoint, /** @type {Access} */ { tls }) {
+        const { host, port, primaryAddress, serverName = host, usesTls } = endpoint;
+        // Providers tell their servers apart by this name (SNI). Node.js sends none by itself.
+        const servername = isIP(serverName) ? undefined : serverName;
+
+        // As an argument, ioredis would read the host as a URL, and refuse an IPv6 address.
+        this.client = new Redis({
+            disableClientInfo: true,
+            enableReadyCheck: false,
+            host: primaryAddress ?? host,
+            lazyConnect: true,
+            port,
+            retryStrategy: null,
+            tls: tls || usesTls ? { servername, ...tls } : undefined,
+        });
+        this.client.on('error', error => (this.#error ??= error));
+        this.client.on('connect', () => guardParser(this.client.stream));
+    }
+
+    static async open(/** @type {Endpoint} */ endpoint, /** @type {Access} */ access) {
+        const connection = new Connection(endpoint, access);
+        try {
+            await connection.#settle(connection.client.connect());
+            await connection.#authenticate(endpoint.login ?? access);
+            await connection.ping();
+            return connection;
+        } catch (/** @type {any} */ error) {
+            connection.close();
+            // Redis says why it closes a new connection, but ioredis may miss that.
+            const cause = ['closed', 'other'].includes(error.code) && (await probeTcp(endpoint));
+            throw cause ? new BrokerError(cause) : error;
+        }
+    }
+
+    get isOpen() {
+        return this.client.status === 'ready';
+    }
+
+    /** @type {(command: string, ...args: (string | number | Buffer)[]) => Promise<any>} such as `'CLIENT LIST'` */
+    call = (command, ...args) => {
+        const [name, ...words] = command.toLowerCase().split(' ');
+        return this.#settle(this.client.call(name, ...words, ...args), command);
+    };
+
+    /** Reads a part of a list, and keeps its bytes as they are. @type {(key: string, start: number, stop: number) => Promise<any>} */
+    range = (key, start, stop) =>
+        this.#settle(this.client.lrangeBuffer(key, start, stop), 'LRANGE');
+
+    async ping() {
+        // A Redis that cannot save refuses PING, but can still be read. The ACL of core has no PING.
+        const reply = await this.call('PING').catch(fallback('PONG', 'cannotSave', 'forbidden'));
+        if (reply !== 'PONG') {
+            throw new BrokerError('this is no Redis');
+        }
+    }
+
+    close() {
+        this.client.disconnect();
+    }
+
+    /** Not by ioredis, which prints a warning if Redis needs no password. */
+    async #authenticate(/** @type {Access} */ { username, password }) {
+        if (username || password) {
+            const args = [...(username ? [username] : []), password ?? ''];
+            const reply = this.client.call('auth', ...args).catch(error => {
+                if (!/without any password|no password is set/.test(error.message)) {
+                    throw error;
+                }
+            });
+            await this.#settle(reply, 'AUTH');
+        }
+    }
+
+    async #settle(/** @type {Promise<unknown>} */ reply, command = 'to connect') {
+        const boxed = reply.then(value => ({ value }));
+        const settled = await withTimeout(TIMEOUT_MS, boxed).catch(error => {
+            throw new BrokerError(this.#error ?? error, command);
+        });
+        if (!settled) {
+            throw new BrokerError('no answer');
+        }
+        return settled.value;
+    }
+}
+
+/**
+ * Anybody can announce a server that is no Redis. Some replies make the parser of ioredis throw, which would
+ * end the process. This closes the connection instead.
+ */
+function guardParser(/** @type {import('node:net').Socket} */ socket) {
+    const emit = socket.emit.bind(socket);
+
+    socket.emit = (/** @type {string} */ event, /** @type {unknown[]} */ ...args) => {
+        try {
+            return emit(event, ...args);
+        } catch (/** @type {any} */ error) {
+            if (event !== 'data') {
+                throw error;
+            }
+            socket.destroy(new Error(`this is no Redis: ${error.message}`));
+            return true;
+        }
+    };
+}
+
+/**
+ * For `catch`: gives `value` for an error with one of these codes, and throws any other.
+ *
+ * @type {<T>(value: T, ...codes: string[]) => (error: BrokerError) => T}
+ */
+function fallback(value, ...codes) {
+    return error => {
+        if (!codes.includes(error.code)) {
+            throw error;
+        }
+        return value;
+    };
+}
+
+/** For `catch`: the broker has just answered, so a timeout has this cause. */
+function timeoutMeans(/** @type {string} */ cause) {
+    return (/** @type {BrokerError} */ error) => {
+        throw error.code === 'timeout' ? new BrokerError(cause) : error;
+    };
+}
+
+module.exports = { BrokerError, Connection, LUA_CALL, NEEDS_HASH_TAG, fallback, timeoutMeans };

@@ -1,0 +1,91 @@
+// @ts-check
+'use strict';
+
+// The names that @imqueue/core, our transport and `imq-announcer drain` use in Redis.
+// __test__/fixtures/keys.json has an example of each.
+
+const { decode, isReplyQueue } = require('../../queue/packet.js');
+
+/** A drain holds this key while it lives. The keys that it stages begin with it. */
+const DRAIN_LOCK = 'imqueue-broker:drain';
+
+/** The set of all staged keys. */
+const DRAIN_INDEX = 'imqueue-broker:staged';
+
+/** Follows the key of a queue, and names the list of its dead letters. */
+const DEAD_SUFFIX = ':dead-letters';
+
+const UUID = '[0-9a-f-]{36}';
+const STAGED = new RegExp(`^${DRAIN_LOCK}:\\d+:(.+)$`, 's');
+const LEASE = new RegExp(`^(.+):worker:${UUID}:(?:pid:\\d+:host:.*:)?\\d+$`, 's');
+const PROBE = new RegExp(`:doctor:${UUID}`);
+const ID = new RegExp(`^${UUID}$`, 'i');
+const CONNECTION = /^(.+):(reader|writer|watcher|subscription|leases):(pid:\d+:host:.*)$/;
+
+/**
+ * @param {string} key
+ * @param {string} type - as TYPE replies
+ * @returns {{ role: 'queue' | 'delayed' | 'dead' | 'lease' | 'staged', queue: string } | undefined}
+ *     `queue` is the key of the queue that it belongs to
+ */
+function parseKey(key, type) {
+    const [, original] = STAGED.exec(key) ?? [];
+    if (original) {
+        const parsed = parseKey(original, type);
+        return parsed && { role: 'staged', queue: parsed.queue };
+    }
+    if (PROBE.test(key)) {
+        return undefined;
+    }
+    if (type === 'list' && key.endsWith(DEAD_SUFFIX)) {
+        return { role: 'dead', queue: key.slice(0, -DEAD_SUFFIX.length) };
+    }
+    if (type === 'list') {
+        const [, queue] = LEASE.exec(key) ?? [];
+        return queue ? { role: 'lease', queue } : { role: 'queue', queue: key };
+    }
+    return type === 'zset' && key.endsWith(':delayed')
+        ? { role: 'delayed', queue: key.replace(/:delayed$/, '') }
+        : undefined;
+}
+
+/** Returns `undefined` for a connection that is not of core. `owner` identifies the process. */
+function parseConnectionName(/** @type {string} */ name) {
+    const [, queue, channel, owner] = CONNECTION.exec(name) ?? [];
+    return queue ? { queue, channel, owner } : undefined;
+}
+
+/** Core 2.x returns the lease of a reply to its key without ":client". But a real queue may have such a name. */
+function mayHoldStrayReplies(/** @type {string} */ key) {
+    return /Client-[^:]+-\d+$/.test(key);
+}
+
+/**
+ * Other applications have messages with an id and a sender, too. So nothing may differ, as for the drain.
+ *
+ * @returns {'message' | 'reply' | 'foreign'} `reply` is the answer to an rpc call
+ */
+function parsePacket(/** @type {string} */ value) {
+    try {
+        const { from, id, message, ...others } = /** @type {any} */ (decode(value));
+        const hasFields = typeof from === 'string' && message !== undefined;
+
+        if (!hasFields || !ID.test(id) || Object.keys(others).length > 0) {
+            return 'foreign';
+        }
+        return ID.test(message?.to) && message.request ? 'reply' : 'message';
+    } catch {
+        return 'foreign';
+    }
+}
+
+module.exports = {
+    DEAD_SUFFIX,
+    DRAIN_INDEX,
+    DRAIN_LOCK,
+    isReplyQueue,
+    mayHoldStrayReplies,
+    parseConnectionName,
+    parseKey,
+    parsePacket,
+};

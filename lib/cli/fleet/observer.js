@@ -1,0 +1,278 @@
+// @ts-check
+'use strict';
+
+const { EventEmitter } = require('node:events');
+const { setTimeout: sleep } = require('node:timers/promises');
+
+const { UDPClusterManager } = require('../../../index.js');
+const { endpointOf } = require('../../util/server.js');
+const { now } = require('../../util/time.js');
+const { UsageError } = require('../options.js');
+const { ObservedBroker, distinct } = require('./broker.js');
+const { Fleet } = require('./model.js');
+const { BrokerPoller, OVERDUE_MS } = require('./poller.js');
+
+/**
+ * @typedef {import('../options.js').Settings & { isEager?: boolean }} ObserverOptions - `isEager` is
+ *     for commands that end: they scan all keys at once
+ */
+
+const POLL_MS = 1000;
+const DEFAULT_WAIT_SECONDS = 15;
+const DEFAULT_LOOKUP_SECONDS = 5;
+
+/**
+ * Feeds the model: hears brokers or reads their list, and polls each one. It takes no heartbeat from the services of
+ * this host. It runs until the process exits.
+ *
+ * @extends {EventEmitter<{ tick: [], change: [import('./types.js').Change], notice: [string] }>}
+ */
+class Observer extends EventEmitter {
+    #settings;
+    /** By address: the entry that names a broker itself. Its login and its scheme apply, however the broker is found. */
+    #ownEntries;
+    /** @type {Map<ObservedBroker, { poller: BrokerPoller, running?: Promise<void> }>} */
+    #polls = new Map();
+    /** @type {InstanceType<typeof UDPClusterManager>[]} */
+    #lists = [];
+    /** The text of the last change. @type {WeakMap<ObservedBroker, string>} */
+    #reported = new WeakMap();
+
+    /** @throws {UsageError} if it cannot listen, such as with an unreadable key file */
+    constructor(/** @type {ObserverOptions} */ settings) {
+        super();
+        const { keyFile, list, listens, mustBeAnnounced = [], name, port, prefix } = settings;
+        const entries = list?.entries ?? [];
+
+        this.#settings = settings;
+        this.#ownEntries = new Map(
+            [...entries, ...mustBeAnnounced]
+                .filter(({ isDns }) => !isDns)
+                .map(entry => [endpointOf(entry), entry]),
+        );
+        this.fleet = new Fleet(prefix, now(), listens);
+        this.fleet.unresolved = new Set(entries.map(({ shown }) => shown));
+        /** At most a second old. */
+        this.snapshot = this.fleet.update(now());
+        /** It hears the heartbeats. */
+        this.manager = listens ? this.#follow({ keyFile, name, port }) : undefined;
+        this.manager?.on('add', server => this.#announced(server));
+        this.manager?.on('update', server => this.#announced(server, true));
+        // One manager for each entry tells which entries have an address, even if they overlap.
+        for (const entry of entries) {
+            const manager = this.#follow({ brokers: [entry.shown] });
+
+            this.#lists.push(manager.on('add', server => this.#listed(server, entry)));
+        }
+        setInterval(() => {
+            this.#refresh();
+            this.emit('tick');
+        }, POLL_MS);
+    }
+
+    /** For commands that print once: the fleet when all is heard and counted. */
+    static async inspect(/** @type {ObserverOptions} */ settings) {
+        const observer = new Observer({ ...settings, isEager: true }).on('notice', console.error);
+
+        await observer.discover(settings);
+        return observer.settle();
+    }
+
+    /** Returns the broker at this address. It is polled from now on, announced or not. */
+    add(/** @type {import('./connection.js').Endpoint} */ { host, port }) {
+        const address = endpointOf({ host, port });
+        const { login, usesTls } = this.#ownEntries.get(address) ?? {};
+        const broker =
+            this.fleet.brokers.get(address) ?? new ObservedBroker({ host, login, port, usesTls });
+
+        this.fleet.brokers.set(broker.address, broker);
+        return broker;
+    }
+
+    /**
+     * Listens until each broker had its turn and `expect` are heard, for at most `wait` seconds.
+     * With `wait` alone, it listens for all that time. A list is complete once DNS has answered.
+     *
+     * @param {{ expect?: number, wait?: number }} limits
+     */
+    async discover({ wait, expect = wait && this.manager ? Infinity : 1 }) {
+        const deadline =
+            now() + 1000 * (wait ?? (this.manager ? DEFAULT_WAIT_SECONDS : DEFAULT_LOOKUP_SECONDS));
+        const isDone = () => this.fleet.isDiscovered(now()) && this.fleet.announced >= expect;
+
+        while (!isDone() && now() < deadline) {
+            await sleep(50);
+        }
+    }
+
+    /** Returns a fresh snapshot. Its problems may not be confirmed yet. */
+    async count() {
+        // The first poll finds the queues, and the second counts them.
+        await this.#refresh();
+        // While we waited for a slow broker, the timer may have started polls that lack its queues.
+        await Promise.all([...this.#polls.values()].map(({ running }) => running));
+        await this.#refresh();
+        this.snapshot = this.fleet.update(now());
+        return this.snapshot;
+    }
+
+    /** Returns a fresh snapshot, after what looks wrong has passed or is confirmed. */
+    async settle() {
+        await this.count();
+        for (
+            const end = now() + OVERDUE_MS + 2 * POLL_MS;
+            this.snapshot.hasPending && now() < end;
+        ) {
+            await sleep(50);
+        }
+        return this.snapshot;
+    }
+
+    /**
+     * The key of a queue, or all keys that it may have if no such queue was seen.
+     *
+     * @param {string} name - a key, or a name under our prefix or that of `@imqueue/job`
+     */
+    keysOf(name) {
+        const { prefix } = this.#settings;
+        const exact = [...(name.includes(':') ? [name] : []), `${prefix}:${name}`];
+        const known = exact.find(key => this.fleet.queues.includes(key));
+
+        return known ? [known] : [...exact, `${prefix}-job:${name}`];
+    }
+
+    /**
+     * Asks all brokers now how many messages of a queue wait or are due. Needs no scan.
+     *
+     * @param {string} name
+     * @returns {Promise<number>} rejects, and says why, if a part of the sum is unknown
+     */
+    async backlog(name) {
+        const keys = this.keysOf(name);
+
+        // The first poll of a broker tells whether it is another address of a known one.
+        await Promise.all(
+            [...this.#polls].map(([{ reading }, { running }]) =>
+                reading.pingMs || reading.fault ? undefined : running,
+            ),
+        );
+        const brokers = distinct([...this.#polls.keys()].filter(({ state }) => state !== 'lost'));
+        const live = [...this.#polls].filter(([broker]) => brokers.includes(broker));
+
+        if (live.length === 0 || !this.fleet.isDiscovered(now())) {
+            throw new Error(this.fleet.awaited);
+        }
+        const counts = live.map(async ([{ address }, { poller }]) => {
+            const byKey = await poller.count(keys).catch(error => {
+                throw new Error(`${address} ${error.message}`);
+            });
+            return [...byKey.values()];
+        });
+        return (await Promise.all(counts)).flat().reduce((sum, it) => sum + it.waiting + it.due, 0);
+    }
+
+    /** Starts a manager, and follows its removals. */
+    #follow(
+        /** @type {Partial<import('../../../index.js').RustUDPClusterManagerOptions>} */ options,
+    ) {
+        const notice = (/** @type {string} */ line) =>
+            this.emit('notice', line.replace(/^\w+: /, ''));
+        const logger = { info() {}, warn: notice, error: notice };
+
+        try {
+            return new UDPClusterManager({ ...options, logger, passive: true }).on(
+                'remove',
+                (server, reason) => {
+                    const broker = this.add(server);
+                    const isIn = (/** @type {Observer['manager']} */ manager) =>
+                        manager?.servers.some(it => endpointOf(it) === broker.address);
+
+                    broker.isListed = this.#lists.some(isIn);
+                    if (!broker.isListed && !(reason === 'unlisted' && isIn(this.manager))) {
+                        broker.removed = reason;
+                    }
+                    this.#report(broker);
+                },
+            );
+        } catch (/** @type {any} */ error) {
+            throw new UsageError(error.message);
+        }
+    }
+
+    #listed(
+        /** @type {import('../../../index.js').ClusterServer} */ server,
+        /** @type {import('../options.js').Entry} */ entry,
+    ) {
+        const broker = this.add(server);
+
+        broker.isListed = true;
+        if (!this.#ownEntries.has(broker.address)) {
+            broker.endpoint.serverName ??= entry.host;
+        }
+        this.fleet.unresolved.delete(entry.shown);
+        if (broker.removed) {
+            this.#announced(server);
+        }
+    }
+
+    #announced(/** @type {import('../../../index.js').ClusterServer} */ server, isRestart = false) {
+        const broker = this.add(server);
+
+        this.fleet.firstHeardAt ??= now();
+        broker.announced(server, now());
+        this.#report(broker, isRestart && !broker.isContested);
+        this.#poll(broker);
+    }
+
+    /** Takes a snapshot, and starts the next polls. */
+    #refresh() {
+        this.snapshot = this.fleet.update(now());
+        for (const [broker, { poller, running }] of this.#polls) {
+            if (
+                !running &&
+                (broker.isExpelled || this.fleet.brokers.get(broker.address) !== broker)
+            ) {
+                poller.close();
+                this.#polls.delete(broker);
+            }
+        }
+        const brokers = [...this.fleet.brokers.values()].filter(({ isExpelled }) => !isExpelled);
+        return Promise.all(brokers.map(broker => this.#poll(broker)));
+    }
+
+    /** One poll at a time for each broker. One that hangs delays no other. */
+    #poll(/** @type {ObservedBroker} */ broker) {
+        const poll = this.#polls.get(broker) ?? {
+            poller: new BrokerPoller(broker.endpoint, this.#settings),
+        };
+        const mayConnect = !broker.removed || broker.removed === 'unheard';
+
+        this.#polls.set(broker, poll);
+        poll.running ??= poll.poller.poll(this.fleet.queues, mayConnect).then(reading => {
+            poll.running = undefined;
+            broker.polled(reading, now());
+            this.#report(broker);
+        });
+        return poll.running;
+    }
+
+    #report(/** @type {ObservedBroker} */ broker, isRestart = false) {
+        const { address, fault, name, state } = broker.view();
+        const status = fault ? `${state}: ${fault.message}` : state;
+
+        if (isRestart || status !== this.#reported.get(broker)) {
+            const text = isRestart ? 'announced with a new id' : status;
+            this.#reported.set(broker, status);
+            this.emit('change', {
+                at: new Date().toISOString(),
+                address,
+                name,
+                state,
+                fault,
+                text,
+            });
+        }
+    }
+}
+
+exports.Observer = Observer;

@@ -1,0 +1,139 @@
+// @ts-check
+'use strict';
+
+const { now } = require('../../util/time.js');
+const { fallback } = require('./connection.js');
+const { isReplyQueue, mayHoldStrayReplies, parseKey, parsePacket } = require('./keys.js');
+
+/** @typedef {import('./connection.js').Connection} Connection */
+
+/** Limits memory, metrics and the commands of a poll. */
+const MAX_QUEUES = 1000;
+
+const KEYS_PER_STEP = 1000;
+
+/** A scan goes on for minutes on a large broker. Leases end much sooner. */
+const LEASES_VALID_MS = 30_000;
+
+/** What one scan of all keys has found. Each scan starts from nothing, so no limit stays exceeded. */
+class Scan {
+    startedAt = now();
+    isTruncated = false;
+    /** The number of leases, by queue. @type {Map<string, number>} */
+    queues = new Map();
+    /** @type {Set<string>} */
+    staged = new Set();
+    /** What the keys hold whose names do not tell. @type {Map<string, string>} */
+    inspected = new Map();
+
+    hasRoom(/** @type {Map<string, unknown> | Set<string>} */ map, /** @type {string} */ key) {
+        const hasRoom = map.size < MAX_QUEUES || map.has(key);
+        this.isTruncated ||= !hasRoom;
+        return hasRoom;
+    }
+}
+
+/** Finds the queues of one broker that have keys, a few steps of SCAN at a time. */
+class Scanner {
+    #connection;
+    #prefix;
+    #cursor = '0';
+    #type = 'list';
+    #current = new Scan();
+    /** The last complete scan. @type {Scan | undefined} */
+    last;
+
+    /**
+     * @param {Connection} connection
+     * @param {string} prefix - lists under it are queues. Others must show it by their content
+     */
+    constructor(connection, prefix) {
+        this.#connection = connection;
+        this.#prefix = prefix;
+    }
+
+    /** Goes on for so many steps, or to the end of the scan. Returns what is known by then. */
+    async advance(/** @type {number} */ steps) {
+        for (const scan = this.#current; steps > 0 && scan !== this.last; steps -= 1) {
+            await this.#step();
+        }
+        const { last } = this;
+        const scans = last ? [last, this.#current] : [this.#current];
+        const isFresh = last && !last.isTruncated && now() - last.startedAt < LEASES_VALID_MS;
+
+        return {
+            queues: scans.flatMap(({ queues }) => [...queues.keys()]),
+            staged: new Set(scans.flatMap(({ staged }) => [...staged])),
+            leases: isFresh ? last.queues : undefined,
+            /** Why queues may be missing. */
+            gap: last
+                ? last.isTruncated && `has more than ${MAX_QUEUES} queues or lists`
+                : 'is still being scanned for queues without a consumer',
+        };
+    }
+
+    async #step() {
+        const type = this.#type;
+        const pattern = type === 'zset' ? '*:delayed' : '*';
+        const filter = ['MATCH', pattern, 'TYPE', type, 'COUNT', KEYS_PER_STEP];
+        const [cursor, keys] = await this.#connection.call('SCAN', this.#cursor, ...filter);
+
+        for (const key of keys) {
+            await this.#add(key, type);
+        }
+        this.#cursor = cursor;
+        if (cursor === '0') {
+            this.#type = type === 'list' ? 'zset' : 'list';
+            if (type === 'zset') {
+                [this.last, this.#current] = [this.#current, new Scan()];
+            }
+        }
+    }
+
+    async #add(/** @type {string} */ key, /** @type {string} */ type) {
+        const scan = this.#current;
+        const { role, queue } = parseKey(key, type) ?? {};
+
+        if (role === 'staged' && scan.hasRoom(scan.staged, key)) {
+            scan.staged.add(key);
+        }
+        if (!queue || (isReplyQueue(queue) && role !== 'dead')) {
+            return;
+        }
+        const isOurs =
+            role === 'lease' ||
+            role === 'staged' ||
+            [':', '-'].some(separator => key.startsWith(this.#prefix + separator)) ||
+            ['message', 'reply'].includes(await this.#inspect(key, type));
+        const isStray =
+            role === 'queue' &&
+            mayHoldStrayReplies(key) &&
+            (await this.#inspect(key, type)) === 'reply';
+
+        if (isOurs && !isStray && scan.hasRoom(scan.queues, queue)) {
+            scan.queues.set(queue, (scan.queues.get(queue) ?? 0) + Number(role === 'lease'));
+        }
+    }
+
+    /** Reads one element, once for as long as the key exists. */
+    async #inspect(/** @type {string} */ key, /** @type {string} */ type) {
+        const { inspected } = this.#current;
+        if (!this.#current.hasRoom(inspected, key)) {
+            return 'unknown';
+        }
+        let verdict = inspected.get(key) ?? this.last?.inspected.get(key);
+        if (verdict === undefined) {
+            const { call } = this.#connection;
+            const reply = type === 'list' ? call('LINDEX', key, 0) : call('ZRANGE', key, 0, 0);
+            const [first] = [await reply.catch(fallback('', 'forbidden', 'wrongType'))].flat();
+            if (typeof first !== 'string') {
+                return 'unknown';
+            }
+            verdict = parsePacket(first);
+        }
+        inspected.set(key, verdict);
+        return verdict;
+    }
+}
+
+module.exports = { MAX_QUEUES, Scanner };

@@ -1,0 +1,144 @@
+#!/usr/bin/env node
+// @ts-check
+'use strict';
+
+// Each command is a module in commands/. Its `run(settings)` resolves with the exit code.
+
+const { Command, CommanderError, Option } = require('commander');
+
+const { name, version } = require('../../package.json');
+const {
+    UsageError,
+    endpoint,
+    endpoints,
+    hideUrls,
+    integer,
+    queueName,
+    readAccess,
+    readSources,
+} = require('./options.js');
+
+/** The exit code for a wrong argument or variable. */
+const USAGE = 2;
+
+const program = new Command(name)
+    .version(version)
+    .exitOverride()
+    .configureOutput({
+        outputError: (message, write) => write(hideUrls(message, process.argv.slice(2))),
+    });
+const json = new Option('--json', 'print JSON');
+const wait = new Option('--wait <seconds>', 'how long to listen for brokers').argParser(
+    integer(1, 86_400),
+);
+const http = (/** @type {string} */ address) =>
+    new Option('--http <host:port>', 'address of the dashboard')
+        .argParser(endpoint)
+        .default(endpoint(address), address);
+const prefix = new Option('--prefix <text>', 'the option "prefix" of your services').default('imq');
+
+redisCommand('doctor', 'test the fleet as a service uses it, and say what to fix first')
+    .argument('[broker...]', 'more brokers, as in --brokers; with --port, they must be announced')
+    .option('--expect <brokers>', 'fail with fewer brokers; ends --wait early', integer(1, 100_000))
+    .option('--safe-delivery', 'fail if safeDelivery cannot work, even if no service uses it now')
+    .option('--no-queues', 'test only the brokers, not the queues of your services')
+    .addOption(wait)
+    .addOption(json);
+redisCommand('brokers', 'list the brokers').addOption(wait).addOption(json);
+redisCommand('queues', 'list the queues and their consumers').addOption(wait).addOption(json);
+redisCommand('dead-letters', 'list the messages whose consumers kept dying')
+    .argument('[queue]', 'only those of this queue', queueName)
+    .option('--limit <count>', 'the most messages to show', integer(1, 10_000), 100)
+    .addOption(wait)
+    .addOption(json);
+redisCommand('requeue', 'put dead letters back into their queue')
+    .argument('<queue>', 'its name, as `queues` shows it', queueName)
+    .option('--id <id>', 'only the message with this id')
+    .addOption(wait)
+    .addOption(json);
+redisCommand('watch', 'show brokers and queues, live')
+    .option('--events', 'print a line for each change of a broker')
+    .addOption(json);
+redisCommand(
+    'serve',
+    'serve the dashboard, /metrics for Prometheus and /queues.json for KEDA',
+).addOption(http('127.0.0.1:8080'));
+command('dev', 'run a fleet and its dashboard on this machine; keys break its brokers')
+    .option('--brokers <count>', 'how many Redis servers to start', integer(1, 100), 3)
+    .option('--download', 'if Redis is not installed, download one without asking')
+    .addOption(prefix)
+    // Not 8080: the service under development may need it.
+    .addOption(http('127.0.0.1:63080'));
+command('announce', 'announce running Redis servers, for development').argument(
+    '<host:port...>',
+    'the Redis servers',
+    endpoints,
+);
+
+function command(/** @type {string} */ verb, /** @type {string} */ description, takesList = false) {
+    return program
+        .command(verb)
+        .description(description)
+        .option('--port <number>', 'UDP port of the heartbeats', integer(1, 65_535), 63_000)
+        .option('--name <name>', 'name of the brokers')
+        .option('--key-file <file>', 'signing keys of the fleet (env: IMQ_FLEET_KEY_FILE)')
+        .action(async function () {
+            const options = this.opts();
+            const access = readAccess(options, process.env);
+            const [argument = []] = this.processedArgs;
+            const isList = Array.isArray(argument);
+            const hasPort = this.getOptionValueSource('port') === 'cli';
+            /** @type {Partial<import('./options.js').Settings>} */
+            const sources = takesList
+                ? readSources(options.brokers, isList ? argument : [], hasPort, process.env)
+                : { endpoints: argument, listens: true };
+            const settings = {
+                ...options,
+                ...sources,
+                access,
+                queue: isList ? undefined : argument,
+            };
+
+            if (sources.list) {
+                const { entries, origin } = sources.list;
+                console[options.json ? 'error' : 'log'](
+                    `Brokers from ${origin}: ${entries.map(({ shown }) => shown).join(', ')}`,
+                );
+            }
+            exit(await require(`./commands/${verb}`).run(settings));
+        });
+}
+
+/** A command that connects to brokers. */
+function redisCommand(/** @type {string} */ verb, /** @type {string} */ description) {
+    return command(verb, description, true)
+        .option(
+            '--brokers <list>',
+            'host:port, dns+name:port, redis:// or rediss://, with commas (env: REDIS_CLUSTER)',
+        )
+        .option('--username <name>', 'ACL user of Redis (env: REDIS_USERNAME)')
+        .option('--password-file <file>', 'password of Redis (or its text in REDIS_PASSWORD)')
+        .option('--tls', 'connect with TLS (env: IMQ_REDIS_TLS and IMQ_REDIS_TLS_*)')
+        .addOption(prefix);
+}
+
+/** Ends the process when all output is written, even if connections are still open. */
+function exit(/** @type {number} */ code) {
+    process.stdout.write('', () => process.exit(code));
+}
+
+// The program that reads the output may end first, such as `head`.
+process.stdout.on('error', () => process.exit());
+// The process cannot exit while it waits for a DNS server.
+process.env.RES_OPTIONS ??= 'timeout:1 attempts:1';
+
+program.parseAsync().catch(error => {
+    if (error instanceof CommanderError) {
+        exit(error.exitCode && USAGE);
+    } else {
+        console.error(
+            error instanceof UsageError || error.code ? `error: ${error.message}` : error,
+        );
+        exit(error instanceof UsageError ? USAGE : 1);
+    }
+});

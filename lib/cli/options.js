@@ -1,0 +1,202 @@
+// @ts-check
+'use strict';
+
+const { readFileSync } = require('node:fs');
+const { InvalidArgumentError } = require('commander');
+
+const { checkEntries, parseEntry, readBrokerList } = require('../discovery/broker-entry.js');
+const { readEndpoint, readFlag } = require('../util/validate.js');
+
+/** @typedef {Record<string, string | undefined>} Variables */
+/** @typedef {import('./fleet/connection.js').Endpoint} Endpoint */
+/** @typedef {import('../discovery/broker-entry.js').Entry} Entry */
+
+/**
+ * The options of a command. index.js describes them, and says which command has which.
+ *
+ * @typedef {{
+ *     access: import('./fleet/connection.js').Access, endpoints: Endpoint[], http: Endpoint,
+ *     port: number, prefix: string, name?: string, keyFile?: string, queue?: string, id?: string,
+ *     brokers: number, limit: number, expect?: number, wait?: number, events?: boolean, json?: boolean,
+ *     list?: { entries: Entry[], origin: string }, mustBeAnnounced?: Entry[], listens: boolean, download?: boolean,
+ *     queues?: boolean, safeDelivery?: boolean,
+ * }} Settings
+ */
+
+/** An argument or a variable is wrong. The message names it. */
+class UsageError extends Error {}
+
+function integer(/** @type {number} */ min, /** @type {number} */ max) {
+    return (/** @type {string} */ text) => {
+        if (!/^\d+$/.test(text) || Number(text) < min || Number(text) > max) {
+            throw new InvalidArgumentError(`Expected a whole number from ${min} to ${max}.`);
+        }
+        return Number(text);
+    };
+}
+
+function endpoint(/** @type {string} */ text) {
+    const parsed = readEndpoint(text);
+    if (!parsed) {
+        throw new InvalidArgumentError('Expected HOST:PORT.');
+    }
+    return parsed;
+}
+
+function endpoints(/** @type {string} */ text, /** @type {Endpoint[]} */ earlier = []) {
+    return [...earlier, endpoint(text)];
+}
+
+/** A URL here is a broker whose comma is missing. As a name, it would be printed with its password. */
+function queueName(/** @type {string} */ text) {
+    if (/rediss?:\/\//i.test(text)) {
+        throw new InvalidArgumentError('Expected the name of a queue. Separate brokers by commas.');
+    }
+    return text;
+}
+
+/**
+ * Commander repeats a wrong argument in its error. This hides each argument that may contain a password.
+ *
+ * @param {string} message
+ * @param {string[]} args - of the process
+ */
+function hideUrls(message, args) {
+    const values = args.map(arg => arg.replace(/^--[\w-]+=/, ''));
+    const urls = values.filter(value => /:\/\/|:.*@/s.test(value));
+    // Other tools have flags such as `--password=...` and `-a...`.
+    const withoutFlagValues = message.replace(/(unknown option '(?:--[^=']*=|-[^-])).+'/, "$1***'");
+
+    // The longest first, since one URL may begin with another.
+    return urls
+        .sort((a, b) => b.length - a.length)
+        .reduce((text, url) => text.replaceAll(url, '(a URL)'), withoutFlagValues);
+}
+
+/**
+ * Where the brokers come from. With a list, only `--port` makes a command listen for heartbeats, too.
+ *
+ * @param {string | undefined} brokers - the value of `--brokers`
+ * @param {string[]} named - the arguments of `doctor`
+ * @param {boolean} hasPort
+ * @param {Variables} env
+ * @returns {Pick<Settings, 'list' | 'listens' | 'mustBeAnnounced'>}
+ * @throws {UsageError}
+ */
+function readSources(brokers, named, hasPort, env) {
+    const [origin, text] =
+        brokers === undefined ? ['REDIS_CLUSTER', listVariable(env)] : ['--brokers', brokers];
+    /** @type {Record<string, Entry[]>} */
+    const lists = {};
+    let namedEntries;
+
+    try {
+        const listed = text === undefined ? [] : readBrokerList(text, origin);
+
+        if (listed.length > 0) {
+            lists[origin] = listed.map(entry => parseEntry(entry, origin));
+        }
+        namedEntries = named.map(entry => parseEntry(entry, 'each argument'));
+        if (named.length > 0) {
+            checkEntries([...listed, ...named], 'the list of brokers');
+        }
+    } catch (/** @type {any} */ error) {
+        throw new UsageError(error.message);
+    }
+    const mustBeAnnounced = hasPort ? namedEntries : [];
+    const dnsEntry = mustBeAnnounced.find(({ isDns }) => isDns);
+
+    if (dnsEntry) {
+        throw new UsageError(
+            `With --port, each argument must be one broker. Give ${dnsEntry.shown} to --brokers`,
+        );
+    }
+    if (named.length > 0 && !hasPort) {
+        lists['the arguments'] = namedEntries;
+    }
+    const byText = new Map(
+        Object.values(lists)
+            .flat()
+            .map(entry => [entry.shown, entry]),
+    );
+    const list = { entries: [...byText.values()], origin: Object.keys(lists).join(' and ') };
+
+    return byText.size > 0
+        ? { list, listens: hasPort, mustBeAnnounced }
+        : { listens: true, mustBeAnnounced };
+}
+
+/** `REDIS_CLUSTER`, if services with these variables use it. */
+function listVariable(
+    /** @type {Variables} */ { DISABLE_CLUSTER_MANAGER: flag, REDIS_CLUSTER: text = '' },
+) {
+    const isUsed = readFlag(flag, text.trim() !== '');
+
+    if (isUsed === undefined) {
+        throw new UsageError(`DISABLE_CLUSTER_MANAGER must be 1 or 0, got "${flag}"`);
+    }
+    return isUsed ? text : undefined;
+}
+
+/**
+ * @param {{ username?: string, passwordFile?: string, tls?: boolean }} options
+ * @param {Variables} env
+ * @throws {UsageError}
+ */
+function readAccess({ passwordFile: file, tls, username }, env) {
+    return {
+        username: username ?? env.REDIS_USERNAME,
+        password: file === undefined ? env.REDIS_PASSWORD : read(file, '--password-file').trim(),
+        tls: readTls(tls, env),
+    };
+}
+
+/**
+ * Reads the variables for TLS of `@imqueue/core` 3.5 and newer.
+ *
+ * @returns {object | undefined} `undefined` to connect without TLS
+ */
+function readTls(/** @type {boolean | undefined} */ isAsked, /** @type {Variables} */ env) {
+    const file = (/** @type {string} */ name) => env[name] && read(env[name], name);
+    const isOn = readFlag(env.IMQ_REDIS_TLS, false);
+
+    if (isOn === undefined) {
+        throw new UsageError(`IMQ_REDIS_TLS must be 1 or 0, got "${env.IMQ_REDIS_TLS}"`);
+    }
+    if (!isAsked && env.IMQ_REDIS_TLS && !isOn) {
+        return undefined;
+    }
+    const files = {
+        ca: file('IMQ_REDIS_TLS_CA_FILE'),
+        cert: file('IMQ_REDIS_TLS_CERT_FILE'),
+        key: file('IMQ_REDIS_TLS_KEY_FILE'),
+    };
+    if (!isAsked && !isOn && !Object.values(files).some(Boolean)) {
+        return undefined;
+    }
+    return {
+        ...files,
+        passphrase: env.IMQ_REDIS_TLS_KEY_PASSPHRASE,
+        rejectUnauthorized: readFlag(env.IMQ_REDIS_TLS_REJECT_UNAUTHORIZED, true) ?? true,
+        ...(env.IMQ_REDIS_TLS_SERVERNAME && { servername: env.IMQ_REDIS_TLS_SERVERNAME }),
+    };
+}
+
+function read(/** @type {string} */ file, /** @type {string} */ label) {
+    try {
+        return readFileSync(file, 'utf8');
+    } catch (/** @type {any} */ error) {
+        throw new UsageError(`${label}: cannot read ${file} (${error.code})`);
+    }
+}
+
+module.exports = {
+    UsageError,
+    endpoint,
+    endpoints,
+    hideUrls,
+    integer,
+    queueName,
+    readAccess,
+    readSources,
+};

@@ -1,0 +1,186 @@
+// @ts-check
+'use strict';
+
+// What happens to messages and their leases when the process ends.
+//
+// With `safeDelivery`, Redis keeps a message under a *lease* while the handler runs. The transport
+// owns the leases (crates/transport/src/leases/). JavaScript only reports what happens: a handler
+// starts, replies or ends, a queue stops, an exception is uncaught, or the process exits.
+//
+// At SIGTERM, SIGINT or SIGABRT:
+//
+// 1. `onSignal` checks whether other code listens for the signal, as rpc does. If so, that code
+//    owns the shutdown: it decides when to stop and destroy the queues, and when to exit. Steps 3
+//    to 5 still apply. By default, rpc destroys its queue, and exits with 0 a second later.
+// 2. Otherwise each queue runs `Queue.#shutDownAtSignal` (lib/queue/). The queue stops reading, waits
+//    up to IMQ_SHUTDOWN_TIMEOUT for its handlers, and is destroyed. Then `onSignal` exits. A queue
+//    with `handleSignals: false` is not stopped. A second signal kills the process at once.
+// 3. Messages that were read, but whose handlers have not started, are requeued when their queue
+//    stops (native/dispatcher.js).
+// 4. If a handler ends before `destroy()`, or has replied, its message is acknowledged once a
+//    broker has confirmed the reply, if there is one. If a handler ends after `destroy()` without
+//    a reply, its message is requeued (`Reader.receive` in reader.js). The rules for a reply that
+//    fails are in crates/transport/src/leases/handlers.rs.
+// 5. A handler that still runs keeps its lease, also after `destroy()`. At `process.exit()`,
+//    `onExit` blocks while the transport sends its last messages and requeues the messages of
+//    those handlers (`LeaseTable::abandon_handlers` in crates/transport/src/leases/shutdown.rs).
+//
+// A *requeued* message goes to the front of its queue, and no crash is counted. In two cases,
+// step 5 leaves the lease in Redis instead: if the process had an uncaught exception while the
+// handler ran, and if the exit code is not 0 and the queue was not stopped. Another consumer then
+// *retries* the message, which counts one crash towards a dead letter.
+//
+// None of this code runs at SIGKILL, or at a signal for which nobody listens. The consumer's
+// heartbeats in Redis then stop. After five missing heartbeats, another consumer retries the
+// messages, or requeues them if their queue had been stopped (crates/transport/src/leases/peers.rs).
+//
+// Without `safeDelivery`, Redis has no copy of a message whose handler runs. If the process exits
+// before the handler ends, that message is lost.
+
+// Not the global function, which fake timers in a service's tests would stop.
+const { setImmediate } = require('node:timers');
+
+const { debug } = require('../util/debug.js');
+const { now } = require('../util/time.js');
+
+/**
+ * How long an exit waits for all transports together. The wait blocks the process, so a broker that
+ * does not reply must not delay the exit for long. If the time is not enough, another consumer
+ * returns the leases a few seconds later. A transport whose thread is stuck adds up to 1 s to the
+ * wait, and the debug log up to 0.5 s.
+ */
+const EXIT_TIMEOUT_MS = 1000;
+
+/**
+ * The signals that core's queues handle, too.
+ *
+ * @type {NodeJS.Signals[]}
+ */
+const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGABRT'];
+
+/**
+ * @typedef {object} ExitHooks - how one transport learns about the end of the process
+ * @property {(timeoutMs: number, isError: boolean) => void} flush - sends the last messages and ends
+ *     the leases. It blocks for about `timeoutMs` at most. `isError` means an exit code other than 0
+ * @property {() => void} onException - is called for each uncaught exception, even if a listener
+ *     will handle that exception
+ */
+
+/**
+ * One entry for each open transport.
+ *
+ * @type {Set<ExitHooks>}
+ */
+const exitHooks = new Set();
+/**
+ * When the exit stops waiting. `undefined` until the process exits.
+ *
+ * @type {number | undefined}
+ */
+let exitDeadline;
+let isFlushing = false;
+
+/**
+ * One function for each open queue that has the option `handleSignals`.
+ *
+ * @type {Set<() => Promise<boolean>>}
+ */
+const queueShutdowns = new Set();
+
+/**
+ * Calls the hooks of a transport at an exit or an uncaught exception, until `remove()` of the result.
+ *
+ * @param {ExitHooks} hooks
+ */
+function watchProcessEnd(hooks) {
+    if (exitHooks.add(hooks).size === 1) {
+        process.on('exit', onExit).on('uncaughtExceptionMonitor', onException);
+    }
+    return {
+        /** Call this after each send. A listener of `exit` that runs after ours may still send. */
+        flushIfExiting: () => exitDeadline !== undefined && onExit(),
+        remove() {
+            if (exitHooks.delete(hooks) && exitHooks.size === 0) {
+                process.off('exit', onExit).off('uncaughtExceptionMonitor', onException);
+            }
+        },
+    };
+}
+
+function onException() {
+    debug('uncaught exception: a leased message that does not finish will count one crash');
+    exitHooks.forEach(hooks => hooks.onException());
+}
+
+/** Step 5 above. Node.js runs nothing asynchronous after `exit`, so each flush blocks. */
+function onExit(code = process.exitCode) {
+    const isError = Number(code ?? 0) !== 0;
+
+    if (exitDeadline === undefined) {
+        exitDeadline = now() + EXIT_TIMEOUT_MS;
+        debug(
+            'exit with code %s: flushing %d transports. The leases of running handlers are %s',
+            code ?? 0,
+            exitHooks.size,
+            isError
+                ? 'left for a retry, unless their queue was stopped'
+                : 'requeued, unless there was an uncaught exception',
+        );
+    }
+    // A flush calls the error handlers of failed messages. If such a handler sends, we get here again.
+    if (!isFlushing) {
+        isFlushing = true;
+        for (const hooks of [...exitHooks]) {
+            hooks.flush(Math.max(exitDeadline - now(), 0), isError);
+        }
+        isFlushing = false;
+    }
+}
+
+/**
+ * Shuts a queue down at a signal, and then ends the process. Neither happens if other code listens
+ * for that signal.
+ *
+ * @param {() => Promise<boolean>} shutDown - resolves with false if a message could not be sent
+ *     during the shutdown. The exit code is then 1
+ * @returns {() => void} a function that cancels the registration
+ */
+function shutDownAtSignal(shutDown) {
+    if (queueShutdowns.add(shutDown).size === 1) {
+        listenForSignals();
+    }
+    return () => {
+        if (queueShutdowns.delete(shutDown) && queueShutdowns.size === 0) {
+            stopListeningForSignals();
+        }
+    };
+}
+
+/** Our listener has to run first: a `once` listener that has already run can no longer be counted. */
+function listenForSignals() {
+    stopListeningForSignals();
+    if (queueShutdowns.size > 0) {
+        SIGNALS.forEach(signal => process.prependListener(signal, onSignal));
+    }
+}
+
+function stopListeningForSignals() {
+    SIGNALS.forEach(signal => process.off(signal, onSignal));
+}
+
+/** Steps 1 and 2 above. */
+async function onSignal(/** @type {NodeJS.Signals} */ signal) {
+    // Some libraries also act only if they are the only listener. They must not count our listener.
+    stopListeningForSignals();
+    if (process.listenerCount(signal) > 0) {
+        debug('%s: other code listens for this signal, and has to end the process', signal);
+        setImmediate(listenForSignals);
+        return;
+    }
+    debug('%s: shutting down %d queues, and then exiting', signal, queueShutdowns.size);
+    const results = await Promise.all([...queueShutdowns].map(shutDown => shutDown()));
+
+    process.exit(results.includes(false) ? 1 : process.exitCode);
+}
+
+module.exports = { shutDownAtSignal, watchProcessEnd };

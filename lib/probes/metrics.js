@@ -1,0 +1,128 @@
+// @ts-check
+'use strict';
+
+// The Prometheus metrics of a manager. Each metric reads its samples from a snapshot of `stats()`.
+
+/** @typedef {import('../../index.js').ClusterStats & { isReady: boolean }} Snapshot */
+/** @typedef {[value: number, labels?: Record<string, string>]} Sample */
+
+/** @typedef {{ name: string, help: string, labelNames?: string[], read(stats: Snapshot): Sample[] }} Metric */
+
+/** A name that ends in `_total` is a counter, and any other name is a gauge. @type {Metric[]} */
+const METRICS = [
+    {
+        name: 'ready',
+        help: '1 while a broker takes writes, and each started queue reads from a broker',
+        read: ({ isReady }) => [[Number(isReady)]],
+    },
+    {
+        name: 'broker_state',
+        help: '1 for the present state of each broker, and of its circuit breaker',
+        labelNames: ['broker', 'state', 'circuit'],
+        read: ({ brokers }) =>
+            Object.entries(brokers).map(([broker, { circuit, state }]) => [
+                1,
+                { broker, circuit, state },
+            ]),
+    },
+    perBroker('pending', 'pending_requests', 'Requests that wait for a reply of the broker'),
+    perBroker('written', 'written_total', 'Messages that the broker has confirmed'),
+    perBroker('refused', 'refused_total', 'Messages that the broker has refused'),
+    perBroker('unknown', 'unconfirmed_total', 'Messages that failed with ERR_OUTCOME_UNKNOWN'),
+    perBroker('redelivered', 'redelivered_total', 'Messages of this broker that were sent again'),
+    perBroker('circuitOpens', 'circuit_opens_total', 'How often the circuit breaker has opened'),
+    perQueue('running', 'running_handlers', 'Handlers that run now'),
+    perQueue(
+        'oldestRunningMs',
+        'oldest_handler_seconds',
+        'The age of the oldest running handler',
+        0.001,
+    ),
+    perQueue(
+        'retries',
+        'retries_total',
+        'Messages that this process has retried after a crash or a timeout',
+    ),
+    perQueue('timeouts', 'timeouts_total', 'Handlers that have exceeded handlerTimeout'),
+    perQueue('lostLeases', 'lost_leases_total', 'Leases that were lost while their handlers ran'),
+    perQueue('deadLetters', 'dead_letters_total', 'Dead letters that this process has made'),
+    {
+        name: 'outbox_messages',
+        help: 'Messages that are kept for redelivery',
+        read: ({ outbox }) => [[outbox.messages]],
+    },
+    {
+        name: 'outbox_bytes',
+        help: 'The size of the messages that are kept for redelivery',
+        read: ({ outbox }) => [[outbox.bytes]],
+    },
+    {
+        name: 'outbox_forgotten_total',
+        help: 'Messages that the full outbox has stopped protecting',
+        read: ({ outbox }) => [[outbox.forgotten]],
+    },
+    {
+        name: 'outbox_redelivered_total',
+        help: 'Messages that were sent again',
+        read: ({ outbox }) => [[outbox.redelivered]],
+    },
+    {
+        name: 'failures_total',
+        help: 'The counters of stats().failures',
+        labelNames: ['kind'],
+        read: ({ failures }) => Object.entries(failures).map(([kind, count]) => [count, { kind }]),
+    },
+    {
+        name: 'discovery_total',
+        help: 'The counters of stats() about heartbeats and the fleet',
+        labelNames: ['counter'],
+        read: readDiscovery,
+    },
+];
+
+/**
+ * A metric with one series for each broker, from a field of `stats().brokers`.
+ *
+ * @type {(field: Exclude<keyof import('../../index.js').BrokerStats, 'circuit' | 'lastError' | 'state'>, name: string, help: string) => Metric}
+ */
+function perBroker(field, name, help) {
+    /** @type {Metric['read']} */
+    const read = ({ brokers }) =>
+        Object.entries(brokers).map(([broker, stats]) => [stats[field], { broker }]);
+
+    return { name: `broker_${name}`, help, labelNames: ['broker'], read };
+}
+
+/**
+ * A metric with one series for each queue, from a field of `stats().queues`. `factor` converts the
+ * unit.
+ *
+ * @type {(field: keyof import('../../index.js').QueueStats, name: string, help: string, factor?: number) => Metric}
+ */
+function perQueue(field, name, help, factor = 1) {
+    /** @type {Metric['read']} */
+    const read = ({ queues }) =>
+        Object.entries(queues).map(([queue, stats]) => [factor * stats[field], { queue }]);
+
+    return { name: `queue_${name}`, help, labelNames: ['queue'], read };
+}
+
+/**
+ * One sample for each top-level number of `stats()`, and one for each reason to drop a datagram,
+ * such as `rejected.name`.
+ *
+ * @returns {Sample[]}
+ */
+function readDiscovery(/** @type {Snapshot} */ stats) {
+    const { ignored, rejected, unauthenticated } = stats;
+    const reasons = Object.entries({ ignored, rejected, unauthenticated }).flatMap(
+        ([group, counts]) =>
+            Object.entries(counts).map(([reason, count]) => [`${group}.${reason}`, count]),
+    );
+
+    return [...Object.entries(stats), ...reasons].flatMap(([counter, value]) =>
+        typeof value === 'number' ? [[value, { counter: String(counter) }]] : [],
+    );
+}
+
+exports.METRICS = METRICS;

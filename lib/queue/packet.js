@@ -1,0 +1,129 @@
+// @ts-check
+'use strict';
+
+// Encodes and decodes packets. A *packet* is a message as Redis stores it: JSON, which may be
+// compressed. See "Messages in Redis" in docs/protocol.md.
+
+const { isUtf8 } = require('node:buffer');
+const zlib = require('node:zlib');
+
+const { loadBinding } = require('../native/load.js');
+
+/**
+ * The default of the option `maxMessageBytes`. Decoding needs up to four times the size of a
+ * message.
+ */
+const MAX_MESSAGE_BYTES = 32 * 1024 * 1024;
+
+/**
+ * Real data seldom compresses better than this. A packet that does is checked by `checkElements`.
+ */
+const MAX_HARMLESS_RATIO = 100;
+
+/** An element of JSON, such as `{}`, takes at least so many bytes of memory when it is parsed. */
+const BYTES_OF_ELEMENT = 32;
+
+/** @typedef {{ id: string, message: unknown, from: string }} Envelope */
+
+/**
+ * Makes the packet of a message, compressed if the options of the queue ask for that.
+ *
+ * @param {Envelope} envelope
+ * @param {import('../native/types.js').QueueOptions} options
+ */
+function encode(envelope, { compressAbove = 0, useGzip }) {
+    const json = JSON.stringify(envelope);
+
+    if (useGzip) {
+        return zlib.gzipSync(json).toString('latin1');
+    }
+    // Node.js has zstd from version 22.15. Older versions send plain JSON, which each reader
+    // accepts.
+    if (compressAbove > 0 && json.length > compressAbove && zlib.zstdCompressSync) {
+        return `Z${zlib.zstdCompressSync(json).toString('base64')}`;
+    }
+    return json;
+}
+
+/**
+ * Reads a packet in any of its formats.
+ *
+ * @param {string} packet
+ * @param {number} [maxBytes] - the size to which a compressed packet may expand
+ * @returns {Envelope}
+ * @throws {Error} if the packet is malformed, or expands to more than `maxBytes`
+ */
+function decode(packet, maxBytes = MAX_MESSAGE_BYTES) {
+    // The transport skips a message that is too large, and passes an empty packet in its place.
+    if (packet === '') {
+        throw new RangeError('the packet is larger than "maxMessageBytes", or is empty');
+    }
+    const json = decompress(packet, maxBytes);
+
+    if (json.length > MAX_HARMLESS_RATIO * packet.length) {
+        checkElements(json, Math.floor(maxBytes / BYTES_OF_ELEMENT));
+    }
+    const envelope = JSON.parse(json);
+
+    if (typeof envelope !== 'object' || envelope === null) {
+        throw new TypeError('the packet is no JSON object');
+    }
+    return envelope;
+}
+
+/**
+ * The first character tells the format: the first byte of gzip, `Z` for zstd, or else plain JSON.
+ *
+ * @type {(packet: string, maxBytes: number) => string}
+ */
+function decompress(packet, maxBytes) {
+    switch (packet[0]) {
+        case '\x1f':
+            return gunzip(Buffer.from(packet, 'latin1'), maxBytes);
+        case 'Z':
+            return loadBinding().decompressZstd(Buffer.from(packet.slice(1), 'base64'), maxBytes);
+        default:
+            return packet;
+    }
+}
+
+/**
+ * Throws if a JSON text may have more than `maxCount` elements. A packet of a few kB can expand to
+ * millions of empty objects, which would take gigabytes once they are parsed.
+ *
+ * @type {(json: string, maxCount: number) => void}
+ */
+function checkElements(json, maxCount) {
+    const separators = /[,[{]/g;
+
+    for (let count = 0; separators.test(json); count += 1) {
+        if (count === maxCount) {
+            throw new RangeError(
+                `it expands to more than the ${maxCount} elements that "maxMessageBytes" allows`,
+            );
+        }
+    }
+}
+
+/** @type {(bytes: Buffer, maxBytes: number) => string} */
+function gunzip(bytes, maxBytes) {
+    try {
+        const content = zlib.gunzipSync(bytes, { maxOutputLength: maxBytes });
+
+        if (!isUtf8(content)) {
+            throw new TypeError('its content is no text');
+        }
+        return content.toString();
+    } catch (/** @type {any} */ error) {
+        throw error.code === 'ERR_BUFFER_TOO_LARGE'
+            ? new RangeError(`it expands to more than "maxMessageBytes" (${maxBytes})`)
+            : error;
+    }
+}
+
+/** Whether an rpc client gets its replies from the queue with this name or key. */
+function isReplyQueue(/** @type {string} */ name) {
+    return /-\d+:client$/.test(name);
+}
+
+module.exports = { MAX_MESSAGE_BYTES, decode, encode, isReplyQueue };

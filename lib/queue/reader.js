@@ -1,0 +1,202 @@
+// @ts-check
+'use strict';
+
+const { debug } = require('../util/debug.js');
+const { decode } = require('./packet.js');
+const { isPromise } = require('../util/time.js');
+
+/** @import { Consumer, CoreQueue, ReportError } from '../native/types.js' */
+
+/**
+ * If more handlers run, each read takes one message, as in core, so that other processes get a
+ * share.
+ */
+const MAX_RUNNING_FOR_BATCHES = 256;
+
+/**
+ * @typedef {object} ReaderContext - what a reader needs from its queue
+ * @property {boolean} hasConcurrencyLimit - whether the manager has the option `concurrency`
+ * @property {CoreQueue} imq - core's queue, which has the listeners
+ * @property {() => boolean} isDestroyed - whether the queue is destroyed by now
+ * @property {boolean} isReplyQueue - whether an rpc client reads its replies from the queue
+ * @property {number} maxMessageBytes
+ * @property {boolean} redelivers - whether the manager has the option `redeliver`
+ * @property {ReportError} reportError
+ * @property {import('./running-messages.js').RunningMessages} running
+ */
+
+/**
+ * Gives the messages of a queue to its `message` listeners, which we call *handlers*. A reader
+ * lives from one start of its queue until the next stop.
+ *
+ * The reader tells the transport how the handlers of each message have ended. That outcome decides
+ * about the lease of the message (`LeaseTable::on_handler_ended` in
+ * crates/transport/src/leases/handlers.rs):
+ *
+ * - `finished`: the handlers have returned or thrown. The message is acknowledged. If a handler has
+ *   sent a reply, a broker has to confirm that reply first.
+ * - `endedAfterDestroy`: the handlers have ended after `destroy()`, without a reply. The message
+ *   is requeued, or is retried if the process has had an uncaught exception meanwhile.
+ * - `undecodable`: no handler was called. The message becomes a dead letter.
+ *
+ * process-end.js explains what happens if the process ends before a handler does.
+ *
+ * @implements {Consumer}
+ */
+class Reader {
+    #context;
+    #transport;
+    /** Set by the queue when it stops reading. The dispatcher then starts no more handlers. */
+    isClosed = false;
+
+    /**
+     * @param {number} id
+     * @param {import('../native/transport.js').Transport} transport
+     * @param {ReaderContext} context
+     */
+    constructor(id, transport, context) {
+        this.id = id;
+        this.#context = context;
+        this.#transport = transport;
+        this.hasLeases = Boolean(context.imq.options.safeDelivery);
+    }
+
+    wantsMore() {
+        return !this.isClosed && this.#context.imq.listenerCount('message') > 0;
+    }
+
+    isBusy() {
+        return this.#context.running.count > MAX_RUNNING_FOR_BATCHES;
+    }
+
+    /** @type {Consumer['onError']} */
+    onError(error, step) {
+        this.#context.reportError(error, step);
+    }
+
+    /**
+     * Decodes a packet, runs the handlers, and reports their end to the transport.
+     *
+     * @type {Consumer['receive']}
+     */
+    receive(packet, endpoint, id) {
+        const { isDestroyed, running } = this.#context;
+        const envelope = this.#decode(packet, endpoint);
+
+        if (!envelope) {
+            this.#reportEnd(id, 'undecodable');
+            return;
+        }
+        if (this.#isSecondReply(envelope.message)) {
+            this.#reportEnd(id, 'finished');
+            return;
+        }
+        // The transport renews the lease. So it has to stay open until the handlers end, even if
+        // the queue is destroyed before that.
+        const releaseTransport = this.hasLeases ? this.#transport.hold() : undefined;
+        // The transport has to know which reply answers this message, to acknowledge the lease and
+        // to recognise a redelivered copy. Without leases and redelivery, nothing needs that.
+        const packetId = this.hasLeases || this.#context.redelivers ? envelope.id : undefined;
+        const message = { id, isAnswered: false, isReleased: false, releaseTransport, packetId };
+
+        running.add(message);
+        const pendingHandlers = this.#callListeners(envelope);
+        const end = () => {
+            // From 3.5.2, core refuses a reply after `destroy()`, and we cannot see the attempt. An
+            // acknowledgement could then lose the call, so the message has to run again.
+            const mayHaveLostReply =
+                this.hasLeases && pendingHandlers && isDestroyed() && !message.isAnswered;
+
+            if (mayHaveLostReply) {
+                debug(
+                    'queue %s: a handler has ended after destroy() without a reply, so its message runs again',
+                    this.#context.imq.name,
+                );
+            }
+            this.#reportEnd(id, mayHaveLostReply ? 'endedAfterDestroy' : 'finished');
+            running.end(message);
+        };
+
+        if (pendingHandlers) {
+            this.#transport.onTimeout(id, () => running.timeOut(message));
+            pendingHandlers.then(end, error => {
+                this.#onHandlerFailed(error);
+                end();
+            });
+        } else {
+            end();
+        }
+    }
+
+    /**
+     * With `redeliver`, a request can run twice, and the client must get only the first reply.
+     * `claimReply` also tells the transport that the request no longer has to be kept.
+     */
+    #isSecondReply(/** @type {any} */ message) {
+        const { isReplyQueue, redelivers } = this.#context;
+        const isReply = redelivers && isReplyQueue && typeof message?.to === 'string';
+
+        return isReply && !this.#transport.native.claimReply(message.to);
+    }
+
+    /** @type {(id: number, outcome: import('../native/transport.js').HandlerOutcome) => void} */
+    #reportEnd(id, outcome) {
+        this.#transport.handlerEnded(
+            id,
+            outcome,
+            this.hasLeases || this.#context.hasConcurrencyLimit,
+        );
+    }
+
+    #decode(/** @type {string} */ packet, /** @type {string} */ endpoint) {
+        try {
+            return decode(packet, this.#context.maxMessageBytes);
+        } catch (error) {
+            const consequence = this.hasLeases ? '' : ', and is dropped';
+
+            this.#context.reportError(error, 'OnMessage', {
+                code: 'decodeFailed',
+                message: `a packet from ${endpoint} cannot be decoded${consequence}`,
+            });
+            return undefined;
+        }
+    }
+
+    /**
+     * Calls the handlers one by one, since `emit` would hide their promises.
+     *
+     * @param {import('./packet.js').Envelope} envelope
+     * @returns {Promise<unknown> | undefined} settles when all handlers have ended. `undefined` if
+     *     no handler has returned a promise
+     */
+    #callListeners({ from, id, message }) {
+        const { imq } = this.#context;
+        const promises = [];
+
+        for (const listener of imq.rawListeners('message')) {
+            try {
+                const result = listener.call(imq, message, id, from);
+
+                if (isPromise(result)) {
+                    promises.push(Promise.resolve(result));
+                }
+            } catch (error) {
+                this.#onHandlerFailed(error);
+            }
+        }
+        return promises.length > 1
+            ? Promise.all(
+                  promises.map(promise => promise.catch(error => this.#onHandlerFailed(error))),
+              )
+            : promises[0];
+    }
+
+    #onHandlerFailed(/** @type {unknown} */ error) {
+        this.#context.reportError(error, 'OnMessage', {
+            code: 'handlerFailed',
+            message: 'a message handler has failed',
+        });
+    }
+}
+
+exports.Reader = Reader;

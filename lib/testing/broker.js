@@ -1,0 +1,170 @@
+// @ts-check
+'use strict';
+
+const { mkdirSync } = require('node:fs');
+const { join } = require('node:path');
+const { Redis } = require('ioredis');
+
+const { Announcer } = require('../../index.js');
+const { ServerProcess } = require('./server-process.js');
+
+const LEAVING_KEY = 'imqueue-broker:leaving';
+
+/** Reaches all processes of this host, and no other host. */
+const LOOPBACK_BROADCAST = '127.255.255.255';
+
+/**
+ * @typedef {object} Settings
+ * @property {readonly string[]} args - of Redis
+ * @property {string} directory - of the fleet
+ * @property {number} interval - between heartbeats, in seconds
+ * @property {import('../../index.js').Logger} logger
+ * @property {string} server - the command of Redis
+ * @property {string} [sidecar] - the command of `imq-announcer`
+ * @property {AbortSignal} signal - aborted when the fleet stops
+ * @property {number} udpPort
+ * @property {(broker: LocalBroker, id?: string) => Promise<void>} whenDiscovered
+ */
+
+/** One Redis and its announcer. Users see it as `TestBroker` of types.d.ts. */
+class LocalBroker {
+    /** @type {Announcer | undefined} */
+    #announcer;
+    /** @type {ServerProcess | undefined} */
+    #redis;
+    /** Resolves after the latest `stop` or `kill`. @type {Promise<unknown> | undefined} */
+    #ended;
+    #settings;
+    /** @type {ServerProcess | undefined} */
+    #sidecar;
+    host = '127.0.0.1';
+
+    /**
+     * @param {number} port
+     * @param {Settings} settings
+     */
+    constructor(port, settings) {
+        this.port = port;
+        this.address = `${this.host}:${port}`;
+        this.#settings = settings;
+    }
+
+    get pid() {
+        return this.#redis?.isRunning ? this.#redis.pid : undefined;
+    }
+
+    async start({ announce = true } = {}) {
+        const { args, directory, server, signal } = this.#settings;
+
+        await this.#ended;
+        signal.throwIfAborted();
+        if (!this.#redis?.isRunning) {
+            const dir = join(directory, String(this.port));
+            const address = ['--bind', this.host, '--port', String(this.port)];
+
+            mkdirSync(dir, { recursive: true });
+            this.#redis = new ServerProcess(server, [
+                ...address,
+                '--dir',
+                dir,
+                '--save',
+                '',
+                ...args,
+                // We wait for a line of its log.
+                ...['--logfile', '', '--loglevel', 'notice'],
+            ]);
+        }
+        await this.#redis.waitForLog('Ready to accept connections');
+        if (announce) {
+            await this.announce();
+        }
+    }
+
+    async stop() {
+        // A sidecar announces `down` when it sees Redis end.
+        const inOrder = [this.#announcer, this.#redis, this.#sidecar];
+
+        this.#announcer = this.#sidecar = undefined;
+        await (this.#ended = (async () => {
+            for (const part of inOrder) {
+                await part?.stop();
+            }
+        })());
+    }
+
+    async kill() {
+        await (this.#ended = Promise.all([this.silence(), this.#redis?.kill()]));
+    }
+
+    freeze() {
+        this.#redis?.signal('SIGSTOP');
+    }
+
+    resume() {
+        this.#redis?.signal('SIGCONT');
+    }
+
+    async announce() {
+        const { address, host, port } = this;
+        const { interval, logger, sidecar, signal, udpPort, whenDiscovered } = this.#settings;
+        const to = `${LOOPBACK_BROADCAST}:${udpPort}`;
+
+        signal.throwIfAborted();
+        if (sidecar) {
+            const args = ['unicast', '--to', to, '--redis', address, '--advertise', host];
+
+            this.#sidecar ??= new ServerProcess(sidecar, [...args, '--interval', String(interval)]);
+            await this.#sidecar.waitForLog('announced');
+        } else {
+            this.#announcer ??= new Announcer({ destinations: [to], host, interval, logger, port });
+            await this.#announcer.start();
+        }
+        await whenDiscovered(this, this.#announcer?.id);
+    }
+
+    async leave() {
+        const announcer = this.#announcer;
+
+        this.#announcer = undefined;
+        await announcer?.stop();
+        if (this.#sidecar) {
+            // As a drain does. To stop the sidecar would send no `down`.
+            const [, runId] = String(await this.call('INFO', 'server')).match(/run_id:(\w+)/) ?? [];
+
+            await this.call('SET', LEAVING_KEY, runId);
+            await this.#sidecar.waitForLog('being drained');
+            await this.#sidecar.stop();
+            this.#sidecar = undefined;
+            await this.call('DEL', LEAVING_KEY);
+        }
+    }
+
+    async silence() {
+        const killed = this.#sidecar?.kill();
+
+        this.#announcer?.abort();
+        this.#announcer = this.#sidecar = undefined;
+        await killed;
+    }
+
+    /**
+     * @param {string} command
+     * @param {(string | number)[]} args
+     */
+    async call(command, ...args) {
+        const { args: config } = this.#settings;
+        const client = new Redis(this.port, this.host, {
+            enableReadyCheck: false,
+            password: config.findLast((_, index) => config[index - 1] === '--requirepass'),
+            retryStrategy: null,
+        });
+
+        try {
+            return await client.on('error', () => {}).call(command, ...args);
+        } finally {
+            client.stream?.destroy();
+        }
+    }
+}
+
+module.exports = { LocalBroker, LOOPBACK_BROADCAST };

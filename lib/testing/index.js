@@ -1,0 +1,161 @@
+// @ts-check
+'use strict';
+
+const { mkdtempSync, rmSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+
+const { RustUDPClusterManager } = require('../../index.js');
+const { oldCoreAdvice } = require('../util/old-core.js');
+const { readOptions } = require('../options.js');
+const { now, sleep } = require('../util/time.js');
+const validate = require('../util/validate.js');
+const { LocalBroker } = require('./broker.js');
+const { findServer } = require('./find-server.js');
+const { freeTcpPort, freeUdpPort } = require('./ports.js');
+const { reapOnExit } = require('./reaper.js');
+
+const DISCOVERY_TIMEOUT_MS = 10_000;
+
+const DEFAULTS = {
+    args: /** @type {readonly string[]} */ ([]),
+    brokers: 2,
+    interval: 0.1,
+    logger: { log() {}, info() {}, warn() {}, error() {} },
+};
+
+const program = validate.primitive('string', 'the name or path of a program', Boolean);
+
+/** @type {Record<keyof import('./types.js').FleetOptions, validate.Check>} */
+const CHECKS = {
+    args(value, label) {
+        if (!Array.isArray(value) || value.some(arg => typeof arg !== 'string')) {
+            throw new TypeError(validate.mismatch(label, 'an array of strings', value));
+        }
+    },
+    brokers: validate.integer(0, 1000),
+    interval: validate.number(0.01, 86_400, 'seconds'),
+    logger: (value, label) => validate.methods(value, label, ['log', 'info', 'warn', 'error']),
+    server: program,
+    sidecar: program,
+};
+
+/** Documented in types.d.ts. */
+async function startFleet(/** @type {import('./types.js').FleetOptions} */ options = {}) {
+    const { brokers, server, ...settings } = readStrictly(options, DEFAULTS, CHECKS);
+    const advice = oldCoreAdvice();
+
+    if (advice) {
+        // Not to the logger, which is silent by default.
+        console.warn(`startFleet: ${advice}`);
+    }
+    const fleet = new Fleet({
+        ...settings,
+        server: findServer(server),
+        udpPort: await freeUdpPort(),
+    });
+
+    try {
+        await Promise.all(Array.from({ length: brokers }, () => fleet.add()));
+    } catch (error) {
+        await fleet.stop();
+        throw error;
+    }
+    return fleet;
+}
+
+/** Its public side is documented in types.d.ts. */
+class Fleet {
+    #cancelReaping;
+    /** A manager stops with its last cluster. This one keeps it listening between tests. @type {any} */
+    #idleCluster = { add() {}, remove() {} };
+    #manager;
+    #settings;
+    #stopping = new AbortController();
+    /** @type {LocalBroker[]} */
+    brokers = [];
+
+    /** @param {Omit<import('./broker.js').Settings, 'directory' | 'signal' | 'whenDiscovered'>} settings */
+    constructor(settings) {
+        const { logger, udpPort: port } = settings;
+
+        this.#manager = new RustUDPClusterManager({ logger, port });
+        this.#manager.init(this.#idleCluster);
+        this.#settings = {
+            ...settings,
+            directory: mkdtempSync(join(tmpdir(), 'imqueue-fleet-')),
+            signal: this.#stopping.signal,
+            whenDiscovered: this.#whenDiscovered.bind(this),
+        };
+        this.#cancelReaping = reapOnExit({ directory: this.#settings.directory });
+        this.options = { clusterManagers: [this.#manager], logger };
+        this.port = port;
+    }
+
+    async add(/** @type {import('./types.js').TestBrokerOptions} */ options = {}) {
+        const checks = { announce: validate.boolean, args: CHECKS.args };
+        const { announce, args = [] } = readStrictly(options, {}, checks);
+        const settings = { ...this.#settings, args: [...this.#settings.args, ...args] };
+        const broker = new LocalBroker(await freeTcpPort(), settings);
+
+        this.brokers.push(broker);
+        try {
+            await broker.start({ announce });
+        } catch (error) {
+            await broker.kill();
+            this.brokers.splice(this.brokers.indexOf(broker), 1);
+            throw error;
+        }
+        return broker;
+    }
+
+    async stop() {
+        this.#stopping.abort(new Error('the fleet is stopped'));
+        await Promise.all(this.brokers.map(broker => broker.kill()));
+        await this.#manager.destroy();
+        rmSync(this.#settings.directory, { force: true, recursive: true });
+        this.#cancelReaping();
+    }
+
+    async [Symbol.asyncDispose]() {
+        await this.stop();
+    }
+
+    /**
+     * @param {LocalBroker} broker
+     * @param {string} [id] - of its announcer, if it is known
+     */
+    async #whenDiscovered({ address, port }, id) {
+        const deadline = now() + DISCOVERY_TIMEOUT_MS;
+
+        while (!this.#manager.servers.some(one => (id ? one.id === id : one.port === port))) {
+            this.#stopping.signal.throwIfAborted();
+            // A test may have destroyed it.
+            this.#manager.init(this.#idleCluster);
+            if (now() > deadline) {
+                throw new Error(`no heartbeat of ${address} arrived on UDP port ${this.port}`);
+            }
+            await sleep(5, { ref: true });
+        }
+    }
+}
+
+/**
+ * An unknown option is an error here: by default, nobody would see a warning.
+ *
+ * @template {Record<string, any>} Given
+ * @template {Record<string, any>} Defaults
+ * @param {Given} given
+ * @param {Defaults} defaults
+ * @param {Record<string, validate.Check>} checks
+ */
+function readStrictly(given, defaults, checks) {
+    const { options, warnings } = readOptions(given ?? {}, defaults, checks);
+
+    if (warnings.length > 0) {
+        throw new TypeError(warnings[0].replace(' is ignored', ''));
+    }
+    return options;
+}
+
+exports.startFleet = startFleet;

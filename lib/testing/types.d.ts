@@ -1,0 +1,110 @@
+/// <reference types="node" />
+
+import type { ILogger } from '@imqueue/core';
+import type { RustUDPClusterManager } from '../../index.js';
+
+/** Options of {@link startFleet}. */
+export interface FleetOptions {
+    /** How many brokers to start, from 0 to 1000. @defaultValue 2 */
+    brokers?: number;
+
+    /** Name or path of the Redis server. @defaultValue `redis-server` or `valkey-server` of the PATH */
+    server?: string;
+
+    /** More arguments for each Redis, such as `['--maxmemory', '10mb']`. */
+    args?: readonly string[];
+
+    /** Seconds between two heartbeats of a broker. @defaultValue 0.1 */
+    interval?: number;
+
+    /** Path of `imq-announcer`, to run it as the sidecar of each broker. By default, this process announces them. */
+    sidecar?: string;
+
+    /** Gets the log of the manager, and of all that use {@link Fleet.options}. @defaultValue no log */
+    logger?: ILogger;
+}
+
+/** Options of {@link Fleet.add}. */
+export interface TestBrokerOptions {
+    /** Arguments for this Redis, after those of the fleet. */
+    args?: readonly string[];
+
+    /** Whether to announce it. @defaultValue true */
+    announce?: boolean;
+}
+
+/** A Redis server on 127.0.0.1, without persistence, and its announcer. */
+export interface TestBroker {
+    readonly host: string;
+
+    /** Its TCP port. It stays the same after a restart. */
+    readonly port: number;
+
+    /** `host:port` */
+    readonly address: string;
+
+    /** The process id of Redis, while it runs. */
+    readonly pid: number | undefined;
+
+    /** A graceful shutdown: announces `down`, and stops Redis. Its messages are not moved. */
+    stop(): Promise<void>;
+
+    /** A crash: kills Redis by SIGKILL. The heartbeats stop without a `down`. */
+    kill(): Promise<void>;
+
+    /** Starts it again after {@link stop} or {@link kill}, empty and with a new id. */
+    start(options?: Pick<TestBrokerOptions, 'announce'>): Promise<void>;
+
+    /** A hang: pauses Redis by SIGSTOP. Its connections stay open, and its announcer goes on. */
+    freeze(): void;
+
+    /** Ends a {@link freeze}. */
+    resume(): void;
+
+    /** Announces `down`. Redis goes on. */
+    leave(): Promise<void>;
+
+    /** Stops the heartbeats without a `down`. Redis goes on. */
+    silence(): Promise<void>;
+
+    /** Starts the heartbeats again. Resolves when the first one has arrived. */
+    announce(): Promise<void>;
+
+    /** Runs a Redis command on a new connection, such as `call('LLEN', 'imq:Orders')`. Rejects on an error reply. */
+    call(command: string, ...args: (string | number)[]): Promise<unknown>;
+}
+
+/** Brokers on this machine, with a UDP port of their own. */
+export interface Fleet {
+    /** Options for the services, clients and queues of this process. */
+    readonly options: { clusterManagers: RustUDPClusterManager[]; logger: ILogger };
+
+    /** The UDP port. Another process joins by `new RustUDPClusterManager({ port })`. */
+    readonly port: number;
+
+    /** All brokers, oldest first. Those that were stopped stay in the list. */
+    readonly brokers: readonly TestBroker[];
+
+    /** Starts one more broker. Resolves when it is discovered. Rejects with the log of a Redis that does not start. */
+    add(options?: TestBrokerOptions): Promise<TestBroker>;
+
+    /** Ends all brokers, and removes their files. Destroy your services and clients first. */
+    stop(): Promise<void>;
+
+    /** Calls {@link stop} at the end of a block: `await using fleet = await startFleet()`. */
+    [Symbol.asyncDispose](): Promise<void>;
+}
+
+/**
+ * Starts real Redis servers and their announcers, for a test. They end with this process, even if it is killed.
+ *
+ * @returns a promise that resolves when all brokers are discovered. It rejects with a `TypeError` or `RangeError`
+ * for a wrong option, and with the `code` `ERR_NO_REDIS_SERVER` if no Redis is installed
+ *
+ * @example
+ * ```ts
+ * const fleet = await startFleet({ brokers: 2 });
+ * const service = new Orders(fleet.options);
+ * ```
+ */
+export declare function startFleet(options?: FleetOptions): Promise<Fleet>;

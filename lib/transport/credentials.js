@@ -1,0 +1,83 @@
+// @ts-check
+'use strict';
+
+// Calls the manager's option `credentials`, and checks its result. When to call it is decided in
+// crates/transport/src/login.rs.
+
+const { isDate } = require('node:util').types;
+
+const { debug } = require('../util/debug.js');
+const { errorText } = require('../util/logger.js');
+const { endpointOf } = require('../util/server.js');
+
+/** @import { BrokerCredentials, CredentialsProvider, CredentialsQuery } from '../../index.js' */
+/** @import { LoginOptions } from '../../binding.js' */
+
+/**
+ * Gets the login for a broker. This never rejects. The text of a problem shows no part of the
+ * provider's result, since any part could be the token.
+ *
+ * @param {CredentialsProvider} provider
+ * @param {CredentialsQuery} broker
+ * @returns {Promise<LoginOptions | string>} the login, or a problem that continues the sentence "the function ..."
+ */
+async function askForCredentials(provider, broker) {
+    const endpoint = endpointOf(broker);
+
+    debug('broker %s: calling the function "credentials"', endpoint);
+    try {
+        const result = readCredentials(await provider(broker));
+
+        if (typeof result === 'string') {
+            debug('broker %s: the function "credentials" %s', endpoint, result);
+        } else {
+            debug(
+                'broker %s: got credentials that last %d ms',
+                endpoint,
+                result.lifetime ?? Infinity,
+            );
+        }
+        return result;
+    } catch (error) {
+        // The warning `credentialsFailed` shows the error.
+        debug('broker %s: the function "credentials" has thrown', endpoint);
+        return `has failed: ${errorText(error)}`;
+    }
+}
+
+/**
+ * Checks a result, and converts its `expiresAt` to a lifetime in ms. A string is a problem.
+ *
+ * @type {(result: BrokerCredentials) => LoginOptions | string}
+ */
+function readCredentials(result) {
+    const { expiresAt, password, username } = Object(result);
+
+    if (typeof password !== 'string' || password === '') {
+        return 'must return an object whose "password" is a string that is not empty';
+    }
+    if (typeof (username ?? '') !== 'string') {
+        return 'has returned a "username" that is no string';
+    }
+    const login = { password, username: username || undefined };
+
+    if (expiresAt === undefined || expiresAt === null) {
+        return login;
+    }
+    const expiresAtMs = isDate(expiresAt) ? expiresAt.getTime() : expiresAt;
+
+    if (!Number.isFinite(expiresAtMs)) {
+        return 'has returned an "expiresAt" that is neither a Date nor a number';
+    }
+    const lifetime = expiresAtMs - Date.now();
+    const looksLikeSeconds = expiresAtMs < Date.now() / 100;
+
+    if (lifetime > 0) {
+        return { ...login, lifetime };
+    }
+    return looksLikeSeconds
+        ? 'has returned an "expiresAt" in the past. A number must be in ms since 1970, not in seconds'
+        : 'has returned an "expiresAt" in the past. If it caches tokens, it must replace them before they expire';
+}
+
+exports.askForCredentials = askForCredentials;

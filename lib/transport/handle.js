@@ -1,0 +1,162 @@
+// @ts-check
+'use strict';
+
+const { shutDownAtSignal } = require('../native/process-end.js');
+const { now, sleep } = require('../util/time.js');
+
+/** @import { Transport } from '../native/transport.js' */
+
+/**
+ * A queue that has just opened counts as available for this time, so that core does not pass it
+ * over while its first connection is made.
+ */
+const CONNECT_GRACE_MS = 2000;
+
+/**
+ * After a call on a queue that is not open, the transport stays open for this time. A series of such
+ * calls can then share its connections.
+ */
+const LINGER_MS = 1000;
+
+/**
+ * @typedef {object} HandleOptions
+ * @property {import('../native/types.js').CoreQueue} imq - has the login and `handleSignals`
+ * @property {string} key - the key of the queue in Redis
+ * @property {number} senderId - tells the messages of this queue from those of other queues
+ * @property {() => Promise<boolean>} onSignal - shuts the queue down: see process-end.js
+ */
+
+/**
+ * The access of one queue to its transport.
+ *
+ * Queues share a transport, which closes when nothing holds it. A queue is *open*, and holds the
+ * transport, from its first start or subscription until `destroy()`. A queue that is not open can
+ * still send, as when a handler replies after `destroy()`, which core allows before 3.5.2. The
+ * handle then holds the transport just for that call.
+ */
+class TransportHandle {
+    /** @type {{ openedAt: number, release(): Promise<void>, transport: Transport } | undefined} */
+    #open;
+    #options;
+    #pool;
+    /** How many calls were made while the queue was not open, and may have unconfirmed messages. */
+    #unflushedCalls = 0;
+
+    /**
+     * @param {import('./pool.js').TransportPool} pool
+     * @param {HandleOptions} options
+     */
+    constructor(pool, options) {
+        this.#options = options;
+        this.#pool = pool;
+    }
+
+    /** The transport, or `undefined` if the queue is not open. */
+    get transport() {
+        return this.#open?.transport;
+    }
+
+    /** Whether a broker takes writes now, or a first connection to a broker can be expected. */
+    get isAvailable() {
+        const open = this.#open;
+        const isConnecting = !open || now() - open.openedAt < CONNECT_GRACE_MS;
+
+        return open?.transport.native.isAvailable() || (isConnecting && this.#pool.hasBrokers);
+    }
+
+    /** Opens the queue, unless it is open. From now on, a signal shuts the queue down. */
+    open() {
+        if (!this.#open) {
+            const { imq, key, onSignal } = this.#options;
+            const transport = this.#pool.get(key, imq.options);
+            const releaseTransport = transport.hold({ isQueue: true });
+            // Each opening registers a function of its own, since the previous one may still close.
+            const ignoreSignals =
+                imq.options.handleSignals === false
+                    ? undefined
+                    : shutDownAtSignal(() => onSignal());
+
+            this.#open = {
+                openedAt: now(),
+                release: () => releaseTransport().then(ignoreSignals),
+                transport,
+            };
+        }
+        return this.#open.transport;
+    }
+
+    /**
+     * Waits for the consumers of the queue to close, then for its messages, and then releases the
+     * transport. The queue counts as not open at once.
+     *
+     * @param {Iterable<Promise<unknown>>} closingConsumers
+     * @returns {Promise<void> | undefined} `undefined` if the queue was not open
+     */
+    close(closingConsumers) {
+        const open = this.#open;
+
+        this.#open = undefined;
+        return (
+            open &&
+            Promise.all(closingConsumers)
+                .then(() => this.#flush(open.transport))
+                .then(open.release)
+        );
+    }
+
+    /**
+     * Calls a function with the transport, whether or not the queue is open.
+     *
+     * @template T
+     * @param {(transport: Transport) => T} call
+     */
+    use(call) {
+        if (this.#open) {
+            return call(this.#open.transport);
+        }
+        const transport = this.#pool.get(this.#options.key, this.#options.imq.options);
+        const result = call(transport);
+
+        if (++this.#unflushedCalls === 1) {
+            this.#holdUntilFlushed(transport);
+        }
+        return result;
+    }
+
+    /**
+     * Makes a request of the native transport, and resolves with its result.
+     *
+     * @param {(native: Transport['native'], requestId: number) => void} call
+     */
+    request(call) {
+        return this.use(transport =>
+            transport.heldRequest(requestId => call(transport.native, requestId)),
+        );
+    }
+
+    /** Keeps the transport and the process alive for the messages of a queue that is not open. */
+    async #holdUntilFlushed(/** @type {Transport} */ transport) {
+        const release = transport.hold();
+
+        while (this.#unflushedCalls > 0) {
+            const calls = this.#unflushedCalls;
+
+            await this.#flush(transport);
+            this.#unflushedCalls -= calls;
+        }
+        sleep(LINGER_MS).then(release);
+    }
+
+    /**
+     * Waits until each message that this queue has sent is confirmed, or has failed. `closeSender`
+     * limits the wait of those messages for a broker to `routing.writeTimeout`, and then removes the
+     * queue's open calls from the outbox. The queue can send again later.
+     */
+    #flush(/** @type {Transport} */ transport) {
+        return transport.request(requestId =>
+            transport.native.closeSender(requestId, this.#options.senderId),
+        );
+    }
+}
+
+exports.TransportHandle = TransportHandle;

@@ -1,0 +1,164 @@
+// @ts-check
+'use strict';
+
+// Translates the option `tls` of a queue, which has the TLS options of Node.js, for the transport.
+
+const { createPrivateKey } = require('node:crypto');
+const { readFileSync } = require('node:fs');
+
+/** @typedef {import('node:tls').ConnectionOptions} NodeOptions */
+
+/** The versions that Node.js knows, oldest first. The transport supports only the last two. */
+const VERSIONS = ['TLSv1', 'TLSv1.1', 'TLSv1.2', 'TLSv1.3'];
+
+const SUPPORTED_OPTIONS = [
+    'ca',
+    'cert',
+    'key',
+    'maxVersion',
+    'minVersion',
+    'passphrase',
+    'rejectUnauthorized',
+    'servername',
+];
+
+/**
+ * Refuses each TLS option that the transport does not support. Ignoring such an option could give a
+ * weaker connection than the user wants.
+ *
+ * @param {unknown} tls - the option of a queue
+ * @throws {TypeError} that names an option which the transport cannot honour
+ */
+function checkOptions(tls) {
+    if (!tls) {
+        return;
+    }
+    const options = typeof tls === 'object' ? /** @type {NodeOptions} */ (tls) : {};
+    const refuse = (/** @type {string} */ name, /** @type {string} */ reason) => {
+        throw new TypeError(
+            `RustUDPClusterManager cannot honour the option "tls.${name}": ${reason}`,
+        );
+    };
+
+    for (const [name, value] of Object.entries(options).filter(
+        ([, given]) => given !== undefined && given !== null,
+    )) {
+        if (!SUPPORTED_OPTIONS.includes(name)) {
+            refuse(name, `it supports only ${SUPPORTED_OPTIONS.join(', ')}`);
+        } else if (name === 'key' && Array.isArray(value)) {
+            refuse(name, 'it supports only one key');
+        } else if (name.endsWith('Version') && !VERSIONS.includes(value)) {
+            refuse(name, `it must be one of ${VERSIONS.join(', ')}`);
+        }
+    }
+    if (!Object.values(allowedVersions(options)).includes(true)) {
+        refuse(
+            'maxVersion',
+            'it supports only TLSv1.2 and TLSv1.3, and the range includes neither',
+        );
+    }
+}
+
+/**
+ * Which TLS versions the options allow. The defaults follow flags of Node.js such as
+ * `--tls-min-v1.3`.
+ */
+function allowedVersions(/** @type {NodeOptions} */ { maxVersion, minVersion }) {
+    // Loaded only here, since most services never need this module.
+    const { DEFAULT_MAX_VERSION, DEFAULT_MIN_VERSION } = require('node:tls');
+    const allowed = VERSIONS.slice(
+        VERSIONS.indexOf(minVersion ?? DEFAULT_MIN_VERSION),
+        VERSIONS.indexOf(maxVersion ?? DEFAULT_MAX_VERSION) + 1,
+    );
+
+    return { allowsTls12: allowed.includes('TLSv1.2'), allowsTls13: allowed.includes('TLSv1.3') };
+}
+
+/**
+ * The error for a queue that cannot fall back to discovery only, because core would not use the
+ * login or the TLS that the user has set.
+ *
+ * @param {string} queue
+ * @param {string} reason - why the transport cannot carry the messages
+ * @param {string} [ownAccess] - describes the setting of the manager that core would ignore.
+ *     Without this argument, the problem is the option `tls` of the queue
+ */
+function fallbackError(queue, reason, ownAccess) {
+    const risk = ownAccess
+        ? `core would ignore ${ownAccess}`
+        : 'core before 3.5 ignores the option "tls" and would send the password in clear text.' +
+          ' If your core honours "tls", set the option "discoveryOnly" of the manager';
+
+    return new TypeError(
+        `RustUDPClusterManager cannot carry the messages of the queue ${queue}: ${reason}.` +
+            ` It does not leave them to core, since ${risk}`,
+    );
+}
+
+/**
+ * Converts the option `tls` for the transport, and decrypts its private key. If the key cannot be
+ * read, `onProblem` is called, and the key is passed on unchanged. Each connection then fails with
+ * an error that names the key.
+ *
+ * @param {true | NodeOptions} tls
+ * @param {(problem: string) => void} onProblem
+ * @returns {import('../../binding.js').TlsOptions}
+ */
+function nativeOptions(tls, onProblem) {
+    const options = tls === true ? /** @type {NodeOptions} */ ({}) : tls;
+    const { ca, cert, key, passphrase, rejectUnauthorized, servername } = options;
+    let plainKey = key && pem(key);
+
+    try {
+        plainKey &&= pem(
+            createPrivateKey({ key: plainKey, passphrase }).export({
+                format: 'pem',
+                type: 'pkcs8',
+            }),
+        );
+    } catch (error) {
+        onProblem(`cannot read the option "tls.key": ${error}`);
+    }
+    return {
+        ...allowedVersions(options),
+        ca: pem(ca || trustedByNode()),
+        cert: cert ? pem(cert) : undefined,
+        key: plainKey || undefined,
+        rejectUnauthorized:
+            rejectUnauthorized === undefined
+                ? process.env.NODE_TLS_REJECT_UNAUTHORIZED !== '0'
+                : rejectUnauthorized !== false,
+        servername: servername ? String(servername) : undefined,
+    };
+}
+
+/**
+ * The root certificates that Node.js trusts. The transport uses them unless the option has `ca`.
+ */
+function trustedByNode() {
+    const tls = require('node:tls');
+    const { NODE_EXTRA_CA_CERTS } = process.env;
+
+    if (tls.getCACertificates) {
+        return tls.getCACertificates();
+    }
+    try {
+        return [
+            ...tls.rootCertificates,
+            NODE_EXTRA_CA_CERTS ? readFileSync(NODE_EXTRA_CA_CERTS) : '',
+        ];
+    } catch {
+        // The file of NODE_EXTRA_CA_CERTS cannot be read. Node.js has already warned of that.
+        return tls.rootCertificates;
+    }
+}
+
+/** Joins a string, a buffer, or an array of these into one PEM text. */
+function pem(/** @type {unknown} */ value) {
+    const text = (/** @type {unknown} */ part) =>
+        String(part instanceof Uint8Array ? Buffer.from(part) : part);
+
+    return [value].flat().map(text).join('\n');
+}
+
+module.exports = { checkOptions, fallbackError, nativeOptions };

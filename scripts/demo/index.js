@@ -1,0 +1,95 @@
+'use strict';
+
+// `npm run demo`: compares the speed with core alone. Then a client calls a service while real brokers join, leave, crash, fill up and freeze.
+// At last, a host with a broker and a process of the service dies.
+// `npm run demo -- --scale`: the fleet follows the load. Both exit with 1 if a call has failed.
+
+const { parseArgs } = require('node:util');
+
+const { useOwnTmpdir } = require('../workload/own-tmpdir.js');
+const ensureRedis = require('../../lib/testing/ensure-redis.js');
+const { startFleet } = require('../../lib/testing/index.js');
+const { startEcho } = require('../workload/echo.js');
+const { coreVersion } = require('../workload/imqueue.js');
+const { startWorkload, waitForReaders } = require('../workload/index.js');
+const { Timeline } = require('./timeline.js');
+
+async function compareSpeed() {
+    console.log('Calls a second of an rpc service, with three brokers and 256 calls in flight:');
+    for (const [name, manager] of [['@imqueue/core alone'], ['with this package', {}]]) {
+        const fleet = await startFleet({ brokers: 3 });
+        const echo = await startEcho(fleet, manager);
+
+        // The first run warms up the JIT.
+        await echo.run({ inFlight: 256, ms: 1000 });
+        const { rate } = await echo.run({ inFlight: 256, ms: 1500 });
+
+        console.log(`${Math.round(rate).toLocaleString('en').padStart(9)}  ${name}`);
+        await echo.close();
+        await fleet.stop();
+    }
+    console.log();
+}
+
+/** Resolves with whether all calls were answered. */
+async function loseHost() {
+    const fleet = await startFleet({ brokers: 3 });
+    const workload = await startWorkload({
+        manager: { port: fleet.port, redeliver: true },
+        queue: { safeDelivery: true },
+        services: 2,
+        slowMs: 1000,
+        workMs: 200,
+    });
+    const timeline = new Timeline(fleet, workload);
+
+    await Promise.all(fleet.brokers.map(broker => waitForReaders(broker, 3)));
+    console.log('\nWith `redeliver` and `safeDelivery`, a whole host may die:');
+    timeline.print('Two processes of the service share 200 calls a second, of 200 ms each');
+    await workload.setRate(200);
+    await timeline.watch(1);
+    timeline.print('The host of one process and of broker A dies, in the middle of their calls');
+    await Promise.all([workload.killService(), fleet.brokers[0].kill()]);
+    await timeline.watch(1);
+    timeline.print(
+        'The calls stop. After 12 s without A, the client sends the open calls of A again',
+    );
+    const { answered, sent, slow } = await workload.finish(20_000);
+
+    timeline.print(
+        `The other process has taken over ${slow} calls. Answered: ${answered} of ${sent}`,
+    );
+    await workload.close();
+    await fleet.stop();
+    return answered === sent;
+}
+
+async function main() {
+    const { values } = parseArgs({ options: { scale: { type: 'boolean' } } });
+    const scenario = values.scale ? require('./scale.js') : require('./failover.js');
+
+    useOwnTmpdir();
+    ensureRedis();
+    if (!values.scale) {
+        await compareSpeed();
+    }
+    const fleet = await startFleet(scenario.fleetOptions());
+    const workload = await startWorkload({ manager: { port: fleet.port } });
+    await Promise.all(fleet.brokers.map(broker => waitForReaders(broker)));
+
+    const timeline = new Timeline(fleet, workload);
+    const names = fleet.brokers.map(broker => timeline.name(broker)).join(', ');
+    timeline.print(`A service and a client (@imqueue/core ${coreVersion}) discover Redis ${names}`);
+    const failed = await scenario.run(fleet, workload, timeline);
+
+    failed.slice(0, 10).forEach(({ error = 'no answer' }) => console.error(`failed: ${error}`));
+    await workload.close();
+    await fleet.stop();
+    process.exitCode = failed.length === 0 && (values.scale || (await loseHost())) ? 0 : 1;
+}
+
+main().catch(error => {
+    console.error(`demo: ${error.message}`);
+    // The fleet and the workload end with this process.
+    process.exit(1);
+});
