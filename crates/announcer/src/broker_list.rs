@@ -1,6 +1,6 @@
-//! Reads the value of `drain --to`. It has the forms of the manager's option `brokers`, so an entry may be a
-//! URL with a password. Errors hide passwords, except in a bare `user:password`, which looks like a host with a
-//! mistyped port.
+//! Parses the value of `drain --to`. The entries have the same forms as in the manager's option `brokers`, so an entry
+//! may be a URL with a password. Errors hide passwords, except in a bare `user:password`, which looks like a host with
+//! a mistyped port.
 
 use std::collections::HashMap;
 
@@ -44,7 +44,8 @@ pub(crate) fn parse(list: &str) -> Result<Vec<ListEntry>, String> {
     Ok(entries)
 }
 
-/// A broker has one login. With two, the order of the list would decide which one is used.
+/// Refuses a list with two different logins or schemes for one broker. Otherwise the order of the list would decide
+/// which login is used.
 fn refuse_contradictions(entries: &[ListEntry]) -> Result<(), String> {
     let mut access_by_address = HashMap::new();
     for entry in entries {
@@ -60,7 +61,7 @@ fn refuse_contradictions(entries: &[ListEntry]) -> Result<(), String> {
     Ok(())
 }
 
-/// The error does not repeat the text.
+/// Parses one entry. The error does not repeat the entry, which may contain a password.
 fn parse_entry(text: &str) -> Result<ListEntry, String> {
     if let Some((scheme, rest)) = text.split_once("://")
         && let scheme @ ("redis" | "rediss") = &*scheme.to_lowercase()
@@ -110,7 +111,7 @@ fn has_text_after_port(text: &str) -> bool {
     text.split(':').count() > 2 && !text.starts_with('[')
 }
 
-/// A text that may be a URL, even a malformed one, without each part that may belong to a password.
+/// Makes a text safe to log, by hiding each part that may belong to a password. The text may be a malformed URL.
 pub(crate) fn without_login(text: &str) -> String {
     // A piece of a connection string, such as `password=...`.
     if let Some((name, _)) = text.split_once('=')

@@ -18,7 +18,7 @@ use crate::log::LogFormat;
 
 /// The sidecar of a Redis broker in an @imqueue fleet.
 ///
-/// It checks the health of Redis, and sends UDP heartbeats by which services discover the broker.
+/// The sidecar checks the health of Redis, and sends UDP heartbeats by which services discover the broker.
 /// `imq-announcer COMMAND --help` lists the flags of a command. IMQ_ANNOUNCER_COMMAND can name the
 /// command.
 #[derive(Parser)]
@@ -151,7 +151,7 @@ pub(crate) struct DrainArgs {
     pub(crate) fleet: FleetArgs,
 }
 
-// Values that can hold a secret have no parser here: clap would print them in its errors.
+// A value that can hold a secret has no parser here, because clap would print the value in its errors.
 #[derive(Args)]
 #[command(next_help_heading = "Redis")]
 pub(crate) struct RedisArgs {
@@ -301,21 +301,22 @@ impl Cli {
         let mut parser = Self::command()
             .mut_args(without_empty_variable)
             .mut_subcommands(|command| command.mut_args(without_empty_variable));
-        let default = env::var_os("IMQ_ANNOUNCER_COMMAND").filter(|it| !it.is_empty());
-        if default.as_ref().is_some_and(|it| it == "unicast") {
-            // The drain shares the environment of its sidecar, where this variable names services.
-            parser = parser.mut_subcommand("drain", |it| it.mut_arg("to", |to| to.env(None)));
+        let default = env::var_os("IMQ_ANNOUNCER_COMMAND").filter(|command| !command.is_empty());
+        if default.as_ref().is_some_and(|command| command == "unicast") {
+            // The drain shares the environment of its sidecar. For `unicast`, IMQ_ANNOUNCER_TO lists services and not
+            // brokers, so the drain must ignore that variable.
+            parser = parser.mut_subcommand("drain", |drain| drain.mut_arg("to", |to| to.env(None)));
         }
         // Flags may stand before the command, as in the entrypoint of an image.
         let is_command = |arg: &OsString| parser.find_subcommand(arg).is_some();
         let position = (1..args.len())
-            .find(|at| is_command(&args[*at]) && !takes_value(&parser, &args[at - 1]));
+            .find(|index| is_command(&args[*index]) && !takes_value(&parser, &args[index - 1]));
         let asks = args.get(1).is_some_and(|arg| {
             ["help", "-h", "--help", "-V", "--version"]
                 .iter()
-                .any(|it| arg == it)
+                .any(|flag| arg == flag)
         });
-        if !asks && let Some(command) = position.map(|at| args.remove(at)).or(default) {
+        if !asks && let Some(command) = position.map(|index| args.remove(index)).or(default) {
             args.insert(1, command);
         }
         let parsed = parser.try_get_matches_from_mut(args).and_then(|matches| {
@@ -331,8 +332,8 @@ impl Cli {
 fn takes_value(parser: &clap::Command, flag: &OsString) -> bool {
     let arg = flag
         .to_str()
-        .and_then(|it| find_flag(parser, it.strip_prefix("--")?));
-    arg.is_some_and(|it| it.get_action().takes_values() && !it.is_require_equals_set())
+        .and_then(|flag| find_flag(parser, flag.strip_prefix("--")?));
+    arg.is_some_and(|arg| arg.get_action().takes_values() && !arg.is_require_equals_set())
 }
 
 fn find_flag<'a>(parser: &'a clap::Command, long: &str) -> Option<&'a Arg> {
@@ -342,7 +343,7 @@ fn find_flag<'a>(parser: &'a clap::Command, long: &str) -> Option<&'a Arg> {
     args.find(|arg| arg.get_long() == Some(long))
 }
 
-/// Templates often leave a variable empty. That counts as not set.
+/// Treats an empty variable as not set, because deployment templates often leave a variable empty.
 fn without_empty_variable(arg: Arg) -> Arg {
     match arg.get_env().and_then(env::var_os) {
         Some(value) if value.is_empty() => arg.env(None),
@@ -350,7 +351,7 @@ fn without_empty_variable(arg: Arg) -> Arg {
     }
 }
 
-/// clap names only the flag of a wrong value, even if the value is from a variable.
+/// If a wrong value comes from a variable, makes the error name that variable. clap would name only the flag.
 fn with_variable(mut error: clap::Error, parser: &clap::Command) -> clap::Error {
     let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let (flag, value) = (
@@ -358,8 +359,8 @@ fn with_variable(mut error: clap::Error, parser: &clap::Command) -> clap::Error 
         text(ContextKind::InvalidValue),
     );
     let long = flag.trim_start_matches('-').split([' ', '[']).next();
-    if let Some(variable) = long.and_then(|it| find_flag(parser, it)?.get_env())
-        && env::var(variable).is_ok_and(|it| it == value)
+    if let Some(variable) = long.and_then(|long| find_flag(parser, long)?.get_env())
+        && env::var(variable).is_ok_and(|variable_value| variable_value == value)
     {
         error.insert(
             ContextKind::InvalidArg,
@@ -369,7 +370,8 @@ fn with_variable(mut error: clap::Error, parser: &clap::Command) -> clap::Error 
     error
 }
 
-/// clap repeats an argument that it does not expect. That may be a URL whose flag or comma is missing.
+/// Hides passwords in an error of clap. clap repeats an unexpected argument, which may be a URL whose flag or comma is
+/// missing.
 fn without_passwords(mut error: clap::Error) -> clap::Error {
     for kind in [
         ContextKind::InvalidArg,
@@ -389,7 +391,7 @@ fn listing(parser: &clap::Command, matches: &ArgMatches) -> Option<String> {
     let line = |arg: &Arg| {
         let values = matches.try_get_raw(arg.get_id().as_str()).ok()??;
         let value = values
-            .map(|it| it.to_string_lossy())
+            .map(|value| value.to_string_lossy())
             .collect::<Vec<_>>()
             .join(",");
         let value = match arg.get_long()? {
@@ -417,7 +419,7 @@ fn seconds_or_zero(text: &str) -> Result<Duration, &'static str> {
     let time = text
         .parse()
         .ok()
-        .and_then(|it| Duration::try_from_secs_f64(it).ok());
+        .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     time.filter(|time| *time <= MAX_INTERVAL)
         .ok_or("expected seconds, at most 86400")
 }

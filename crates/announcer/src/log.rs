@@ -1,4 +1,4 @@
-//! The log on standard error, its rate limits, and the progress bar below it.
+//! The log on standard error, its rate limits, and the progress bar below the log.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -12,7 +12,7 @@ use tracing::{error, info, warn};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
 
-/// Hidden until [`show_progress`].
+/// The progress bar of a drain, which is hidden until [`show_progress`].
 pub(crate) static PROGRESS: LazyLock<ProgressBar> = LazyLock::new(ProgressBar::hidden);
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -30,12 +30,12 @@ pub(crate) fn init(format: LogFormat, level: tracing::Level) {
         LogFormat::Text => lines.boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
     };
-    // The Kubernetes client would log each failed request.
+    // Log only the events of this crate. The Kubernetes client would log each failed request.
     let ours = Targets::new().with_target(env!("CARGO_CRATE_NAME"), level);
     tracing_subscriber::registry().with(lines).with(ours).init();
 }
 
-/// Has an effect only on a terminal.
+/// Shows the progress bar, if standard error is a terminal.
 pub(crate) fn show_progress() {
     let style =
         ProgressStyle::with_template("{wide_bar} {human_pos}/{human_len} messages, {elapsed}");
@@ -55,7 +55,7 @@ impl Write for AboveProgress {
     }
 }
 
-/// Logs a text from outside as one line.
+/// Logs a text as one line. Control characters are replaced, since the text may come from the network.
 pub(crate) fn write(level: Level, message: &str) {
     let message = message.replace(char::is_control, " ");
     match level {
@@ -71,7 +71,7 @@ pub(crate) fn throttled(level: Level, cause: &'static str, message: &str) {
     match THROTTLE
         .lock()
         .ok()
-        .and_then(|mut it| it.admit(Instant::now(), cause))
+        .and_then(|mut throttle| throttle.admit(Instant::now(), cause))
     {
         None => {}
         Some(0) => write(level, message),
@@ -79,23 +79,24 @@ pub(crate) fn throttled(level: Level, cause: &'static str, message: &str) {
     }
 }
 
-/// Logs each text once, and at most a thousand different ones.
+/// Logs each warning only once. To limit the memory, stops logging after a thousand different warnings.
 pub(crate) fn warn_once(message: &str) {
     static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     if LOGGED
         .lock()
-        .is_ok_and(|mut it| it.len() < 1000 && it.insert(message.to_owned()))
+        .is_ok_and(|mut logged| logged.len() < 1000 && logged.insert(message.to_owned()))
     {
         write(Level::Warn, message);
     }
 }
 
-/// A rate limit for changes of state that never drops the latest: ten at once, then one a minute.
+/// Limits how often changes of state are logged: ten at once, then one a minute. The latest change may be delayed, but
+/// is never dropped.
 pub(crate) struct Changes {
     latest: Option<(Level, String)>,
     /// How many changes were not logged, including the latest one.
     not_logged: u64,
-    /// Each logged change uses up a minute. This is the end of the last of these minutes.
+    /// Each logged change uses up one minute of the budget. The budget is used up until this time.
     used_until: Instant,
 }
 
@@ -120,7 +121,7 @@ impl Changes {
         }
     }
 
-    /// The latest change, if it has to be logged now.
+    /// Returns the latest change, if that change is not logged yet and the rate limit allows a line.
     pub(crate) fn due(&mut self, now: Instant) -> Option<(Level, String)> {
         let has_room = self.used_until <= now + MINUTE * (AT_ONCE - 1);
         let (level, message) = self.latest.as_ref()?;

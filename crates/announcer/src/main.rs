@@ -1,6 +1,5 @@
-//! `imq-announcer`: the sidecar that announces a Redis (`sidecar/`), and the command that empties one
-//! (`drain/`). `cli.rs` has the flags, `settings.rs` checks how they combine, and `client/` connects to
-//! Redis.
+//! `imq-announcer`: the sidecar that announces a Redis (`sidecar/`), and the command that empties a Redis (`drain/`).
+//! `cli.rs` has the flags, and `settings.rs` checks how the flags combine. The crate `imqueue-redis` connects to Redis.
 
 #![forbid(unsafe_code)]
 
@@ -21,7 +20,7 @@ use crate::cli::Cli;
 use crate::settings::Settings;
 use crate::signals::Signals;
 
-/// The exit code if it cannot start. clap uses the same for a wrong flag.
+/// The exit code if the program cannot start. clap uses the same code for a wrong flag.
 const EXIT_CANNOT_START: u8 = 2;
 
 fn main() -> ExitCode {

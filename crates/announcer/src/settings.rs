@@ -55,7 +55,8 @@ impl TryFrom<Command> for Settings {
 }
 
 fn sidecar(args: SidecarArgs, audience: Audience) -> Result<SidecarOptions, ConfigError> {
-    // The mode matters only to a drain. But a mistake should show before one has to run.
+    // Only a drain uses `--signatures`. The sidecar checks the value too, so that a mistake shows before a drain has to
+    // run.
     signatures(&args.fleet)?;
     let redis = connection_info(args.redis, None)?;
     let (host, port) = advertised(args.advertise.as_deref(), &redis.addr)?;
@@ -128,14 +129,18 @@ fn signatures(fleet: &FleetArgs) -> Result<Signatures, ConfigError> {
     }
 }
 
-/// `tls_target` is the host of a `rediss://` entry of `drain --to`. It uses the TLS settings, even if `--redis` does not.
+/// The settings for connecting to `--redis`. `tls_target` is the host of a `rediss://` entry of `drain --to`. Such a
+/// target uses the TLS flags, even if `--redis` does not.
 fn connection_info(
     args: RedisArgs,
     tls_target: Option<&str>,
 ) -> Result<ConnectionInfo, ConfigError> {
     let url = args.redis.parse::<RedisUrl>();
     let url = url.map_err(|error| invalid("--redis (IMQ_ANNOUNCER_REDIS)", error))?;
-    let password = args.password.filter(|it| !it.is_empty()).or(url.password);
+    let password = args
+        .password
+        .filter(|password| !password.is_empty())
+        .or(url.password);
     let password = match (password, args.password_file) {
         (Some(_), Some(_)) => {
             return Err(invalid(
@@ -176,7 +181,7 @@ fn connection_info(
                 "they need --tls or rediss://",
             ));
         }
-        // On a Unix socket, TLS counts for the heartbeats and for the targets of a drain.
+        // A Unix socket needs no TLS, but the TLS flags still apply to the heartbeats and to the targets of a drain.
         _ => {}
     }
     Ok(ConnectionInfo {
@@ -262,7 +267,8 @@ fn destinations(text: &str, port: u16) -> Result<Vec<Destination>, ConfigError> 
     Ok(destinations)
 }
 
-/// For a setting that takes no URL. Its usual error would show the value, and with it a password.
+/// Refuses a URL in a setting that takes only hosts. The usual error would show the value, which may contain a
+/// password.
 fn refuse_url(flag: &'static str, text: &str) -> Result<(), ConfigError> {
     match text.contains('@') || text.contains("://") {
         true => Err(invalid(flag, "expected host or host:port, not a URL")),

@@ -13,7 +13,7 @@ impl Signals {
             SignalKind::interrupt(),
             SignalKind::quit(),
         ];
-        // `nohup` lets the program ignore SIGHUP, so that it goes on when its terminal is closed.
+        // Under `nohup`, SIGHUP is ignored, so that the program outlives its terminal. A handler would undo that.
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         if !ignores(&status, SignalKind::hangup().as_raw_value()) {
             kinds.push(SignalKind::hangup());

@@ -19,7 +19,7 @@ pub struct Address {
     pub host: String,
     /// The port of the Redis.
     pub port: u16,
-    /// Broadcasts leave through the interface that has this address. `None`: through every one.
+    /// Broadcasts leave through the interface that has this address. `None` means all interfaces.
     pub interface: Option<Ipv4Addr>,
 }
 
@@ -27,7 +27,7 @@ pub struct Address {
 #[derive(Clone, Debug, Eq, Error, PartialEq)]
 #[non_exhaustive]
 pub enum AddressError {
-    /// No interface, or none that was selected.
+    /// This host has no usable interface, or no usable interface is selected.
     #[error("no network interface of this host is up with an IPv4 address{}", selected(.0))]
     NoInterface(Selection),
     /// The services are on this host, and its loopback addresses are not selected.
@@ -45,7 +45,7 @@ pub enum AddressError {
 }
 
 impl AddressError {
-    /// What this means for the heartbeats. `advice` is added to the text.
+    /// The health status that follows from this error. `advice` is appended to the error text.
     pub fn to_status(&self, advice: &str) -> HealthStatus {
         match self.keeps_old_addresses() {
             true => HealthStatus::Refused(format!("{self}{advice}")),
@@ -99,12 +99,12 @@ fn broadcasting(
     Ok(found)
 }
 
-/// The address of this host that `service` can connect to: the one from which this host sends to it, or
-/// another selected one.
+/// The address of this host that `service` can connect to. The first choice is the source address of the route to
+/// `service`. If that is an IPv4 address outside of `selection`, a selected address is used instead.
 ///
 /// # Errors
 ///
-/// This host has no such address, or only one that no other host can reach.
+/// This host has no such address, or only a loopback address.
 pub fn address_towards(service: SocketAddr, selection: &Selection) -> Result<IpAddr, AddressError> {
     match source(service) {
         Err(error) => Err(AddressError::NoRoute(format!("{service}: {error}"))),
@@ -125,7 +125,7 @@ pub fn address_towards(service: SocketAddr, selection: &Selection) -> Result<IpA
 ///
 /// # Errors
 ///
-/// This host has no route to it.
+/// This host has no route to `destination`.
 pub fn source(destination: SocketAddr) -> io::Result<IpAddr> {
     let any: IpAddr = match destination {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -138,7 +138,8 @@ pub fn source(destination: SocketAddr) -> io::Result<IpAddr> {
 
 /// Whether a program listens at an address of this host. `None` if the system does not say.
 ///
-/// It does not connect. It tries to use the address itself, which fails while a program listens there.
+/// The check opens no connection. Instead, the check tries to bind the address, which fails while a program listens
+/// there.
 pub fn is_listened_on(address: SocketAddr) -> Option<bool> {
     let bind = || {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;

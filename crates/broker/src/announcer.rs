@@ -22,8 +22,8 @@ pub type LogLine = (Level, String);
 
 /// The id of a Redis in its heartbeats, from the `run_id` in its INFO.
 ///
-/// It survives a restart of the sidecar. A new id would let the old one lapse, on which the manager of core
-/// 2.x deletes queues. Without a usable run id, it is `previous`, or a random one if that is nil.
+/// The id survives a restart of the sidecar. With a new id, the old id would lapse, and the manager of core 2.x would
+/// then delete queues. Without a usable run id, the result is `previous`, or a random id if `previous` is nil.
 pub fn broker_id(run_id: Option<&str>, previous: Uuid) -> Uuid {
     match run_id.and_then(|hex| u128::from_str_radix(hex.get(..32)?, 16).ok()) {
         Some(random @ 1..) => uuid::Builder::from_random_bytes(random.to_be_bytes()).into_uuid(),
@@ -32,11 +32,11 @@ pub fn broker_id(run_id: Option<&str>, previous: Uuid) -> Uuid {
     }
 }
 
-/// How long services ignore a broker at an address after its last `down` there, with some time for that
-/// `down` to arrive.
+/// After the last `down` for an address, services ignore an `up` with the same id and address for this time. The time
+/// includes a margin for the `down` to arrive.
 const IGNORED: Duration = TOMBSTONE_TTL.saturating_add(Duration::from_millis(500));
 
-/// Announces one Redis, with an announcer for each of its addresses. Dropping it sends no `down`.
+/// Announces one Redis, with an announcer for each of its addresses. Dropping this value sends no `down`.
 pub struct RedisAnnouncer {
     name: String,
     interval: Duration,
@@ -55,7 +55,8 @@ pub struct RedisAnnouncer {
 }
 
 impl RedisAnnouncer {
-    /// A Redis that is not announced yet. `waker` is called when there are [notices](Self::take_notices).
+    /// Sends nothing until [`announce`](Self::announce) is called. `waker` is called when there are
+    /// [notices](Self::take_notices).
     pub fn new(name: String, interval: Duration, key_file: Option<PathBuf>, waker: Waker) -> Self {
         Self {
             name,
@@ -74,8 +75,8 @@ impl RedisAnnouncer {
 
     /// Announces these addresses, and sends `down` for all others. Returns the state, for the log.
     ///
-    /// Call it again and again: an announcer may fail to start, and an address that comes back right after
-    /// its `down` has to wait.
+    /// Call this method periodically. An announcer may have failed to start, and an address that comes back right after
+    /// its `down` is announced only after a delay.
     pub fn announce(
         &mut self,
         id: Uuid,
@@ -89,9 +90,13 @@ impl RedisAnnouncer {
             self.removed_at.clear();
         }
         self.set_heartbeat(Heartbeat::Up);
-        let wanted: Vec<_> = addresses.iter().map(|it| (it.clone(), transport)).collect();
+        let wanted: Vec<_> = addresses
+            .iter()
+            .map(|address| (address.clone(), transport))
+            .collect();
         self.stop_all_but(&wanted, None);
-        self.removed_at.retain(|_, at| at.elapsed() < IGNORED);
+        self.removed_at
+            .retain(|_, removed_at| removed_at.elapsed() < IGNORED);
         for address in wanted {
             if !self.announcers.contains_key(&address) && !self.removed_at.contains_key(&address) {
                 match self.start(&address) {
@@ -121,7 +126,7 @@ impl RedisAnnouncer {
             };
             self.announcers
                 .values()
-                .for_each(|it| it.set_heartbeat(kind));
+                .for_each(|announcer| announcer.set_heartbeat(kind));
         }
     }
 
@@ -142,7 +147,7 @@ impl RedisAnnouncer {
         Ok(Announcer::start(options, Arc::clone(&self.waker))?)
     }
 
-    /// Changes whom to announce to. New destinations get an announcement at once.
+    /// Changes who gets the heartbeats. New destinations get a heartbeat at once.
     pub fn set_destinations(&mut self, destinations: Vec<Destination>) {
         for announcer in self.announcers.values() {
             announcer.set_destinations(destinations.clone());
@@ -150,13 +155,16 @@ impl RedisAnnouncer {
         self.destinations = destinations;
     }
 
-    /// Sends `down` for all addresses, three times. With `end`, it sends fewer if time is short.
+    /// Sends `down` for all addresses, three times. With `end`, the `down` is repeated only if time allows.
     pub fn stop(&mut self, end: Option<Instant>) {
         self.stop_all_but(&[], end);
     }
 
     fn stop_all_but(&mut self, kept: &[(Address, Transport)], end: Option<Instant>) {
-        for (address, announcer) in self.announcers.extract_if(|it, _| !kept.contains(it)) {
+        for (address, announcer) in self
+            .announcers
+            .extract_if(|address, _| !kept.contains(address))
+        {
             self.removed_at.insert(address, Instant::now());
             match end {
                 Some(end) => announcer.stop_by(end),
@@ -166,7 +174,7 @@ impl RedisAnnouncer {
         }
     }
 
-    /// Whether every `down` is sent. Ask for [notices](Self::take_notices) first.
+    /// Whether every `down` is sent. Call [`take_notices`](Self::take_notices) first, which updates this state.
     pub fn is_gone(&self) -> bool {
         self.announcers.is_empty() && self.stopping.is_empty()
     }
@@ -176,13 +184,17 @@ impl RedisAnnouncer {
         if self.heartbeat != Heartbeat::Up {
             return Vec::new();
         }
-        let mut addresses: Vec<_> = self.announcers.keys().map(|it| it.0.to_string()).collect();
+        let mut addresses: Vec<_> = self
+            .announcers
+            .keys()
+            .map(|(address, _)| address.to_string())
+            .collect();
         addresses.sort_unstable();
         addresses.dedup();
         addresses
     }
 
-    /// Why services get no announcements. `None` if they do, or if there is no service.
+    /// Why services get no heartbeats. `None` if the heartbeats go out, or if there is no service.
     pub fn not_ready_reason(&self) -> Option<String> {
         let reasons: Option<Vec<_>> = self
             .announcers
@@ -201,7 +213,7 @@ impl RedisAnnouncer {
         sum
     }
 
-    /// What has failed or works again since the last call.
+    /// The failures and recoveries of the announcers since this method last ran.
     pub fn take_notices(&mut self) -> Vec<Notice> {
         let mut notices = Vec::new();
         for announcer in self.announcers.values() {
@@ -218,7 +230,7 @@ impl RedisAnnouncer {
     }
 }
 
-/// Returns whether the announcer has stopped.
+/// Adds the announcer's notices for the log to `notices`. Returns whether the announcer has stopped.
 fn take_notices(announcer: &Announcer, notices: &mut Vec<Notice>) -> bool {
     let mut has_stopped = false;
     for notice in announcer.take() {
@@ -290,7 +302,7 @@ mod tests {
     fn the_id_changes_only_with_the_redis_process() {
         let id = |digit: &str| broker_id(Some(&digit.repeat(40)), Uuid::nil());
         assert!(id("a") == id("a") && id("a") != id("b"));
-        // Proxies make one up.
+        // Proxies make up a run id, such as all zeros.
         assert_ne!(id("0"), id("0"));
         assert_eq!(broker_id(None, id("a")), id("a"));
     }

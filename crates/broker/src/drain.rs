@@ -1,18 +1,19 @@
-//! What a drain writes into the Redis that it empties, and the recovery after a drain that was killed.
+//! The keys that a drain writes into the drained Redis, and the recovery after a drain was killed.
 
 use std::time::Duration;
 
-/// While the value of this key is the `run_id` of its Redis, `down` is announced.
+/// Takes a broker out of the fleet. While this key holds the `run_id` of its Redis, the announcer sends `down`.
 pub const LEAVING_KEY: &str = "imqueue-broker:leaving";
 
-/// A successful drain sets this key, for as long as `down` goes on. An rpc client that sees the key knows that
-/// the end of this Redis loses none of its calls.
+/// A successful drain sets this key, for as long as `down` is announced. An rpc client that sees the key knows that its
+/// calls have moved, and are not lost when this Redis stops.
 pub const DRAINED_KEY: &str = "imqueue-broker:drained";
 
-/// The lock of the running drain. It expires if that drain is killed.
+/// The lock that allows only one drain at a time. If that drain is killed, the lock expires.
 pub const LOCK_KEY: &str = "imqueue-broker:drain";
 
-/// A drain *stages* a queue: it renames the key to this prefix, a growing number, `:` and the old name.
+/// A drain *stages* a queue before moving the messages, so that no service reads or deletes the queue meanwhile. To
+/// stage is to rename the key to this prefix, a growing number, `:` and the old name.
 pub const STAGED_PREFIX: &str = "imqueue-broker:drain:";
 
 /// The set of all staged keys, so that recovery does not have to wait for a whole scan.
@@ -23,8 +24,8 @@ pub const RECOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The arguments of the `EVAL` that puts all staged messages back, unless a drain holds the lock.
 ///
-/// Its reply is two strings: the `cursor` for the next call (the first is `"0"`), and the number of
-/// messages that it has put back.
+/// The script replies with two strings: the `cursor` for the next run, and the number of messages that are back in
+/// their queues. The first run gets the cursor `"0"`.
 pub fn recover_args(cursor: &str) -> [&str; 6] {
     [
         include_str!("recover.lua"),
@@ -36,7 +37,7 @@ pub fn recover_args(cursor: &str) -> [&str; 6] {
     ]
 }
 
-/// The log line for the second string of that reply. `None` if there was nothing to do.
+/// The log line for the `count` in the reply to [`recover_args`]. `None` if no message was put back.
 pub fn recovery_report(count: &str) -> Option<String> {
     (count != "0").then(|| format!("a drain was killed: {count} messages are back in their queues"))
 }

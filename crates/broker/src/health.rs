@@ -1,45 +1,45 @@
-//! The health rule: what is sent for a Redis in each state. The sidecar and the modules both use it.
+//! The health rule: which heartbeat is sent for each state of a Redis. The sidecar and the modules share this rule.
 
 use std::fmt;
 use std::time::Duration;
 
 use imqueue_udp_net::Level;
 
-/// A Redis that does not reply for this time hangs. A `SAVE` or a slow command usually ends sooner.
+/// A Redis that does not reply for this time counts as hanging. A `SAVE` or a slow command usually ends sooner.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The state of a Redis. A text is the cause, for the log.
+/// The state of a Redis. The string in a variant is the cause, for the log.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum HealthStatus {
-    /// It serves clients. It may be full: senders find that out by themselves.
+    /// Redis serves clients. A Redis that is out of memory is ready too, since senders notice that by themselves.
     Ready,
-    /// A drain moves its messages to other brokers.
+    /// A drain is moving the messages to other brokers.
     Leaving,
-    /// Its process or its port is gone, or is about to go.
+    /// The process or the port of Redis is gone, or is about to go.
     Stopped(String),
-    /// It copies another Redis, and refuses writes.
+    /// Redis copies another Redis, and refuses writes.
     Replica,
-    /// It has not replied yet.
+    /// Redis has not replied yet.
     Starting,
-    /// It loads its data.
+    /// Redis is loading its data.
     Loading,
-    /// It has not replied for this time.
+    /// Redis has not replied for this time.
     Hanging(Duration),
-    /// DNS, TLS or the network fails. Services may still reach it.
+    /// The health check fails because of DNS, TLS or the network. Services may still reach Redis.
     Unreachable(String),
-    /// It replies with an error, such as `NOAUTH` or `MISCONF`.
+    /// Redis replies with an error, such as `NOAUTH` or `MISCONF`.
     Refused(String),
 }
 
-/// What services are sent.
+/// What the announcer sends to the services.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Heartbeat {
     Up,
-    /// Nothing. Services notice that five seconds after the first missing heartbeat.
+    /// Nothing is sent. Services notice the silence five seconds after the first missing heartbeat.
     Paused,
     /// A last `down`.
     Down,
-    /// A `down` at each interval: a service that missed one would go on sending messages.
+    /// A `down` at each interval. If a single `down` were lost, that service would go on sending messages.
     RepeatedDown,
 }
 
@@ -57,8 +57,9 @@ impl HealthStatus {
         "refused",
     ];
 
-    /// `down` means that Redis leaves, and never that it is busy: on a `down`, the manager of core 2.x
-    /// deletes the queue of its service there (`ClusteredRedisQueue.removeServer`).
+    /// Applies the health rule. `down` is sent only if Redis leaves, and never if Redis is merely busy. The reason is
+    /// that on a `down`, the manager of core 2.x deletes the queue of its service on that broker
+    /// (`ClusteredRedisQueue.removeServer`).
     pub(crate) const fn heartbeat(&self) -> Heartbeat {
         match self {
             Self::Ready => Heartbeat::Up,
@@ -72,7 +73,7 @@ impl HealthStatus {
         }
     }
 
-    /// Its stable name in metrics.
+    /// The name of this state in metrics. The names are stable.
     pub const fn code(&self) -> &'static str {
         match self {
             Self::Ready => "ready",

@@ -1,8 +1,8 @@
-//! Announces a Redis. The Redis modules and `imq-announcer` use this.
+//! Sends the heartbeats of one Redis. The Redis modules and `imq-announcer` share this crate.
 //!
 //! - `announcer.rs`: an announcer for each address of one Redis, and their common id;
-//! - `health.rs`: what is sent for a Redis in each state;
-//! - `drain.rs`: the keys of a drain, and the recovery of a killed one;
+//! - `health.rs`: which heartbeat is sent for each state of a Redis;
+//! - `drain.rs`: the keys of a drain, and the recovery after a drain was killed;
 //! - `address.rs`: which addresses of this host to announce, and whether a program listens there;
 //! - `selection.rs`: `SELECTED_INTERFACES`;
 //! - `settings.rs`: reads the other settings.

@@ -1,4 +1,4 @@
--- Puts staged messages back into their queues. See `recover_args` in drain.rs.
+-- Puts the messages that a drain has staged back into their queues. `recover_args` in drain.rs describes the reply.
 local lock, index, prefix, cursor = KEYS[1], KEYS[2], ARGV[1], ARGV[2]
 
 -- The error of `redis.call` would not name the command.
@@ -14,8 +14,8 @@ if call('EXISTS', lock) == 1 then
   return { cursor, '0' }
 end
 
--- A merge moves the shorter key into the longer one. Redis does not roll a script back, so each
--- message is copied before it is deleted.
+-- If the queue has got new messages since it was staged, the two keys are merged: the shorter key moves into the longer
+-- key. Redis does not roll a failed script back, so each message is copied first and deleted afterwards.
 local function merge_lists(staged, queue)
   if call('LLEN', queue) <= call('LLEN', staged) then
     while call('RPOPLPUSH', queue, staged) do end
@@ -52,7 +52,8 @@ local function restore(staged, queue)
     end
   end
   if kind == 'zset' then
-    -- The timers of due messages have fired in vain. Services may need some seconds to come back.
+    -- While the key was staged, the timers of due messages fired without effect. So set new timers. The second timer is
+    -- for services that need some seconds to come back.
     for _, seconds in ipairs({ 1, 10 }) do
       call('SET', queue:gsub(':delayed$', '') .. ':recovered-' .. seconds .. ':ttl', '', 'EX', seconds)
     end
@@ -60,7 +61,7 @@ local function restore(staged, queue)
   return count
 end
 
--- Each call also scans one page, in case the index was evicted or deleted.
+-- Each run also scans one page of keys, in case the index was evicted or deleted.
 local page = call('SCAN', cursor, 'MATCH', prefix .. '*', 'COUNT', 1000)
 local keys = call('SMEMBERS', index)
 for _, key in ipairs(page[2]) do
@@ -68,7 +69,8 @@ for _, key in ipairs(page[2]) do
 end
 table.sort(keys)
 
--- The newest first: each older key then goes in front of it. One that fails does not stop the others.
+-- Restore the newest key first, so that the messages of each older key go in front. An error with one key does not stop
+-- the other keys.
 local total, failure = 0, nil
 for position = #keys, 1, -1 do
   local key = keys[position]

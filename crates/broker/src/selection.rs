@@ -7,20 +7,21 @@ use std::str::FromStr;
 use ipnet::Ipv4Net;
 use thiserror::Error;
 
-/// Beginnings of addresses, as text, and networks. Empty, it selects all addresses but loopback.
+/// The address prefixes and networks that may be announced. An empty selection admits all addresses but loopback.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Selection(pub Vec<Pattern>);
 
 /// One part of a [`Selection`].
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Pattern {
-    /// `10`, `192.168` or `172.2`, which also stands for `172.20.0.1`.
+    /// The beginning of an address, such as `10` or `192.168`. The comparison is by text, so `172.2` also matches
+    /// `172.20.0.1`.
     Prefix(String),
-    /// `10.0.0.0/8`.
+    /// A network, such as `10.0.0.0/8`.
     Network(Ipv4Net),
 }
 
-/// The text is no [`Pattern`].
+/// The text is not a valid [`Pattern`].
 #[derive(Clone, Copy, Debug, Eq, Error, PartialEq)]
 #[error(
     "expected the beginning of an IPv4 address, such as 192.168, or a network, such as 10.0.0.0/8"
@@ -28,8 +29,8 @@ pub enum Pattern {
 pub struct NoPattern;
 
 impl Selection {
-    /// Whether to announce an address. A loopback address needs a pattern of its own, since no other host can
-    /// connect to it. A link-local address is never announced: listeners reject it.
+    /// Whether to announce an address. Other hosts cannot connect to a loopback address, so such an address needs a
+    /// pattern of its own. A link-local address is never announced, because listeners would reject the heartbeat.
     pub fn admits(&self, address: Ipv4Addr) -> bool {
         if address.is_link_local() {
             return false;

@@ -1,4 +1,4 @@
-//! Reads the settings of announcements. An error says what was expected.
+//! Parses the settings that the sidecar and the modules share. Each error says what was expected.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub const DEFAULT_NAME: &str = "imq-broker";
 /// How often a broker announces itself.
 pub const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The allowed intervals, in seconds. Listeners reject longer ones.
+/// The allowed intervals, in seconds. Listeners reject a heartbeat with a longer interval.
 const INTERVALS: RangeInclusive<f64> = 0.1..=86_400.0;
 
 /// The name that a broker announces itself under.
@@ -33,19 +33,22 @@ pub fn name(text: &str) -> Result<String, InvalidValue> {
     }
 }
 
-/// The time between two announcements, in seconds.
+/// Parses the time between two heartbeats, in seconds.
 ///
 /// # Errors
 ///
 /// The text is not valid.
 pub fn interval(text: &str) -> Result<Duration, InvalidValue> {
-    let seconds = text.parse().ok().filter(|it| INTERVALS.contains(it));
+    let seconds = text
+        .parse()
+        .ok()
+        .filter(|seconds| INTERVALS.contains(seconds));
     seconds
         .map(Duration::from_secs_f64)
         .ok_or(InvalidValue("seconds, from 0.1 to 86400"))
 }
 
-/// A port.
+/// Parses a TCP or UDP port.
 ///
 /// # Errors
 ///
@@ -55,7 +58,7 @@ pub fn port(text: &str) -> Result<u16, InvalidValue> {
     port.ok_or(InvalidValue("a port from 1 to 65535"))
 }
 
-/// Yes or no, also as `true`, `on` or `1`.
+/// Parses `yes` or `no`. Also accepts `true` and `false`, `on` and `off`, and `1` and `0`.
 ///
 /// # Errors
 ///
@@ -68,7 +71,7 @@ pub fn yes_or_no(text: &str) -> Result<bool, InvalidValue> {
     }
 }
 
-/// Networks, or beginnings of addresses, with commas between them.
+/// Parses a list of networks and address prefixes, separated by commas.
 ///
 /// # Errors
 ///

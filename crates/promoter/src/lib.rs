@@ -1,7 +1,6 @@
-//! The Redis module `promoter`: announces the Redis that loads it by broadcast, on every network
-//! that Redis listens on.
+//! The Redis module `promoter`: announces its Redis by broadcast, on every network that Redis listens on.
 //!
-//! It has the settings of [`imqueue_redis_module`].
+//! [`imqueue_redis_module`] describes the settings.
 
 #![cfg(unix)]
 

@@ -1,4 +1,4 @@
-//! The build script of the modules. It passes an option to the linker.
+//! The build script of the modules, which passes one option to the linker.
 
 #![expect(
     clippy::print_stdout,
@@ -6,7 +6,8 @@
 )]
 
 fn main() {
-    // Other modules may have chained their signal handlers to ours. So ours must stay in memory.
+    // Other modules may have chained their signal handlers to our handler. So our code must stay in memory after
+    // `MODULE UNLOAD`.
     if std::env::var("CARGO_CFG_TARGET_OS").as_deref() == Ok("linux") {
         println!("cargo::rustc-link-arg-cdylib=-Wl,-z,nodelete");
     }

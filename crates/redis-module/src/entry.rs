@@ -17,7 +17,7 @@ const SHUTDOWN: u64 = 5;
 /// Redis' timer, ten times a second by default.
 const CRON: u64 = 8;
 
-/// Loads a module: what [`export!`](crate::export) calls.
+/// Loads a module. The `RedisModule_OnLoad` of [`export!`](crate::export) calls this function.
 ///
 /// # Safety
 ///
@@ -34,7 +34,7 @@ pub unsafe fn load<K: ModuleKind>(
     };
     guarded(&server, ERROR, || {
         if !server.register(K::NAME) {
-            // Redis does not start, and does not log why.
+            // With a duplicate module, Redis refuses to start, but does not log why.
             server.log(Level::Error, &duplicate_message(K::NAME));
             return ERROR;
         }
@@ -53,7 +53,7 @@ pub unsafe fn load<K: ModuleKind>(
     })
 }
 
-/// Unloads a module: what [`export!`](crate::export) calls.
+/// Unloads a module. The `RedisModule_OnUnload` of [`export!`](crate::export) calls this function.
 ///
 /// # Safety
 ///
@@ -72,7 +72,7 @@ unsafe extern "C" fn on_event(
     _kind: u64,
     _data: *mut c_void,
 ) {
-    // SAFETY: Redis has just called with this context.
+    // SAFETY: Redis has passed this context to the current callback.
     if let Some(server) = unsafe { Server::new(context) } {
         guarded(&server, (), || match event.id {
             SHUTDOWN => module::end(&server, StopReason::Shutdown),
@@ -83,11 +83,11 @@ unsafe extern "C" fn on_event(
 }
 
 unsafe extern "C" fn on_info(reply: *mut InfoReply, _for_crash_report: c_int) {
-    // SAFETY: Redis has just called with this reply.
+    // SAFETY: Redis has passed this reply to the current callback.
     unsafe { add_info(reply, c"announcing", is_announcing().into()) }
 }
 
-/// Calls `act`, and logs a panic. Otherwise the panic would end Redis.
+/// Calls `act`. After a panic, logs the panic and returns `otherwise`. An uncaught panic would end Redis.
 fn guarded<T>(server: &Server<'_>, otherwise: T, act: impl FnOnce() -> T) -> T {
     caught(act).unwrap_or_else(|message| {
         server.log(
@@ -99,7 +99,7 @@ fn guarded<T>(server: &Server<'_>, otherwise: T, act: impl FnOnce() -> T) -> T {
 }
 
 fn caught<T>(act: impl FnOnce() -> T) -> Result<T, String> {
-    // The data that `act` changes is used further, even if a change is not complete.
+    // After a panic, the module keeps using its data, even if `act` has left a change incomplete.
     panic::catch_unwind(AssertUnwindSafe(act)).map_err(|panic| panic_text(&*panic).to_owned())
 }
 

@@ -1,7 +1,7 @@
-//! The part of Redis' module API (redismodule.h) that is needed. The crate `redis-module` would need libclang.
+//! The part of Redis' module API (redismodule.h) that we need. The crate `redis-module` would need libclang.
 //!
-//! Redis passes a context to each call. It begins with a function that finds the others by name. Valkey uses
-//! the same names. Call all of them only on Redis' main thread.
+//! Redis passes a context to each callback of a module. The context begins with a function that finds the other
+//! functions of the API by name. Valkey uses the same names. Call these functions only on Redis' main thread.
 
 use std::ffi::{CStr, CString, c_char, c_int};
 use std::marker::PhantomData;
@@ -30,13 +30,13 @@ const HANDLES_ASYNC_LOADING: c_int = 1 << 2;
 /// The type of an error reply.
 const ERROR_REPLY: c_int = 1;
 
-/// The functions of Redis. They stay at their addresses while Redis runs.
+/// The functions of Redis. Their addresses do not change while Redis runs.
 static FUNCTIONS: OnceLock<Functions> = OnceLock::new();
 
 #[derive(Debug, Eq, PartialEq)]
 pub(crate) struct ErrorReply(pub(crate) String);
 
-/// Redis, during one of its calls.
+/// Access to Redis, for the duration of one callback.
 pub(crate) struct Server<'a> {
     context: *mut Context,
     functions: &'static Functions,
@@ -46,7 +46,7 @@ pub(crate) struct Server<'a> {
 impl Server<'_> {
     /// # Safety
     ///
-    /// Redis has passed `context` to the current call, and `Self` is dropped before that call ends.
+    /// Redis has passed `context` to the current callback, and `Self` is dropped before that callback returns.
     pub(crate) unsafe fn new(context: *mut Context) -> Option<Self> {
         let find = || {
             // SAFETY: promised by the caller.
@@ -68,7 +68,7 @@ impl Server<'_> {
             Level::Info => c"notice",
         };
         let message = CString::new(message.replace('\0', " ")).unwrap_or_default();
-        // SAFETY: a format for one text, and a text.
+        // SAFETY: the format expects one string, and gets one string.
         unsafe {
             (self.functions.log)(
                 self.context,
@@ -79,10 +79,10 @@ impl Server<'_> {
         }
     }
 
-    /// What `CONFIG GET` answers, if there is such a command and such a parameter.
+    /// The value of a setting of Redis. `None` if the command `CONFIG` or the setting does not exist.
     pub(crate) fn config(&self, name: &CStr) -> Option<String> {
-        // SAFETY: the format is for two texts. The reply, if there is one, lives until it is freed,
-        // and parts of it are read before; any function takes a reply of any type.
+        // SAFETY: the format expects two strings. A reply that is not null lives until `free_reply`, and is read only
+        // before that. Each of these functions accepts a reply of any type.
         unsafe {
             let reply = (self.functions.call)(
                 self.context,
@@ -100,9 +100,9 @@ impl Server<'_> {
         }
     }
 
-    /// The value of a key, if it is a string.
+    /// The value of a key that holds a string.
     pub(crate) fn get(&self, key: &CStr) -> Option<String> {
-        // SAFETY: the format is for one text; for the rest, see above.
+        // SAFETY: the format expects one string. The reply is handled as in `config`.
         unsafe {
             let (get, format) = (c"GET".as_ptr(), c"c".as_ptr());
             let reply = (self.functions.call)(self.context, get, format, key.as_ptr());
@@ -119,11 +119,11 @@ impl Server<'_> {
         let args = args.map(|arg| CString::new(arg).unwrap_or_default());
         let [a, b, c, d, e, f] = args.each_ref().map(|arg| arg.as_ptr());
         let [version] = self.info(c"server", [c"redis_version"]);
-        let is_redis_6 = version.is_some_and(|it| it.starts_with("6."));
-        // SAFETY: the format is for six texts. A thread-safe context needs the lock that the main thread
-        // holds now, and is freed after the reply. For the rest, see above.
+        let is_redis_6 = version.is_some_and(|version| version.starts_with("6."));
+        // SAFETY: the format expects six strings. A thread-safe context needs Redis' global lock, which the main thread
+        // holds now. That context is freed after the reply. The reply is handled as in `config`.
         unsafe {
-            // In any other context, Redis 6 replicates MULTI twice, and crashes.
+            // Without a thread-safe context, Redis 6 replicates MULTI twice, and crashes.
             let own = is_redis_6.then(|| (self.functions.thread_safe_context)(ptr::null_mut()));
             let (context, eval, format) = (
                 own.unwrap_or(self.context),
@@ -132,14 +132,14 @@ impl Server<'_> {
             );
             let reply = (self.functions.call)(context, eval, format, a, b, c, d, e, f);
             let result = self.take_pair(reply);
-            own.inspect(|it| (self.functions.free_thread_safe_context)(*it));
+            own.inspect(|own_context| (self.functions.free_thread_safe_context)(*own_context));
             result
         }
     }
 
     /// # Safety
     ///
-    /// `reply` is null, or a reply that was not freed. This frees it.
+    /// `reply` is null, or a reply that was not freed. This function frees the reply.
     unsafe fn take_pair(&self, reply: *mut Reply) -> Result<[String; 2], ErrorReply> {
         // SAFETY: promised by the caller.
         unsafe {
@@ -158,7 +158,7 @@ impl Server<'_> {
 
     /// Whether a module may write. During `CLIENT PAUSE` or a failover, a write would crash Redis.
     pub(crate) fn may_write(&self) -> bool {
-        // SAFETY: it has no arguments.
+        // SAFETY: the function has no arguments.
         !self.is_replica() && unsafe { (self.functions.is_paused)() } == 0
     }
 
@@ -170,15 +170,15 @@ impl Server<'_> {
             return None;
         }
         let mut length = 0;
-        // SAFETY: promised by the caller. Of a reply that is no string, the text is null.
+        // SAFETY: promised by the caller. If the reply is not a string, Redis returns null.
         unsafe {
             let text = (self.functions.reply_string)(reply, &raw mut length);
             to_string(text, length)
         }
     }
 
-    /// Whether Redis loads data, and answers nobody meanwhile. `false` for a replica with
-    /// `repl-diskless-load swapdb`, which answers with its old data.
+    /// Whether Redis is loading data, and serves no client meanwhile. `false` for a replica with
+    /// `repl-diskless-load swapdb`, which goes on serving its old data.
     pub(crate) fn is_loading(&self) -> bool {
         self.flags() & (IS_LOADING | IS_ASYNC_LOADING) == IS_LOADING
     }
@@ -198,8 +198,8 @@ impl Server<'_> {
         section: &CStr,
         fields: [&CStr; COUNT],
     ) -> [Option<String>; COUNT] {
-        // SAFETY: the context is valid, and the information is freed once it has been read. A field
-        // that is not there is null.
+        // SAFETY: the context is valid, and `info` is freed only after all fields are copied. For a missing field,
+        // Redis returns null.
         unsafe {
             let info = (self.functions.info)(self.context, section.as_ptr());
             let values = fields.map(|field| {
@@ -211,9 +211,9 @@ impl Server<'_> {
         }
     }
 
-    /// Registers the module. Returns `false` if there is already one with this name.
+    /// Registers the module. Returns `false` if Redis already has a module with this name.
     pub(crate) fn register(&self, name: &'static CStr) -> bool {
-        // SAFETY: the context is that of a module that is being loaded, and the name lives for ever.
+        // SAFETY: the context belongs to a module that is being loaded, and the name is static.
         unsafe {
             let is_free = (self.functions.is_name_busy)(name.as_ptr()) == 0;
             if is_free {
@@ -227,13 +227,13 @@ impl Server<'_> {
 
     pub(crate) fn subscribe(&self, id: u64, on_event: EventFn) -> bool {
         let event = RawEvent { id, version: 1 };
-        // SAFETY: the function is one for events.
+        // SAFETY: `on_event` has the signature of an event callback.
         unsafe { (self.functions.subscribe)(self.context, event, on_event) == OK }
     }
 
     /// Lets the module add to `INFO`.
     pub(crate) fn register_info(&self, on_info: InfoFn) {
-        // SAFETY: the context is that of a module that is being loaded.
+        // SAFETY: the context belongs to a module that is being loaded.
         unsafe { (self.functions.register_info)(self.context, on_info) };
     }
 
@@ -249,7 +249,7 @@ impl Server<'_> {
         let arguments = unsafe { slice::from_raw_parts(arguments, count) };
         let text = |argument: &*mut RedisString| {
             let mut length = 0;
-            // SAFETY: it is a string of Redis, which lives as long as this call.
+            // SAFETY: `argument` is a string of Redis, which lives until the current callback returns.
             unsafe {
                 let text = (self.functions.string)(*argument, &raw mut length);
                 to_string(text, length).unwrap_or_default()
@@ -263,7 +263,7 @@ impl Server<'_> {
 ///
 /// # Safety
 ///
-/// Redis has passed `reply` to the current call.
+/// Redis has passed `reply` to the current callback.
 pub(crate) unsafe fn add_info(reply: *mut InfoReply, field: &CStr, value: i64) {
     if let Some(functions) = FUNCTIONS.get() {
         // SAFETY: promised by the caller. Redis refuses a section that was not asked for.

@@ -1,27 +1,26 @@
-//! What the Redis modules `promoter` and `unicaster` have in common: they announce the Redis that loads
-//! them.
+//! The common code of the Redis modules `promoter` and `unicaster`. Each module announces the Redis in which it runs.
 //!
-//! A module implements [`ModuleKind`], which says where the announcements go. [`export!`] gives Redis the
-//! two functions that it looks for in a module. The rest is here:
+//! A module implements [`ModuleKind`], which says where the heartbeats go. [`export!`] defines the two functions that
+//! Redis looks for in a module. This crate does the rest:
 //!
 //! - `ffi.rs`: the functions of Redis; `entry.rs`: the functions that Redis calls;
 //! - `module.rs`: runs on Redis' main thread, and records the state of Redis five times a second;
-//! - `watch.rs`: a thread that reads this state, and announces Redis if it can be used. It can send `down`
+//! - `watch.rs`: a thread that reads this state, and announces Redis while Redis is usable. The thread can send `down`
 //!   even if the main thread hangs;
 //! - `settings.rs`: the environment and the arguments of `loadmodule`.
 //!
 //! # Replacing a module
 //!
-//! Restart Redis, or unload the module and load the new file from another path. From the same path, Redis
-//! gets the old module again: it stays in memory after `MODULE UNLOAD`, since other modules may have chained
-//! their signal handlers to its own.
+//! Restart Redis, or unload the module and load the new file from another path. From the same path, Redis would get the
+//! old code again. The old code stays in memory after `MODULE UNLOAD`, since other modules may have chained their
+//! signal handlers to our handler.
 //!
 //! # Settings
 //!
-//! Each has an environment variable and an argument of `loadmodule`. The argument is the variable's name in
-//! lower case, with dashes, and without its prefix, such as `REDIS_BROADCAST_`: `interval`, `key-file`.
-//! Arguments win. If a value is invalid, Redis' log says so, and which default is used instead.
-//! `docs/settings.md` lists them.
+//! Each setting has an environment variable and an argument of `loadmodule`. The argument is the variable's name in
+//! lower case, with dashes, and without a prefix such as `REDIS_BROADCAST_`: for example `interval` or `key-file`. An
+//! argument overrides its variable. If a value is invalid, Redis' log names the value and the default that is used
+//! instead. `docs/settings.md` lists all settings.
 
 #![cfg(unix)]
 
@@ -37,10 +36,10 @@ pub use module::ModuleKind;
 pub use settings::Options;
 pub use watch::{Audience, Handle};
 
-/// How much a line in Redis' log matters.
+/// The level of a line in Redis' log.
 pub use imqueue_udp_net::Level as LogLevel;
 
-/// Gives Redis the functions that it looks for in a module, for a type that implements [`ModuleKind`].
+/// Defines the functions that Redis looks for in a module, for a type that implements [`ModuleKind`].
 #[macro_export]
 macro_rules! export {
     ($kind:ty) => {
@@ -48,7 +47,7 @@ macro_rules! export {
         ///
         /// # Safety
         ///
-        /// Only Redis may call this, as its module API says.
+        /// Only Redis may call this function, as its module API describes.
         #[unsafe(no_mangle)]
         pub unsafe extern "C" fn RedisModule_OnLoad(
             context: *mut $crate::Context,
@@ -63,7 +62,7 @@ macro_rules! export {
         ///
         /// # Safety
         ///
-        /// Only Redis may call this, as its module API says.
+        /// Only Redis may call this function, as its module API describes.
         #[unsafe(no_mangle)]
         pub unsafe extern "C" fn RedisModule_OnUnload(
             context: *mut $crate::Context,

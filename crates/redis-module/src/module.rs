@@ -21,7 +21,7 @@ use crate::watch::{Audience, Handle, State, StopReason, Watch};
 pub trait ModuleKind: Sized + Send + 'static {
     /// The name in `MODULE LIST`.
     const NAME: &'static CStr;
-    /// Where its announcements go.
+    /// Where the module's heartbeats go.
     const AUDIENCE: Audience;
 
     /// Reads the settings that only this module has, and begins to look for the hosts to announce to. `Self`
@@ -33,15 +33,15 @@ pub trait ModuleKind: Sized + Send + 'static {
     fn start(options: &mut Options, handle: Handle) -> Result<Self, Box<dyn Error>>;
 }
 
-/// The module while it is loaded. This static stays in memory after `MODULE UNLOAD`, so the next load must be
-/// able to set it again.
+/// The loaded module. This static stays in memory after `MODULE UNLOAD`, so the next load must be able to set a new
+/// value.
 static MODULE: Mutex<Option<Module>> = Mutex::new(None);
 
-/// How often the state of Redis is read. That takes some tens of microseconds.
+/// How often the state of Redis is read. One reading takes some tens of microseconds.
 const PERIOD: Duration = Duration::from_millis(200);
 
 struct Module {
-    // In the order in which they are dropped.
+    // The fields are dropped in this order.
     _kind: Box<dyn Any + Send>,
     watch: Watch,
     settings: Settings,
@@ -51,7 +51,7 @@ struct Module {
     last_recovery_report: Option<String>,
 }
 
-/// Starts the module, before it gets any events.
+/// Starts the module. Redis sends no events before this function has returned.
 pub(crate) fn load<K: ModuleKind>(
     server: &Server<'_>,
     arguments: &[String],
@@ -92,7 +92,7 @@ pub(crate) fn end(server: &Server<'_>, stop_reason: StopReason) {
     }
 }
 
-/// Reads the state of Redis, if that is due. Does nothing inside another call of itself.
+/// Reads the state of Redis, if a reading is due. Does nothing if Redis re-enters this function.
 pub(crate) fn tick(server: &Server<'_>) {
     let mut slot = match MODULE.try_lock() {
         Ok(slot) => slot,
@@ -109,7 +109,10 @@ impl Module {
         if server.is_loading() {
             return self.watch.set_state(State::NotReady(HealthStatus::Loading));
         }
-        if self.state_read_at.is_some_and(|at| at.elapsed() < PERIOD) {
+        if self
+            .state_read_at
+            .is_some_and(|read_at| read_at.elapsed() < PERIOD)
+        {
             return;
         }
         self.state_read_at = Some(Instant::now());
@@ -122,7 +125,7 @@ impl Module {
         }
     }
 
-    /// Puts back what a killed drain has staged.
+    /// Puts the messages that a killed drain has staged back into their queues.
     fn recover(&mut self, server: &Server<'_>) {
         self.recover_at = Instant::now() + RECOVERY_INTERVAL;
         let report = match server.eval(recover_args(&self.recovery_cursor)) {
@@ -174,8 +177,8 @@ impl Module {
     }
 }
 
-/// Whether Redis refuses all writes, since it could not save its data. After a failed dump, this depends on
-/// its configuration.
+/// Whether Redis refuses all writes because saving to disk has failed. A failed AOF write always has that effect. After
+/// a failed dump, the settings `stop-writes-on-bgsave-error` and `save` decide.
 fn refuses_writes(server: &Server<'_>) -> bool {
     let fields = [c"rdb_last_bgsave_status", c"aof_last_write_status"];
     let [dump, log] = server.info(c"persistence", fields);

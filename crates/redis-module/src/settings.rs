@@ -8,7 +8,7 @@ use std::time::Duration;
 use imqueue_broker::{Selection, settings};
 use imqueue_udp_net::DEFAULT_PORT;
 
-/// The arguments and the environment of a module. It collects warnings about invalid values.
+/// The arguments and the environment of a module, and the warnings about invalid values.
 pub struct Options {
     /// The names and values that were not read yet.
     arguments: Vec<(String, String)>,
@@ -32,7 +32,7 @@ pub(crate) struct Settings {
     pub(crate) selection: Selection,
 }
 
-/// A day. Longer times can overflow.
+/// The limit for a setting in seconds: one day. Without a limit, arithmetic on times could overflow.
 const MAX_SECONDS: u64 = 86_400;
 
 impl Options {
@@ -68,7 +68,9 @@ impl Options {
         parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Option<T> {
         let prefixes = ["REDIS_BROADCAST_", "IMQ_FLEET_", "IMQ_ANNOUNCER_"];
-        let short = prefixes.iter().find_map(|it| variable.strip_prefix(it));
+        let short = prefixes
+            .iter()
+            .find_map(|prefix| variable.strip_prefix(prefix));
         let argument = normalize(short.unwrap_or(variable));
         let place = self
             .arguments
@@ -102,7 +104,8 @@ impl Options {
         Duration::from_secs(seconds.unwrap_or(default))
     }
 
-    /// Returns the warnings. Call it after all settings have been read.
+    /// Returns the warnings. Call this method after all settings have been read, since each unread argument adds a
+    /// warning.
     pub(crate) fn finish(mut self) -> Vec<String> {
         for (name, _) in self.arguments {
             let warning = format!("argument {name:?} is ignored: it is unknown, or given twice");
@@ -234,7 +237,7 @@ mod tests {
             r#"argument "alone" has no value"#,
         ] {
             assert!(
-                warnings.iter().any(|it| it.contains(text)),
+                warnings.iter().any(|warning| warning.contains(text)),
                 "{text}: {warnings:?}"
             );
         }

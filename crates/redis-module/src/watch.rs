@@ -1,5 +1,5 @@
-//! A thread that announces Redis. Redis' main thread records the state of Redis, and this thread reads it. If
-//! the state is old, the main thread hangs, and this thread pauses the heartbeats.
+//! The thread that announces Redis. Redis' main thread records the state of Redis, and the announcing thread reads that
+//! record. An old record means that the main thread hangs, so the announcing thread pauses the heartbeats.
 
 use std::io::{self, Read, Write};
 use std::mem;
@@ -34,7 +34,7 @@ pub enum Audience {
 /// The state of Redis.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum State {
-    /// It serves clients on this port.
+    /// Redis serves clients on this port.
     Serving(u16, Transport),
     NotReady(HealthStatus),
 }
@@ -44,17 +44,18 @@ pub(crate) enum State {
 pub(crate) enum StopReason {
     /// Redis stops, so `down` is sent.
     Shutdown,
-    /// Redis goes on.
+    /// Only the module is unloaded. Redis keeps running, so no `down` is sent.
     Unload,
 }
 
-/// The signals that stop Redis. Its own handlers get them, too, and act up to 0.1 s later.
+/// The signals that stop Redis. Redis' own handlers get these signals too, and Redis acts up to 0.1 s later.
 const SIGNALS: [i32; 2] = [libc::SIGTERM, libc::SIGINT];
 
-/// How often the thread looks whether this host has other addresses now.
+/// How often the thread checks the addresses of this host, and whether the main thread hangs.
 const PERIOD: Duration = Duration::from_millis(250);
 
-/// How long Redis may take to stop after a signal. If it still serves clients later, it is announced again.
+/// How long Redis may take to stop after a signal. A Redis that still serves clients after this time is announced
+/// again.
 const SIGNAL_GRACE: Duration = Duration::from_secs(1);
 
 /// Before Redis stops, `down` is sent three times, or less often if that takes longer than this.
@@ -63,7 +64,8 @@ const DOWN_BUDGET: Duration = Duration::from_millis(50);
 /// How long Redis waits for the last `down`, in case the network thread does not run.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Not behind a lock: Redis also asks for `INFO` while the module runs, and when it crashes.
+/// The value for `INFO`. A lock would not be safe here: Redis also builds `INFO` while the module's own code runs, and
+/// during a crash.
 static IS_ANNOUNCING: AtomicBool = AtomicBool::new(false);
 
 /// Whether heartbeats go out, to at least one host or network.
@@ -71,7 +73,7 @@ pub(crate) fn is_announcing() -> bool {
     IS_ANNOUNCING.load(Ordering::Relaxed)
 }
 
-/// With this, the main thread controls the announcing thread.
+/// The main thread's handle on the announcing thread.
 #[derive(Debug)]
 pub(crate) struct Watch {
     shared: Arc<Shared>,
@@ -79,7 +81,8 @@ pub(crate) struct Watch {
     thread: JoinHandle<()>,
 }
 
-/// A [`ModuleKind`](crate::ModuleKind) uses it to name hosts and to write to Redis' log, from any thread.
+/// Lets a [`ModuleKind`](crate::ModuleKind) set the hosts that get heartbeats, and write to Redis' log, from any
+/// thread.
 #[derive(Clone, Debug)]
 pub struct Handle(Arc<Shared>);
 
@@ -96,7 +99,7 @@ struct Mailbox {
     state: State,
     /// When the main thread last recorded the state.
     recorded_at: Instant,
-    /// The hosts to announce to, if they have changed.
+    /// A new list of hosts to announce to, which the announcing thread has not applied yet.
     hosts: Option<Vec<IpAddr>>,
     lines: Vec<LogLine>,
     stop_reason: Option<StopReason>,
@@ -141,7 +144,9 @@ impl Watch {
             thread.announcer.set_destinations(vec![everybody.into()]);
         }
         let thread = spawn_without_signals("imq-watch", move || thread.run(wakeups))?;
-        let signals = SIGNALS.iter().filter_map(|it| wake_on(*it, &shared).ok());
+        let signals = SIGNALS
+            .iter()
+            .filter_map(|signal| wake_on(*signal, &shared).ok());
         Ok(Self {
             signals: signals.collect(),
             shared,
@@ -167,7 +172,7 @@ impl Watch {
         mem::take(&mut self.shared.mailbox().lines)
     }
 
-    /// Ends the thread.
+    /// Ends the thread, and returns its remaining lines for the log.
     pub(crate) fn end(self, stop_reason: StopReason) -> Vec<LogLine> {
         for signal in &self.signals {
             signal_hook_registry::unregister(*signal);
@@ -180,7 +185,7 @@ impl Watch {
 }
 
 impl Handle {
-    /// From now on, Redis is announced only to these hosts. New ones get an announcement at once.
+    /// From now on, Redis is announced only to these hosts. New hosts get a heartbeat at once.
     pub fn set_destinations(&self, hosts: Vec<IpAddr>) {
         self.0.mailbox().hosts = Some(hosts);
         self.0.wake();
@@ -198,7 +203,7 @@ impl Shared {
     }
 
     fn wake(&self) {
-        // If the socket is full, the thread is awake.
+        // A failed write does no harm: a full socket holds unread bytes, which wake the thread anyway.
         (&self.wake_socket).write_all(&[0]).ok();
     }
 }
@@ -207,14 +212,15 @@ impl Shared {
 fn wake_on(signal: i32, shared: &Arc<Shared>) -> io::Result<SigId> {
     let (shared, process) = (Arc::clone(shared), process::id());
     let action = move || {
-        // A child process, which saves data, has the same handlers.
+        // Redis forks a child process to save its data, and the child inherits this handler. Ignore the child's
+        // signals.
         if process::id() == process {
             shared.was_signaled.store(true, Ordering::SeqCst);
             shared.wake();
         }
     };
-    // SAFETY: the action stores a bool, asks for the process id and writes a byte, which a signal
-    // handler may do. The module is linked so that it is never unmapped.
+    // SAFETY: the action stores a bool, asks for the process id and writes a byte, all of which a signal handler may
+    // do. The linker option in `link/module.rs` keeps the code of the action in memory.
     unsafe { signal_hook_registry::register(signal, action) }
 }
 
@@ -226,7 +232,7 @@ struct AnnouncerThread {
     port: u16,
     selection: Selection,
     hosts: Vec<IpAddr>,
-    /// When a signal came.
+    /// When the last of the [`SIGNALS`] came.
     signaled_at: Option<Instant>,
     /// The last line in the log that says whether Redis is announced.
     last_line: Option<LogLine>,
@@ -290,18 +296,20 @@ impl AnnouncerThread {
 
     /// Where services reach this Redis.
     fn addresses(&self, port: u16) -> Result<Vec<Address>, AddressError> {
-        /// How many hosts are tried. If none of them can be reached, the others cannot either.
+        /// How many hosts are tried. If none of these hosts has a route, we assume the same for the other hosts.
         const TRIED: usize = 10;
 
         let own: Vec<_> = match self.audience {
             Audience::Networks => {
                 let own = broadcast_addresses(&self.selection)?;
-                own.into_iter().map(|it| (it.into(), Some(it))).collect()
+                own.into_iter()
+                    .map(|address| (address.into(), Some(address)))
+                    .collect()
             }
             Audience::Hosts => {
                 let hosts = self.hosts.iter().take(TRIED);
                 let towards =
-                    |it: &IpAddr| address_towards((*it, self.port).into(), &self.selection);
+                    |host: &IpAddr| address_towards((*host, self.port).into(), &self.selection);
                 let found = hosts.map(towards).reduce(Result::or);
                 found
                     .transpose()?
@@ -315,7 +323,10 @@ impl AnnouncerThread {
             .map(|(host, interface): (IpAddr, _)| (SocketAddr::new(host, port), interface))
             .partition(|(address, _)| is_listened_on(*address) != Some(false));
         if open.is_empty() && !closed.is_empty() {
-            let closed: Vec<_> = closed.iter().map(|it| it.0.to_string()).collect();
+            let closed: Vec<_> = closed
+                .iter()
+                .map(|(address, _)| address.to_string())
+                .collect();
             return Err(AddressError::NotListening(closed.join(", ")));
         }
         let address = |(address, interface): (SocketAddr, _)| Address {
@@ -334,7 +345,7 @@ impl AnnouncerThread {
     }
 }
 
-/// Waits until the thread is woken, or its time is up.
+/// Waits until the thread is woken, or until [`PERIOD`] has passed.
 fn wait(wakeups: &mut UnixStream) {
     // If the buffer is full, there may be more to read.
     while matches!(wakeups.read(&mut [0; 64]), Ok(64)) {}
@@ -342,7 +353,7 @@ fn wait(wakeups: &mut UnixStream) {
 
 /// The state of Redis now, from what the main thread has recorded.
 fn current_state(mailbox: &Mailbox, now: Instant, signaled_at: Option<Instant>) -> State {
-    if signaled_at.is_some_and(|at| mailbox.recorded_at < at + SIGNAL_GRACE) {
+    if signaled_at.is_some_and(|signaled_at| mailbox.recorded_at < signaled_at + SIGNAL_GRACE) {
         return State::NotReady(HealthStatus::Stopped("it got a signal to stop".to_owned()));
     }
     if matches!(mailbox.state, State::Serving(..))
@@ -377,7 +388,7 @@ mod tests {
         assert!(is_serving(&mailbox, 4_999, None));
         assert!(!is_serving(&mailbox, 5_000, None));
 
-        // After a signal it is not announced, unless it still serves clients after a second.
+        // After a signal, Redis is announced again only if it still serves clients a second later.
         assert!(!is_serving(&mailbox, 100, Some(start)));
         mailbox.recorded_at = start + ms(1000);
         assert!(is_serving(&mailbox, 1000, Some(start)));

@@ -1,4 +1,4 @@
-//! One connection, logged in: TCP, TLS or a Unix socket.
+//! A connection to a Redis over TCP, TLS or a Unix socket, and the login.
 
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
@@ -19,7 +19,8 @@ use tokio::task::JoinSet;
 
 use crate::{ConnectionAddr, ConnectionInfo, Tls, describe_tls_error};
 
-/// Anybody can announce a server whose reply never ends, and the `redis` crate would buffer all of it.
+/// The default limit for one reply. Anybody can announce a server whose reply never ends, and the `redis` crate would
+/// buffer that reply without a limit.
 const MAX_REPLY_BYTES: usize = 256 * 1024;
 
 /// Why a connection or a command failed.
@@ -28,9 +29,9 @@ pub enum ClientError {
     /// An error reply.
     #[error("{code} {detail}")]
     Reply {
-        /// Its first word, such as `NOAUTH`.
+        /// The first word of the reply, such as `NOAUTH`.
         code: String,
-        /// The rest.
+        /// The rest of the reply.
         detail: String,
     },
     /// The peer was silent for this time.
@@ -119,11 +120,11 @@ pub fn without_password(error: &str, password: &str) -> String {
     }
 }
 
-/// A connection for one request at a time. It is not reopened.
+/// A connection for one request at a time. A closed connection is not reopened.
 #[derive(Debug)]
 pub struct Connection {
     client: MultiplexedConnection,
-    /// The task that owns the stream. It is aborted when this is dropped.
+    /// The task that owns the stream. Dropping the connection aborts the task.
     driver: JoinSet<()>,
     /// How many more bytes the current reply may have.
     budget: Arc<AtomicUsize>,
@@ -148,7 +149,7 @@ impl Connection {
                 Self::over(secure(stream, host, tls.as_ref()).await?).await?
             }
         };
-        // The crate's own login would hide the error reply.
+        // We send AUTH ourselves, because the login of the `redis` crate would hide the error reply.
         if let Some(password) = &info.password {
             let password = password.read()?;
             let login = connection
@@ -193,7 +194,7 @@ impl Connection {
         Ok(command.query_async(&mut self.client).await?)
     }
 
-    /// Returns `None` if the command is forbidden.
+    /// Runs a command. Returns `None` if the command is forbidden.
     pub async fn query_if_allowed<T: FromRedisValue>(
         &mut self,
         command: &Cmd,
@@ -204,7 +205,7 @@ impl Connection {
         }
     }
 
-    /// Fails if any reply is an error.
+    /// Runs several commands. Fails if any reply is an error.
     pub async fn pipeline<T: FromRedisValue>(
         &mut self,
         commands: &Pipeline,
@@ -219,7 +220,7 @@ impl Connection {
     }
 }
 
-/// Fails with [`ClientError::Timeout`] if the request takes longer.
+/// Fails with [`ClientError::Timeout`] if the request takes longer than `time`.
 pub async fn with_timeout<T, E: From<ClientError>>(
     time: Duration,
     request: impl Future<Output = Result<T, E>>,
@@ -229,7 +230,7 @@ pub async fn with_timeout<T, E: From<ClientError>>(
         .or(Err(ClientError::Timeout(time)))?
 }
 
-/// Endless delays between attempts. They double up to eight times the first. Jitter adds up to 100 %.
+/// An endless backoff. The delay starts at `first`, and doubles up to eight times `first`. Jitter adds up to 100 %.
 pub fn backoff(first: Duration) -> ExponentialBackoff {
     let delays = ExponentialBuilder::new()
         .with_min_delay(first)
@@ -237,7 +238,7 @@ pub fn backoff(first: Duration) -> ExponentialBackoff {
     delays.with_jitter().without_max_times().build()
 }
 
-/// Fails when it has used up its budget of bytes.
+/// A reader that fails once its budget of bytes is used up.
 struct LimitedReader<R>(R, Arc<AtomicUsize>);
 
 impl<R: AsyncRead + Unpin> AsyncRead for LimitedReader<R> {

@@ -19,11 +19,11 @@ pub struct ConnectionInfo {
     pub addr: ConnectionAddr,
     /// The ACL user. `None`: the default user.
     pub user: Option<String>,
-    /// `None`: no login.
+    /// Without a password, the connection does not log in.
     pub password: Option<Password>,
     /// Whether `tls` applies.
     pub uses_tls: bool,
-    /// The certificates.
+    /// The certificates for TLS.
     pub tls: TlsOptions,
 }
 
@@ -41,14 +41,14 @@ impl ConnectionInfo {
 /// Where a Redis listens.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum ConnectionAddr {
-    /// A name or an IP address, IPv6 without brackets.
+    /// The host and the port. The host is a name or an IP address, IPv6 without brackets.
     Tcp(String, u16),
     /// A Unix socket.
     Unix(PathBuf),
 }
 
 impl ConnectionAddr {
-    /// Whether only this host can reach it.
+    /// Whether only this host can reach the address.
     pub fn is_local(&self) -> bool {
         match self {
             Self::Unix(_) => true,
@@ -86,7 +86,7 @@ impl fmt::Debug for Password {
 }
 
 impl Password {
-    /// Line breaks at the end of a file do not belong to the password.
+    /// Returns the password. Line breaks at the end of a file are removed.
     pub fn read(&self) -> io::Result<String> {
         match self {
             Self::Text(text) => Ok(text.clone()),
@@ -107,22 +107,22 @@ pub struct RedisUrl {
     pub uses_tls: bool,
     /// The ACL user.
     pub user: Option<String>,
-    /// Without percent-encoding.
+    /// The password, with its percent-encoding decoded.
     pub password: Option<String>,
 }
 
-/// Why a text is no [`RedisUrl`]. No message shows the text, which may contain a password.
+/// Why a text is not a valid [`RedisUrl`]. No error shows the text, which may contain a password.
 #[derive(Debug, Eq, Error, PartialEq)]
 pub enum InvalidUrl {
-    /// It has none of the known forms.
+    /// The text has none of the known forms.
     #[error("expected host:port, redis://user:password@host:port, rediss://... or unix:///path")]
     Form,
-    /// It selects a database in which no service looks.
+    /// The URL selects a database other than 0, where no service would look.
     #[error(
         "only database 0 is used. To keep applications apart, give their queues different prefixes, by the option \"prefix\""
     )]
     Database,
-    /// Other clients read settings from there, which would be ignored here.
+    /// The URL has a query or a fragment. Other clients read settings from there, and we would ignore those settings.
     #[error("a URL must have no query and no fragment. In a password, write ? as %3F and # as %23")]
     Query,
 }
@@ -132,7 +132,7 @@ impl FromStr for RedisUrl {
 
     fn from_str(text: &str) -> Result<Self, InvalidUrl> {
         let url = match text.split_once("://") {
-            // The crate is built without its own TLS.
+            // The `redis` crate is built without its own TLS, so that crate would reject the scheme `rediss`.
             Some(("rediss", rest)) => format!("redis://{rest}"),
             Some(_) => text.to_owned(),
             None if text.starts_with('/') => format!("unix://{text}"),

@@ -7,10 +7,10 @@ use std::fmt;
 
 use redis::Cmd;
 
-/// Behind a queue, it names the sorted set of its delayed messages.
+/// A queue's key plus this suffix is the sorted set of the queue's delayed messages.
 pub const DELAYED_SUFFIX: &str = ":delayed";
 
-/// Behind a queue, it names the list of its dead letters.
+/// A queue's key plus this suffix is the list of the queue's dead letters.
 pub const DEAD_LETTER_SUFFIX: &str = ":dead-letters";
 
 const HEARTBEATS_SUFFIX: &str = ":lease-heartbeats";
@@ -31,12 +31,12 @@ pub fn dead_letter_key(queue: &str) -> String {
     format!("{queue}{DEAD_LETTER_SUFFIX}")
 }
 
-/// A key that does not exist outside of a script. Writes that must change nothing use it.
+/// A key for write commands that must change nothing. The key never exists outside of a script.
 pub fn scratch_key(queue: &str) -> String {
     format!("{queue}:never-written")
 }
 
-/// The sorted set of our consumers that lease messages of a queue. Each score is a heartbeat.
+/// The sorted set of our consumers that lease messages of a queue. Each score is a consumer heartbeat.
 pub fn heartbeats_key(queue: &str) -> String {
     format!("{queue}{HEARTBEATS_SUFFIX}")
 }
@@ -47,8 +47,8 @@ pub fn index_key(queue: &str, consumer: &str) -> String {
     format!("{queue}{INDEX_INFIX}{consumer}")
 }
 
-/// The commands that let other consumers find these leases, in case their consumer dies. They have to run before
-/// the keys get their messages. Each lease is its number and its key.
+/// The commands that let other consumers find these leases, in case `consumer` dies. Run the commands before the lease
+/// keys get their messages. Each element of `leases` is the number and the key of a lease.
 pub fn register_leases(queue: &str, consumer: &str, leases: &[(u64, &str)]) -> Vec<Cmd> {
     let mut list = redis::cmd("ZADD");
     list.arg((heartbeats_key(queue), "NX", 1, consumer));
@@ -75,7 +75,7 @@ pub fn is_reply_queue(queue: &str) -> bool {
 
 /// Makes the id of one of our consumers: the first four groups of a UUID of version 8.
 ///
-/// Core uses version 4. So the key of a lease shows whether a heartbeat stands behind the lease.
+/// Core uses version 4. So the key of a lease shows whether its consumer writes consumer heartbeats.
 pub fn consumer_id(random: u128) -> String {
     let digits = format!("{random:032x}");
     let [first, second, third, fourth] = [0..8, 8..12, 12..15, 15..18].map(|part| &digits[part]);
@@ -98,14 +98,14 @@ pub struct Lease<'a> {
     pub queue: &'a str,
     /// Makes the key unique.
     pub id: &'a str,
-    /// Missing up to core 3.4.2.
+    /// The process that holds the lease. Up to core 3.4.2, the key has no owner.
     pub owner: Option<&'a str>,
-    /// After this date, a stock service may put the message back.
+    /// After this date, a stock service may requeue the message.
     pub expiry: u64,
 }
 
 impl<'a> Lease<'a> {
-    /// Returns `None` if the key is no lease.
+    /// Returns `None` if the key is not a lease.
     pub fn parse(key: &'a str) -> Option<Self> {
         let (rest, expiry) = key.rsplit_once(':').filter(|(_, last)| last.len() >= 13)?;
         let (rest, owner) =
@@ -121,7 +121,7 @@ impl<'a> Lease<'a> {
 
     /// The consumer whose heartbeat keeps this lease alive, and the number of the lease.
     ///
-    /// Returns `None` for a lease that only has its expiry: that of a stock service, or of a reply queue.
+    /// Returns `None` for the lease of a stock service or of a reply queue. Such a lease depends only on its expiry.
     pub fn consumer_and_number(&self) -> Option<(&'a str, u64)> {
         let (consumer, number) = self.id.rsplit_once('-')?;
         let number = u64::from_str_radix(number, 16).ok()?;
@@ -142,11 +142,11 @@ impl fmt::Display for Lease<'_> {
 /// The name of a connection: `QUEUE:CHANNEL:OWNER`.
 #[derive(Debug)]
 pub struct ClientName {
-    /// The queue that opened it.
+    /// The queue that opened the connection.
     pub queue: String,
-    /// Whether it takes the messages of that queue.
+    /// Whether the connection pops the messages of that queue.
     pub is_reader: bool,
-    /// Its process.
+    /// The process that opened the connection.
     pub owner: String,
 }
 
@@ -178,7 +178,7 @@ impl ClientName {
 
 /// Replaces each character that Redis refuses in the name of a connection, such as a space.
 pub fn printable(text: &str) -> String {
-    text.replace(|it: char| !it.is_ascii_graphic(), "_")
+    text.replace(|character: char| !character.is_ascii_graphic(), "_")
 }
 
 fn split_owner(text: &str) -> Option<(&str, &str)> {

@@ -21,26 +21,26 @@ use tokio_rustls::TlsConnector;
 
 type Certificates = Vec<CertificateDer<'static>>;
 
-/// Settings in files. Load them for each connection, so that certificates may be renewed while a
+/// TLS settings that name files. Load the files for each connection, so that certificates can be renewed while the
 /// program runs.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct TlsOptions {
-    /// The certificate authorities to trust. `None`: those of the system.
+    /// The certificate authorities to trust. `None` means the authorities of the system.
     pub ca: Option<PathBuf>,
     /// The client certificate with its chain, and its private key.
     pub client: Option<(PathBuf, PathBuf)>,
-    /// The name in the certificates of all servers. `None`: the host of each.
+    /// The name in the certificates of all servers. With `None`, each certificate must name the host of its server.
     pub name: Option<String>,
 }
 
-/// The same settings as texts in PEM, as Node.js has them.
+/// TLS settings that hold the PEM texts themselves, as the options of Node.js do.
 #[expect(missing_debug_implementations, reason = "it has a private key")]
 pub struct TlsPem {
     /// The certificate authorities to trust.
     pub ca: String,
     /// The client certificate with its chain, and its private key.
     pub client: Option<(String, String)>,
-    /// The name in the certificates of all servers. `None`: the host of each.
+    /// The name in the certificates of all servers. With `None`, each certificate must name the host of its server.
     pub name: Option<String>,
     /// If false, any certificate of a server is accepted.
     pub verifies: bool,
@@ -73,7 +73,7 @@ pub enum TlsError {
     Protocol(#[from] rustls::Error),
 }
 
-/// Settings that are ready for use.
+/// TLS settings that are parsed, and ready for a handshake.
 #[derive(Clone, Debug)]
 pub struct Tls {
     config: Arc<ClientConfig>,
@@ -81,7 +81,7 @@ pub struct Tls {
 }
 
 impl TlsOptions {
-    /// Reads the files. The error names the one that cannot be used.
+    /// Reads the files. The error names the file that cannot be used.
     pub fn load(&self) -> Result<Tls, TlsError> {
         let label = |path: &Path| path.display().to_string();
         let read = |path: &Path| {
@@ -95,7 +95,8 @@ impl TlsOptions {
         };
         let client = self.client.as_ref().map(|(certificate, key)| {
             let chain = read(certificate)?;
-            let key = PrivateKeyDer::from_pem_file(key).map_err(|it| TlsError::Pem(label(key), it));
+            let key =
+                PrivateKeyDer::from_pem_file(key).map_err(|error| TlsError::Pem(label(key), error));
             identity(&label(certificate), chain, key?)
         });
         Tls::new(
@@ -158,8 +159,8 @@ impl Tls {
     }
 }
 
-/// Says in words why a handshake has failed, and adds the text of rustls. Returns `None` for an error that is not
-/// of TLS, or whose text is clear already.
+/// Explains in plain words why a handshake has failed, and adds the text of rustls. Returns `None` if the error does
+/// not come from TLS, or if its text is clear already.
 pub fn describe_tls_error(error: &io::Error) -> Option<String> {
     use AlertDescription::{
         BadCertificate, CertificateExpired, CertificateRequired, HandshakeFailure, ProtocolVersion,
@@ -212,7 +213,8 @@ fn certificates(
     }
 }
 
-/// rustls cannot parse a certificate of X.509 version 1, but Redis can. So only a sure mismatch fails.
+/// Pairs the client certificate with its private key. rustls cannot parse a certificate of X.509 version 1, but Redis
+/// accepts such certificates. So the comparison of the keys fails only on a definite mismatch.
 fn identity(
     label: &str,
     chain: Certificates,
@@ -227,7 +229,8 @@ fn identity(
     }
 }
 
-/// The usual checks. As OpenSSL does, it also accepts a trusted certificate as that of the server itself.
+/// Checks the certificate of a server as rustls does, with one addition from OpenSSL: the server may present one of the
+/// trusted certificates itself, such as a self-signed certificate.
 #[derive(Debug)]
 struct Verifier {
     usual: Arc<WebPkiServerVerifier>,
@@ -264,7 +267,7 @@ impl ServerCertVerifier for Verifier {
             .verify_server_cert(certificate, chain, name, ocsp, now)
         {
             Err(_) if !self.verifies => Ok(ServerCertVerified::assertion()),
-            // webpki checks the dates before this, and the name after it.
+            // webpki has checked the dates before this error, but not yet the name. So only the name is left to check.
             Err(error)
                 if format!("{error:?}").contains("CaUsedAsEndEntity")
                     && self.trusted.contains(certificate) =>

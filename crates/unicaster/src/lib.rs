@@ -1,9 +1,9 @@
-//! The Redis module `unicaster`: announces the Redis that loads it to each pod of a Kubernetes namespace. Use
-//! it where the network delivers no broadcasts.
+//! The Redis module `unicaster`: announces its Redis to each pod of a Kubernetes namespace. Use this module where the
+//! network delivers no broadcasts.
 //!
-//! Before Redis stops, it sends `down` to all pods: three times, or less often if that takes over 50 ms.
+//! Before Redis stops, the module sends `down` to all pods: three times, or less often if that takes over 50 ms.
 //!
-//! `docs/settings.md` lists its settings.
+//! `docs/settings.md` lists the settings.
 
 #![cfg(unix)]
 
@@ -16,7 +16,7 @@ use imqueue_redis_module::{Audience, Handle, ModuleKind, Options};
 /// Announces its Redis to the pods that Kubernetes lists.
 #[derive(Debug)]
 struct Unicaster {
-    /// Follows the pods until it is dropped.
+    /// The pod watch, which runs until this field is dropped.
     _pods: Pods,
 }
 

@@ -1,4 +1,5 @@
-//! What a key is to a drain. `__test__/fixtures/keys.json` has examples from all versions of core.
+//! Recognizes the keys and the messages of @imqueue. `__test__/fixtures/keys.json` has examples from all versions of
+//! core.
 
 use std::io::{BufReader, Read};
 
@@ -9,7 +10,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use uuid::fmt::Hyphenated;
 
-/// Redis takes no longer string, so a gzip packet that unpacks to more is no message.
+/// The longest string that Redis accepts. A gzip packet that unpacks to more bytes does not count as a message.
 const MAX_MESSAGE_BYTES: u64 = 512 << 20;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -18,16 +19,16 @@ pub(super) enum KeyType {
     SortedSet,
 }
 
-/// What a key is, if it is @imqueue's.
+/// The role that a key has in @imqueue, judged by its name and its type.
 #[derive(Debug, Eq, PartialEq)]
 pub(super) enum Layout<'a> {
     /// `PREFIX:NAME`, or `PREFIX:NAME:delayed` for a sorted set.
     Queue(&'a str),
-    /// A message that a worker has taken with `safeDelivery`.
+    /// A message that a consumer has taken with `safeDelivery`.
     Lease(Lease<'a>),
-    /// A drain has renamed this key.
+    /// A key that a drain has staged. The value is the original name.
     Staged(&'a str),
-    /// The heartbeats or the index of our consumers. They hold no message, and mean nothing on another broker.
+    /// The consumer heartbeats or a lease index. Such a key holds no message, and means nothing on another broker.
     Bookkeeping,
 }
 
@@ -50,7 +51,7 @@ impl<'a> Layout<'a> {
 pub(super) fn is_message(element: &[u8]) -> bool {
     match str::from_utf8(element) {
         Ok(text) if text.starts_with('\x1f') => {
-            let bytes: Vec<_> = text.chars().map(|it| it as u8).collect();
+            let bytes: Vec<_> = text.chars().map(|character| character as u8).collect();
             is_envelope(GzDecoder::new(&*bytes).take(MAX_MESSAGE_BYTES))
         }
         // Only @imqueue writes `Z` before zstd in base64.
@@ -59,7 +60,8 @@ pub(super) fn is_message(element: &[u8]) -> bool {
     }
 }
 
-/// Other applications have messages with an id and a sender, too. So nothing may differ.
+/// Whether the JSON has exactly the fields of a packet, with a UUID as its id. The check is strict, because other
+/// applications have messages with an id and a sender, too.
 fn is_envelope(json: impl Read) -> bool {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
@@ -71,7 +73,7 @@ fn is_envelope(json: impl Read) -> bool {
         _from: String,
     }
     serde_json::from_reader(BufReader::new(json))
-        .is_ok_and(|it: Envelope| it.id.parse::<Hyphenated>().is_ok())
+        .is_ok_and(|envelope: Envelope| envelope.id.parse::<Hyphenated>().is_ok())
 }
 
 #[cfg(test)]
@@ -123,13 +125,13 @@ mod tests {
     fn knows_the_names_of_connections() {
         for example in examples("connections") {
             let name = ClientName::parse(example["name"].as_str().unwrap());
-            let found = name.as_ref().map(|it| (&*it.queue, &*it.owner));
+            let found = name.as_ref().map(|name| (&*name.queue, &*name.owner));
             assert_eq!(
                 found,
                 example["queue"].as_str().zip(example["owner"].as_str())
             );
             assert_eq!(
-                name.is_some_and(|it| it.is_reader),
+                name.is_some_and(|name| name.is_reader),
                 example["channel"] == "reader"
             );
         }

@@ -12,15 +12,15 @@ pub(crate) struct ListEntry {
     pub(crate) port: u16,
     /// `dns+HOST` stands for all addresses of that name.
     pub(crate) is_dns: bool,
-    /// Whether it is a `rediss://` URL.
+    /// Whether the entry is a `rediss://` URL.
     pub(crate) uses_tls: bool,
-    /// `None`: the login of the drained Redis.
+    /// Without a login of its own, a target gets the login of the drained Redis.
     pub(crate) login: Option<Login>,
-    /// What the last successful lookup has found.
+    /// The addresses from the last successful lookup.
     pub(crate) found: Vec<ConnectionAddr>,
 }
 
-/// The user and the password of a URL. They go to no other broker.
+/// The user and the password of a URL. This login is sent to no other broker.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Login {
     pub(crate) user: Option<String>,
@@ -28,17 +28,17 @@ pub(crate) struct Login {
 }
 
 impl ListEntry {
-    /// Changes the common settings into those of a broker of this entry. TLS is never switched off.
+    /// Applies the TLS and the login of this entry to the common settings in `info`. TLS is never switched off.
     pub(super) fn configure(&self, info: &mut ConnectionInfo) {
         info.uses_tls |= self.uses_tls;
-        // A certificate has the name, not the addresses behind it.
+        // A certificate contains the DNS name, and not the addresses to which that name resolves.
         info.tls.name.get_or_insert_with(|| self.host.clone());
         if let Some(Login { user, password }) = self.login.clone() {
             (info.user, info.password) = (user, Some(Password::Text(password)));
         }
     }
 
-    /// A failed lookup removes nothing.
+    /// Looks up the addresses of this entry. After a failed lookup, the previous addresses stay.
     pub(super) async fn resolve(mut self) -> Self {
         let (host, port) = (self.host.as_str(), self.port);
         if !self.is_dns {
@@ -49,7 +49,7 @@ impl ListEntry {
             async { Ok::<_, ClientError>(Vec::from_iter(lookup_host((host, port)).await?)) };
         match with_timeout(CHECK_TIMEOUT, lookup).await {
             Ok(all) => {
-                let addresses = all.iter().map(|it| it.ip().to_string());
+                let addresses = all.iter().map(|address| address.ip().to_string());
                 self.found = addresses.map(|ip| ConnectionAddr::Tcp(ip, port)).collect();
             }
             Err(error) => log::warn_once(&format!("cannot look up dns+{host}:{port}: {error}")),

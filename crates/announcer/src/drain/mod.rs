@@ -2,13 +2,13 @@
 //! file executes:
 //!
 //! 1. Take the lock, find the queues, and find brokers with room. Without room, nothing changes.
-//! 2. Stage the queues: rename them, since the manager of core 2.x deletes queues on `down`.
-//! 3. Write the key on which the sidecar or the module announces `down`.
-//! 4. In passes of one scan each, stage what has arrived and move batches, until all is quiet.
-//! 5. Write the key that tells rpc clients of the success, and give them a moment to see that key.
+//! 2. Stage the queues: rename their keys, since the manager of core 2.x deletes queues on `down`.
+//! 3. Write the key that makes the sidecar or the module announce `down`.
+//! 4. Move batches, scan, and stage new messages. Repeat this *pass* until Redis is empty and no more messages arrive.
+//! 5. Write the key that tells rpc clients of the success, and give the clients a moment to see that key.
 //!
-//! A batch is deleted here only after its target has confirmed it. So a failure can duplicate one batch,
-//! but loses nothing.
+//! The drained Redis is the *source*, and the other brokers are the *targets*. A batch is deleted from the source only
+//! after its target has confirmed the write. So a failure can duplicate one batch, but loses nothing.
 
 mod error;
 mod keys;
@@ -41,46 +41,50 @@ use self::target::CHECK_TIMEOUT;
 use crate::log::{self, PROGRESS};
 use crate::signals::Signals;
 
-/// The shortest pass. While `down` is on its way, passes are much shorter: what is not staged
-/// when it arrives, the manager of core 2.x deletes.
+/// The shortest duration of a pass, except during [`HANDOVER`].
 const PASS: Duration = Duration::from_millis(100);
+
+/// For this time after the drain has asked for `down`, passes are much shorter. When the `down` arrives, the manager
+/// of core 2.x deletes the messages that are not staged yet.
 const HANDOVER: Duration = Duration::from_secs(3);
 
-/// A pass moves messages for so many times as long as its scan took.
+/// A pass may move messages for this many times the duration of the last scan, so that slow scans take only a small
+/// share of the time.
 const MOVE_TO_SCAN_RATIO: u32 = 10;
 
 const BATCHES_PER_TURN: usize = 16;
 
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// With `--stopping`, the leases of running jobs are moved so long before the timeout.
+/// With `--stopping`, the leases of running jobs are moved when only this much time is left before the timeout.
 const LAST_CALL: Duration = Duration::from_secs(2);
 
-/// After the timeout or a signal, the batch in flight has this time, and so has the cleanup.
+/// After the timeout or a signal, the batch in flight gets this time to finish. Each step of the cleanup gets the same
+/// time.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long `down` goes on after the drain, so that Redis can be stopped.
 const TIME_TO_STOP: Duration = Duration::from_secs(60);
 
-/// A client with open calls asks four times a second whether the drain is done. If Redis stopped before the client
-/// had seen that, the client would send its calls again.
+/// How long the drain waits after a success, so that rpc clients can see the success. A client with open calls asks
+/// four times a second. If Redis stopped before the client had asked, the client would send its calls again.
 const REPORT_TIME: Duration = Duration::from_secs(1);
 
 pub(crate) struct DrainOptions {
     pub(crate) source: ConnectionInfo,
     pub(crate) discovery: Discovery,
-    /// Between two heartbeats of a broker.
+    /// The time between two heartbeats of a broker.
     pub(crate) interval: Duration,
     pub(crate) timeout: Duration,
     pub(crate) prefixes: Vec<String>,
     pub(crate) dry_run: bool,
-    /// Redis stops whatever happens.
+    /// Whether Redis will stop even if the drain fails, as after a preStop hook.
     pub(crate) stopping: bool,
 }
 
 type Result<T> = std::result::Result<T, DrainError>;
 
-/// The exit code is 0 only if Redis was seen empty and quiet.
+/// Runs the drain. Except in a dry run, the exit code is 0 only if Redis is empty, and no more messages arrive.
 pub(crate) async fn run(options: DrainOptions, mut signals: Signals) -> ExitCode {
     let addr = options.source.addr.clone();
     let drain = tokio::select! {
@@ -94,7 +98,8 @@ pub(crate) async fn run(options: DrainOptions, mut signals: Signals) -> ExitCode
             return ExitCode::FAILURE;
         }
     };
-    // The drain stops between two batches, so that it makes no duplicates. Only a hang is cut off.
+    // After a signal or the timeout, the drain stops by itself between two batches, which makes no duplicates.
+    // `cut_off` ends only a drain that hangs.
     let (interrupter, deadline) = (Rc::clone(&drain.is_interrupted), drain.deadline);
     let cut_off = async {
         interrupter.set(
@@ -137,7 +142,7 @@ struct Drain {
     options: DrainOptions,
     source: Source,
     peers: Peers,
-    /// Of the last scan.
+    /// The plan from the last scan.
     plan: Plan,
     scan_time: Duration,
     write_stats: Option<String>,
@@ -147,7 +152,7 @@ struct Drain {
     last_arrival: Instant,
     /// When the idle targets were last checked.
     checked_at: Instant,
-    /// The last queue of which a batch was tried.
+    /// The queue that had the last turn. The next pass starts after this queue.
     last_turn: String,
 }
 
@@ -235,7 +240,7 @@ impl Drain {
         }
     }
 
-    /// Whether an error that has lasted so long can still go away.
+    /// Whether to try again after an error. `lasted` is the time since the drain last made progress.
     fn should_retry(&self, error: &DrainError, lasted: Duration) -> bool {
         let has_begun = self.leaving_since.is_some();
         match error {
@@ -247,7 +252,8 @@ impl Drain {
         }
     }
 
-    /// Steps 1 to 3.
+    /// Takes the lock, finds targets, stages the queues, and has `down` announced: steps 1 to 3 at the top of this
+    /// file.
     async fn prepare(&mut self) -> Result<()> {
         if !self.options.dry_run {
             self.source.lock(Phase::Planning).await?;
@@ -261,12 +267,12 @@ impl Drain {
         self.scan(true).await?;
         let needed = self.plan.bytes();
         let has_room = match self.free() {
-            // The last broker of a fleet may leave if nobody uses it.
+            // There is no target. The last broker of a fleet may still leave if it is empty and gets no messages.
             None => {
                 self.plan.moves.is_empty()
                     && QUIET_PERIOD.min(self.elapsed()) <= self.last_arrival.elapsed()
             }
-            // If Redis stops anyway, a part is better than nothing.
+            // If Redis stops anyway, moving a part of the messages is better than moving none.
             Some(free) => {
                 needed <= free || (self.options.stopping && !self.options.dry_run && free > 0)
             }
@@ -290,7 +296,7 @@ impl Drain {
         Ok(())
     }
 
-    /// Step 4. Returns whether the drain is done.
+    /// Runs one pass: step 4 at the top of this file. Returns whether the drain is done.
     async fn pass(&mut self, leaving_since: Instant) -> Result<bool> {
         let shortest = if leaving_since.elapsed() < HANDOVER {
             PASS / 50
@@ -301,7 +307,7 @@ impl Drain {
         let moves = mem::take(&mut self.plan.moves);
         if moves.is_empty() {
             let until_quiet = QUIET_PERIOD.saturating_sub(self.last_arrival.elapsed());
-            // This also keeps the connections open behind an idle timeout.
+            // The check also keeps an idle timeout from closing the connections to the targets.
             if self.checked_at.elapsed() > RETRY_DELAY {
                 self.checked_at = Instant::now();
                 self.peers.check_all().await;
@@ -330,7 +336,8 @@ impl Drain {
             );
             Reclaim::All
         } else if self.last_arrival.elapsed() >= QUIET_PERIOD {
-            // Not sooner: old cores set the expiry before they wait for a message.
+            // Expired leases are moved only after the quiet period. Old versions of core set the expiry before waiting
+            // for a message, so a new lease can look expired.
             Reclaim::ExpiredAt(imqueue_udp_net::unix_millis())
         } else {
             Reclaim::None
@@ -354,7 +361,10 @@ impl Drain {
     /// Moves the queues in turns, so that a long backlog holds up no other queue.
     async fn move_batches(&mut self, moves: Vec<Move>, end: Instant) -> Result<()> {
         let mut queues = BTreeMap::<_, VecDeque<_>>::new();
-        for item in moves.into_iter().filter(|it| it.origin == Origin::Staged) {
+        for item in moves
+            .into_iter()
+            .filter(|item| item.origin == Origin::Staged)
+        {
             queues
                 .entry(item.destination)
                 .or_default()
@@ -425,7 +435,7 @@ impl Drain {
         Ok(batch.total == 0)
     }
 
-    /// Puts back what was not moved, and names all that is left.
+    /// Puts the messages that were not moved back into their queues, and logs each key that is left.
     async fn clean_up(&mut self, result: &Result<()>) {
         PROGRESS.finish_and_clear();
         let is_drained = matches!(result, Ok(()) | Err(DrainError::Foreign));
@@ -448,7 +458,9 @@ impl Drain {
         } else {
             report::log_left(&self.plan);
         }
-        if self.leaving_since.is_some_and(|it| it.elapsed() > HANDOVER)
+        if self
+            .leaving_since
+            .is_some_and(|since| since.elapsed() > HANDOVER)
             && self.peers.is_source_announced()
         {
             let cause = match self.options.discovery {
@@ -465,7 +477,8 @@ impl Drain {
         }
     }
 
-    /// A new broker may come in the first half of the time.
+    /// How full the targets may become. With `--stopping`, the headroom is used only in the second half of the timeout,
+    /// since a new broker may still appear in the first half.
     fn fill(&self) -> Fill {
         match self.options.stopping && self.elapsed() > self.options.timeout / 2 {
             true => Fill::LastResort,
@@ -477,7 +490,7 @@ impl Drain {
     fn free(&self) -> Option<u64> {
         self.peers
             .capacities()
-            .map(|(_, it)| it.free(self.fill()))
+            .map(|(_, capacity)| capacity.free(self.fill()))
             .reduce(u64::saturating_add)
     }
 
@@ -499,7 +512,7 @@ impl Drain {
     }
 
     fn moved(&self) -> u64 {
-        self.peers.all.iter().map(|it| it.moved).sum()
+        self.peers.all.iter().map(|peer| peer.moved).sum()
     }
 
     fn elapsed(&self) -> Duration {

@@ -1,4 +1,4 @@
-//! The other brokers: which there are, which have failed, and how many messages each has got.
+//! Keeps track of the other brokers: which brokers exist, which have failed, and how many messages each has received.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -34,28 +34,28 @@ pub(crate) enum Discovery {
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub(super) enum WriteOutcome {
     Written,
-    /// The chosen broker did not take it. Another one may.
+    /// The chosen broker did not take the batch. Another broker may.
     Retry,
-    /// No broker can take it.
+    /// No broker can take the batch.
     NoRoom,
 }
 
 pub(super) struct Peer {
     pub(super) info: ConnectionInfo,
     pub(super) moved: u64,
-    /// Whether another process has got some of these messages.
+    /// Whether the broker has restarted since receiving some of the `moved` messages, which may then be lost.
     pub(super) has_restarted: bool,
     run_id: String,
-    /// Why it is not connected.
+    /// Why the broker is not connected.
     pub(super) error: Option<TargetError>,
     target: Option<Target>,
     is_announced: bool,
-    /// False for an unsigned broker with `--signatures warn`. It is used only if no signed one is there.
+    /// False for an unsigned broker with `--signatures warn`. Such a broker is used only if there is no signed broker.
     is_trusted: bool,
     failures: u32,
-    /// Keys that have another type there, or that its ACL forbids.
+    /// The keys that have another type on this broker, or that the broker's ACL forbids.
     refused_keys: HashSet<String>,
-    /// When to connect. `None` while it is connected or connecting.
+    /// When to connect. `None` while the broker is connected, or a connection is being opened.
     connect_at: Option<Instant>,
     delays: ExponentialBackoff,
 }
@@ -71,15 +71,16 @@ impl Peer {
 }
 
 pub(super) struct Peers {
-    /// It only grows, so an index stays valid.
+    /// All brokers that were ever found. No entry is removed, so an index stays valid.
     pub(super) all: Vec<Peer>,
     source: ConnectionInfo,
-    /// The first one hears the trusted brokers. The last one is the one that the user has configured.
+    /// The first listener reports the trusted brokers, and the last listener has the user's settings. Only
+    /// `--signatures warn` needs two listeners, of which the first requires signatures.
     listeners: Vec<Listener>,
-    /// By then, each broker has sent a heartbeat.
+    /// By this time, each broker should have sent a heartbeat.
     heard_all_at: Instant,
     connecting: JoinSet<(usize, Result<Target, TargetError>)>,
-    /// The next lookup of the list, if there is a list.
+    /// The next DNS lookup of the entries of `--to`. Empty without `--to`.
     lookup: JoinSet<Vec<ListEntry>>,
 }
 
@@ -120,7 +121,7 @@ impl Peers {
         let index = self
             .all
             .iter()
-            .position(|it| it.info.addr == addr)
+            .position(|peer| peer.info.addr == addr)
             .unwrap_or(self.all.len());
         if index == self.all.len() {
             self.all.push(Peer {
@@ -141,7 +142,8 @@ impl Peers {
         &mut self.all[index]
     }
 
-    /// Takes in heartbeats and new connections. It never waits: a broker that hangs delays no other.
+    /// Processes new heartbeats and finished connection attempts, and starts the attempts that are due. Never waits, so
+    /// that a hanging broker delays no other broker.
     pub(super) fn refresh(&mut self, source_run_id: &str) {
         self.read_heartbeats();
         if let Some(Ok(list)) = self.lookup.try_join_next() {
@@ -166,12 +168,14 @@ impl Peers {
             }
         }
         let (now, is_eligible) = (Instant::now(), self.eligibility());
-        let open = self.all.iter().filter(|it| it.connect_at.is_none()).count();
-        let due = self
+        let open = self
             .all
-            .iter_mut()
-            .enumerate()
-            .filter(|(_, it)| is_eligible(it) && it.connect_at.is_some_and(|at| at <= now));
+            .iter()
+            .filter(|peer| peer.connect_at.is_none())
+            .count();
+        let due = self.all.iter_mut().enumerate().filter(|(_, peer)| {
+            is_eligible(peer) && peer.connect_at.is_some_and(|connect_at| connect_at <= now)
+        });
         for (index, peer) in due.take(MAX_CONNECTIONS - open) {
             peer.connect_at = None;
             let target = Target::open(peer.info.clone(), source_run_id.to_owned());
@@ -181,7 +185,9 @@ impl Peers {
 
     /// Makes the addresses of the list the only targets, and plans its next lookup.
     fn use_list(&mut self, list: Vec<ListEntry>) {
-        self.all.iter_mut().for_each(|it| it.is_announced = false);
+        self.all
+            .iter_mut()
+            .for_each(|peer| peer.is_announced = false);
         for entry in &list {
             for addr in &entry.found {
                 let peer = self.entry(addr.clone(), false);
@@ -199,8 +205,11 @@ impl Peers {
         for number in 0..self.listeners.len() {
             let batch = self.listeners[number].take();
             if number + 1 == self.listeners.len() {
-                let problems = batch.notices.iter().filter(|it| it.level() > Level::Info);
-                problems.for_each(|it| log::write(it.level(), &it.to_string()));
+                let problems = batch
+                    .notices
+                    .iter()
+                    .filter(|notice| notice.level() > Level::Info);
+                problems.for_each(|notice| log::write(notice.level(), &notice.to_string()));
             }
             for change in batch.changes {
                 let (server, is_announced) = match change {
@@ -211,7 +220,7 @@ impl Peers {
                 };
                 let addr = ConnectionAddr::Tcp(server.host.to_string(), server.port);
                 let peer = self.entry(addr, server.transport == Some(Transport::Tls));
-                // An unsigned `down` must not take a signed broker away.
+                // An unsigned `down` must not remove a signed broker.
                 if number == 0 || !peer.is_trusted {
                     (peer.is_announced, peer.is_trusted) =
                         (is_announced, is_announced && number == 0);
@@ -222,10 +231,9 @@ impl Peers {
 
     /// Which brokers may get the password and the messages.
     fn eligibility(&self) -> impl Fn(&Peer) -> bool + use<> {
-        let has_trusted = self
-            .all
-            .iter()
-            .any(|it| it.is_trusted && matches!(it.error, None | Some(TargetError::Client(_))));
+        let has_trusted = self.all.iter().any(|peer| {
+            peer.is_trusted && matches!(peer.error, None | Some(TargetError::Client(_)))
+        });
         let allows_untrusted = !has_trusted && self.heard_all_at <= Instant::now();
         move |peer| peer.is_announced && (peer.is_trusted || allows_untrusted)
     }
@@ -233,16 +241,15 @@ impl Peers {
     /// Whether each broker was heard, and has replied or failed.
     pub(super) fn is_complete(&self) -> bool {
         self.heard_all_at <= Instant::now()
-            && self
-                .all
-                .iter()
-                .all(|it| it.connect_at.is_some() || it.target.is_some() || it.error.is_some())
+            && self.all.iter().all(|peer| {
+                peer.connect_at.is_some() || peer.target.is_some() || peer.error.is_some()
+            })
     }
 
     pub(super) fn is_source_announced(&self) -> bool {
         self.all
             .iter()
-            .any(|it| it.is_announced && matches!(it.error, Some(TargetError::Source)))
+            .any(|peer| peer.is_announced && matches!(peer.error, Some(TargetError::Source)))
     }
 
     /// The brokers that can be written to, by their index.
@@ -261,15 +268,18 @@ impl Peers {
     }
 
     pub(super) fn refuses(&self, key: &str) -> bool {
-        self.all.iter().any(|it| it.refused_keys.contains(key))
+        self.all.iter().any(|peer| peer.refused_keys.contains(key))
     }
 
     pub(super) fn batch_limits(&self, fill: Fill) -> (u64, u64) {
-        let largest = self.capacities().map(|(_, it)| it.batch_limits(fill)).max();
+        let largest = self
+            .capacities()
+            .map(|(_, capacity)| capacity.batch_limits(fill))
+            .max();
         largest.unwrap_or((1, 0))
     }
 
-    /// Reads the memory of all connected brokers again.
+    /// Checks all connected brokers again, and updates their memory usage.
     pub(super) async fn check_all(&mut self) {
         let check = async |peer: &mut Peer| {
             if let Some(target) = &mut peer.target

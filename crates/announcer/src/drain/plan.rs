@@ -1,5 +1,5 @@
-//! The decisions of a drain: which keys are queues, where a batch goes, how large it is, and when the
-//! drain is done. No I/O and no clock.
+//! The decisions of a drain: which keys are queues, how large a batch is, which target gets the batch, and when the
+//! drain is done. This file does no I/O, and reads no clock.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -9,14 +9,15 @@ use imqueue_redis::keys::{ClientName, Lease};
 
 use super::keys::{KeyType, Layout};
 
-/// Redis is empty only if nothing has arrived for this time. Even a service that has missed every `down`
-/// notices by then that the heartbeats have stopped.
+/// Redis counts as empty only if no message has arrived for this time. With the default interval, even a service that
+/// has received no `down` notices by then that the heartbeats have stopped.
 pub(super) const QUIET_PERIOD: Duration = Duration::from_secs(6);
 
 pub(super) const MAX_BATCH_LEN: u64 = 2000;
 const MAX_BATCH_BYTES: u64 = 1024 * 1024;
 
-/// What Redis needs beside the text of a delayed message, in bytes: its node in the set, and its timer.
+/// The bytes that Redis needs for a delayed message besides its text: for the node in the sorted set, and for the
+/// timer.
 const SORTED_SET_OVERHEAD: u64 = 120;
 const TIMER_BYTES: u64 = 140;
 
@@ -26,9 +27,9 @@ pub(super) struct Key {
     pub(super) name: String,
     pub(super) key_type: KeyType,
     pub(super) len: u64,
-    /// Its memory. Zero if that was not measured.
+    /// The memory of the key. Zero if the scan did not measure the memory.
     pub(super) bytes: u64,
-    /// Whether its first and last element are messages.
+    /// Whether the first and the last element are messages.
     pub(super) has_messages: bool,
 }
 
@@ -36,12 +37,12 @@ pub(super) struct Key {
 #[derive(Debug)]
 pub(super) struct Move {
     pub(super) key: Key,
-    /// The key that gets them on the target.
+    /// The key that gets the messages on the target.
     pub(super) destination: String,
     pub(super) origin: Origin,
 }
 
-/// Oldest first.
+/// Where the messages of a move come from. The moves are sorted in this order, so that the oldest messages go first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Origin {
     Staged,
@@ -53,14 +54,14 @@ pub(super) enum Origin {
     Queue,
 }
 
-/// Which leases of connected workers are moved.
+/// Which leases of connected consumers are moved.
 ///
-/// The lease of a stock worker goes back into the queue, so its job may run twice. A lease of our transport stays
-/// a lease, so it is moved with each value but `None`.
+/// The message of a stock service is requeued, so its handler may run twice. A lease of our transport stays a lease on
+/// the target, so each variant but `None` moves all such leases.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Reclaim {
     None,
-    /// Those that have expired before this date, in ms. Core would hand them out again, too.
+    /// The leases that have expired before this date, in ms. Core would requeue their messages, too.
     ExpiredAt(u64),
     All,
 }
@@ -69,14 +70,15 @@ pub(super) enum Reclaim {
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) moves: Vec<Move>,
-    /// The leases of running jobs. The drain waits for them.
+    /// The leases of running jobs. The drain waits for these jobs to end.
     pub(super) running: Vec<Key>,
-    /// What is not @imqueue's. It stays.
+    /// The keys of other applications, which stay where they are.
     pub(super) foreign: Vec<Key>,
 }
 
 impl Plan {
-    /// `clients` is `None` if they are not known. Each of the `prefixes` ends with `:`.
+    /// Decides what becomes of each key. `clients` is `None` if the connections are unknown. Each of the `prefixes`
+    /// ends with `:`.
     pub(super) fn new(
         keys: Vec<Key>,
         clients: Option<&[ClientName]>,
@@ -84,20 +86,20 @@ impl Plan {
         reclaim: Reclaim,
     ) -> Self {
         let known = clients.unwrap_or_default();
-        let connected: HashSet<_> = known.iter().map(|it| &*it.queue).collect();
+        let connected: HashSet<_> = known.iter().map(|client| &*client.queue).collect();
         let read: HashSet<_> = known
             .iter()
-            .filter(|it| it.is_reader)
-            .map(|it| &*it.queue)
+            .filter(|client| client.is_reader)
+            .map(|client| &*client.queue)
             .collect();
-        let owners: HashSet<_> = known.iter().map(|it| &*it.owner).collect();
+        let owners: HashSet<_> = known.iter().map(|client| &*client.owner).collect();
 
         let mut plan = Self::default();
         for key in keys {
             let is_ours = |queue: &str| {
                 key.has_messages
                     || connected.contains(queue)
-                    || prefixes.iter().any(|it| queue.starts_with(it))
+                    || prefixes.iter().any(|prefix| queue.starts_with(prefix))
             };
             let (destination, origin) = match Layout::parse(&key.name, key.key_type) {
                 Some(Layout::Staged(original)) => (original, Origin::Staged),
@@ -111,7 +113,7 @@ impl Plan {
                         ..
                     } = lease;
                     let has_worker = clients.is_none()
-                        || owner.map_or(read.contains(queue), |it| owners.contains(it));
+                        || owner.map_or(read.contains(queue), |owner| owners.contains(owner));
                     let has_heartbeat = lease.consumer_and_number().is_some();
                     let is_reclaimed = match reclaim {
                         Reclaim::None => false,
@@ -144,22 +146,24 @@ impl Plan {
     }
 
     pub(super) fn messages(&self) -> u64 {
-        self.moves.iter().map(|it| it.key.len).sum()
+        self.moves.iter().map(|item| item.key.len).sum()
     }
 
     /// The memory that the targets need for the messages.
     pub(super) fn bytes(&self) -> u64 {
-        self.moves.iter().map(|it| it.key.bytes).sum()
+        self.moves.iter().map(|item| item.key.bytes).sum()
     }
 
-    /// Whether messages have come since the queues were staged. A waiting consumer takes a message before
-    /// any scan sees it, so write commands count, too: unless another application may have sent them.
+    /// Whether messages have arrived since the queues were staged.
+    ///
+    /// A waiting consumer pops a message before any scan can see the message, so new write commands count as arrivals
+    /// too. The commands do not count if there are foreign keys, since another application may be the writer.
     pub(super) fn has_arrivals(&self, has_new_writes: bool) -> bool {
-        self.moves.iter().any(|it| it.origin == Origin::Queue)
+        self.moves.iter().any(|item| item.origin == Origin::Queue)
             || (has_new_writes && self.foreign.is_empty())
     }
 
-    /// `quiet_for` is the time without arrivals before the scan of this plan began.
+    /// Whether the drain is done. `quiet_for` is the time without arrivals before the scan of this plan began.
     pub(super) fn is_done(&self, quiet_for: Duration) -> bool {
         self.moves.is_empty() && self.running.is_empty() && quiet_for >= QUIET_PERIOD
     }
@@ -170,8 +174,8 @@ impl Plan {
 pub(super) enum Fill {
     /// Up to 85 %, so that services can go on sending.
     LeaveHeadroom,
-    /// Up to 97 %: the messages would be lost otherwise. Not for a target that evicts queues.
-    /// One that evicts only other keys is written to until it refuses.
+    /// Up to 97 %, because the messages would be lost otherwise. A target that can evict queues stays at 85 %. A target
+    /// that evicts only other keys gets messages until it refuses a write.
     LastResort,
 }
 
@@ -179,12 +183,12 @@ pub(super) enum Fill {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Capacity {
     pub(super) used: u64,
-    /// Its `maxmemory`, or else the memory of its host.
+    /// The target's `maxmemory`, or else the memory of its host.
     pub(super) limit: u64,
     pub(super) evicts: bool,
-    /// Whether it evicts only keys that expire, as with `volatile-lru`. A queue never expires.
+    /// Whether the target evicts only keys that expire, as with `volatile-lru`. A queue never expires.
     pub(super) spares_queues: bool,
-    /// How many writes to it have failed.
+    /// How many writes to the target have failed.
     pub(super) failures: u32,
 }
 
@@ -196,7 +200,7 @@ impl Capacity {
             85
         };
         let free = (self.limit / 100 * percent).saturating_sub(self.used);
-        // Nobody knows how much it can evict. A small number lets other targets go first.
+        // How much the target can evict is unknown. Assuming only 1 % of its limit lets other targets go first.
         free.max(u64::from(self.may_evict(fill)) * self.limit / 100)
     }
 
@@ -204,7 +208,8 @@ impl Capacity {
         self.spares_queues && fill == Fill::LastResort
     }
 
-    /// While Redis runs a write, it has the batch three times: as input, as arguments, and in the key.
+    /// Whether a batch with this cost fits. During a write, Redis holds the batch three times: as input, as arguments,
+    /// and in the key. A target that can evict needs room for all three copies.
     pub(super) fn fits(&self, cost: u64, fill: Fill) -> bool {
         if self.may_evict(fill) {
             return 3 * cost <= self.limit;
@@ -212,8 +217,8 @@ impl Capacity {
         cost <= self.free(fill) && (!self.evicts || self.used + 3 * cost <= self.limit)
     }
 
-    /// The limits of the next batch: messages and bytes. It takes only a part of the free memory, since
-    /// other drains may write there, too.
+    /// The most messages and the most bytes for the next batch. A batch takes only a part of the free memory, since
+    /// other drains may write to the same target.
     pub(super) fn batch_limits(&self, fill: Fill) -> (u64, u64) {
         let bytes = (self.free(fill) / 8).min(MAX_BATCH_BYTES);
         (
@@ -232,14 +237,14 @@ pub(super) fn batch_cost(key_type: KeyType, len: u64, bytes: u64) -> u64 {
     bytes + bytes / 4 + len * overhead
 }
 
-/// The target for a batch: the one with most free memory, among those that have failed least.
+/// Chooses the target for a batch. Of the targets with room, the fewest failures win, and then the most free memory.
 pub(super) fn choose<Id>(
     targets: impl Iterator<Item = (Id, Capacity)>,
     cost: u64,
     fill: Fill,
 ) -> Option<(Id, Capacity)> {
-    let fitting = targets.filter(|(_, it)| it.fits(cost, fill));
-    fitting.max_by_key(|(_, it)| (Reverse(it.failures), it.free(fill)))
+    let fitting = targets.filter(|(_, capacity)| capacity.fits(cost, fill));
+    fitting.max_by_key(|(_, capacity)| (Reverse(capacity.failures), capacity.free(fill)))
 }
 
 /// How many of these bytes each target would get.
@@ -257,10 +262,10 @@ pub(super) fn shares(mut bytes: u64, mut targets: Vec<Capacity>) -> Vec<u64> {
     shares
 }
 
-/// When the timers for these sorted due dates fire, in ms since 1970. Messages that are due within the
-/// same 10 ms share one.
+/// When the timers for these sorted due dates fire, in ms since 1970. Messages that are due within the same 10 ms share
+/// a timer.
 pub(super) fn timers(due_dates: impl Iterator<Item = f64>, now: u64) -> Vec<u64> {
-    /// In the year 5138. A message can be due at `inf`, which Redis refuses as an expiry.
+    /// The latest time for a timer, in the year 5138. A message can be due at `inf`, which Redis refuses as an expiry.
     const NEVER: u64 = 100_000_000_000_000;
     let mut timers: Vec<_> = due_dates
         .map(|due| ((due as u64).clamp(now, NEVER) + 1).next_multiple_of(10))
@@ -365,7 +370,11 @@ mod tests {
     fn levels_the_free_memory_and_leaves_headroom() {
         let spread = |megabytes, used: [u64; 3]| {
             let shares = shares(megabytes * MB, used.map(at).to_vec());
-            Vec::from_iter(shares.iter().map(|it| (it + 5 * MB / 2) / (5 * MB) * 5))
+            Vec::from_iter(
+                shares
+                    .iter()
+                    .map(|share| (share + 5 * MB / 2) / (5 * MB) * 5),
+            )
         };
         assert_eq!(spread(60, [55, 55, 55]), [20, 20, 20]);
         assert_eq!(spread(60, [10, 50, 99]), [50, 10, 0]);
@@ -382,7 +391,8 @@ mod tests {
             at(80),
         ];
         let chosen = |cost| {
-            choose(targets.into_iter().enumerate(), cost, Fill::LeaveHeadroom).map(|it| it.0)
+            choose(targets.into_iter().enumerate(), cost, Fill::LeaveHeadroom)
+                .map(|(index, _)| index)
         };
         assert_eq!([MB, 10 * MB, 90 * MB].map(chosen), [Some(1), Some(0), None]);
     }

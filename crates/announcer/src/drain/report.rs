@@ -13,7 +13,7 @@ pub(super) fn print_plan(plan: &Plan, peers: &Peers) -> io::Result<()> {
     let mut out = io::stdout().lock();
     for Key {
         name, len, bytes, ..
-    } in plan.moves.iter().map(|it| &it.key)
+    } in plan.moves.iter().map(|item| &item.key)
     {
         writeln!(
             out,
@@ -32,14 +32,17 @@ pub(super) fn print_plan(plan: &Plan, peers: &Peers) -> io::Result<()> {
             key.name.escape_debug()
         )?;
     }
-    let shares = shares(plan.bytes(), peers.capacities().map(|it| it.1).collect());
-    for ((index, it), share) in peers.capacities().zip(shares) {
-        let [before, after] =
-            [it.used, it.used + share].map(|used| used.saturating_mul(100) / it.limit);
+    let shares = shares(
+        plan.bytes(),
+        peers.capacities().map(|(_, capacity)| capacity).collect(),
+    );
+    for ((index, capacity), share) in peers.capacities().zip(shares) {
+        let [before, after] = [capacity.used, capacity.used + share]
+            .map(|used| used.saturating_mul(100) / capacity.limit);
         let (addr, share, limit) = (
             &peers.all[index].info.addr,
             HumanBytes(share),
-            HumanBytes(it.limit),
+            HumanBytes(capacity.limit),
         );
         writeln!(
             out,
@@ -51,7 +54,9 @@ pub(super) fn print_plan(plan: &Plan, peers: &Peers) -> io::Result<()> {
 
 pub(super) fn log_left(plan: &Plan) {
     let log = |key: &Key, what| warn!("left in {}: {} {what}", key.name.escape_debug(), key.len);
-    plan.moves.iter().for_each(|it| log(&it.key, "messages"));
+    plan.moves
+        .iter()
+        .for_each(|item| log(&item.key, "messages"));
     plan.running.iter().for_each(|key| log(key, "running job"));
     plan.foreign
         .iter()
@@ -59,7 +64,7 @@ pub(super) fn log_left(plan: &Plan) {
 }
 
 pub(super) fn log_moved(peers: &Peers) {
-    for peer in peers.all.iter().filter(|it| it.moved > 0) {
+    for peer in peers.all.iter().filter(|peer| peer.moved > 0) {
         let moved = format!("{} messages were moved to {}", peer.moved, peer.info.addr);
         match (&peer.error, peer.has_restarted) {
             (_, true) => warn!("{moved}, which has restarted since"),
@@ -69,12 +74,12 @@ pub(super) fn log_moved(peers: &Peers) {
     }
 }
 
-/// Why the brokers that were found cannot be used, in brackets. Empty if there are none.
+/// Why the discovered brokers cannot be used, in parentheses for an error text. Empty if no broker has an error.
 pub(super) fn skipped(peers: &Peers) -> String {
     let errors = peers
         .all
         .iter()
-        .filter_map(|it| Some(format!("{}: {}", it.info.addr, it.error.as_ref()?)));
+        .filter_map(|peer| Some(format!("{}: {}", peer.info.addr, peer.error.as_ref()?)));
     match errors.take(10).collect::<Vec<_>>().join("; ") {
         list if list.is_empty() => list,
         list => format!(" ({list})"),

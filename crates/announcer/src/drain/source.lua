@@ -1,4 +1,5 @@
--- The steps of a drain that have to run inside its Redis. ARGV[1] names the step; source.rs calls them.
+-- The steps of a drain that have to run inside the drained Redis. source.rs runs this script, and names the step in
+-- ARGV[1].
 local lock, leaving, index, drained = unpack(KEYS)
 local steps = {}
 
@@ -28,13 +29,14 @@ function steps.lock(token, ttl, state)
   allow_writes_when_full()
   call('SET', lock, token, 'PX', ttl)
   call('DEL', drained)
-  -- "RUN_ID?" must not replace the "RUN_ID" of an earlier drain: services would come back for a moment.
+  -- The state "RUN_ID?" (planning) must not replace the "RUN_ID" (leaving) of an earlier drain. Otherwise the broker
+  -- would be announced again for a moment.
   local earlier = call('GET', leaving)
   call('SET', leaving, earlier and earlier .. '?' == state and earlier or state, 'PX', ttl)
   return 1
 end
 
--- The state stays for `ttl` more ms. So does the report of a success.
+-- Releases the lock. The published state stays for `ttl` more ms, and so does the key that reports a success.
 function steps.unlock(token, ttl, is_drained)
   if call('GET', lock) == token then
     call('PEXPIRE', leaving, ttl)
@@ -45,13 +47,14 @@ function steps.unlock(token, ttl, is_drained)
   end
 end
 
--- One page of lists and sorted sets. SCAN alone can filter by only one type.
+-- Returns the lists and sorted sets in one page of SCAN. SCAN itself can filter by only one type.
 function steps.scan(cursor, measure)
   local page, found = call('SCAN', cursor, 'COUNT', 1000), {}
   for _, key in ipairs(page[2]) do
     local kind = call('TYPE', key).ok
     if kind == 'list' or kind == 'zset' then
-      -- Only what may be a packet leaves Redis. The drain knows its staged keys by their names.
+      -- Returns an element only if the element may be a packet, so that the data of other applications stays in Redis.
+      -- A staged key needs no sample, because the drain recognizes its name.
       local function packet(position)
         local text = key:find(lock, 1, true) ~= 1 and call(kind == 'list' and 'LRANGE' or 'ZRANGE', key, position, position)[1]
         return text and (text:find('^{"id":"') or text:find('^[\31Z]')) and text or ''
@@ -63,7 +66,7 @@ function steps.scan(cursor, measure)
   return { page[1], found }
 end
 
--- Consumers may have emptied the key since the scan.
+-- Renames a key, and adds the new name to the index. Consumers may have emptied the key since the scan.
 function steps.stage(key, staged)
   if call('EXISTS', key) == 1 then
     allow_writes_when_full()
@@ -72,9 +75,9 @@ function steps.stage(key, staged)
   end
 end
 
--- The oldest messages within both limits, but at least one. Redis does not know the size of an element
--- before it is read, so this reads a few at a time. Returns the length of the key, messages and scores,
--- all as if the oldest `skip` messages were gone.
+-- Reads the oldest messages within both limits, but at least one message. The size of an element is unknown until the
+-- element is read, so the loop reads a few elements at a time. Returns the length of the key, the messages and the
+-- scores, all as if the oldest `skip` messages were gone.
 function steps.read(key, kind, skip, max_len, max_bytes)
   local total, messages, scores = math.max(0, length(key, kind) - skip), {}, {}
   local count, wanted, budget, stride = 0, math.min(total, max_len), tonumber(max_bytes), 1
@@ -104,8 +107,8 @@ function steps.read(key, kind, skip, max_len, max_bytes)
   return { total, messages, scores }
 end
 
--- Deletes what `read` has returned. A staged key only shrinks, so the same length means the same messages:
--- a request that is late or repeated deletes nothing.
+-- Deletes the messages that `read` has returned. A staged key only shrinks, so the same length means the same messages.
+-- The check of the length thus keeps a late or repeated request from deleting other messages.
 function steps.trim(key, kind, total, count)
   if length(key, kind) ~= tonumber(total) then
     return

@@ -1,4 +1,4 @@
-//! The Redis that is emptied.
+//! The *source*: the Redis that the drain empties.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,8 @@ use crate::log;
 
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// After this time, a killed drain is recovered. It is longer than any wait for a target.
+/// The lock of a killed drain expires after this time, and the recovery can then begin. The lock is not renewed during
+/// a request to a target, so this time is longer than the timeouts of such requests.
 const LOCK_TTL: Duration = Duration::from_secs(20);
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -35,8 +36,8 @@ pub(super) enum SourceError {
 }
 
 impl SourceError {
-    /// Whether a drain that has not begun should try again. A wrong password, a missing right or a closed
-    /// port will stay as they are.
+    /// Whether a drain that has not begun should try again. Waiting does not help with a wrong password, a missing ACL
+    /// right or a closed port.
     pub(super) fn is_transient(&self) -> bool {
         match self {
             Self::Locked | Self::Client(ClientError::Timeout(_) | ClientError::Closed) => true,
@@ -52,17 +53,18 @@ impl SourceError {
 
 type Result<T> = std::result::Result<T, SourceError>;
 
-/// What the drain tells the announcer of this Redis, and other drains.
+/// The state that the drain publishes for the announcer of this Redis, and for other drains.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Phase {
-    /// It looks for targets.
+    /// The drain is looking for targets.
     Planning,
     /// `down` has to be announced.
     Leaving,
 }
 
 impl Phase {
-    /// The value of [`LEAVING_KEY`]. With the run id, it does not count after a restart.
+    /// The value of [`LEAVING_KEY`]. The value contains the run id, so that a restarted Redis is not taken out of the
+    /// fleet by an old key from its disk.
     pub(super) fn value(self, run_id: &str) -> String {
         match self {
             Self::Planning => format!("{run_id}?"),
@@ -77,7 +79,7 @@ pub(super) struct Batch {
     pub(super) messages: Vec<Vec<u8>>,
     /// For delayed messages: when each is due, in ms since 1970.
     pub(super) scores: Vec<String>,
-    /// The length of the key, with these messages.
+    /// The length of the key, including the messages of this batch.
     pub(super) total: u64,
 }
 
@@ -90,26 +92,29 @@ impl Batch {
         batch_cost(
             self.key_type,
             self.len(),
-            self.messages.iter().map(|it| it.len() as u64).sum(),
+            self.messages
+                .iter()
+                .map(|message| message.len() as u64)
+                .sum(),
         )
     }
 }
 
 pub(super) struct Source {
     info: ConnectionInfo,
-    /// `None` after a request that failed or was canceled. The next one connects again.
+    /// `None` after a request has broken the connection or was canceled. The next request connects again.
     connection: Option<Connection>,
     pub(super) run_id: String,
     token: String,
-    /// While this drain has the lock: what it has last published, and when.
+    /// The phase that this drain has last published, and when. `None` while this drain does not have the lock.
     published: Option<(Phase, Instant)>,
     /// The number in the name of the last staged key.
     sequence: u64,
     /// The settings of Redis that this drain has changed, with their old values.
     overrides: Vec<(&'static str, String)>,
-    /// Whether an earlier drain had taken this Redis out already.
+    /// Whether an earlier drain had already taken this Redis out of the fleet.
     pub(super) was_leaving: bool,
-    /// INFO at the start.
+    /// The reply to `INFO` at the start of the drain, by which a restart or an eviction is detected later.
     baseline: InfoDict,
 }
 
@@ -129,11 +134,12 @@ impl Source {
         source.baseline = source.query(&cmd("INFO")).await?;
         let phase: Option<String> = source.query(cmd("GET").arg(LEAVING_KEY)).await?;
         source.was_leaving = phase == Some(Phase::Leaving.value(&source.run_id));
-        for database in source
-            .baseline
-            .keys()
-            .filter(|it| matches!(it.strip_prefix("db").map(str::parse::<u32>), Some(Ok(1..))))
-        {
+        for database in source.baseline.keys().filter(|field| {
+            matches!(
+                field.strip_prefix("db").map(str::parse::<u32>),
+                Some(Ok(1..))
+            )
+        }) {
             warn!("the keys in {database} are not checked, and stay: @imqueue uses only db0");
         }
         if source.evicts_queues() && source.baseline.get::<u64>("evicted_keys") > Some(0) {
@@ -167,7 +173,7 @@ impl Source {
         Ok(connection)
     }
 
-    /// Runs a step of source.lua, after it has renewed the lock if that is due.
+    /// Runs a step of source.lua. Renews the lock first, if a renewal is due.
     async fn step<T: FromRedisValue>(&mut self, args: impl ToRedisArgs) -> Result<T> {
         if let Some((phase, at)) = self.published
             && at.elapsed() > RENEW_INTERVAL
@@ -197,7 +203,7 @@ impl Source {
             Err(error)
                 if ["MISCONF", "NOREPLICAS"]
                     .iter()
-                    .any(|it| error.to_string().contains(it)) =>
+                    .any(|code| error.to_string().contains(code)) =>
             {
                 self.allow_writes().await.or(Err(error))?;
                 self.query(&command).await?
@@ -239,7 +245,7 @@ impl Source {
     fn evicts_queues(&self) -> bool {
         self.baseline
             .get::<String>("maxmemory_policy")
-            .is_some_and(|it| it.starts_with("allkeys"))
+            .is_some_and(|policy| policy.starts_with("allkeys"))
     }
 
     /// Fails if Redis may be empty for another reason than this drain.
@@ -255,8 +261,8 @@ impl Source {
         Ok(())
     }
 
-    /// Releases the lock, and puts back what is still staged. `down` goes on for `keep_leaving`. For as long,
-    /// rpc clients can see whether this Redis `is_drained`.
+    /// Releases the lock, puts the staged messages back, and restores the settings of Redis. `down` is announced for
+    /// another `keep_leaving`. If `is_drained`, rpc clients can see the success for the same time.
     pub(super) async fn release(&mut self, keep_leaving: Duration, is_drained: bool) -> Result<()> {
         if self.published.take().is_some() {
             () = self
@@ -277,7 +283,8 @@ impl Source {
         Ok(())
     }
 
-    /// All lists and sorted sets. To `measure` their memory, Redis has to walk them.
+    /// Finds all lists and sorted sets. `measure` also gets the memory of each key, for which Redis has to walk the
+    /// whole key.
     pub(super) async fn scan(&mut self, measure: bool) -> Result<Vec<Key>> {
         type Found = (Vec<u8>, String, u64, u64, Vec<u8>, Vec<u8>);
         let (mut keys, mut cursor) = (Vec::new(), 0);
@@ -286,9 +293,11 @@ impl Source {
             keys.extend(
                 page.into_iter()
                     .map(|(name, kind, len, bytes, first, last)| Key {
-                        // Core writes only UTF-8. Without a colon, such a name is never taken for a queue.
-                        name: String::from_utf8(name).unwrap_or_else(|it| {
-                            it.as_bytes()
+                        // Core writes only UTF-8 names. Any other name is escaped, including its colons, so that the
+                        // key is never taken for a queue.
+                        name: String::from_utf8(name).unwrap_or_else(|error| {
+                            error
+                                .as_bytes()
                                 .escape_ascii()
                                 .to_string()
                                 .replace(':', r"\x3a")
@@ -315,8 +324,8 @@ impl Source {
 
     /// The connections of services. `None` if `CLIENT LIST` is forbidden.
     ///
-    /// On `down`, the manager of core 2.x sends QUIT behind a blocking read. That read would take one more
-    /// message, and drop it. So while Redis is leaving, such readers are unblocked.
+    /// On `down`, the manager of core 2.x sends QUIT behind a blocking read. That read would take one more message,
+    /// which would be lost. So while Redis is leaving, this method also unblocks such readers.
     pub(super) async fn clients(&mut self) -> Result<Option<Vec<ClientName>>> {
         let list: Vec<u8> = match self.query(cmd("CLIENT").arg("LIST")).await {
             Err(SourceError::Client(error)) if error.is_forbidden() => {
@@ -329,7 +338,7 @@ impl Source {
         for line in String::from_utf8_lossy(&list).lines() {
             let field = |name| {
                 line.split(' ')
-                    .find_map(|it| it.strip_prefix(name))
+                    .find_map(|pair| pair.strip_prefix(name))
                     .unwrap_or_default()
             };
             let Some(name) = ClientName::parse(field("name=")) else {
@@ -348,17 +357,21 @@ impl Source {
         Ok(Some(clients))
     }
 
-    /// A value that changes with each command that sends a message, even if Redis refuses it.
+    /// A value that changes with each command that sends a message, even if Redis refuses the command.
     ///
-    /// ZADD does not count, since heartbeats use it. A scan sees a delayed message, or LPUSH has moved it.
+    /// Only LPUSH counts, because consumer heartbeats use ZADD too. A delayed message is still noticed: either a scan
+    /// finds the message, or an LPUSH has moved the message into its queue.
     pub(super) async fn write_stats(&mut self) -> Result<Option<String>> {
         let stats: InfoDict = self.query(cmd("INFO").arg("commandstats")).await?;
         Ok(stats.get("cmdstat_lpush"))
     }
 
-    /// Renames the keys, so that no service reads or deletes them while they are moved.
+    /// Stages the keys under new names, so that no service reads or deletes the messages during the move.
     pub(super) async fn stage(&mut self, moves: &mut [Move]) -> Result<()> {
-        for item in moves.iter_mut().filter(|it| it.origin != Origin::Staged) {
+        for item in moves
+            .iter_mut()
+            .filter(|item| item.origin != Origin::Staged)
+        {
             self.sequence += 1;
             let staged = format!("{STAGED_PREFIX}{}:{}", self.sequence, item.destination);
             () = self.step(("stage", &item.key.name, &staged)).await?;
@@ -367,7 +380,8 @@ impl Source {
         Ok(())
     }
 
-    /// Reads at most so many messages and bytes, but at least one message. It starts behind the oldest `skip`.
+    /// Reads the next batch, after skipping the oldest `skip` messages. `limits` has the most messages and the most
+    /// bytes. A message that exceeds the bytes is read alone.
     pub(super) async fn read(&mut self, key: &Key, skip: u64, limits: (u64, u64)) -> Result<Batch> {
         let (total, messages, scores) = self
             .step(("read", &key.name, type_name(key), skip, limits))

@@ -1,4 +1,4 @@
-//! A broker that gets messages.
+//! A *target*: a broker to which the drain moves messages.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use super::keys::KeyType;
 use super::plan::{Capacity, timers};
 use super::source::{Batch, Phase, RESPONSE_TIMEOUT};
 
-/// Shorter than the timeout of a write: to give up here makes no duplicates.
+/// The timeout for connecting to a target and for a check. A write gets more time, because only giving up on a write
+/// can make duplicates.
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Error)]
@@ -33,7 +34,7 @@ pub(super) struct Target {
     connection: Connection,
     source_run_id: String,
     pub(super) run_id: String,
-    /// As of the last check.
+    /// The memory at the last check, plus the estimated cost of the writes since.
     pub(super) capacity: Capacity,
 }
 
@@ -53,8 +54,8 @@ impl Target {
         Ok(target)
     }
 
-    /// Reads its memory, and whether it may get messages. If a drain of it starts after this, the next
-    /// [`write`](Self::write) does nothing.
+    /// Reads the target's memory usage, and fails if the target must not get messages. If a drain of the target starts
+    /// after this check, the `WATCH` makes the next [`write`](Self::write) do nothing.
     pub(super) async fn check(&mut self) -> Result<(), TargetError> {
         let mut commands = pipe();
         commands
@@ -63,7 +64,8 @@ impl Target {
             .cmd("WATCH")
             .arg(LEAVING_KEY)
             .ignore();
-        // The process behind a connection stays the same, and a new replica refuses the write.
+        // After the first check, the section `memory` of INFO is enough. The run id cannot change on an open
+        // connection, and a target that has become a replica refuses the write.
         commands
             .get(LEAVING_KEY)
             .cmd("INFO")
@@ -74,14 +76,14 @@ impl Target {
         let text = |name| info.get::<String>(name).unwrap_or_default();
         let size = |name| info.get::<u64>(name).filter(|bytes| *bytes > 0);
         let run_id = info.get("run_id").unwrap_or_else(|| self.run_id.clone());
-        let is = |it: Phase| phase == Some(it.value(&run_id));
+        let is = |expected: Phase| phase == Some(expected.value(&run_id));
         if run_id == self.source_run_id {
             return Err(TargetError::Source);
         }
         if matches!(&*text("role"), "slave" | "replica") {
             return Err(TargetError::Replica);
         }
-        // If all brokers are drained at once, the one with the greatest id stays.
+        // If all brokers are drained at once, the broker with the greatest run id stays, and takes the messages.
         if is(Phase::Leaving) || (is(Phase::Planning) && run_id < self.source_run_id) {
             return Err(TargetError::Leaving);
         }
@@ -95,7 +97,8 @@ impl Target {
         Ok(())
     }
 
-    /// Appends the messages in one transaction, as core's `send` would. Returns whether it did.
+    /// Appends the messages in one transaction, as core's `send` would. Returns `false` if Redis has aborted the
+    /// transaction, because the target's [`LEAVING_KEY`] has changed since the last check.
     pub(super) async fn write(&mut self, key: &str, batch: &Batch) -> Result<bool, TargetError> {
         let mut commands = pipe();
         match batch.key_type {
@@ -106,7 +109,7 @@ impl Target {
                     for command in register_leases(lease.queue, consumer, &[(number, key)]) {
                         commands.add_command(command);
                     }
-                    // A lease has one message, also if this write is repeated.
+                    // A lease must hold only one message, even if this write is repeated.
                     commands.cmd("DEL").arg(key);
                 }
                 commands.cmd("LPUSH").arg(key).arg(&batch.messages);
@@ -116,7 +119,10 @@ impl Target {
                 commands.cmd("ZADD").arg(key).arg(members);
                 let queue = key.strip_suffix(DELAYED_SUFFIX).unwrap_or(key);
                 let now = imqueue_udp_net::unix_millis();
-                for due in timers(batch.scores.iter().filter_map(|it| it.parse().ok()), now) {
+                for due in timers(
+                    batch.scores.iter().filter_map(|score| score.parse().ok()),
+                    now,
+                ) {
                     commands
                         .cmd("SET")
                         .arg((timer_key(queue, due), "", "PX", due - now));

@@ -1,4 +1,4 @@
-//! Decides at which addresses to announce the Redis, or why not to announce it.
+//! Decides at which addresses to announce Redis, or why Redis is not announced.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -19,7 +19,7 @@ use super::probe::ProbeResult;
 /// How often to check the addresses.
 const PERIOD: Duration = Duration::from_millis(500);
 
-/// The same, if DNS is needed for that.
+/// Replaces [`PERIOD`] if a service is given by name, since a check may then need a DNS lookup.
 const PERIOD_WITH_NAMES: Duration = Duration::from_secs(5);
 
 /// How long it may take to look up a name, and to connect to an address of this host.
@@ -29,12 +29,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// What to announce.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum DesiredState {
-    /// With this id, at these addresses. There are none while there is no service.
+    /// Announce Redis with this id, at these addresses. The list is empty while there is no service.
     Up(Uuid, Vec<Address>),
     Withdrawn(HealthStatus),
 }
 
-/// Finds the addresses.
+/// Finds the addresses at which services can reach Redis.
 #[derive(Clone, Debug)]
 pub(crate) struct Advertiser {
     /// The host from `--advertise` or `--redis`. `None`: an address of this host.
@@ -76,7 +76,9 @@ impl Advertiser {
             };
             desired.send_replace(next);
 
-            let has_names = hosts.iter().any(|it| matches!(it, Destination::Name(..)));
+            let has_names = hosts
+                .iter()
+                .any(|host| matches!(host, Destination::Name(..)));
             tokio::select! {
                 Ok(()) = health.changed() => {}
                 Ok(()) = services.changed() => {}
@@ -99,7 +101,7 @@ impl Advertiser {
         Ok(addresses)
     }
 
-    /// The addresses, whether the Redis listens there or not.
+    /// The addresses that could be announced, before the check whether Redis listens there.
     async fn candidates(&self, services: &[Destination]) -> Result<Vec<Address>, AddressError> {
         if self.broadcast {
             let own = broadcast_addresses(&self.selection)?.into_iter();
@@ -169,8 +171,8 @@ async fn is_served(address: &Address) -> bool {
     if !is_own || is_listened_on(address) == Some(true) {
         return true;
     }
-    // Docker may forward the port to a container: only a connection shows that. It is the last resort,
-    // since a Redis with TLS logs it as an error.
+    // Docker may forward the port to a container, which only a connection can show. Connecting is the last resort,
+    // since a Redis with TLS logs such a connection as an error.
     let connection = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
     !matches!(connection, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
 }

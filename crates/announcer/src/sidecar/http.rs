@@ -1,8 +1,8 @@
 //! Answers probes and Prometheus: `/healthz`, `/readyz` and `/metrics`.
 //!
-//! Anybody may connect, so there are limits. A connection gets one answer, and has a few seconds for
-//! that. Headers are short. When there are too many connections, the oldest is closed, so that a new
-//! client gets its answer at once.
+//! Anybody may connect, so there are limits. A connection gets one answer, and may last only a few seconds. The size of
+//! the headers is limited. When there are too many connections, the oldest connection is closed, so that a new client
+//! gets its answer at once.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

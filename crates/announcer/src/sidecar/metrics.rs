@@ -17,7 +17,7 @@ pub(super) struct Snapshot {
     /// One of [`HealthStatus::CODES`].
     pub(super) redis: &'static str,
     pub(super) announced: Vec<String>,
-    /// Why services get no heartbeats. `None` if they do, or if there is no service.
+    /// Why services get no heartbeats. `None` if the heartbeats go out, or if there is no service.
     pub(super) not_ready_reason: Option<String>,
     pub(super) stats: AnnouncerStats,
     pub(super) pods: Option<PodsStatus>,

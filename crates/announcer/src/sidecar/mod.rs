@@ -1,5 +1,5 @@
 //! The sidecar. `probe.rs` checks Redis, `advertise.rs` finds the addresses to announce, and
-//! [`RedisAnnouncer`] sends the heartbeats. This file connects them.
+//! [`RedisAnnouncer`] sends the heartbeats. This file connects the three.
 
 mod advertise;
 mod http;
@@ -202,12 +202,12 @@ impl Sidecar {
         let pods = self.pods.as_ref().map(Pods::status);
         let not_ready_reason = match (&*self.desired.borrow(), pods) {
             (DesiredState::Withdrawn(status), _) => Some(status.to_string()),
-            // A new broker that cannot learn its services must halt a rollout.
+            // A new broker that cannot find its services is not ready, so that a rollout halts.
             (_, Some(pods)) if pods.age.is_none() => {
                 Some("the Kubernetes API has not answered yet".to_owned())
             }
-            // Until it expires, the last answer holds, also if it had no pods. Otherwise an empty
-            // namespace would take a working broker from the services of all other namespaces.
+            // The last answer of the API counts until it expires, even an answer without pods. Otherwise an empty
+            // namespace would make a working broker unready for the services of all other namespaces.
             (_, Some(pods)) if pods.is_expired => {
                 Some("the last answer of the Kubernetes API is older than --pods-max-age".into())
             }

@@ -17,8 +17,8 @@ use crate::log;
 
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// A closed connection may be an idle timeout or `CLIENT KILL`. Redis has stopped only if so many new
-/// ones are closed, too.
+/// An idle timeout or `CLIENT KILL` closes a connection, too. So Redis counts as stopped only if this many new
+/// connections are closed as well.
 const RECONNECTS: u32 = 2;
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 
@@ -54,7 +54,7 @@ impl Probe {
         }
     }
 
-    /// Publishes each change, for ever.
+    /// Checks Redis for ever, and publishes each change in `results`.
     pub(super) async fn run(
         mut self,
         period: Duration,
@@ -84,7 +84,7 @@ impl Probe {
         let mut reconnects = 0;
         loop {
             match self.check().await {
-                // A script blocks Redis. That counts as no reply.
+                // A script blocks Redis. Try again until the timeout, so that `BUSY` counts as no reply.
                 Err(error) if error.is("BUSY") => sleep(RETRY_DELAY).await,
                 Err(ClientError::Closed) if reconnects < RECONNECTS && !self.id.is_nil() => {
                     reconnects += 1;
@@ -95,7 +95,8 @@ impl Probe {
         }
     }
 
-    /// Keeps the connection only if Redis is usable. After a failover, its name leads to another server.
+    /// Checks Redis once. The connection is kept only if Redis is usable, because after a failover the host name leads
+    /// to another server.
     async fn check(&mut self) -> Result<HealthStatus, ClientError> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
@@ -106,7 +107,7 @@ impl Probe {
         let field = |name| info.as_ref()?.get::<String>(name);
         let run_id = field("run_id");
         self.id = broker_id(run_id.as_deref(), self.id);
-        self.note_rejections(field("rejected_connections").and_then(|it| it.parse().ok()));
+        self.note_rejections(field("rejected_connections").and_then(|count| count.parse().ok()));
 
         let role = match field("role") {
             Some(role) => role,
@@ -166,7 +167,7 @@ impl Probe {
         }
     }
 
-    /// Puts back what a killed drain has staged.
+    /// Puts the messages that a killed drain has staged back into their queues.
     async fn recover(&mut self, connection: &mut Connection) -> Result<(), ClientError> {
         if Instant::now() < self.recover_at {
             return Ok(());
@@ -192,7 +193,7 @@ impl Probe {
 
     fn note_rejections(&mut self, count: Option<u64>) {
         if self.rejected_connections.is_some() && count > self.rejected_connections {
-            // Redis counts both cases together.
+            // Redis has one counter for both causes, protected mode and `maxclients`, so the warning covers both.
             let text = "Redis refuses connections of services: if it has no password, set one. \
                         Otherwise raise its setting maxclients, or add a broker";
             log::throttled(Level::Warn, "maxclients", text);
@@ -201,7 +202,8 @@ impl Probe {
     }
 }
 
-/// For a Redis whose INFO does not say it. Empty if it is not known.
+/// Asks for the role with `ROLE`, for a Redis whose `INFO` does not show the role. Returns an empty string if the role
+/// is unknown.
 async fn role(connection: &mut Connection) -> Result<String, ClientError> {
     let reply: Option<Vec<Value>> = connection.query_if_allowed(&cmd("ROLE")).await?;
     if let Some([Value::BulkString(role), ..]) = reply.as_deref() {
