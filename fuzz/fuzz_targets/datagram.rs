@@ -1,5 +1,5 @@
-//! Reads random bytes. They must not make the reader panic. What it reads must be within the limits of
-//! `docs/protocol.md`, must be the same when it is written and read again, and can be announced.
+//! Parses random bytes, which must not make the parser panic. Each parsed datagram must be within the limits of
+//! `docs/protocol.md`, must survive a round trip, and must be something that an announcer can send.
 
 #![no_main]
 
@@ -27,21 +27,23 @@ fuzz_target!(|bytes: &[u8]| {
     assert_ne!(datagram.port, 0);
     assert!(datagram.interval <= MAX_INTERVAL);
 
-    // Undecodable bytes become longer. A label that is now above its limit cannot be announced.
+    // The replacement of an undecodable byte is longer than the byte. A label that has outgrown its limit in this way
+    // cannot be announced.
     if datagram.name.len() <= MAX_NAME && datagram.id.len() <= MAX_ID {
         check_written(&datagram);
         check_announced(&datagram);
     }
 });
 
-/// The limit is for the bytes as sent. Each undecodable one becomes U+FFFD, which has three.
+/// Checks a name or an id. `limit` applies to the bytes as sent, and an undecodable byte becomes U+FFFD, which has
+/// three bytes.
 fn check_label(label: &str, limit: usize) {
     assert!(!label.is_empty() && !label.contains(char::is_control));
     let replaced = label.contains(char::REPLACEMENT_CHARACTER);
     assert!(label.len() <= if replaced { 3 * limit } else { limit });
 }
 
-/// Written and read again, it must be the same. But a `down` has no interval and no transport.
+/// A datagram must survive a round trip, except that a `down` loses its interval and transport.
 fn check_written(datagram: &Datagram<'_>) {
     let mut expected = datagram.clone();
     if expected.kind == DatagramKind::Down {

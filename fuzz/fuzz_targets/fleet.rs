@@ -1,4 +1,4 @@
-//! Runs random steps on a fleet and on a model of it, which must agree.
+//! Runs random steps on a fleet and on a model of the fleet. Both must agree.
 
 #![no_main]
 

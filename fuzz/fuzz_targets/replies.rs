@@ -1,5 +1,5 @@
-//! Any bytes from a server: the parser does not panic, keeps its limits, and gives the same replies however the
-//! bytes are cut into reads.
+//! Gives random bytes to the parser for Redis replies. The parser must not panic, must keep its limits, and must
+//! return the same replies however the bytes are split into reads.
 
 #![no_main]
 
@@ -11,7 +11,7 @@ use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
 use resp::{Parser, Reply};
 
-/// So small that short inputs have texts that are skipped.
+/// The limit is small, so that even short inputs have texts that the parser skips.
 const MAX_TEXT_BYTES: usize = 20;
 
 /// Returns the replies, and whether the rest is malformed.

@@ -6,9 +6,10 @@ use crate::error::AnnouncementError;
 use crate::keys::Keys;
 use crate::wire::{self, Datagram, DatagramKind, MAX_INTERVAL, Transport};
 
-/// The two datagrams of one broker, checked and ready to send.
+/// The `up` and the `down` datagram of one broker, validated and ready to send.
 ///
-/// [`Datagram::parse`] reads the same values from them, with an IPv6 address in its usual form.
+/// A listener's [`Datagram::parse`] gets back the values that were announced. Only an IPv6 address may differ: the
+/// address is converted to its canonical form.
 ///
 /// ```
 /// use imqueue_membership::{Announcement, Transport};
@@ -33,12 +34,12 @@ pub struct Announcement {
 impl Announcement {
     /// Composes the datagrams of the broker `id` at `host` (IPv6 without brackets) and `port`.
     ///
-    /// `interval` is how often the announcer will send them, more than zero and at most one day.
-    /// Listeners drop the broker when it is silent for that long plus their tolerance.
+    /// `interval` is the time between two heartbeats, more than zero and at most one day. Listeners remove a broker
+    /// that is silent for this interval plus [`FleetConfig::alive_check`](crate::FleetConfig::alive_check).
     ///
     /// # Errors
     ///
-    /// The first value, in the order of the arguments, that a listener would not read.
+    /// Names the first argument that a listener would not accept.
     pub fn new(
         name: &str,
         id: &str,
@@ -103,7 +104,7 @@ impl Announcement {
     /// The datagram of either kind, signed with the first of `keys` at `time`, in ms since 1970.
     pub fn signed(&self, kind: DatagramKind, keys: &Keys, time: u64) -> Vec<u8> {
         let mut bytes = self.datagram(kind).to_vec();
-        // The signature is the seventh field.
+        // The signature must be the seventh field, so fill in the missing fields before the signature.
         match (kind, self.transport) {
             (DatagramKind::Down, None) => bytes.extend(b"\t0\t"),
             (DatagramKind::Down, Some(transport)) => {

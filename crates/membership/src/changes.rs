@@ -1,4 +1,4 @@
-//! Sums up events for a subscriber that looks only now and then.
+//! Merges the events of a fleet for a subscriber that reads only now and then.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,14 +9,14 @@ use crate::wire::HostPort;
 
 /// The difference between what a subscriber knows and what is true now.
 ///
-/// There is at most one change for each endpoint, however long the subscriber does not look. A broker
-/// that comes and goes meanwhile leaves none. For a subscriber that joins late, record an
+/// There is at most one change for each endpoint, however long the subscriber waits between two reads. A broker that
+/// is added and removed between two reads causes no change. For a subscriber that joins late, record an
 /// [`Event::Added`] for each broker of the fleet.
 #[derive(Debug, Default)]
 pub struct Changes {
-    /// Only endpoints where the two differ.
+    /// The endpoints at which the subscriber's knowledge is out of date.
     pending: HashMap<HostPort, Pending>,
-    /// How many events were recorded. It numbers them.
+    /// How many events were recorded. Each event gets the current count as its number.
     recorded: u64,
 }
 
@@ -25,14 +25,14 @@ pub struct Changes {
 pub enum Change {
     /// A broker that the subscriber does not know.
     Added(Arc<Server>),
-    /// A broker that was removed, as the subscriber knows it.
+    /// A broker was removed. The server is the version that the subscriber knows.
     Removed(Arc<Server>, RemovalReason),
-    /// A broker that was removed and is back with the same id. For the clusters nothing has changed.
-    /// But from now on, heartbeats renew this server and not the former one.
+    /// A broker was removed, and has returned with the same id. The queues need not react. But the subscriber should
+    /// keep this new [`Server`], since heartbeats no longer renew the former server.
     Renewed(Arc<Server>),
-    /// Another broker at the same endpoint.
+    /// A broker with another id has taken over the endpoint.
     Updated {
-        /// The broker from now on.
+        /// The broker that owns the endpoint now.
         server: Arc<Server>,
         /// The broker that the subscriber knows, at the same endpoint.
         previous: Arc<Server>,
@@ -73,8 +73,8 @@ impl Changes {
         self.pending.is_empty()
     }
 
-    /// Takes all changes: removes, then updates and renewals, then adds. Each kind is in the order in
-    /// which the changes last happened.
+    /// Takes all changes: first the removals, then the updates and renewals, then the additions. Within each group,
+    /// the changes are in the order of their last events.
     pub fn take(&mut self) -> Vec<Change> {
         let mut pending: Vec<Pending> = self.pending.drain().map(|(_, pending)| pending).collect();
         pending.sort_unstable_by_key(|pending| pending.number);
@@ -85,7 +85,8 @@ impl Changes {
 }
 
 impl Change {
-    /// If a broker moved, its old address is removed before its new one is added.
+    /// The sort key for [`Changes::take`]. Removals come first, so that a broker which has moved loses its old
+    /// address before the new address is added.
     fn rank(&self) -> u8 {
         match self {
             Self::Removed(..) => 0,
@@ -97,16 +98,16 @@ impl Change {
 
 #[derive(Debug)]
 struct Pending {
-    /// What the subscriber knows.
+    /// The broker that the subscriber knows at this endpoint.
     known: Option<Arc<Server>>,
-    /// What is true.
+    /// The broker that is at this endpoint now, or why the last broker was removed.
     now: Result<Arc<Server>, RemovalReason>,
-    /// The number of the last event, for the order.
+    /// The number of the last event at this endpoint. Changes are sorted by this number.
     number: u64,
 }
 
 impl Pending {
-    /// The step from what is known to what is true; `None` where they agree.
+    /// The change that brings the subscriber up to date. `None` if the subscriber is up to date already.
     fn change(&self) -> Option<Change> {
         match (&self.known, &self.now) {
             (None, Err(_)) => None,

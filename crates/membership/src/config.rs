@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
-/// Which brokers a [`Fleet`](crate::Fleet) accepts, and how long they may be silent. Listeners with equal
+/// Which brokers a [`Fleet`](crate::Fleet) accepts, and how long a broker may be silent. Listeners with equal
 /// configurations can share one fleet.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
 pub struct FleetConfig {
-    /// How much longer than its own interval a broker may be silent, 5 s by default. A smaller value
-    /// finds a crashed broker sooner, but takes lost datagrams for a crash. In `@imqueue/core`, this is
-    /// the option `aliveTimeoutCorrection`.
+    /// How much longer than its own interval a broker may be silent, 5 s by default. A smaller value detects a
+    /// crashed broker sooner, but may mistake lost datagrams for a crash. In `@imqueue/core`, the option is called
+    /// `aliveTimeoutCorrection`.
     ///
     /// With `None` brokers have no deadlines (docs/protocol.md, rule 11).
     pub alive_check: Option<Duration>,
-    /// How many brokers there may be, 1024 by default. It limits how much memory attackers on the network
-    /// can fill.
+    /// The most brokers in the fleet, 1024 by default. The limit bounds the memory that attackers on the network can
+    /// fill.
     pub max_servers: usize,
-    /// The announcement names to listen to; empty, the default, accepts every name. Keep it sorted
-    /// and free of duplicates, so that equal choices compare equal.
+    /// The fleet names to accept. An empty list, the default, accepts every name. Keep the list sorted and free of
+    /// duplicates, so that two configurations with the same names are equal.
     pub names: Vec<Box<str>>,
     /// Whether announcements have to be signed.
     pub signatures: Signatures,
@@ -25,12 +25,12 @@ pub struct FleetConfig {
 /// What a fleet does with announcements whose signature is missing or not accepted.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
 pub enum Signatures {
-    /// It checks no signatures.
+    /// Signatures are not checked.
     #[default]
     Off,
-    /// It uses and counts them.
+    /// Such announcements are counted, but still used.
     Warn,
-    /// It ignores and counts them.
+    /// Such announcements are counted and ignored.
     Require,
 }
 

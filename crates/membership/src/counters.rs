@@ -18,7 +18,7 @@ pub struct FleetCounters {
     /// Ignored datagrams, by `IgnoreReason as usize`.
     pub ignored: [u64; IgnoreReason::COUNT],
     /// Datagrams whose signature is missing or not accepted, by [`AuthError::index`]. With
-    /// [`Signatures::Warn`](crate::Signatures::Warn), the fleet uses them anyway.
+    /// [`Signatures::Warn`](crate::Signatures::Warn), the fleet uses such datagrams anyway.
     pub unauthenticated: [u64; AuthError::COUNT],
     /// Brokers that were added.
     pub added: u64,
@@ -26,7 +26,7 @@ pub struct FleetCounters {
     pub removed: u64,
     /// Brokers that restarted under another id.
     pub updated: u64,
-    /// Brokers that were removed as [`Lapsed`](crate::RemovalReason::Lapsed). `removed` counts them, too.
+    /// Brokers that were removed as [`Lapsed`](crate::RemovalReason::Lapsed). This count is a part of `removed`.
     pub lapsed: u64,
 }
 

@@ -12,7 +12,7 @@ use thiserror::Error;
 #[derive(Clone, Copy, Debug, Eq, Error, Hash, PartialEq)]
 #[non_exhaustive]
 pub enum ParseError {
-    /// The fourth field is no `host:port` that a client could connect to.
+    /// The fourth field is not a `host:port` that a client could connect to.
     #[error("address is not a host and port to connect to")]
     Address,
     /// There are fewer than four tab-separated fields.
@@ -21,8 +21,8 @@ pub enum ParseError {
     /// The id is empty, longer than 128 bytes or has a forbidden character.
     #[error("id is empty, too long or has control characters")]
     Id,
-    /// The interval of an `up` starts with no number, or with a negative or infinite one, or
-    /// the sender has cut it off.
+    /// The interval of an `up` does not start with a number, or is negative or infinite, or the sender has truncated
+    /// the datagram before the interval.
     #[error("interval is not a number of seconds")]
     Interval,
     /// The third field is neither `up` nor `down`.
@@ -47,7 +47,7 @@ impl ParseError {
     /// How many errors there are.
     pub const COUNT: usize = Self::ALL.len();
 
-    /// A stable word for statistics: the field that is wrong.
+    /// The name of the wrong field, as a stable key for statistics.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Address => "address",
@@ -60,12 +60,12 @@ impl ParseError {
     }
 }
 
-/// Why [`Announcement::new`](crate::Announcement::new) refused a value: listeners would reject
-/// it, or read another value.
+/// Why [`Announcement::new`](crate::Announcement::new) refused a value. Listeners would reject a datagram with this
+/// value, or would read a different value.
 #[derive(Clone, Debug, Eq, Error, PartialEq)]
 #[non_exhaustive]
 pub enum AnnouncementError {
-    /// The host is no name and no address, or one that nothing can connect to.
+    /// The host is neither a name nor an address, or is an address that no client can connect to.
     #[error(
         "host {0:?} is not a host name or an address to connect to \
          (no brackets, not 0.0.0.0, a broadcast, multicast or link-local address, at most 253 bytes)"

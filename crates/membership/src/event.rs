@@ -4,21 +4,21 @@ use std::sync::Arc;
 
 use crate::server::Server;
 
-/// A change that the clusters must know.
+/// A change of the fleet that the queues of a service need to know.
 ///
-/// For each endpoint they come in this order: [`Added`](Self::Added), any number of
-/// [`Updated`](Self::Updated), [`Removed`](Self::Removed).
+/// The events of one endpoint come in this order: [`Added`](Self::Added), any number of [`Updated`](Self::Updated),
+/// [`Removed`](Self::Removed).
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// There is a new broker: connect to it.
+    /// There is a new broker to connect to.
     Added(Arc<Server>),
-    /// A broker is gone, or may be.
+    /// A broker has left the fleet. The reason says whether the broker may still be used.
     Removed(Arc<Server>, RemovalReason),
-    /// A broker restarted at its endpoint.
+    /// A broker has restarted: another id announces the same endpoint.
     Updated {
-        /// The broker from now on.
+        /// The broker that owns the endpoint now.
         server: Arc<Server>,
-        /// The broker before, at the same endpoint.
+        /// The broker that owned the endpoint before.
         previous: Arc<Server>,
     },
 }
@@ -26,13 +26,14 @@ pub enum Event {
 /// Why a broker was removed.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum RemovalReason {
-    /// Its announcements stopped, and the key that signed them was removed: do not use it.
+    /// The broker's heartbeats have stopped, and the key that signed them was revoked. Do not use the broker.
     Unauthenticated,
-    /// Its announcements stopped. It may be healthy.
+    /// The broker's heartbeats have stopped. The broker itself may be healthy.
     Lapsed,
-    /// It announced `down`. It may still answer.
+    /// The broker has announced `down`, but may still answer.
     Leaving,
-    /// A broker with a name that is not accepted announces the same endpoint: do not use it.
+    /// A broker of another fleet, whose name is not accepted, now announces the same endpoint. Do not use the
+    /// endpoint.
     Replaced,
 }
 

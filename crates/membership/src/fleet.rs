@@ -1,4 +1,5 @@
-//! The fleet rules: which broker is at which endpoint, and until when.
+//! The fleet rules: which broker is at which endpoint, and until when. The numbers of the rules are those of
+//! `docs/protocol.md`.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -22,19 +23,19 @@ mod replay_guard;
 /// Rule 8: an `up` that arrives within this time after the `down` of its broker is late, and is ignored.
 pub const TOMBSTONE_TTL: Duration = Duration::from_secs(1);
 
-/// Rule 8: how many brokers that left are remembered.
+/// Rule 8: how many brokers are remembered after their `down`.
 const MAX_TOMBSTONES: usize = 64;
 
-/// Rule 10: a new broker can replace one that has been silent for this time.
+/// Rule 10: in a full fleet, a new broker can replace a broker that has been silent for this time.
 const EVICTABLE_AFTER: Duration = Duration::from_secs(10);
 
 /// The brokers that announce themselves, by the rules of `docs/protocol.md`.
 ///
-/// Give it each datagram with [`handle_datagram`](Self::handle_datagram), and call
-/// [`handle_timeout`](Self::handle_timeout) when [`poll_timeout`](Self::poll_timeout) says so. Both
-/// append what has changed to `events`. All times come from one clock of the caller.
+/// Pass each datagram to [`handle_datagram`](Self::handle_datagram), and call
+/// [`handle_timeout`](Self::handle_timeout) at the time that [`poll_timeout`](Self::poll_timeout) returns. Both
+/// handlers append the changes of the fleet to `events`. All times must come from the same clock.
 ///
-/// This is the sans-I/O interface of `quinn-proto`. Deadlines mirror `UDPWorker.serverAliveWait` of
+/// The interface follows the sans-I/O pattern of `quinn-proto`. Deadlines mirror `UDPWorker.serverAliveWait` of
 /// `@imqueue/core`.
 #[derive(Debug)]
 pub struct Fleet {
@@ -42,7 +43,8 @@ pub struct Fleet {
     endpoints: Endpoints,
     /// Which brokers sent `down`, and when, the latest first.
     tombstones: VecDeque<(Instant, Arc<Server>)>,
-    /// Rule 10: until then, no broker can be replaced.
+    /// Rule 10: before this time, no broker has been silent long enough to be replaced. Saves a search for each
+    /// datagram.
     full_until: Option<Instant>,
     keys: Keys,
     replay_guard: ReplayGuard,
@@ -66,8 +68,8 @@ impl Fleet {
         }
     }
 
-    /// Uses these keys from now on to verify signatures. A broker that has signed with none of them must do
-    /// so within a minute, or by its deadline if that is earlier.
+    /// Replaces the keys that verify signatures. A broker whose key was removed must sign with a remaining key within
+    /// a minute, or by the broker's deadline if that is earlier.
     pub fn set_keys(&mut self, now: Instant, keys: Keys) {
         self.keys = keys;
         self.replay_guard.retain(|key| self.keys.contains(key));
@@ -75,14 +77,14 @@ impl Fleet {
         self.endpoints.forget_heartbeats(now, is_trusted);
     }
 
-    /// Sets the wall clock at `now`, as Unix time in ms. Call it now and then if signatures are checked: the fleet
-    /// compares the clocks of brokers with it.
+    /// Sets the wall clock at `now`, as Unix time in ms. The fleet compares the time of each signature with this
+    /// clock, so call this method regularly if signatures are checked.
     pub fn set_unix_millis(&mut self, now: Instant, unix_millis: u64) {
         self.replay_guard.set_unix_millis(now, unix_millis);
     }
 
-    /// Parses a datagram that arrived at `now` from `source`, and applies the rules to it. Does not look for
-    /// deadlines that have passed.
+    /// Parses a datagram that arrived at `now` from `source`, and applies the fleet rules. Only
+    /// [`handle_timeout`](Self::handle_timeout) looks for deadlines that have passed.
     pub fn handle_datagram(
         &mut self,
         now: Instant,
@@ -104,15 +106,15 @@ impl Fleet {
         outcome
     }
 
-    /// Why the last datagram is not trusted, whether it was used or not.
+    /// Why the last datagram is not trusted. With [`Signatures::Warn`], the fleet has used the datagram anyway.
     pub fn auth_error(&self) -> Option<AuthError> {
         self.auth_error
     }
 
     /// Removes the brokers whose deadlines have passed, the earliest first (rule 5).
     ///
-    /// `as_of` is the moment up to which everything that arrived was handled. It is earlier than now if there
-    /// are unread datagrams: one of them may be a heartbeat.
+    /// All datagrams that arrived before `as_of` must have been handled. If some datagrams are unread, pass a time
+    /// before their arrival, since an unread datagram may be a heartbeat.
     pub fn handle_timeout(&mut self, as_of: Instant, events: &mut Vec<Event>) {
         for server in self.endpoints.overdue(as_of) {
             let reason = timeout_reason(&server, &self.keys);
@@ -120,12 +122,12 @@ impl Fleet {
         }
     }
 
-    /// The next deadline. `None` if there is none.
+    /// When to call [`handle_timeout`](Self::handle_timeout) next. `None` if no broker has a deadline.
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.endpoints.next_deadline()
     }
 
-    /// Gives every broker at least one interval from `now` on to announce itself. Call it when heartbeats
+    /// Gives every broker at least one interval from `now` on to announce itself. Call this method when heartbeats
     /// may have been lost (rule 12).
     pub fn grant_grace(&mut self, now: Instant) {
         self.endpoints.grant_grace(now);
@@ -185,7 +187,8 @@ impl Fleet {
                     if self.config.signatures == Signatures::Require {
                         return Outcome::Unauthenticated;
                     }
-                    // The next one is read even if it is the same, so that the log can name the broker again.
+                    // Verify the next heartbeat even if its bytes are the same, so that the log can name the broker
+                    // again.
                     heartbeat.bytes = None;
                 }
             }
@@ -193,7 +196,8 @@ impl Fleet {
         self.handle(datagram, last_up, heartbeat, events)
     }
 
-    /// Returns the signature, and when the datagram expires.
+    /// Checks the signature, and that the datagram is not a replay. Returns the signature, and when the datagram
+    /// expires.
     fn verify<'a>(
         &mut self,
         datagram: &Datagram<'_>,
@@ -208,7 +212,9 @@ impl Fleet {
         }
         let address = datagram.address();
         let owner = self.endpoints.owner(&address);
-        if datagram.kind == DatagramKind::Down && owner.is_some_and(|it| *it.id != *datagram.id) {
+        if datagram.kind == DatagramKind::Down
+            && owner.is_some_and(|owner| *owner.id != *datagram.id)
+        {
             // Rule 7 ignores this `down`. Do not record its time: otherwise the owner's next announcement
             // could count as a replay.
             return Ok((signature, now));
@@ -221,7 +227,7 @@ impl Fleet {
         Ok((signature, expires_at))
     }
 
-    /// The rules of `docs/protocol.md`, in the order in which they are tried.
+    /// Applies the first rule of `docs/protocol.md` that fits the datagram. The order of the match arms matters.
     fn handle(
         &mut self,
         datagram: &Datagram<'_>,
@@ -299,11 +305,11 @@ impl Fleet {
         events.push(Event::Removed(server, reason));
     }
 
-    /// Whether this id has just left this endpoint.
+    /// Whether the broker of this `up` has sent `down` for the same endpoint within [`TOMBSTONE_TTL`].
     fn has_left(&self, up: &Datagram<'_>, now: Instant) -> bool {
         self.tombstones
             .iter()
-            .take_while(|(at, _)| now.saturating_duration_since(*at) < TOMBSTONE_TTL)
+            .take_while(|(left_at, _)| now.saturating_duration_since(*left_at) < TOMBSTONE_TTL)
             .any(|(_, server)| {
                 *server.id == *up.id && *server.host == *up.host && server.port == up.port
             })
@@ -333,8 +339,8 @@ impl Fleet {
     }
 }
 
-/// Why a broker whose announcements stopped is removed. One that is not trusted must not be used, even if
-/// it answers.
+/// The reason for removing a broker whose heartbeats have stopped. Queues keep a lapsed broker that still answers, so
+/// a broker whose key was revoked needs a reason of its own.
 fn timeout_reason(server: &Server, keys: &Keys) -> RemovalReason {
     match is_trusted(server, keys) {
         true => RemovalReason::Lapsed,

@@ -1,4 +1,4 @@
-//! The keys of a fleet, and what is signed with them.
+//! The keys of a fleet, and how announcements are signed and verified.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -14,10 +14,10 @@ const KEY_LEN: RangeInclusive<usize> = 16..=256;
 /// How many bytes of the HMAC are sent.
 const MAC_LEN: usize = 16;
 
-/// The keys of a fleet, as its key file lists them: the first one signs, and all of them verify.
+/// The keys of a fleet, in the order of the key file. The first key signs, and a signature by any key is accepted.
 ///
-/// A signature is HMAC-SHA-256 ([RFC 2104]), truncated to 128 bits as in its section 5, and encoded as
-/// base64url without padding ([RFC 4648], section 5). It is compared in constant time.
+/// A signature is HMAC-SHA-256 ([RFC 2104]), truncated to 128 bits as in section 5 of that RFC, and encoded as
+/// base64url without padding ([RFC 4648], section 5). Signatures are compared in constant time.
 ///
 /// [RFC 2104]: https://www.rfc-editor.org/rfc/rfc2104
 /// [RFC 4648]: https://www.rfc-editor.org/rfc/rfc4648
@@ -46,14 +46,14 @@ pub(crate) struct Signature<'a> {
     /// The part of the datagram that was signed.
     text: &'a [u8],
     pub(crate) key: KeyId,
-    /// When it was signed, in ms since 1970.
+    /// When the datagram was signed, in ms since 1970.
     pub(crate) time: u64,
     mac: [u8; MAC_LEN],
 }
 
 impl Keys {
-    /// Parses a key file, which has one key a line. Skips blank lines and lines that start with `#`. Also
-    /// skips lines that cannot be a key, and returns an error for the first of them.
+    /// Parses a key file, which has one key a line. Skips blank lines and lines that start with `#`. Also skips lines
+    /// that cannot be a key, and returns an error for the first such line.
     pub fn parse(text: &str) -> (Self, Option<KeyError>) {
         let (mut keys, mut error) = (Vec::new(), None);
         for (number, line) in text.lines().map(str::trim).enumerate() {
@@ -82,7 +82,7 @@ impl Keys {
         self.0.iter().map(|(id, _)| *id)
     }
 
-    /// Adds the seventh field to the first six. `time` is in ms since 1970.
+    /// Appends the signature to a datagram that has six fields. `time` is in ms since 1970.
     pub(crate) fn sign(&self, datagram: &mut Vec<u8>, time: u64) {
         if let Some((id, hmac)) = self.0.first() {
             datagram.extend(format!("\t{id}:{time}:").into_bytes());
@@ -112,7 +112,7 @@ impl fmt::Debug for Keys {
     }
 }
 
-/// Shows the names of the keys, with commas between them.
+/// Shows the names of the keys, separated by commas.
 impl fmt::Display for Keys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ids: Vec<_> = self.ids().map(|id| id.to_string()).collect();
@@ -208,7 +208,7 @@ mod tests {
         for place in 0..signature.text.len() {
             let mut changed = datagram.clone();
             changed[place] ^= 1;
-            let verified = Signature::parse(&changed).and_then(|it| keys.verify(&it));
+            let verified = Signature::parse(&changed).and_then(|signature| keys.verify(&signature));
             assert_ne!(verified, Some(true), "{place}");
         }
     }

@@ -1,11 +1,12 @@
-//! Reads and writes the datagrams of brokers, and decides which brokers there are. It has no sockets,
-//! threads, clock or log: bytes and times are arguments, so a test runs a day within milliseconds.
-//! `docs/protocol.md` describes the datagrams and the rules.
+//! Reads and writes the UDP announcements of brokers, and decides from those announcements which brokers exist.
 //!
-//! - A listener gives what it receives to a [`Fleet`], and gets [`Event`]s. [`Changes`] sums them up
-//!   for a subscriber that reads them only now and then.
+//! This crate has no sockets, threads, clock or log. Bytes and times are arguments, so a test can simulate a day
+//! within milliseconds. `docs/protocol.md` describes the datagrams and the rules.
+//!
+//! - A listener passes each received datagram to a [`Fleet`], and gets [`Event`]s. [`Changes`] merges these events
+//!   for a subscriber that reads only now and then.
 //! - An announcer sends an [`Announcement`].
-//! - A [`Throttle`] keeps a log short.
+//! - A [`Throttle`] limits how often a log line repeats.
 //!
 //! ```
 //! use imqueue_membership::{Event, Fleet, FleetConfig};
@@ -19,7 +20,7 @@
 //! fleet.handle_datagram(now, up, "10.0.4.12:49152".parse()?, &mut events);
 //! assert!(matches!(&events[..], [Event::Added(server)] if server.port == 6379));
 //!
-//! // The broker falls silent. Its deadline is its last heartbeat + its interval + 5 s + 1 ms.
+//! // The heartbeats stop. The deadline is the last heartbeat + the interval + 5 s + 1 ms.
 //! let deadline = fleet.poll_timeout().expect("there is a broker");
 //! assert_eq!(deadline, now + Duration::from_millis(6001));
 //! fleet.handle_timeout(deadline, &mut events);

@@ -10,15 +10,15 @@ use crate::keys::KeyId;
 pub enum Outcome {
     /// The fleet has changed. The events say how.
     Changed,
-    /// A known broker announced itself again, usually with another datagram than before.
+    /// A known broker sent an `up` that had to be parsed, usually because the bytes differ from the last `up`.
     Refreshed,
-    /// A known broker repeated its last `up`, byte for byte. Nearly all datagrams do this.
+    /// A known broker repeated its last `up`, byte for byte. Nearly all datagrams have this outcome.
     Repeated,
-    /// It could be read, but changed nothing.
+    /// The datagram was readable, but changed nothing.
     Ignored(IgnoreReason),
-    /// It could be read, but its signature is missing or not accepted.
+    /// The datagram was readable, but its signature is missing or not accepted.
     Unauthenticated,
-    /// It is no announcement, or a malformed one.
+    /// The datagram is not an announcement, or is malformed.
     Rejected(ParseError),
 }
 
@@ -29,21 +29,21 @@ pub enum AuthError {
     /// The clock of the sender is far from ours.
     #[error("the clock of the sender is {seconds} s {}", if *ahead { "ahead" } else { "behind" })]
     ClockSkew {
-        /// The difference.
+        /// The difference between the two clocks.
         seconds: u64,
         /// Whether the sender's clock is ahead of ours.
         ahead: bool,
     },
-    /// The key is known, but somebody has changed the announcement, or made it up.
+    /// The key is known, but the signature does not match: somebody has changed or forged the announcement.
     #[error("the signature is wrong")]
     BadSignature,
     /// Somebody sent an old announcement again.
     #[error("it is a replay of an old announcement")]
     Replay,
-    /// It is signed with a key that is not known here.
+    /// The announcement is signed with a key that the fleet does not have.
     #[error("it is signed with the unknown key {0}")]
     UnknownKey(KeyId),
-    /// It has no signature.
+    /// The announcement has no signature.
     #[error("it is not signed")]
     Unsigned,
 }
@@ -80,13 +80,13 @@ impl AuthError {
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 #[non_exhaustive]
 pub enum IgnoreReason {
-    /// The `up` of a new broker, but the fleet already has as many brokers as it may have.
+    /// The `up` of a new broker, while the fleet already has `max_servers` brokers.
     FleetFull,
     /// The `down` of a broker that does not own the endpoint, or an `up` right after the `down`.
     Late,
     /// The listener does not accept the announcement name.
     Name,
-    /// The `up` of a broker at one address, while it is used at another one.
+    /// The `up` of a known broker for a new endpoint, while the broker still owns another endpoint.
     OtherAddress,
 }
 

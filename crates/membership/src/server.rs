@@ -1,4 +1,4 @@
-//! A broker as its listeners know it.
+//! What a listener knows about one broker.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use crate::keys::KeyId;
 use crate::wire::{Datagram, HostPort, Transport};
 
-/// A broker at an endpoint, with what it announced when it was first heard there.
+/// A broker at an endpoint. The public fields come from the broker's first `up` for that endpoint.
 ///
 /// A broker that restarts with another id, or that is removed and added again, gets a new `Server`.
 /// Each heartbeat renews [`last_heard`](Self::last_heard) and [`source`](Self::source), which any
@@ -22,7 +22,7 @@ pub struct Server {
     pub host: Arc<str>,
     /// The port to connect to.
     pub port: u16,
-    /// How often the broker announces itself; zero if it did not say.
+    /// How often the broker announces itself. Zero if the `up` had no interval.
     pub interval: Duration,
     /// Whether the port uses TLS, if the broker announced that.
     pub transport: Option<Transport>,
@@ -33,7 +33,7 @@ pub struct Server {
 pub(crate) struct LastUp {
     pub(crate) at: Instant,
     pub(crate) source: SocketAddr,
-    /// The key that signed it.
+    /// The key that signed the `up`. Set only if signatures are required.
     pub(crate) key: Option<KeyId>,
 }
 
@@ -69,7 +69,7 @@ impl Server {
         self.last_up().key
     }
 
-    /// The same `up` came again. It is signed with the same key.
+    /// Records that the last `up` has arrived again. The bytes are the same, so the key stays.
     pub(crate) fn repeat(&self, at: Instant, source: SocketAddr) {
         let mut last_up = self.last_up();
         (last_up.at, last_up.source) = (at, source);
@@ -80,7 +80,7 @@ impl Server {
     }
 
     fn last_up(&self) -> MutexGuard<'_, LastUp> {
-        // No code panics while it holds the lock.
+        // No code panics while holding the lock.
         self.last_up.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,14 +1,14 @@
-//! Keeps a log short.
+//! Limits how often a log line repeats.
 
 use std::time::{Duration, Instant};
 
 /// The time between two lines for the same cause.
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Allows one log line for each cause and minute, and counts the others.
+/// Allows one log line a minute for each cause, and counts the suppressed lines.
 ///
-/// It never forgets a cause. So use only a few, such as the variants of an enum, and never text from the
-/// network.
+/// The throttle never forgets a cause. So use only a few causes, such as the variants of an enum, and never text from
+/// the network.
 ///
 /// ```
 /// use imqueue_membership::Throttle;
@@ -38,8 +38,8 @@ impl<C: PartialEq> Throttle<C> {
         Self { causes: Vec::new() }
     }
 
-    /// `Some` if there may be a line for `cause` at `now`, with the number of lines that were not
-    /// allowed since the last one. Otherwise `None`.
+    /// Decides whether to log a line for `cause` at `now`. If so, returns how many lines were suppressed since the
+    /// last logged line. Returns `None` if this line is suppressed too.
     pub fn admit(&mut self, now: Instant, cause: C) -> Option<u64> {
         let Some(known) = self.causes.iter_mut().find(|known| known.cause == cause) else {
             self.causes.push(Entry {

@@ -9,9 +9,9 @@ use crate::error::ParseError;
 
 pub(crate) mod host;
 
-/// The longest announce interval, one day: a longer one is read as this.
+/// The longest interval between two heartbeats: one day. A longer interval counts as one day.
 ///
-/// It bounds how long a single datagram can keep a silent broker in the fleet.
+/// The limit bounds how long a single datagram can keep a silent broker in the fleet.
 pub const MAX_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The longest announcement name in bytes, as long as a DNS name on the wire (RFC 1035, section 2.3.4).
@@ -20,14 +20,15 @@ pub(crate) const MAX_NAME: usize = 255;
 /// The longest id in bytes; a UUID has 36.
 pub(crate) const MAX_ID: usize = 128;
 
-/// Old Redis modules write into 256 bytes with a NUL at the end, and so cut off what is longer.
+/// Old Redis modules write into a buffer of 256 bytes that ends with a NUL. So these modules truncate a longer
+/// datagram to this length.
 const TRUNCATED_LEN: usize = 255;
 
-/// The key of an endpoint in tables.
+/// The host and port of an endpoint, as a key for maps.
 pub(crate) type HostPort = (Arc<str>, u16);
 
-/// One announcement as it travels: tab-separated UTF-8, fields by position. It mirrors
-/// `UDPWorker.parseMessage` of `@imqueue/core`.
+/// One announcement on the wire: UTF-8 text, whose fields are separated by tabs and identified by position. The
+/// parser mirrors `UDPWorker.parseMessage` of `@imqueue/core`.
 ///
 /// ```text
 /// name  id  up    host:port  interval  [transport]
@@ -45,30 +46,30 @@ pub struct Datagram<'a> {
     pub id: Cow<'a, str>,
     /// Whether the broker is there or leaves.
     pub kind: DatagramKind,
-    /// The host name or address to connect to. An IPv6 address has no brackets, and is the same text
-    /// however it was written (RFC 5952).
+    /// The host name or address to connect to. An IPv6 address has no brackets, and is in its canonical form (RFC
+    /// 5952), so that all spellings of an address are equal.
     pub host: Cow<'a, str>,
     /// The port to connect to, never 0.
     pub port: u16,
-    /// How often the broker announces itself, at most [`MAX_INTERVAL`]; zero where it does not say.
+    /// How often the broker announces itself, at most [`MAX_INTERVAL`]. Zero if the datagram has no interval.
     pub interval: Duration,
     /// Whether the port uses TLS, if the announcer says so.
     pub transport: Option<Transport>,
 }
 
 impl<'a> Datagram<'a> {
-    /// Where the broker is.
+    /// The endpoint that the datagram announces.
     pub(crate) fn address(&self) -> HostPort {
         (Arc::from(&*self.host), self.port)
     }
 
-    /// Parses a datagram. Allocates only to replace undecodable bytes in `name` or `id` by U+FFFD, and
-    /// for an IPv6 address that is not written in its usual form.
+    /// Parses a datagram. Allocates only to replace undecodable bytes in `name` or `id` by U+FFFD, and for an IPv6
+    /// address that is not in its canonical form.
     ///
     /// # Errors
     ///
-    /// The first field that cannot be read. Other programs may send to this port, so count errors instead of
-    /// logging each of them.
+    /// Names the first field that cannot be read. Other programs may send to the same port, so count these errors
+    /// instead of logging each error.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, ParseError> {
         let bytes = trim_end(bytes);
         let mut fields = bytes.split(|&byte| byte == b'\t');
@@ -81,12 +82,12 @@ impl<'a> Datagram<'a> {
         let (host, port) = parse_address(address).ok_or(ParseError::Address)?;
         let interval = match fields.next() {
             Some(field) => parse_interval(field),
-            // An old module has cut the datagram, perhaps within the port.
+            // An old Redis module has truncated the datagram, so the port may be incomplete.
             None if bytes.len() == TRUNCATED_LEN => None,
             None => Some(Duration::ZERO),
         };
         let interval = match kind {
-            // A `down` needs no interval, and is never rejected for it.
+            // A `down` needs no interval, so a bad interval does not reject a `down`.
             DatagramKind::Down => interval.unwrap_or_default(),
             DatagramKind::Up => interval.ok_or(ParseError::Interval)?,
         };
@@ -139,7 +140,7 @@ pub fn join_host_port(host: &str, port: u16) -> String {
 /// What a datagram announces.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum DatagramKind {
-    /// The broker leaves: send it nothing more.
+    /// The broker leaves, and should get no more messages.
     Down,
     /// The broker is there, and will announce itself again after its interval.
     Up,
@@ -187,8 +188,8 @@ impl Transport {
     }
 }
 
-/// Whether this can be a name or an id. Both appear in logs. So they must not have characters that end a
-/// line or reverse its text.
+/// Whether `text` can be a name or an id. Names and ids appear in logs, so characters that end a line or reverse the
+/// direction of text are forbidden.
 pub(crate) fn is_label(text: &str, max_len: usize) -> bool {
     let is_forbidden = |char: char| {
         char.is_control() || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -196,7 +197,7 @@ pub(crate) fn is_label(text: &str, max_len: usize) -> bool {
     (1..=max_len).contains(&text.len()) && !text.contains(is_forbidden)
 }
 
-/// Without the NULs and line ends that some senders leave at the end.
+/// Removes the NULs and line ends that some senders leave at the end of a datagram.
 pub(crate) fn trim_end(mut bytes: &[u8]) -> &[u8] {
     while let [rest @ .., b'\0' | b'\n' | b'\r'] = bytes {
         bytes = rest;
@@ -204,7 +205,8 @@ pub(crate) fn trim_end(mut bytes: &[u8]) -> &[u8] {
     bytes
 }
 
-/// The limit is for the bytes as sent: each undecodable one becomes three.
+/// Parses a name or an id. `max_len` applies to the bytes as sent. The result can be longer, because an undecodable
+/// byte becomes U+FFFD, which has three bytes.
 fn parse_label(field: &[u8], max_len: usize) -> Option<Cow<'_, str>> {
     if field.len() > max_len {
         return None;
@@ -242,8 +244,8 @@ fn parse_interval(field: &[u8]) -> Option<Duration> {
     ))
 }
 
-/// The number at the start of a text, as JavaScript's `parseFloat` reads it. `@imqueue/core` reads intervals
-/// with that function.
+/// The part of `text` that JavaScript's `parseFloat` would read as a number. `@imqueue/core` reads intervals with
+/// that function.
 fn leading_number(text: &str) -> &str {
     let mut rest = skip_digits(skip_sign(text));
     rest = rest.strip_prefix('.').map_or(rest, skip_digits);

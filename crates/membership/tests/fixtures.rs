@@ -1,4 +1,4 @@
-//! Every row of the fixture table that all readers of this format share.
+//! Tests the parser with each row of the fixture table that all parsers of this format share.
 
 use std::fs;
 use std::time::Duration;
@@ -11,7 +11,7 @@ const TABLE: &str = concat!(
     "/../../__test__/fixtures/datagrams.json"
 );
 
-/// How many rows the table has. The tests fail if some are missing.
+/// How many rows the table has. The test fails if rows are missing.
 const ROWS: usize = 89;
 
 #[derive(Deserialize)]
@@ -72,7 +72,8 @@ fn every_row_reads_as_expected() {
 
 impl Row {
     fn bytes(&self) -> Vec<u8> {
-        let byte = |at| u8::from_str_radix(&self.hex[at..at + 2], 16).expect("two hex digits");
+        let byte =
+            |offset| u8::from_str_radix(&self.hex[offset..offset + 2], 16).expect("two hex digits");
         (0..self.hex.len()).step_by(2).map(byte).collect()
     }
 }

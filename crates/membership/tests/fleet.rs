@@ -54,7 +54,7 @@ impl World {
         self.fleet.handle_timeout(self.now, &mut self.events);
     }
 
-    /// The events since the last call.
+    /// The events since this method last ran, as text.
     fn events(&mut self) -> Vec<String> {
         self.events.drain(..).map(|event| text(&event)).collect()
     }
@@ -140,7 +140,7 @@ fn rule_4_a_broker_returns_soon_if_somebody_else_names_another_address() {
     world.hear("ann down here:1");
     world.hear("ann up forged:1 86400");
     let other = Outcome::Ignored(IgnoreReason::OtherAddress);
-    // Rule 8 no longer ignores it.
+    // Wait until rule 8 no longer ignores Ann's `up`.
     world.wait(3_000);
     for _ in 0..6 {
         assert_eq!(world.hear("ann up here:1 1"), other);
@@ -227,7 +227,7 @@ fn rule_10_in_a_full_fleet_a_new_broker_replaces_a_silent_one() {
         ..FleetConfig::default()
     });
     world.hear("real up real:1 86400");
-    // The number of its announcements does not matter.
+    // Repeated heartbeats do not protect a broker. Only the time of the last heartbeat counts.
     for _ in 0..2 {
         world.hear("first up first:1 86400");
     }

@@ -1,4 +1,4 @@
-//! Nothing that attackers send makes a fleet remember more than its limit allows.
+//! Tests that the memory of a fleet stays within a limit, whatever attackers send.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use imqueue_membership::{Fleet, FleetConfig};
 
-/// The system's allocator, which counts the bytes that each thread holds.
+/// Wraps the system's allocator, and counts the bytes that each thread holds.
 struct Counting;
 
 thread_local! {
@@ -41,8 +41,8 @@ static ALLOCATOR: Counting = Counting;
 #[test]
 fn attackers_cannot_make_a_fleet_remember_more_than_its_limit_allows() {
     const LIMIT: usize = 32;
-    /// Name, id and host at their longest (undecodable bytes take three), some of them twice where
-    /// a broker has just restarted or left, and a share of the tables: 4 KB, and as much to spare.
+    /// The memory that one broker may take: about 4 KB, doubled for a margin. The 4 KB are for the longest name, id
+    /// and host (an undecodable byte takes three), for second copies after a restart or a `down`, and for the maps.
     const PER_SERVER: isize = 8_192;
 
     let mut now = Instant::now();
@@ -59,7 +59,7 @@ fn attackers_cannot_make_a_fleet_remember_more_than_its_limit_allows() {
         random ^= random << 13;
         random ^= random >> 7;
         random ^= random << 17;
-        // More endpoints than there is room for, half of the time with their usual owner.
+        // Use more endpoints than the fleet has room for. Half of the datagrams come from the endpoint's usual owner.
         let port = random >> 16 & 0x3f;
         let attacker = random >> 8 & 0xff;
         let id = if random & 0x10_0000_0000 == 0 {
@@ -76,7 +76,7 @@ fn attackers_cannot_make_a_fleet_remember_more_than_its_limit_allows() {
         line.extend(format!("{id}\t{kind}\t{:h>253}:{}\t{}", "", port + 1, random % 9).bytes());
         // Fields that are ignored, and must not be remembered.
         line.extend_from_slice(&[b'\t'; 16_384]);
-        // Short pauses fill the list of brokers that left. In long ones, brokers time out.
+        // Short pauses fill the list of brokers that sent `down`. Long pauses let brokers time out.
         let pause = if turn / 1_000 % 2 == 0 { 1 } else { 200 };
         now += Duration::from_millis(pause);
 

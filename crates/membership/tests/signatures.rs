@@ -81,7 +81,7 @@ impl World {
             .handle_datagram(now, datagram, SOURCE, &mut self.events)
     }
 
-    /// Why it is not trusted.
+    /// Delivers a datagram that must fail authentication, and returns the reason.
     fn auth_error(&mut self, datagram: &[u8]) -> AuthError {
         assert_eq!(self.hear(datagram), Outcome::Unauthenticated);
         self.fleet.auth_error().expect("there is a reason")
@@ -209,7 +209,7 @@ fn a_replay_keeps_a_dead_broker_for_two_minutes_at_most() {
     assert_eq!(world.events(), ["+ann"]);
     world.wait(SECOND);
     assert_eq!(world.events(), ["-ann lapsed"]);
-    // Nor does it bring the broker back.
+    // The replay does not bring the broker back either.
     for _ in 0..60 {
         world.wait(MINUTE / 2);
         let auth_error = world.auth_error(&up("ann", START));
@@ -293,7 +293,7 @@ fn an_attacker_cannot_outlive_his_key_by_a_long_interval() {
         world.fleet.grant_grace(world.now());
         world.wait(MINUTE + 1);
         assert_eq!(world.events(), ["+attacker", "-attacker unauthenticated"]);
-        // The attacker signed with a later time, which does not keep other brokers from this address.
+        // The attacker signed with a time in the future. That time must not block other brokers at this address.
         let up = announce("ann", DatagramKind::Up, NEW, START + MINUTE);
         assert_eq!(world.hear(&up), Outcome::Changed);
     }

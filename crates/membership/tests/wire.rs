@@ -1,4 +1,4 @@
-//! Tests with random data: no bytes make the reader panic, and it reads what an announcer writes.
+//! Tests with random data: no input makes the parser panic, and the parser reads back what an announcer writes.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use imqueue_membership::{Announcement, Datagram, DatagramKind, MAX_INTERVAL, Tra
 use proptest::option;
 use proptest::prelude::*;
 
-/// Bytes that resemble a datagram, so that the reader gets to each field.
+/// Bytes that resemble a datagram, so that the parser reaches each field.
 fn almost_a_datagram() -> impl Strategy<Value = Vec<u8>> {
     let piece = prop_oneof![
         Just(b"\t".to_vec()),
@@ -46,7 +46,7 @@ proptest! {
             prop_assert_ne!(datagram.port, 0);
             prop_assert!(datagram.interval <= MAX_INTERVAL);
 
-            // Written and read again, it is the same. But a `down` has no interval and no transport.
+            // A datagram survives a round trip, except that a `down` loses its interval and transport.
             let mut expected = datagram.clone();
             if expected.kind == DatagramKind::Down {
                 (expected.interval, expected.transport) = (Duration::ZERO, None);

@@ -1,7 +1,7 @@
 //! Sends RATE datagrams a second to this machine, for `__test__/stress/flood.spec.js` and `bench/discovery.js`.
 //!
-//! `flood KIND ADDRESS:PORT RATE SECONDS [ID@HOST:PORT]...`: the last arguments are the brokers that it
-//! attacks. It sends to loopback addresses only, and prints how many datagrams it has sent as a line of JSON.
+//! Usage: `flood KIND ADDRESS:PORT RATE SECONDS [ID@HOST:PORT]...`. The last arguments are the brokers to attack. The
+//! program sends to loopback addresses only, and prints the number of sent datagrams as a line of JSON.
 
 #![expect(
     clippy::print_stdout,
@@ -40,13 +40,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// It ends after this time at the latest.
+/// The flood ends after this time at the latest.
 const MAX_DURATION: Duration = Duration::from_secs(600);
 
 /// Random datagrams are shorter than this, as most datagrams are.
 const NOISE_LENGTH: usize = 1400;
 
-/// How long it sleeps when it has sent all datagrams that are due.
+/// How long the sender sleeps after sending all datagrams that are due.
 const IDLE_SLEEP: Duration = Duration::from_micros(500);
 
 struct Flood {
@@ -97,7 +97,7 @@ enum Traffic {
     Garbage,
     /// Valid heartbeats of this many brokers, in turn.
     Heartbeats(usize),
-    /// `up` of a broker that does not exist, always another one at another address.
+    /// `up` of brokers that do not exist, each with a new id and a new address.
     Invented,
     /// `up` and `down` at one address, with one id.
     PairsOfOne,

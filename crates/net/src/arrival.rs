@@ -6,8 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Arrival {
     pub(crate) source: SocketAddr,
-    /// The address it was sent to, if the system reports it.
+    /// The address that the datagram was sent to, if the system reports that address.
     pub(crate) destination: Option<IpAddr>,
-    /// The index of the interface it arrived on, if the system reports it.
+    /// The index of the interface that the datagram arrived on, if the system reports that index.
     pub(crate) interface: Option<u32>,
 }

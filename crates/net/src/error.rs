@@ -8,7 +8,7 @@ use crate::key_file::KeyFileError;
 
 /// Why a [`Listener`](crate::Listener) or an [`Announcer`](crate::Announcer) was not started.
 ///
-/// This does not affect other listeners and announcers. You can try again.
+/// The error does not affect other listeners and announcers. You can try again.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum StartError {

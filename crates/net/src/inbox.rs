@@ -1,4 +1,5 @@
-//! How a task passes news to its user: it stores the news, and calls the user to take it.
+//! Passes news from a task of the network thread to the task's *user*, which is the owner of a listener or an
+//! announcer. The task stores the news in an inbox, and wakes the user. The user then takes the news.
 
 use std::fmt;
 use std::panic::{self, AssertUnwindSafe};
@@ -9,23 +10,24 @@ use imqueue_membership::Throttle;
 
 use crate::Notice;
 
-/// The network thread calls this when there is news. It calls again only after you have taken the news.
+/// The callback that says that there is news. The network thread calls the waker once, and not again until you have
+/// taken the news.
 ///
-/// It must not block, nor call anything of this crate. It may take a lock, provided that nobody
-/// drops a [`Listener`](crate::Listener) or an [`Announcer`](crate::Announcer) while holding that
-/// lock: the drop waits for a running call to end.
+/// A waker must not block, nor call any function of this crate. A waker may take a lock, provided that nobody drops a
+/// [`Listener`](crate::Listener) or an [`Announcer`](crate::Announcer) while holding that lock: the drop waits for a
+/// running waker to return.
 pub type Waker = Arc<dyn Fn() + Send + Sync>;
 
-/// News for one user. The task adds it, and the user takes it.
+/// The news that a task has stored for one user.
 pub(crate) struct Inbox<M> {
     slot: Mutex<Slot<M>>,
-    /// `None` once the user is gone. Locked during a call, so that [`close`](Self::close) waits for it.
+    /// `None` once the user is gone. Locked while the waker runs, so that [`close`](Self::close) waits for the waker.
     waker: Mutex<Option<Waker>>,
 }
 
 struct Slot<M> {
     pending: M,
-    /// The user was called, and has not taken the news yet.
+    /// The waker was called, and the user has not taken the news yet.
     called: bool,
 }
 
@@ -41,28 +43,29 @@ impl<M: Default> Inbox<M> {
         }
     }
 
-    /// Lets `write` add news. Calls the user if `write` returns true.
+    /// Lets `write` add news. If `write` returns true, calls the waker, unless the user was already woken.
     pub(crate) fn post(&self, write: impl FnOnce(&mut M) -> bool) {
         let call = {
             let mut slot = lock(&self.slot);
             write(&mut slot.pending) && !std::mem::replace(&mut slot.called, true)
         };
         if call && let Some(waker) = &*lock(&self.waker) {
-            // The panic is on stderr already. Catch it, so that other users of the thread are not affected.
+            // Catch a panic of the waker, so that other users of the thread are not affected. The message of the
+            // panic is on stderr already.
             if panic::catch_unwind(AssertUnwindSafe(|| waker())).is_err() {
                 lock(&self.slot).called = false;
             }
         }
     }
 
-    /// Takes the news. The user is called again when there is more.
+    /// Takes the news. The waker is called again when there is more.
     pub(crate) fn take<T>(&self, read: impl FnOnce(&mut M) -> T) -> T {
         let mut slot = lock(&self.slot);
         slot.called = false;
         read(&mut slot.pending)
     }
 
-    /// The user is gone: after this the waker is neither called nor kept.
+    /// Drops the waker, because the user is gone. When this method returns, the waker does not run any more.
     pub(crate) fn close(&self) {
         let waker = lock(&self.waker).take();
         drop(waker);
@@ -75,7 +78,7 @@ impl<M> fmt::Debug for Inbox<M> {
     }
 }
 
-/// Notices for a user: only the latest of each code.
+/// The notices that wait for a user. Only the latest notice of each code is kept.
 #[derive(Debug)]
 pub(crate) struct Notices {
     waiting: Vec<Notice>,
@@ -83,7 +86,8 @@ pub(crate) struct Notices {
 }
 
 impl Notices {
-    /// Adds a notice. Returns false if it was dropped: a throttled one is added at most once a minute.
+    /// Adds a notice. A throttled notice is added at most once a minute for each code. Returns false if the notice
+    /// was dropped for that reason.
     pub(crate) fn push(&mut self, now: Instant, notice: Notice) -> bool {
         let code = notice.code().as_str();
         if notice.is_throttled() && self.throttle.admit(now, code).is_none() {

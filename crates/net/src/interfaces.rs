@@ -1,5 +1,5 @@
-//! The network interfaces of this host, and what follows from them: which datagrams belong to a
-//! network, and which were sent to this host alone.
+//! The network interfaces of this host. The interfaces decide which datagrams belong to a network, and which
+//! datagrams were sent to this host alone.
 
 use std::collections::HashSet;
 use std::io;
@@ -22,34 +22,34 @@ mod portable;
 /// One IPv4 address of this host.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct InterfaceAddress {
-    /// The address.
+    /// The IPv4 address of the interface.
     pub address: Ipv4Addr,
-    /// The netmask of its network, or 0.0.0.0 if it has none.
+    /// The netmask of the address. 0.0.0.0 means that the address belongs to no network.
     pub netmask: Ipv4Addr,
     /// The interface is up, and has a link.
     pub running: bool,
-    /// Broadcasts can leave through the interface: it is running, and is neither a loopback nor a
-    /// point-to-point interface.
+    /// Whether broadcasts can leave through the interface. The interface must be running, and must be neither a
+    /// loopback nor a point-to-point interface.
     pub broadcasts: bool,
     /// The name of the interface, such as `eth0`.
     pub name: String,
-    /// The number of the interface. The system reports it with each datagram that arrives.
+    /// The number of the interface, which the system also reports with each datagram that arrives.
     pub index: Option<u32>,
 }
 
-/// Lists the IPv4 addresses of this host, in a stable order. On a host with very many interfaces
-/// this can take milliseconds.
+/// Lists the IPv4 addresses of this host, in a stable order. On a host with very many interfaces, the listing can
+/// take milliseconds.
 ///
 /// # Errors
 ///
-/// The system refuses to list them.
+/// The system refuses to list the interfaces.
 pub fn interface_addresses() -> io::Result<Vec<InterfaceAddress>> {
     let mut addresses = imp::list()?;
     addresses.sort_unstable();
     Ok(addresses)
 }
 
-/// The addresses of this host, as they were last read.
+/// The addresses of this host, as of the last [`refresh`](Self::refresh).
 #[derive(Debug, Default)]
 pub(crate) struct Interfaces {
     list: Vec<InterfaceAddress>,
@@ -61,7 +61,7 @@ pub(crate) struct Interfaces {
 #[derive(Debug)]
 pub(crate) struct Network {
     address: Ipv4Addr,
-    /// Empty while there are none. `None` before the first [`find_interfaces`](Self::find_interfaces).
+    /// Empty while no interface has this network. `None` before the first [`find_interfaces`](Self::find_interfaces).
     interfaces: Option<Vec<InterfaceAddress>>,
     loopback: Option<u32>,
     /// The broadcast addresses of this host, for the notice `interfaceMissing`.
@@ -77,7 +77,7 @@ impl Interfaces {
         }
     }
 
-    /// Whether the destination of a received datagram is this host alone. It then reaches only one socket.
+    /// Whether the destination of a received datagram is this host alone. Such a unicast reaches only one socket.
     pub(crate) fn is_own(&self, address: IpAddr) -> bool {
         match address {
             IpAddr::V4(LOOPBACK_BROADCAST) => false,
@@ -89,7 +89,7 @@ impl Interfaces {
 
     /// The broadcast addresses that reach this host.
     pub(crate) fn broadcasts(&self) -> Vec<IpAddr> {
-        let networks = self.list.iter().filter(|it| it.broadcasts);
+        let networks = self.list.iter().filter(|interface| interface.broadcasts);
         let addresses = networks.map(InterfaceAddress::broadcast);
         [Ipv4Addr::BROADCAST, LOOPBACK_BROADCAST]
             .into_iter()
@@ -118,13 +118,21 @@ impl Network {
     /// netmask decides. Returns a notice if the network has appeared, or is missing now.
     pub(crate) fn find_interfaces(&mut self, interfaces: &Interfaces) -> Option<Notice> {
         let list = &interfaces.list;
-        let longest = list.iter().filter_map(|it| it.matches(self.address)).max();
-        let is_found =
-            |it: &&InterfaceAddress| longest.is_some() && it.matches(self.address) == longest;
+        let longest = list
+            .iter()
+            .filter_map(|interface| interface.matches(self.address))
+            .max();
+        let is_found = |interface: &&InterfaceAddress| {
+            longest.is_some() && interface.matches(self.address) == longest
+        };
         let found: Vec<_> = list.iter().filter(is_found).cloned().collect();
-        let loopback = list.iter().find(|it| it.address.is_loopback());
+        let loopback = list
+            .iter()
+            .find(|interface| interface.address.is_loopback());
         self.loopback = loopback.and_then(|interface| interface.index);
-        let describe = |it: &InterfaceAddress| format!("{} ({})", it.broadcast(), it.name);
+        let describe = |interface: &InterfaceAddress| {
+            format!("{} ({})", interface.broadcast(), interface.name)
+        };
         self.present = list.iter().map(describe).collect();
 
         let name = found.first().map(|interface| interface.name.clone());
@@ -155,9 +163,11 @@ impl Network {
 
     /// Whether a datagram arrived on this network.
     ///
-    /// A datagram that this host sent to its own address there counts, too, although it arrives on the
-    /// loopback interface. So does a copy from another process of this host: nobody knows where the
-    /// original arrived. If the system does not report the interface, the sender has to be in the network.
+    /// Two kinds of datagram count although they arrive on the loopback interface: a datagram that this host sent to
+    /// its own address in the network, and a copy that another process of this host has relayed. Nobody knows where
+    /// the original of a copy arrived.
+    ///
+    /// If the system does not report the interface, the sender has to be in the network.
     pub(crate) fn accepts(&self, arrival: &Arrival) -> bool {
         let is_local = arrival.interface.is_none() || arrival.interface == self.loopback;
         if is_local
@@ -185,7 +195,7 @@ impl InterfaceAddress {
             .then(|| self.netmask.to_bits().leading_ones())
     }
 
-    /// An interface with the netmask 0.0.0.0 has no network, so it contains no address.
+    /// Whether `address` is in the network of this interface. An interface with the netmask 0.0.0.0 has no network.
     fn contains(&self, address: Ipv4Addr) -> bool {
         let mask = self.netmask;
         !mask.is_unspecified() && address & mask == self.address & mask
@@ -272,7 +282,10 @@ mod tests {
     fn the_longest_netmask_decides() {
         let names = |wanted| -> Vec<String> {
             let interfaces = network(wanted).interfaces.unwrap();
-            interfaces.into_iter().map(|it| it.name).collect()
+            interfaces
+                .into_iter()
+                .map(|interface| interface.name)
+                .collect()
         };
         assert_eq!(names(DIRECTED), ["eth0"]);
         assert_eq!(names(Ipv4Addr::new(10, 255, 255, 255)), ["eth1"]);
@@ -304,7 +317,7 @@ mod tests {
             "10.0.1.255",
             "10.255.255.255",
         ];
-        let broadcasts: Vec<IpAddr> = broadcasts.map(|it| it.parse().unwrap()).into();
+        let broadcasts: Vec<IpAddr> = broadcasts.map(|text| text.parse().unwrap()).into();
         assert_eq!(Interfaces::example().broadcasts(), broadcasts);
     }
 
@@ -316,7 +329,7 @@ mod tests {
         let mut refresh = |interfaces| {
             network
                 .find_interfaces(interfaces)
-                .map(|it| it.code().as_str())
+                .map(|notice| notice.code().as_str())
         };
         assert_eq!(refresh(&some), None);
         assert_eq!(refresh(&none), Some("interfaceMissing"));

@@ -9,15 +9,16 @@ use std::path::{Path, PathBuf};
 
 use imqueue_membership::Keys;
 
-/// A file of this size is rejected: it is probably no key file.
+/// A file of this size or more is probably not a key file, and is rejected.
 const MAX_SIZE: u64 = 64 * 1024;
 
-/// A key file, which is read again when it changes.
+/// The keys in a file. [`refresh`](Self::refresh) picks up changes of the file.
 pub struct KeyFile {
     path: PathBuf,
-    /// What was last read. `None`: nothing yet.
+    /// The text that `keys` came from. `None` until keys have been loaded.
     text: Option<String>,
-    /// A key was missing when the file was last read: somebody may be writing it.
+    /// A known key was missing when the file was last read. The file may have been half written, so the removal waits
+    /// for the next read.
     is_shorter: bool,
     keys: Keys,
 }
@@ -40,7 +41,7 @@ impl KeyFile {
         }
     }
 
-    /// Whether everything in a key file can be used.
+    /// Checks that a key file is readable, and that all its lines are valid.
     ///
     /// # Errors
     ///
@@ -51,10 +52,11 @@ impl KeyFile {
         result
     }
 
-    /// Reads the file again, and returns whether it has changed. `report` gets what is wrong. Lines that
-    /// cannot be a key are skipped. If the file cannot be read, or has no key at all, the former keys stay.
+    /// Reads the file again, and returns whether new contents were loaded. `report` gets any problem with the file.
+    /// Lines that cannot be a key are skipped. If the file cannot be read, or has no key at all, the former keys
+    /// stay.
     ///
-    /// If a key is missing, the file may be half written. So the former keys stay until the next call.
+    /// If a known key is missing, the file may be half written. So the former keys stay until the next refresh.
     pub fn refresh(&mut self, report: impl FnOnce(KeyFileError)) -> bool {
         let problem = |problem: &dyn fmt::Display| KeyFileError {
             path: self.path.clone(),
@@ -91,13 +93,13 @@ impl KeyFile {
         false
     }
 
-    /// The keys that it had when it was last read.
+    /// The keys that were last loaded from the file.
     pub fn keys(&self) -> &Keys {
         &self.keys
     }
 }
 
-/// Opens only regular files. With a pipe, the thread could wait for ever.
+/// Opens only regular files. A pipe could block the thread for ever.
 fn open(path: &Path) -> io::Result<File> {
     match fs::metadata(path)?.is_file() {
         true => File::open(path),
@@ -107,7 +109,7 @@ fn open(path: &Path) -> io::Result<File> {
 
 impl Error for KeyFileError {}
 
-/// Shows the path only if it has a directory. Without one, it may be the key itself.
+/// Shows the path only if the path has a directory. A bare word may be the key itself, given in place of a path.
 impl fmt::Display for KeyFileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { path, problem } = self;
@@ -153,8 +155,8 @@ mod tests {
         );
         assert_eq!(read(None), (false, 2, None));
 
-        // A key is removed with its line, even if another line is wrong. But the first time, somebody may be
-        // writing the file.
+        // Deleting a line removes its key, even if another line is invalid. But the removal takes two reads, since
+        // somebody may be writing the file during the first read.
         let (has_changed, count, problem) = read(Some(""));
         assert!(!has_changed && count == 2 && problem.is_some());
         assert_eq!(

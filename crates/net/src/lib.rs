@@ -1,10 +1,9 @@
 //! Receives and sends the announcements of brokers, on one background thread of the process. The
 //! rules of the fleet are in [`imqueue_membership`].
 //!
-//! A [`Listener`] follows the fleet on a port. It calls your waker when the fleet has changed, or when
-//! there is something for the log. Then call [`Listener::take`] to get everything since the last call.
-//! Heartbeats of known brokers do not call the waker. An [`Announcer`] announces a broker until you
-//! stop it.
+//! A [`Listener`] follows the fleet on a port. The listener calls your *waker* when the fleet has changed, or when
+//! there is a line for the log. Then call [`Listener::take`] to get the news. Heartbeats of known brokers do not call
+//! the waker. An [`Announcer`] announces a broker until you stop the announcer.
 //!
 //! ```
 //! use imqueue_membership::{Announcement, Change};
@@ -35,9 +34,9 @@
 //!
 //! # The network thread
 //!
-//! It starts with the first listener or announcer, and ends with the last. It runs a task for each
-//! announcer, and one for each port. If a task panics, its users get a notice, and it continues with
-//! its state.
+//! The thread starts with the first listener or announcer, and ends with the last. The thread runs one task for each
+//! announcer, and one task for each port. If a task panics, its users get a notice, and the task continues with the
+//! state that it had.
 
 #![deny(unsafe_code)]
 #![warn(clippy::missing_errors_doc)]

@@ -6,15 +6,15 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
 use socket2::SockRef;
 
-/// The multicast group that stands for this host. It is administratively scoped (RFC 2365).
+/// The multicast group that stands for this host. The address is administratively scoped (RFC 2365).
 pub(crate) const LOOPBACK_GROUP: Ipv4Addr = Ipv4Addr::new(239, 255, 63, 1);
 
-/// The name of the group in settings. A sender that takes it literally still stays on this host, while it
-/// would send to the address of the group by the default route.
+/// The address that stands for [`LOOPBACK_GROUP`] in settings. A sender that takes this address literally still
+/// reaches only this host. With the group's own address, such a sender would use the default route.
 pub(crate) const LOOPBACK_BROADCAST: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 255);
 
-/// The relay sends copies from this address, so that they differ from what brokers of this host send.
-/// Not every system allows it.
+/// The relay sends its copies from this address, so that listeners can tell a copy from the announcement of a local
+/// broker. Some systems do not allow binding to this address.
 pub(crate) const RELAY: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 254);
 
 /// Whether a datagram from `source` is a copy that another process of this host sent.
@@ -33,15 +33,15 @@ pub(crate) fn sender(from: Ipv4Addr) -> io::Result<UdpSocket> {
     socket.set_nonblocking(true)?;
     SockRef::from(&socket).set_multicast_if_v4(&Ipv4Addr::LOCALHOST)?;
     socket.set_multicast_ttl_v4(0)?;
-    // The manager of core joins no group. Linux delivers to it as long as any socket of the host has
-    // joined (IP_MULTICAST_ALL in ip(7)).
+    // The manager of core joins no group. Linux still delivers the group's datagrams to that manager, as long as any
+    // socket of the host has joined (IP_MULTICAST_ALL in ip(7)).
     join(&socket)?;
     Ok(socket)
 }
 
-/// Waits until the datagrams that a test has sent on loopback are in their sockets. Linux delivers a
-/// datagram before `send` returns, but macOS delivers it from a queue, a moment later. So this sends one
-/// more datagram through that queue, and waits for it.
+/// Waits until the datagrams that a test has sent on loopback are in their sockets. Linux delivers a datagram before
+/// `send` returns, but macOS delivers from a queue, a moment later. So this function sends one more datagram through
+/// that queue, and waits until that datagram arrives.
 #[cfg(test)]
 pub(crate) fn wait_for_delivery() {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();

@@ -14,7 +14,7 @@ use crate::loopback::is_relayed;
 pub enum Level {
     /// All is well.
     Info,
-    /// It works, but not as it should.
+    /// The listener or announcer works, but something needs attention.
     Warn,
     /// Something does not work until somebody acts.
     Error,
@@ -35,7 +35,7 @@ impl Level {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum NoticeCode {
-    /// The first `up` was sent.
+    /// The first announcement was sent.
     Announced,
     /// The port cannot be bound.
     BindFailed,
@@ -69,7 +69,7 @@ pub enum NoticeCode {
     NothingHeard,
     /// A task panicked, and was restarted.
     Panicked,
-    /// The event loop cannot watch the socket, so it is polled.
+    /// The network thread cannot watch the socket for datagrams, and polls the socket instead.
     Polling,
     /// The socket failed, and will be reopened.
     ReceiveFailed,
@@ -86,7 +86,8 @@ pub enum NoticeCode {
 }
 
 impl NoticeCode {
-    /// The stable name that JavaScript sees. Rate limits use it as their key: a sender cannot vary it.
+    /// The stable name that JavaScript sees. Rate limits use this name as their key, because a sender cannot vary the
+    /// name.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Announced => "announced",
@@ -117,8 +118,8 @@ impl NoticeCode {
     }
 }
 
-/// A line for the log, from a [`Listener`](crate::Listener) or an [`Announcer`](crate::Announcer).
-/// After a problem, they continue by themselves.
+/// A line for the log, from a [`Listener`](crate::Listener) or an [`Announcer`](crate::Announcer). After a problem,
+/// the listener or announcer continues by itself.
 ///
 /// The text says what happened, to which value, and what to do.
 #[derive(Clone, Debug)]
@@ -163,7 +164,7 @@ impl Notice {
         Self::throttled(Level::Warn, NoticeCode::KeyFile, format!("{error}. {rest}"))
     }
 
-    /// How much it matters.
+    /// The log level of the notice.
     pub const fn level(&self) -> Level {
         self.level
     }

@@ -1,4 +1,4 @@
-//! The one network thread of the process, and how tasks run on it.
+//! The one network thread of the process, and how its tasks run.
 //!
 //! The thread starts with its first user, and ends with its last.
 
@@ -20,23 +20,23 @@ use crate::clock::backoff;
 
 /// Work for the network thread.
 pub(crate) trait Task: Send + 'static {
-    /// Runs until nobody needs the task any more. After a panic, it is called again, and the task has
-    /// the same state as before.
+    /// Runs until nobody needs the task any more. After a panic, this method is called again, and the task still has
+    /// its state.
     fn run(&mut self) -> impl Future<Output = ()> + Send;
 
-    /// Tells the users of the task that it panicked. The task continues after a delay.
+    /// Reports a panic to the users of the task. The task continues after a delay.
     fn report_panic(&mut self, now: Instant, message: &Arc<str>);
 }
 
-/// Keeps the network thread running, and starts tasks on it.
+/// Keeps the network thread running, and starts tasks on that thread.
 #[derive(Debug)]
 pub(crate) struct RuntimeGuard {
     runtime: Handle,
-    /// The last guard drops this before it waits for the thread.
+    /// The last guard drops this sender before waiting for the thread, which could not end otherwise.
     alive: Option<Alive>,
 }
 
-/// The thread runs until all of these are dropped. Nothing is ever sent.
+/// The thread runs until all senders of this channel are dropped. Nothing is ever sent.
 type Alive = mpsc::Sender<()>;
 
 #[derive(Debug)]
@@ -53,7 +53,8 @@ static THREAD: Mutex<Option<Running>> = Mutex::new(None);
 const MAX_LOOKUPS: usize = 4;
 
 impl RuntimeGuard {
-    /// Starts the thread if it does not run. If the previous thread is still ending, waits for that.
+    /// Returns a guard, and starts the thread if necessary. If the previous thread is still ending, waits for its
+    /// end.
     pub(crate) fn acquire() -> Result<Self, StartError> {
         let mut thread = THREAD.lock().unwrap_or_else(PoisonError::into_inner);
         let running = match &mut *thread {
@@ -119,9 +120,9 @@ impl Running {
     }
 }
 
-/// Runs a task until it ends. After each panic, runs it again, after a delay that grows.
+/// Runs a task to its end. After each panic, restarts the task with an exponential backoff.
 async fn run_until_done(task: &mut impl Task) {
-    /// If a task has run for this long without a panic, the next delay is short again.
+    /// If a task has run for this long without a panic, the backoff starts again at the shortest delay.
     const RESET_AFTER: Duration = Duration::from_secs(60);
     const MIN_DELAY: Duration = Duration::from_millis(100);
     const MAX_DELAY: Duration = Duration::from_secs(5);
@@ -141,12 +142,12 @@ async fn run_until_done(task: &mut impl Task) {
     }
 }
 
-/// Runs `future` until it ends or panics.
+/// Runs `future`, and returns a panic as an error.
 pub(crate) async fn catch<F: Future>(future: F) -> std::thread::Result<F::Output> {
     let mut future = pin!(future);
-    future::poll_fn(|cx| {
+    future::poll_fn(|context| {
         // The task continues with its state. At worst, one datagram or command was only half handled.
-        match panic::catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx))) {
+        match panic::catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context))) {
             Ok(poll) => poll.map(Ok),
             Err(panic) => Poll::Ready(Err(panic)),
         }
@@ -161,7 +162,8 @@ pub fn panic_text(panic: &(dyn Any + Send)) -> &str {
         .unwrap_or("no message")
 }
 
-/// Starts a thread that runs no signal handlers of the process. Neither do the threads that it starts.
+/// Starts a thread that runs no signal handlers of the process. Threads that the new thread starts inherit this
+/// setting.
 ///
 /// # Errors
 ///
@@ -178,7 +180,8 @@ where
     Builder::new().name(name.to_owned()).spawn(body)
 }
 
-/// Blocks all signals except those of a crash in this thread: the process can still report its crash.
+/// Blocks signals in the current thread. The signals of a crash stay unblocked, so that the process can still report
+/// a crash of this thread.
 #[cfg(unix)]
 fn block_signals() {
     use nix::sys::signal::{SigSet, Signal};
@@ -202,7 +205,7 @@ mod tests {
 
     use super::*;
 
-    /// Panics this many times, then ends.
+    /// A task that panics `panics` times, and then ends.
     struct PanickingTask {
         panics: u32,
         reports: Sender<String>,

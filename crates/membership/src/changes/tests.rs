@@ -5,7 +5,7 @@ use super::*;
 use crate::server::LastUp;
 use crate::wire::Datagram;
 
-/// The server `id` at a host; its address is `host:6379`.
+/// A server with this id, at the address `host:6379`.
 fn server(id: &str, host: &str) -> Arc<Server> {
     let line = format!("imq-broker\t{id}\tup\t{host}:6379\t1");
     let up = Datagram::parse(line.as_bytes()).unwrap();

@@ -1,4 +1,5 @@
-//! The table of endpoints. Finds one by its address, by its heartbeat, or by its owner.
+//! The table of endpoints. An *endpoint* is a `host:port`, and its *owner* is the broker that announces the endpoint.
+//! The table finds an endpoint by its address, by the bytes of its last heartbeat, or by the id of its owner.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -13,7 +14,8 @@ use crate::wire::HostPort;
 /// Added to every deadline, so that a heartbeat which arrives just on time is not too late.
 const SLACK: Duration = Duration::from_millis(1);
 
-/// Heartbeats up to this many bytes are remembered. Longer ones are rare, and are read each time.
+/// Heartbeats up to this many bytes are remembered, so that a repetition need not be parsed. Longer heartbeats are
+/// rare, and are parsed each time.
 const MAX_HEARTBEAT: usize = 256;
 
 /// How long a broker may stay after its key was removed.
@@ -22,7 +24,7 @@ const REVOCATION_GRACE_PERIOD: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct Endpoints {
     alive_check: Option<Duration>,
-    /// The other tables refer to an endpoint by its key in this one.
+    /// The maps below refer to an endpoint by its key in this slab.
     endpoints: Slab<Endpoint>,
     by_address: HashMap<HostPort, usize>,
     by_heartbeat: HashMap<Arc<[u8]>, usize>,
@@ -35,22 +37,23 @@ pub(super) struct Endpoints {
 pub(super) struct Heartbeat<'a> {
     pub(super) at: Instant,
     pub(super) interval: Duration,
-    /// When it expires, if it is signed.
+    /// When the signature expires, if the `up` is signed.
     pub(super) expires_at: Option<Instant>,
-    /// `None`: the next one must be read, even if it is the same.
+    /// The datagram as received. With `None`, the next heartbeat is parsed and verified even if its bytes are the
+    /// same.
     pub(super) bytes: Option<&'a [u8]>,
 }
 
 #[derive(Debug)]
 struct Endpoint {
     owner: Arc<Server>,
-    /// As the owner's last `up` says.
+    /// The interval that the owner's last `up` announced.
     interval: Duration,
-    /// When the owner's last `up` expires, if it is signed.
+    /// When the signature of the owner's last `up` expires. `None` without a valid signature.
     expires_at: Option<Instant>,
     /// The owner's last `up`, byte for byte.
     heartbeat: Option<Arc<[u8]>>,
-    /// `None` if it never passes.
+    /// When the owner is removed, unless another heartbeat arrives. `None` means never.
     deadline: Option<Instant>,
 }
 
@@ -92,8 +95,8 @@ impl Endpoints {
         true
     }
 
-    /// If an owner repeats its last `up`, byte for byte, renews the deadline and returns `true`. So nearly
-    /// all datagrams need not be read.
+    /// The fast path: if an owner repeats its last `up` byte for byte, renews the deadline and returns `true`. Nearly
+    /// all datagrams are such repetitions, and so are never parsed.
     pub(super) fn repeat(&mut self, now: Instant, bytes: &[u8], source: SocketAddr) -> bool {
         if bytes.len() > MAX_HEARTBEAT {
             return false;
@@ -102,7 +105,10 @@ impl Endpoints {
             return false;
         };
         let endpoint = &mut self.endpoints[key];
-        if endpoint.expires_at.is_some_and(|at| now > at) {
+        if endpoint
+            .expires_at
+            .is_some_and(|expires_at| now > expires_at)
+        {
             return false;
         }
         endpoint.owner.repeat(now, source);
@@ -111,8 +117,8 @@ impl Endpoints {
         true
     }
 
-    /// The keys have changed: verifies the next heartbeat of each broker. A broker whose key was removed has
-    /// one minute for it, even if its interval is longer.
+    /// Turns off the fast path after the keys have changed, so that the next heartbeat of each broker is verified. A
+    /// broker whose key was removed has at most one minute to sign with another key, even if its interval is longer.
     pub(super) fn forget_heartbeats(&mut self, now: Instant, is_trusted: impl Fn(&Server) -> bool) {
         self.by_heartbeat.clear();
         for (_, endpoint) in &mut self.endpoints {
@@ -170,30 +176,37 @@ impl Endpoints {
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         let deadlines = self.endpoints.iter();
-        deadlines.filter_map(|(_, it)| it.deadline).min()
+        deadlines
+            .filter_map(|(_, endpoint)| endpoint.deadline)
+            .min()
     }
 
     /// The owners whose deadlines have passed, the earliest first.
     pub(super) fn overdue(&self, as_of: Instant) -> Vec<Arc<Server>> {
         let endpoints = self.endpoints.iter().map(|(_, endpoint)| endpoint);
         let mut overdue: Vec<_> = endpoints
-            .filter(|it| it.deadline.is_some_and(|at| at <= as_of))
+            .filter(|endpoint| endpoint.deadline.is_some_and(|deadline| deadline <= as_of))
             .collect();
         overdue.sort_by_key(|endpoint| endpoint.deadline);
-        overdue.iter().map(|it| Arc::clone(&it.owner)).collect()
+        overdue
+            .iter()
+            .map(|endpoint| Arc::clone(&endpoint.owner))
+            .collect()
     }
 
     /// Gives each owner at least one interval from `now` on to announce itself.
     pub(super) fn grant_grace(&mut self, now: Instant) {
         for (_, endpoint) in &mut self.endpoints {
             let grace = deadline(now, endpoint.interval, Some(Duration::ZERO), None);
-            endpoint.deadline = endpoint.deadline.and_then(|at| Some(at.max(grace?)));
+            endpoint.deadline = endpoint
+                .deadline
+                .and_then(|deadline| Some(deadline.max(grace?)));
         }
     }
 }
 
-/// The deadline of a broker whose last `up` arrived at `heard`. It is not later than the moment at which
-/// that `up` expires. `None` if it never passes.
+/// The deadline of a broker whose last `up` arrived at `heard`. The deadline is never later than the expiry of that
+/// `up`. Returns `None` if the broker has no deadline.
 fn deadline(
     heard: Instant,
     interval: Duration,

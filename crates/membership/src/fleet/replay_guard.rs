@@ -1,4 +1,5 @@
-//! Remembers the last signed announcement of each endpoint, so that nobody can replay an older one.
+//! Protects against replays, in which an attacker records a signed announcement and sends the copy later. The guard
+//! remembers the last signed announcement of each endpoint, and rejects older announcements.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -7,23 +8,23 @@ use crate::keys::{KeyId, Signature};
 use crate::outcome::AuthError;
 use crate::wire::{Datagram, HostPort, MAX_INTERVAL};
 
-/// How far the clock of a broker may be off. An endpoint is forgotten this time after its last announcement
-/// has expired.
+/// How far the clock of a broker may differ from ours. The guard also remembers an expired announcement for this
+/// time. After that, the clock check takes over from the replay check.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(10 * 60);
 
-/// No announcement expires earlier than this.
+/// The shortest time for which a signed announcement stays valid.
 const MIN_LIFETIME: Duration = Duration::from_secs(2 * 60);
 
-/// How long a broker repeats an `up` before it signs the next one.
+/// How long an announcer repeats an `up` before signing a new `up`.
 const SIGNATURE_REUSE: Duration = Duration::from_secs(60);
 
-/// How many endpoints are remembered. Only a sender with a key can add one.
+/// The most endpoints that are remembered. Only a sender with a valid key can add an endpoint.
 const MAX_ENDPOINTS: usize = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct ReplayGuard {
     last: HashMap<HostPort, LastSigned>,
-    /// A moment, and its Unix time in ms.
+    /// A moment of the monotonic clock, and the Unix time in ms at that moment.
     unix_millis: Option<(Instant, u64)>,
 }
 
@@ -31,7 +32,7 @@ pub(super) struct ReplayGuard {
 #[derive(Debug)]
 struct LastSigned {
     key: KeyId,
-    /// When it was signed, by the sender's clock.
+    /// When the announcement was signed, as Unix time in ms by the sender's clock.
     time: u64,
     expires_at: Instant,
 }
@@ -46,8 +47,11 @@ impl ReplayGuard {
         self.last.retain(|_, last| has_key(last.key));
     }
 
-    /// Remembers an announcement with a valid signature, and returns when it expires. Its broker may repeat
-    /// it for a minute, and then be silent for `timeout`: it does not expire before that.
+    /// Rejects an announcement that is a replay, or whose time is far from our clock. Otherwise remembers the
+    /// announcement, and returns its expiry. The signature must have been verified.
+    ///
+    /// A broker may repeat the announcement for a minute, and then be silent for `timeout`. The expiry allows for
+    /// both, up to a limit of two days.
     pub(super) fn check(
         &mut self,
         now: Instant,
@@ -84,8 +88,8 @@ impl ReplayGuard {
     }
 
     fn check_clock(&self, now: Instant, time: u64) -> Result<(), AuthError> {
-        let unix_millis = self.unix_millis.map_or(0, |(at, unix_millis)| {
-            u128::from(unix_millis) + now.saturating_duration_since(at).as_millis()
+        let unix_millis = self.unix_millis.map_or(0, |(set_at, unix_millis)| {
+            u128::from(unix_millis) + now.saturating_duration_since(set_at).as_millis()
         });
         let ahead = u128::from(time) > unix_millis;
         let off = u128::from(time).abs_diff(unix_millis);

@@ -1,4 +1,4 @@
-//! Which hosts a datagram may announce: those that a client can connect to.
+//! Validates the host of an announcement: a client must be able to connect to that host.
 
 use std::borrow::Cow;
 use std::io::Write;
@@ -18,7 +18,7 @@ pub(crate) fn parse(host: &str) -> Option<Cow<'_, str>> {
     parse_ipv6(host)
 }
 
-/// A host name, internationalised ones included, or an IPv4 address.
+/// Whether `host` is a host name, or an IPv4 address that a client can connect to. Names may be internationalised.
 pub(crate) fn is_name(host: &str) -> bool {
     (1..=MAX_LEN).contains(&host.len())
         && host

@@ -151,7 +151,7 @@ fn hosts_are_taken_as_written() {
         "redis.1",
         "1.redis",
         "0x7g",
-        // Docker may give a container such a name. It is too large to be an address.
+        // Docker may give a container such a name. The number is too large to be an address.
         "123456789012",
     ] {
         assert_eq!(

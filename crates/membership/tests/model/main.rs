@@ -1,5 +1,7 @@
-//! Random steps: see [`scenario`]. A failure prints the shortest list of steps that was found. For more:
-//! `PROPTEST_CASES=100000 cargo test --release -p imqueue-membership --test model`.
+//! Compares the fleet with a model on random steps: see [`scenario`]. A failure prints the shortest list of steps
+//! that was found. To run more cases:
+//!
+//! `PROPTEST_CASES=100000 cargo test --release -p imqueue-membership --test model`
 
 mod scenario;
 

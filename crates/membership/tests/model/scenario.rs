@@ -1,5 +1,5 @@
-//! Runs random steps on a fleet and on a simple model of it, which must agree after each step. The model
-//! searches a list where the fleet has tables. `fuzz/` uses this file, too.
+//! Runs random steps on a fleet and on a simple model of the fleet. Both must agree after each step. The model
+//! searches a list where the fleet has maps. `fuzz/` uses this file, too.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use imqueue_membership::{
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The first byte gives the options, and each two after it give a step.
+/// Runs one scenario. The first byte selects the options, and each following pair of bytes is a step.
 pub(crate) fn run(bytes: &[u8]) {
     let Some((options, steps)) = bytes.split_first() else {
         return;
@@ -68,7 +68,7 @@ pub(crate) fn run(bytes: &[u8]) {
             }
             6 => subscriber.take(&fleet),
             _ => {
-                // Some of what arrived may not be read yet.
+                // Use an earlier time, as a listener does that still has unread datagrams.
                 let as_of = now - Duration::from_millis(which as u64 / 8);
                 fleet.handle_timeout(as_of, &mut events);
                 model.remove_overdue(as_of, &mut expected);
@@ -84,7 +84,11 @@ pub(crate) fn run(bytes: &[u8]) {
         assert_eq!(fleet.len(), model.brokers.len());
         assert_eq!(
             fleet.poll_timeout(),
-            model.brokers.iter().filter_map(|it| it.deadline).min()
+            model
+                .brokers
+                .iter()
+                .filter_map(|broker| broker.deadline)
+                .min()
         );
         events
             .iter()
@@ -141,10 +145,13 @@ impl Model {
 
     fn hear(&mut self, now: Instant, up: &Up, events: &mut Vec<String>) -> Outcome {
         let ignored = Outcome::Ignored;
-        let known = self.brokers.iter().position(|it| it.address == up.address);
-        let is_owner = known.is_some_and(|at| self.brokers[at].id == up.id);
-        let has_left = |(id, address, at): &(usize, usize, Instant)| {
-            (*id, *address) == (up.id, up.address) && now - *at < TOMBSTONE_TTL
+        let known = self
+            .brokers
+            .iter()
+            .position(|broker| broker.address == up.address);
+        let is_owner = known.is_some_and(|index| self.brokers[index].id == up.id);
+        let has_left = |(id, address, left_at): &(usize, usize, Instant)| {
+            (*id, *address) == (up.id, up.address) && now - *left_at < TOMBSTONE_TTL
         };
         if !self.config.names.is_empty() && !up.is_ours {
             let Some(at) = known.filter(|_| !up.is_down) else {
@@ -168,7 +175,7 @@ impl Model {
         let timeout = self
             .config
             .alive_check
-            .map(|it| it + interval + SECOND / 1000);
+            .map(|alive_check| alive_check + interval + SECOND / 1000);
         let deadline = timeout.map(|timeout| now + timeout);
         if let Some(at) = known {
             let broker = &mut self.brokers[at];
@@ -182,7 +189,7 @@ impl Model {
             return Outcome::Changed;
         }
         let mut is_elsewhere = false;
-        for broker in self.brokers.iter_mut().filter(|it| it.id == up.id) {
+        for broker in self.brokers.iter_mut().filter(|broker| broker.id == up.id) {
             broker.deadline = broker.deadline.min(deadline);
             is_elsewhere = true;
         }
@@ -190,7 +197,7 @@ impl Model {
             return ignored(IgnoreReason::OtherAddress);
         }
         if self.brokers.len() >= self.config.max_servers {
-            let last_heard = |at: &usize| self.brokers[*at].last_heard;
+            let last_heard = |index: &usize| self.brokers[*index].last_heard;
             match (0..self.brokers.len()).min_by_key(last_heard) {
                 Some(at) if now - self.brokers[at].last_heard >= 10 * SECOND => {
                     self.remove(at, RemovalReason::Lapsed, events);
@@ -210,7 +217,7 @@ impl Model {
     }
 
     fn remove_overdue(&mut self, as_of: Instant, events: &mut Vec<String>) {
-        let is_overdue = |it: &Entry| it.deadline.is_some_and(|at| at <= as_of);
+        let is_overdue = |broker: &Entry| broker.deadline.is_some_and(|deadline| deadline <= as_of);
         while let Some(at) = self.brokers.iter().position(is_overdue) {
             self.remove(at, RemovalReason::Lapsed, events);
         }
@@ -219,7 +226,7 @@ impl Model {
     fn grant_grace(&mut self, now: Instant) {
         for broker in &mut self.brokers {
             let grace = now + broker.interval + SECOND / 1000;
-            broker.deadline = broker.deadline.map(|at| at.max(grace));
+            broker.deadline = broker.deadline.map(|deadline| deadline.max(grace));
         }
     }
 
@@ -241,7 +248,8 @@ fn text(event: &Event) -> String {
     }
 }
 
-/// Takes the changes now and then, and must then know the same brokers as the fleet.
+/// A subscriber that takes the changes now and then. Afterwards, the subscriber must know the same brokers as the
+/// fleet.
 #[derive(Default)]
 struct Subscriber {
     changes: Changes,

@@ -23,9 +23,9 @@ pub const DEFAULT_PORT: u16 = 63_000;
 
 /// An IP address or a host name, with a port.
 ///
-/// A name is looked up every few seconds, and stands for all its addresses: the name of a headless
-/// Kubernetes service reaches every pod. 127.255.255.255 reaches all processes of this
-/// host, and no other host. It is sent as a multicast on loopback, which every system has.
+/// A name is looked up every few seconds, and stands for all its addresses: the name of a headless Kubernetes service
+/// reaches every pod. 127.255.255.255 reaches all processes of this host, and no other host. For that address, the
+/// announcer sends a multicast on loopback, which works on every system.
 ///
 /// ```
 /// use imqueue_udp_net::Destination;
@@ -48,7 +48,10 @@ impl FromStr for Destination {
     /// Reads `host`, `host:port`, `[IPv6 address]` or `[IPv6 address]:port`. The default port is
     /// [`DEFAULT_PORT`].
     fn from_str(text: &str) -> Result<Self, DestinationError> {
-        if let Some((address, rest)) = text.strip_prefix('[').and_then(|t| t.split_once(']')) {
+        if let Some((address, rest)) = text
+            .strip_prefix('[')
+            .and_then(|bracketed| bracketed.split_once(']'))
+        {
             let address: Ipv6Addr = address
                 .parse()
                 .map_err(|_| DestinationError::Host(text.into()))?;
@@ -99,7 +102,7 @@ fn parse_port(text: &str, port: &str) -> Result<u16, DestinationError> {
     }
 }
 
-/// Whether `host` can be a host name. Only digits and dots are a mistake in an address.
+/// Whether `host` can be a host name. A text of only digits and dots is a mistyped address, not a name.
 fn is_name(host: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     let numeric = host
@@ -150,7 +153,7 @@ impl Destinations {
         self.lookups = JoinSet::new();
     }
 
-    /// Looks all names up again and again. Returns when there is a result.
+    /// Keeps a periodic lookup running for each name. Returns when any lookup has ended.
     pub(super) async fn resolved(&mut self) {
         if self.lookups.is_empty() {
             for destination in &self.list {
@@ -177,9 +180,9 @@ impl Destinations {
         names.filter_map(|(name, addresses)| Some((name, addresses.as_ref().err()?)))
     }
 
-    /// Where a datagram of that kind goes: each route once, in order.
+    /// The routes for a datagram of this kind, sorted and without duplicates.
     pub(super) fn routes(&mut self, kind: DatagramKind) -> Vec<Route> {
-        let is_broadcast = |it: &Destination| matches!(it, Destination::Address(to) if to.ip() == Ipv4Addr::BROADCAST);
+        let is_broadcast = |target: &Destination| matches!(target, Destination::Address(to) if to.ip() == Ipv4Addr::BROADCAST);
         let networks = if self.list.iter().any(is_broadcast) {
             self.networks(kind)
         } else {
@@ -228,8 +231,8 @@ impl Route {
         Self { from, to }
     }
 
-    /// A broadcast through the interface with the address `from`. Through the loopback interface, it
-    /// is a multicast that reaches only this host.
+    /// A broadcast through the interface with the address `from`. On the loopback interface, the route uses a
+    /// multicast instead, which reaches only this host.
     fn network(from: Ipv4Addr, port: u16) -> Self {
         let to = if from.is_loopback() {
             LOOPBACK_GROUP
@@ -257,14 +260,16 @@ impl fmt::Display for Route {
     }
 }
 
-/// The interface with the address `chosen`. If there is none: one interface for each network. If there is no
-/// network: the loopback interface.
+/// The source addresses for a broadcast. Returns `chosen` if an interface has that address. Otherwise returns one
+/// address for each network that has broadcasts, or the loopback address if there is no such network.
 fn networks(interfaces: &[InterfaceAddress], chosen: Option<Ipv4Addr>) -> Vec<Ipv4Addr> {
     let addresses = |wanted: &dyn Fn(&InterfaceAddress) -> bool| -> Vec<_> {
         let mut networks = HashSet::new();
         let interfaces = interfaces.iter().filter(|interface| wanted(interface));
         interfaces
-            .filter(|it| networks.insert((&it.name, it.address & it.netmask)))
+            .filter(|interface| {
+                networks.insert((&interface.name, interface.address & interface.netmask))
+            })
             .map(|interface| interface.address)
             .collect()
     };
@@ -277,7 +282,7 @@ fn networks(interfaces: &[InterfaceAddress], chosen: Option<Ipv4Addr>) -> Vec<Ip
     .unwrap_or_else(|| vec![Ipv4Addr::LOCALHOST])
 }
 
-/// After a pause, looks up the addresses of a name.
+/// Waits for `delay`, and then looks up the addresses of a name.
 async fn resolve(name: Destination, delay: Duration) -> (Destination, io::Result<Vec<SocketAddr>>) {
     sleep(delay).await;
     // Tokio panics if the system refuses a thread.
@@ -286,7 +291,8 @@ async fn resolve(name: Destination, delay: Duration) -> (Destination, io::Result
     (name, result.map(Iterator::collect).and_then(choose))
 }
 
-/// The addresses to use. The manager of core listens only on IPv4, so IPv6 addresses are used only if there are no others.
+/// Chooses among the addresses of a name. The manager of core listens only on IPv4, so IPv6 addresses are used only
+/// if the name has no IPv4 address.
 fn choose(mut addresses: Vec<SocketAddr>) -> io::Result<Vec<SocketAddr>> {
     if addresses.iter().any(SocketAddr::is_ipv4) {
         addresses.retain(SocketAddr::is_ipv4);
@@ -369,7 +375,7 @@ mod tests {
         let unresolved: Vec<_> = destinations.unresolved().map(|(name, _)| name).collect();
         assert_eq!(unresolved, [&names[1]]);
 
-        // Each is looked up every 5 s.
+        // Each name is looked up every 5 s.
         for _ in 0..4 {
             destinations.resolved().await;
         }

@@ -1,4 +1,6 @@
 //! Announces a broker: sends `up` in each interval, and `down` at the end.
+//!
+//! A *round* sends one announcement to all destinations.
 
 use std::mem;
 use std::net::Ipv4Addr;
@@ -33,23 +35,25 @@ mod tests;
 pub struct AnnouncerOptions {
     /// What is sent, and how often.
     pub announcement: Announcement,
-    /// Where it is sent to. Can be empty until [`Announcer::set_destinations`].
+    /// Where the announcement is sent to. The list can be empty until [`Announcer::set_destinations`].
     ///
     /// Limited broadcasts (255.255.255.255, RFC 919) leave through every interface that is up, except loopback and
-    /// point-to-point ones. The list of interfaces is updated in each round. On a host without such an
-    /// interface, they reach only the host itself.
+    /// point-to-point interfaces. The list of interfaces is updated in each round. On a host without a suitable
+    /// interface, a broadcast reaches only the host itself.
     pub destinations: Vec<Destination>,
-    /// Broadcasts to 255.255.255.255 leave only through the interface with this address. While there is
-    /// none, sending fails. `None`: through every interface.
+    /// Broadcasts to 255.255.255.255 leave only through the interface with this address. `None` means every
+    /// interface. While no interface has this address, sending an `up` fails, and a `down` leaves through the other
+    /// interfaces.
     pub interface: Option<Ipv4Addr>,
     /// The file with the keys of the fleet. `None`: announcements are not signed.
     pub key_file: Option<PathBuf>,
 }
 
-/// Announces one broker, from when it starts until it is stopped or dropped.
+/// Announces one broker until the announcer is stopped or dropped.
 #[derive(Debug)]
 pub struct Announcer {
-    /// Declared, and so dropped, before the guard: that may wait for the task, which ends when this is gone.
+    /// Must be declared, and so dropped, before the guard. The guard may wait for the task, and the task ends when
+    /// this sender is dropped.
     commands: UnboundedSender<AnnouncerCommand>,
     shared: Arc<Shared>,
     _guard: RuntimeGuard,
@@ -59,7 +63,7 @@ pub struct Announcer {
 enum AnnouncerCommand {
     SetDestinations(Vec<Destination>),
     SetHeartbeat(Option<DatagramKind>),
-    /// Send `down`, then end. If there is a time, repeat the `down` only if that is likely to end by then.
+    /// Send `down`, then end. With a deadline, repeat the `down` only if the repetition is likely to end in time.
     Stop(Option<Instant>),
 }
 
@@ -98,26 +102,25 @@ impl Announcer {
         })
     }
 
-    /// Sends this from now on: at once, and in each round. `None` pauses the heartbeats.
+    /// Sets what the announcer sends from now on: at once, and then in each round. `None` pauses the heartbeats.
     pub fn set_heartbeat(&self, kind: Option<DatagramKind>) {
         self.command(AnnouncerCommand::SetHeartbeat(kind));
     }
 
-    /// Ends the heartbeats, then sends `down` to all destinations, three times.
-    /// The notice `stopped` follows. The `down` is sent even if the announcer is dropped
-    /// right after this.
+    /// Ends the heartbeats, then sends `down` to all destinations, three times. The notice `stopped` follows. The
+    /// `down` is sent even if the announcer is dropped right afterwards. An announcer that has never sent anything
+    /// sends no `down`.
     pub fn stop(&self) {
         self.command(AnnouncerCommand::Stop(None));
     }
 
-    /// Like [`stop`](Self::stop), but repeats the `down` only if that is likely to end by `end`. The first
-    /// `down` always goes to all destinations.
+    /// Like [`stop`](Self::stop), but repeats the `down` only if the repetition is likely to finish by `end`. The
+    /// first `down` always goes to all destinations.
     pub fn stop_by(&self, end: Instant) {
         self.command(AnnouncerCommand::Stop(Some(end)));
     }
 
-    /// Replaces the destinations. New ones get an announcement at once. Those that are removed get no
-    /// `down`.
+    /// Replaces the destinations. New destinations get an announcement at once. Removed destinations get no `down`.
     pub fn set_destinations(&self, destinations: Vec<Destination>) {
         self.command(AnnouncerCommand::SetDestinations(destinations));
     }
@@ -127,12 +130,12 @@ impl Announcer {
         self.shared.status().stats
     }
 
-    /// Why the last round reached nobody. `None` if it reached somebody, or if there are no destinations.
+    /// Why the last round reached nobody. `None` if any datagram was sent, or if there are no destinations.
     pub fn not_ready_reason(&self) -> Option<String> {
         self.shared.status().not_ready_reason.clone()
     }
 
-    /// Takes all notices since the last call. The waker is called again when there are more.
+    /// Takes all notices since this method last ran. The waker is called again when there are more.
     pub fn take(&self) -> Vec<Notice> {
         self.shared.notices.take(Notices::take)
     }
@@ -144,8 +147,8 @@ impl Announcer {
 }
 
 impl Drop for Announcer {
-    /// Ends the heartbeats. Without a [`stop`](Self::stop) before, no `down` is sent, and services remove
-    /// the broker at its deadline. When this returns, the waker is not called any more.
+    /// Ends the heartbeats. Without an earlier [`stop`](Self::stop), no `down` is sent, and services remove the
+    /// broker at its deadline. After the drop, the waker is not called any more.
     fn drop(&mut self) {
         self.shared.notices.close();
     }
@@ -167,18 +170,19 @@ struct AnnouncerTask {
     shared: Arc<Shared>,
     /// What each round sends.
     kind: Option<DatagramKind>,
-    /// At least one `up` was sent.
+    /// At least one announcement was sent.
     announced: bool,
     /// Something could not be sent in the last round.
     failing: bool,
-    /// Set by [`AnnouncerCommand::Stop`], with its time.
+    /// Set by [`AnnouncerCommand::Stop`]. The inner value is the deadline of that command.
     stop: Option<Option<Instant>>,
 }
 
 /// How often to read the key file.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How many times `down` is sent. If all get lost, services remove the broker at its deadline.
+/// How many times `down` is sent, since a datagram may get lost. If all copies get lost, services remove the broker
+/// at its deadline.
 const DOWN_REPEATS: usize = 3;
 
 impl Task for AnnouncerTask {

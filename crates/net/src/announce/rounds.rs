@@ -15,11 +15,11 @@ use crate::loopback;
 
 use super::destinations::Route;
 
-/// Unicasts leave from this many ports. Each round uses the next one.
+/// Unicasts leave from this many source ports. Each round uses the next port.
 ///
-/// If several processes listen on a port, the system gives all datagrams from one source port to the same
-/// process. If that process is paused, the others still get the datagrams from other source ports. But each
-/// source port takes a place in the connection tables of the network.
+/// If several processes listen on a port, the system gives all datagrams from one source port to the same process. If
+/// that process is paused, the other processes still get the datagrams from other source ports. The number is small,
+/// because each source port takes a place in the connection tables of the network.
 const SOURCE_PORTS: usize = 8;
 
 /// Ticks at once and then every `period`. Missed ticks are skipped.
@@ -32,11 +32,11 @@ pub(super) fn every(period: Duration) -> Interval {
 /// Sends the rounds of an announcer.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
-    /// By the address that they send from, and a number below [`SOURCE_PORTS`].
+    /// The sockets, by source address and by a number below [`SOURCE_PORTS`].
     sockets: HashMap<(IpAddr, usize), UdpSocket>,
-    /// The number of the sockets that send unicasts now.
+    /// Which of the [`SOURCE_PORTS`] sends the unicasts now.
     turn: usize,
-    /// Where the last round went, in order.
+    /// The routes of the last round, sorted for a binary search.
     last: Vec<Route>,
 }
 
@@ -66,7 +66,7 @@ pub(super) struct SendReport {
 }
 
 impl Rounds {
-    /// Sends a round to `routes`, which are in order.
+    /// Sends a round to `routes`, which must be sorted.
     pub(super) fn send_to_all(&mut self, bytes: &[u8], routes: Vec<Route>) -> SendReport {
         self.turn = (self.turn + 1) % SOURCE_PORTS;
         // Close the sockets of interfaces that are gone.
@@ -78,7 +78,7 @@ impl Rounds {
         report
     }
 
-    /// Sends to those of `routes` that the last round did not go to.
+    /// Sends only to the `routes` that were not in the last round.
     pub(super) fn send_to_new(&mut self, bytes: &[u8], routes: Vec<Route>) -> SendReport {
         let is_new = |route: &&Route| self.last.binary_search(route).is_err();
         let new: Vec<_> = routes.iter().filter(is_new).copied().collect();
@@ -106,7 +106,7 @@ impl Rounds {
 
         let result = self.try_to_send(bytes, route);
         match result.as_ref().map_err(io::Error::kind) {
-            // The interface may be gone. The next round tries it with a new socket.
+            // The interface may be gone. Close the socket, so that the next round opens a new socket.
             Err(_) if route.is_broadcast() => drop(self.sockets.remove(&(route.from, 0))),
             // The buffer of this socket is full, or the error belongs to an earlier datagram (Windows). The
             // next socket may work.
@@ -120,7 +120,7 @@ impl Rounds {
     }
 
     fn try_to_send(&mut self, bytes: &[u8], route: &Route) -> io::Result<()> {
-        // One port is enough for broadcasts, since all processes get them.
+        // One source port is enough for broadcasts, since a broadcast reaches all processes.
         let number = if route.is_broadcast() { 0 } else { self.turn };
         let socket = match self.sockets.entry((route.from, number)) {
             Entry::Occupied(entry) => entry.into_mut(),
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
     use crate::loopback::wait_for_delivery;
 
-    /// Sockets, and the routes to them, in order.
+    /// Listening sockets, and a route to each socket. Both lists are sorted by address.
     fn listeners(count: usize) -> (Vec<UdpSocket>, Vec<Route>) {
         let local = || open(Ipv4Addr::LOCALHOST.into()).unwrap();
         let mut listeners: Vec<_> = std::iter::repeat_with(local).take(count).collect();

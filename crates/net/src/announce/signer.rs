@@ -1,4 +1,4 @@
-//! Makes what an announcer sends, and signs it if there is a key file.
+//! Makes the datagrams of an announcer, and signs each datagram if there is a key file.
 
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
@@ -11,7 +11,7 @@ use crate::key_file::{KeyFile, KeyFileError};
 /// Announcers that start within this time can share a signature.
 const STARTUP_WINDOW: Duration = Duration::from_secs(1);
 
-/// How long the same signature is repeated: listeners need not verify it again.
+/// How long an `up` keeps the same signature. Listeners need not verify an `up` that repeats byte for byte.
 const SIGNATURE_REUSE: Duration = Duration::from_secs(60);
 
 /// Makes the datagrams of one announcer.
@@ -19,12 +19,12 @@ const SIGNATURE_REUSE: Duration = Duration::from_secs(60);
 pub(super) struct Signer {
     announcement: Announcement,
     key_file: Option<KeyFile>,
-    /// It has signed an `up`.
+    /// Whether this signer has signed an `up` yet.
     has_begun: bool,
 }
 
 impl Signer {
-    /// A signer that has read no key yet. Without a `key_file`, it signs nothing.
+    /// A signer that has read no key yet. Without a `key_file`, the datagrams are not signed.
     pub(super) fn new(announcement: Announcement, key_file: Option<&Path>) -> Self {
         Self {
             announcement,
@@ -48,7 +48,7 @@ impl Signer {
         self.key_file.as_ref()?.keys().ids().next()
     }
 
-    /// Reads the key file again. `report` gets what is wrong with it.
+    /// Reads the key file again. `report` gets any problem with the file.
     pub(super) fn refresh(&mut self, report: impl FnOnce(KeyFileError)) {
         if let Some(file) = &mut self.key_file {
             file.refresh(report);
@@ -76,25 +76,27 @@ impl Signer {
     }
 }
 
-/// The time to sign with. `unix_millis` is the wall clock at `now`. Each time is later than the one
-/// before, even if the clock is set back: listeners ignore announcements that are not newer.
+/// The timestamp for a signature. `unix_millis` is the wall clock at `now`. Listeners reject an older timestamp as a
+/// replay. So each new timestamp is later than the previous one, even if the clock is set back.
 ///
-/// Only an `up` can have the same time as the `up` before it, if that was signed less than `repeated` ago.
-/// So the announcements of one broker are the same in all its networks. For a `down`, `repeated` is `None`.
+/// An `up` reuses the timestamp of the previous `up`, if that timestamp was made less than `repeated` ago. All
+/// announcers of the process share the timestamp, so the announcements of one broker are the same in all its
+/// networks. For a `down`, `repeated` is `None`.
 fn signing_time(now: Instant, unix_millis: u64, repeated: Option<Duration>) -> u64 {
-    /// If the last time is further ahead than this, the clock was wrong, and listeners ignored that time.
+    /// If the last timestamp is further ahead than this, the clock was wrong, and listeners have ignored that
+    /// timestamp. Only then may the next timestamp go back.
     const MAX_CLOCK_SKEW_MS: u64 = 10 * 60 * 1000;
-    /// The last time that was returned, and when that was if it was for an `up`.
+    /// The last timestamp that was returned. For an `up`, also the moment at which the timestamp was made.
     static LAST: Mutex<(u64, Option<Instant>)> = Mutex::new((0, None));
 
     let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
     let (time, signed_at) = *last;
-    let is_recent = |at: Instant, limit| now.saturating_duration_since(at) < limit;
-    // While a host sleeps, `Instant` may stand still. The date goes on.
+    let is_recent = |signed_at: Instant, limit| now.saturating_duration_since(signed_at) < limit;
+    // Check the wall clock too, since `Instant` may stand still while a host sleeps.
     let has_recent_date = unix_millis < time + SIGNATURE_REUSE.as_millis() as u64;
     let can_repeat = signed_at
         .zip(repeated)
-        .is_some_and(|(at, limit)| is_recent(at, limit));
+        .is_some_and(|(signed_at, limit)| is_recent(signed_at, limit));
     if !(can_repeat && has_recent_date) {
         let next = if time > unix_millis + MAX_CLOCK_SKEW_MS {
             unix_millis
@@ -157,7 +159,7 @@ mod tests {
             [60_000, 60_001]
         );
         assert_eq!(say(up, 121, 200_000), 200_000);
-        // An announcer that starts signs with a new time, unless another one has just started.
+        // An announcer that starts signs with a new time, unless another announcer has just started.
         let new = Some(Duration::from_secs(1));
         assert_eq!(
             [say(new, 130, 209_000), say(new, 130, 209_001)],

@@ -10,7 +10,7 @@ use crate::loopback::wait_for_delivery;
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// The system refuses to send there.
+/// A destination with port 0, to which the system refuses to send.
 const REFUSED: Destination = Destination::Address(SocketAddr::new(
     std::net::IpAddr::V4(Ipv4Addr::LOCALHOST),
     0,
@@ -40,7 +40,7 @@ fn start(destinations: Vec<Destination>) -> (UnboundedSender<AnnouncerCommand>, 
     (commands, shared)
 }
 
-/// The datagrams since the last call: `up` or `down`, and the port each came from.
+/// The datagrams since this function last ran: for each, the kind (`up` or `down`) and the source port.
 fn received(listener: &UdpSocket) -> Vec<(String, u16)> {
     wait_for_delivery();
     let next = || {
@@ -61,7 +61,10 @@ fn kinds(listener: &UdpSocket) -> Vec<String> {
 
 fn notices(shared: &Shared) -> Vec<&'static str> {
     let notices = shared.notices.take(Notices::take);
-    notices.iter().map(|it| it.code().as_str()).collect()
+    notices
+        .iter()
+        .map(|notice| notice.code().as_str())
+        .collect()
 }
 
 /// Lets the task do what is due now.

@@ -1,6 +1,6 @@
 //! The interfaces of Linux, read through an ordinary socket.
 //!
-//! The usual way is netlink. But Debian's systemd unit for Redis forbids it, and it takes several times as
+//! The usual way is netlink. But Debian's systemd unit for Redis forbids netlink. Netlink also takes several times as
 //! many system calls, which would delay the start of a manager.
 
 #![expect(unsafe_code, reason = "the ioctls of netdevice(7)")]
@@ -26,7 +26,7 @@ pub(super) fn list() -> io::Result<Vec<InterfaceAddress>> {
         .collect())
 }
 
-/// A request for each address, with the name of its interface.
+/// Returns an `ifreq` for each address of this host, with the address and the name of its interface.
 fn addresses(socket: &Socket) -> io::Result<Vec<libc::ifreq>> {
     /// How many addresses there is room for at first.
     const INITIAL_CAPACITY: usize = 64;
@@ -36,15 +36,15 @@ fn addresses(socket: &Socket) -> io::Result<Vec<libc::ifreq>> {
         // SAFETY: zeros make a valid request.
         let mut requests: Vec<libc::ifreq> = vec![unsafe { mem::zeroed() }; capacity];
         let size = capacity * size_of::<libc::ifreq>();
-        // SAFETY: zeros make a valid one, with room for nothing.
+        // SAFETY: zeros make a valid `ifconf`, with an empty buffer.
         let mut all: libc::ifconf = unsafe { mem::zeroed() };
         all.ifc_len = size as libc::c_int;
         all.ifc_ifcu.ifcu_req = requests.as_mut_ptr();
-        // SAFETY: it takes an `ifconf`, which says how much room there is for requests.
+        // SAFETY: `SIOCGIFCONF` takes an `ifconf`, whose length says how much room there is for requests.
         unsafe { ioctl(socket, libc::SIOCGIFCONF, &mut all) }?;
 
         let count = all.ifc_len as usize / size_of::<libc::ifreq>();
-        // There may be more than there was room for.
+        // If the buffer is full, some addresses may not have fit. Then try again with a larger buffer.
         if count < capacity {
             requests.truncate(count);
             return Ok(requests);
@@ -55,8 +55,8 @@ fn addresses(socket: &Socket) -> io::Result<Vec<libc::ifreq>> {
 
 fn read(socket: &Socket, mut request: libc::ifreq) -> io::Result<InterfaceAddress> {
     let address = address(&request);
-    // Each answer replaces the address in the request. So each question starts with a copy that has the
-    // address, since an interface can have several.
+    // Each answer overwrites the address in the request. An interface can have several addresses, so each query
+    // starts from a copy that still has the address.
     let named = request;
     query(socket, libc::SIOCGIFNETMASK, &mut request)?;
     let netmask = self::address(&request);
@@ -72,7 +72,7 @@ fn read(socket: &Socket, mut request: libc::ifreq) -> io::Result<InterfaceAddres
     // SAFETY: the kernel has just written the index.
     let index = unsafe { request.ifr_ifru.ifru_ifindex };
 
-    // SAFETY: the kernel ends names with a zero, and they are shorter than the field.
+    // SAFETY: a name is shorter than the field, and the kernel ends each name with a zero.
     let name = unsafe { CStr::from_ptr(request.ifr_name.as_ptr()) };
     Ok(InterfaceAddress {
         name: name.to_string_lossy().into_owned(),
@@ -95,7 +95,7 @@ fn address(request: &libc::ifreq) -> Ipv4Addr {
     Ipv4Addr::from_bits(u32::from_be(address.sin_addr.s_addr))
 }
 
-/// Asks the kernel for one value of an interface. The kernel writes it into `request`.
+/// Asks the kernel for one value of an interface. The kernel writes the answer into `request`.
 fn query(socket: &Socket, value: libc::c_ulong, request: &mut libc::ifreq) -> io::Result<()> {
     // SAFETY: for all these values, the kernel reads and writes an `ifreq`.
     unsafe { ioctl(socket, value, request) }
@@ -103,9 +103,9 @@ fn query(socket: &Socket, value: libc::c_ulong, request: &mut libc::ifreq) -> io
 
 /// # Safety
 ///
-/// `argument` is what this operation reads and writes.
+/// `argument` must have the type that `operation` reads and writes.
 unsafe fn ioctl<T>(socket: &Socket, operation: libc::c_ulong, argument: &mut T) -> io::Result<()> {
-    // SAFETY: as the caller says.
+    // SAFETY: the caller guarantees that `argument` fits `operation`.
     let result = unsafe { libc::ioctl(socket.as_raw_fd(), operation as _, &raw mut *argument) };
     if result < 0 {
         Err(io::Error::last_os_error())

@@ -12,8 +12,8 @@ use crate::{Level, Notice, NoticeCode};
 
 use super::subscriber::ListenerStats;
 
-/// Makes a notice when the first broker is found, when no broker is left, when none is found at all, and
-/// when a broker keeps leaving and returning.
+/// Makes a notice when the first broker is found, when no broker is left, when no broker is found at all, when a
+/// broker keeps leaving and returning, and when an endpoint changes its fleet name.
 #[derive(Debug, Default)]
 pub(super) struct Diagnostics {
     /// When the port was bound for the first time.
@@ -32,7 +32,7 @@ pub(super) struct Diagnostics {
 struct Departure {
     host: Arc<str>,
     port: u16,
-    /// Who sent the last datagram that removed it.
+    /// Who sent the last datagram that removed the endpoint.
     removed_by: SocketAddr,
     returned_at: Option<Instant>,
 }
@@ -56,8 +56,8 @@ impl Diagnostics {
         self.last_notice.as_ref()
     }
 
-    /// Remembers an event, and who sent the datagram that caused it. Returns a notice if somebody should
-    /// look at this.
+    /// Remembers an event, and the `source` of the datagram that caused the event. Returns a warning if the broker is
+    /// flapping, or has another fleet name than before.
     pub(super) fn record(
         &mut self,
         now: Instant,
@@ -107,30 +107,30 @@ impl Diagnostics {
         }
     }
 
-    /// Whether the last notice was that there is a broker. `None` before the first notice.
+    /// Whether the last notice was `fleetFound`. `None` before the first notice.
     fn last_was_found(&self) -> Option<bool> {
         self.last_notice
             .as_ref()
-            .map(|it| it.code() == NoticeCode::FleetFound)
+            .map(|notice| notice.code() == NoticeCode::FleetFound)
     }
 
-    /// Finds a broker by its endpoint, since a forged `down` can have any id.
+    /// Finds an earlier departure of a broker. The search goes by endpoint, since a forged `down` can have any id.
     fn left(&mut self, server: &Server) -> Option<&mut Departure> {
         let mut left = self.left.iter_mut();
         left.find(|left| (&left.host, left.port) == (&server.host, server.port))
     }
 
-    /// When to [`check`](Self::check), if nothing happens before.
+    /// When [`check`](Self::check) is due next, unless the fleet changes earlier.
     pub(super) fn poll_timeout(&self, fleet: &Fleet) -> Option<Instant> {
         match (self.last_was_found(), fleet.is_empty()) {
             (None, true) => self.listening_since.map(|since| since + DISCOVERY_TIMEOUT),
-            (Some(true), true) => self.empty_at.map(|at| at + NOTICE_INTERVAL),
-            (None | Some(false), false) => self.found_at.map(|at| at + NOTICE_INTERVAL),
+            (Some(true), true) => self.empty_at.map(|empty_at| empty_at + NOTICE_INTERVAL),
+            (None | Some(false), false) => self.found_at.map(|found_at| found_at + NOTICE_INTERVAL),
             (Some(true), false) | (Some(false), true) => None,
         }
     }
 
-    /// Returns a notice if the first broker was found, if no broker is left, or if none was found for
+    /// Returns a notice if the first broker was found, if no broker is left, or if no broker was found within
     /// [`DISCOVERY_TIMEOUT`].
     pub(super) fn check(
         &mut self,
@@ -225,7 +225,7 @@ mod tests {
             world
         }
 
-        /// The codes of the notices when this datagram comes.
+        /// Delivers a datagram at `seconds` after the start, and returns the codes of the resulting notices.
         fn hear(&mut self, seconds: u64, datagram: &str) -> String {
             let now = self.start + Duration::from_secs(seconds);
             let source = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
@@ -236,14 +236,17 @@ mod tests {
             let record = |event| self.diagnostics.record(now, event, Some(source));
             let mut notices: Vec<_> = events.iter().filter_map(record).collect();
             notices.extend(self.check(now));
-            let codes: Vec<_> = notices.iter().map(|it| it.code().as_str()).collect();
+            let codes: Vec<_> = notices
+                .iter()
+                .map(|notice| notice.code().as_str())
+                .collect();
             codes.join(" ")
         }
 
-        /// The code of the notice when nothing comes until then.
+        /// Waits until `seconds` after the start, and returns the code of the notice that is due, if any.
         fn wait(&mut self, seconds: u64) -> String {
             let notice = self.check(self.start + Duration::from_secs(seconds));
-            notice.iter().map(|it| it.code().as_str()).collect()
+            notice.iter().map(|notice| notice.code().as_str()).collect()
         }
 
         fn check(&mut self, now: Instant) -> Option<Notice> {
@@ -343,7 +346,7 @@ mod tests {
         assert!(text.contains("127.0.0.1:9."), "{text}");
     }
 
-    /// An attacker announces its address with a new id, and then sends `down` with that id.
+    /// An attacker announces the broker's address with a new id, and then sends `down` with that id.
     #[test]
     fn reports_a_broker_that_attackers_remove() {
         let mut world = World::new();

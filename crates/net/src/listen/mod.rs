@@ -1,7 +1,7 @@
 //! Listening to the announcements of brokers.
 //!
-//! A datagram goes this way: `reader.rs` receives it, `port.rs` gives it to each `tracker.rs` and to
-//! `relay.rs`, and the tracker tells its listeners what changed.
+//! `reader.rs` receives a datagram. `port.rs` passes the datagram to each tracker (`tracker.rs`) and to the relay
+//! (`relay.rs`). A tracker keeps one fleet, and reports the changes of that fleet to its listeners.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -32,22 +32,22 @@ mod socket;
 mod subscriber;
 mod tracker;
 
-/// Follows the brokers of a fleet from its start until it is dropped.
+/// Follows the brokers of a fleet until the listener is dropped.
 ///
-/// If the socket fails, the listener reports it in a [`Notice`] and opens another one.
+/// If the socket fails, the listener reports the failure in a [`Notice`], and opens a new socket.
 #[derive(Debug)]
 pub struct Listener {
     subscriber: Arc<Subscriber>,
     port: UnboundedSender<PortCommand>,
-    // Dropped last, since it may wait for the port's task to end.
+    // Dropped last, since the guard may wait for the port's task to end.
     _guard: RuntimeGuard,
 }
 
 impl Listener {
     /// Starts to listen.
     ///
-    /// If another listener has equal options, the brokers that it knows are the first changes. The
-    /// port is not bound yet when this returns. The notice `listening` says when it is.
+    /// If another listener has equal options, the brokers that are already known come as the first changes. The port
+    /// is bound in the background, and the notice `listening` reports success.
     ///
     /// # Errors
     ///
@@ -69,7 +69,7 @@ impl Listener {
         })
     }
 
-    /// Takes everything since the last call. The waker is called again when there is more.
+    /// Takes all changes and notices since this method last ran. The waker is called again when there are more.
     pub fn take(&self) -> Batch {
         self.subscriber.inbox.take(|pending| Batch {
             changes: pending.changes.take(),
@@ -82,16 +82,16 @@ impl Listener {
         self.subscriber.status().address
     }
 
-    /// The counters. Listeners on one port share the counters of the port, and those with equal options
-    /// also the counters of the fleet.
+    /// The counters. Listeners on the same port share the counters of the port. Listeners with equal options also
+    /// share the counters of the fleet.
     pub fn stats(&self) -> ListenerStats {
         self.subscriber.status().stats
     }
 }
 
 impl Drop for Listener {
-    /// When this returns, the waker is not called any more. The last user of the network thread
-    /// waits for it to end.
+    /// After the drop, the waker is not called any more. If this listener is the last user of the network thread, the
+    /// drop waits for the thread to end.
     fn drop(&mut self) {
         self.subscriber.inbox.close();
         let subscriber = Arc::clone(&self.subscriber);
@@ -103,18 +103,18 @@ impl Drop for Listener {
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Batch {
-    /// How the fleet has changed: removes, then updates, then adds.
+    /// How the fleet has changed: first the removals, then the updates, then the additions.
     pub changes: Vec<Change>,
     /// Lines for the log, at most one of each code.
     pub notices: Vec<Notice>,
 }
 
-/// The task of each port. Passive listeners of a port have a task of their own (`true`).
+/// The task of each port, by port number and by whether the task is passive. Passive listeners have a separate task.
 static PORTS: Mutex<BTreeMap<(u16, bool), WeakUnboundedSender<PortCommand>>> =
     Mutex::new(BTreeMap::new());
 
-/// Subscribes to the port's task. Starts the task if there is none. The task runs until all
-/// senders that this returned are dropped.
+/// Subscribes to the port's task, and starts the task if necessary. Returns a sender for commands. The task runs
+/// until all such senders are dropped.
 fn subscribe(
     options: ListenerOptions,
     subscriber: Arc<Subscriber>,
@@ -129,7 +129,7 @@ fn subscribe(
         return port;
     }
     let (port, commands) = mpsc::unbounded_channel();
-    // Sent before the task starts, since its first step depends on the options.
+    // Send the command before the task starts, since the first step of the task depends on the options.
     port.send(command).ok();
     guard.spawn(Port::new(key.0, is_passive, commands));
     ports.insert(key, port.downgrade());

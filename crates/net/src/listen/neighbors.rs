@@ -1,7 +1,7 @@
 //! Whether other processes listen on a port.
 //!
-//! If nobody can know this, [`others_listen`] returns true: copies that nobody needs cost little, but a
-//! process that misses heartbeats loses brokers.
+//! If the system cannot tell, [`others_listen`] returns true: copies that nobody needs cost little, but a process
+//! that misses heartbeats loses brokers.
 
 #[cfg(not(target_os = "linux"))]
 pub(super) fn others_listen(_port: u16, _own: usize) -> Option<bool> {
@@ -21,21 +21,21 @@ mod linux {
     use std::fs::File;
     use std::io::{self, Read};
 
-    /// Sockets that are bound to no address. An IPv6 socket may hear IPv4, too. The list does not say which,
-    /// so all of them count.
+    /// The wildcard addresses of IPv4 and IPv6, as the socket lists in `/proc` show them. An IPv6 socket may receive
+    /// IPv4, too. The list does not say which sockets do, so all IPv6 wildcard sockets count.
     const WILDCARD: [&str; 2] = ["00000000", "00000000000000000000000000000000"];
 
     /// The loopback group, in little-endian hex.
     const COPIES: &str = "013FFFEF";
 
-    /// Whether other sockets than our `own` ones hear everything that is sent to `port`, as those of services
-    /// do. `None` if the lists cannot be read.
+    /// Whether another process has a wildcard socket on `port`, as a service does. `own` is the number of such
+    /// sockets that are ours. `None` if the socket lists cannot be read.
     pub(in crate::listen) fn others_bind_wildcard(port: u16, own: usize) -> Option<bool> {
         count(port, &WILDCARD).ok().map(|count| count > own)
     }
 
-    /// Whether other sockets than our `own` ones hear what is sent to the loopback group on `port`. `None` if
-    /// that is unknown now.
+    /// Whether another process receives what is sent to the loopback group on `port`. `own` is the number of such
+    /// sockets that are ours. `None` if the answer is unknown for the moment.
     pub(in crate::listen) fn others_listen(port: u16, own: usize) -> Option<bool> {
         exceeds(count(port, &[WILDCARD[0], WILDCARD[1], COPIES]), own)
     }
@@ -59,7 +59,7 @@ mod linux {
         Ok(count_in(&list, port, addresses) + count_in(&list_v6, port, addresses))
     }
 
-    /// Reads in large pieces, since the kernel looks through all its sockets for each piece.
+    /// Reads a socket list in large pieces, since the kernel looks through all its sockets for each piece.
     fn read(path: &str) -> io::Result<String> {
         let mut list = String::with_capacity(16 * 1024);
         File::open(path)?.read_to_string(&mut list)?;
@@ -76,7 +76,7 @@ mod linux {
             let mut fields = line.split_ascii_whitespace().skip(1);
             let local = fields.next().unwrap_or_default();
             let remote = fields.next().unwrap_or_default();
-            bound.iter().any(|it| it == local) && remote.ends_with(":0000")
+            bound.iter().any(|address| address == local) && remote.ends_with(":0000")
         };
         list.lines().filter(accepts).count()
     }

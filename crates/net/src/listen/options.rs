@@ -7,22 +7,23 @@ use imqueue_membership::FleetConfig;
 
 use crate::DEFAULT_PORT;
 
-/// What to listen to. Listeners of one process share a socket if they have the same port, and a
-/// fleet if all their options are equal.
+/// What to listen to. Listeners of one process with the same port share a socket. Listeners whose options are all
+/// equal also share a fleet.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
 pub struct ListenerOptions {
-    /// The UDP port, 63000 by default. With 0 the system chooses one, the same for all listeners
-    /// of the process that ask for 0.
+    /// The UDP port, 63000 by default. With 0, the system chooses a port. All listeners of the process that ask for 0
+    /// get the same port.
     pub port: u16,
-    /// With 255.255.255.255 (the default) or 0.0.0.0, announcements from all networks count. With a
-    /// directed broadcast address (RFC 922), such as 10.0.1.255, only those from that network count. The host need
-    /// not have that network yet.
+    /// The network to listen to. With 255.255.255.255 (the default) or 0.0.0.0, announcements from all networks
+    /// count. With a directed broadcast address (RFC 922), such as 10.0.1.255, only announcements from that network
+    /// count. The host need not have that network yet.
     pub address: Ipv4Addr,
     /// Whether to copy unicast announcements to the other processes of this host, since the system gives
     /// each unicast to only one process. True by default.
     pub relay: bool,
-    /// Whether to leave unicasts to the other processes of this host, and to use their copies. For tools,
-    /// on Linux only. False by default. Makes no difference while no other process listens.
+    /// Whether to leave unicasts to the other processes of this host, and to rely on the copies that those processes
+    /// relay. The option is meant for tools, and works only on Linux. While no other process listens, the option
+    /// makes no difference. False by default.
     pub passive: bool,
     /// The options of the fleet.
     pub fleet: FleetConfig,

@@ -1,4 +1,6 @@
-//! The task of one port.
+//! The task that reads one UDP port for all listeners of the process.
+//!
+//! A *neighbor* is another process of this host that listens on the same port.
 
 use std::io;
 use std::net::IpAddr;
@@ -33,29 +35,29 @@ pub(super) enum PortCommand {
 #[derive(Debug)]
 pub(super) struct Port {
     number: u16,
-    /// Leaves unicasts to the other processes on the port.
+    /// Whether this task leaves unicasts to the other processes on the port.
     is_passive: bool,
     commands: UnboundedReceiver<PortCommand>,
     /// `None` while the port is not bound.
     reader: Option<Reader>,
-    /// When to bind the port again, if it is not bound.
+    /// When to try again, while the port is not bound.
     retry_at: Instant,
     retry_delays: ExponentialBackoff,
-    /// The last notice about the port itself, for listeners that join.
+    /// The last notice about the port itself. A listener that joins later gets this notice too.
     state: Option<Notice>,
     status: PortStatus,
     trackers: Vec<Tracker>,
     relay: Relay,
-    /// Another process listens on the port, and gets copies of unicasts.
+    /// Whether another process listens on the port, and should get copies of unicasts.
     has_neighbors: bool,
     /// When to look for neighbors, interfaces and keys again.
     next_refresh: Instant,
     interfaces: Interfaces,
 }
 
-/// How often to look for other processes on the port. A process that starts later may get all unicasts.
-/// So this plus an announce interval must be shorter than the time until a broker is removed (6 s by
-/// default).
+/// How often to look for neighbors, interfaces and keys. A process that starts later may get all unicasts until the
+/// next refresh. So this time plus a heartbeat interval must be shorter than the time after which a silent broker is
+/// removed (6 s by default).
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -106,8 +108,8 @@ impl Port {
         self.trackers[index].subscribe(now, subscriber, &self.status, self.state.as_ref());
     }
 
-    /// Binds the port if it is not bound. Reads everything that has arrived, then removes the brokers that
-    /// have timed out.
+    /// Binds the port if necessary. Reads everything that has arrived, and only then removes the brokers that have
+    /// timed out.
     async fn do_due_work(&mut self) {
         if self.reader.is_none() && self.retry_at <= now() {
             let address = if self.is_passive {
@@ -117,7 +119,7 @@ impl Port {
             };
             match Reader::open(address, self.number) {
                 Ok(reader) => {
-                    // If the system chose the port, keep it: brokers may announce to it.
+                    // Keep a port that the system has chosen, since brokers may already announce to that port.
                     self.number = reader.address().port();
                     self.reader = Some(reader);
                     // The refresh opens the other sockets.
@@ -127,7 +129,7 @@ impl Port {
             }
         }
         let Some(address) = self.reader.as_ref().map(Reader::address) else {
-            // No broker can be heard, so none is removed.
+            // Without a socket no heartbeat can arrive, so no broker is removed.
             return;
         };
         let addresses = (self.next_refresh <= now()).then(|| self.refresh(address.port()));
@@ -135,7 +137,7 @@ impl Port {
             Ok(reading) => reading,
             Err(error) => return self.close(error),
         };
-        // Right after reading, since a socket that is closed loses the datagrams in it.
+        // Change the sockets right after reading, since closing a socket discards its unread datagrams.
         let now = now();
         if let (Some(addresses), Some(reader)) = (addresses, &mut self.reader)
             && let Err(error) = reader.bind_addresses(&addresses)
@@ -165,7 +167,7 @@ impl Port {
             has_changed |= tracker.finish_reading(now, reading.up_to, &self.status);
         }
         if has_changed && let Some(reader) = &mut self.reader {
-            // More changes may follow. They should reach the listeners without a delay.
+            // More changes may follow, and should reach the listeners without a delay.
             reader.read_at_once();
         }
     }
@@ -189,7 +191,7 @@ impl Port {
             let destination = datagram.arrival.destination;
             let conditions = Conditions {
                 has_neighbors: self.has_neighbors,
-                is_unicast: destination.is_some_and(|to| self.interfaces.is_own(to)),
+                is_unicast: destination.is_some_and(|address| self.interfaces.is_own(address)),
                 is_late: datagram.is_late,
                 class,
             };
@@ -223,8 +225,12 @@ impl Port {
     fn refresh(&mut self, port: u16) -> Vec<IpAddr> {
         let now = now();
         self.next_refresh = now + REFRESH_INTERVAL;
-        let relays = self.trackers.iter().any(|it| it.options().relay);
-        let count = |address| self.reader.as_ref().map_or(0, |it| it.count(address));
+        let relays = self.trackers.iter().any(|tracker| tracker.options().relay);
+        let count = |address| {
+            self.reader
+                .as_ref()
+                .map_or(0, |reader| reader.count(address))
+        };
         let own = count(ANY_IPV4) + count(ANY_IPV6);
         let hear_copies = own + count(LOOPBACK_GROUP.into());
         let others_listen = neighbors::others_listen(port, hear_copies);
@@ -237,23 +243,24 @@ impl Port {
             tracker.refresh_keys(now);
         }
         if self.is_passive {
-            // While no service listens, nobody copies unicasts to us. So we listen like a service. One that
-            // starts later gets them, even if we are paused then: see `bind_addresses`.
+            // While no service listens, nobody relays unicasts to this process. So bind the wildcard addresses, as a
+            // service does. A service that starts later takes over the unicasts, even while this process is paused:
+            // see `Socket::leave_unicasts_to_newer`.
             return match neighbors::others_bind_wildcard(port, own) {
                 Some(false) => vec![ANY_IPV4, ANY_IPV6],
                 _ => self.interfaces.broadcasts(),
             };
         }
         let mut addresses = vec![ANY_IPV6];
-        // The manager of core does not copy its unicasts. On Linux, a socket for each address gets them
-        // instead of core.
+        // The manager of core does not relay the unicasts that it receives. Linux prefers a socket that is bound to
+        // the exact address, so a socket for each address keeps the unicasts away from core.
         if self.has_neighbors && cfg!(target_os = "linux") {
             addresses.extend(self.interfaces.own());
         }
         addresses
     }
 
-    /// Closes the port after an error, and sets when to open it again. The backoff is exponential.
+    /// Closes the port after an error, and schedules the next attempt with an exponential backoff.
     fn close(&mut self, error: io::Error) {
         let (now, port) = (now(), self.number);
         let delay = self.retry_delays.next().unwrap_or(MAX_RETRY_DELAY);
@@ -290,7 +297,7 @@ impl Port {
         let deadlines = self.trackers.iter().filter_map(Tracker::poll_timeout);
         let next = deadlines.fold(self.next_refresh, Instant::min);
         if self.has_neighbors || self.trackers.iter().any(Tracker::has_brokers) {
-            // Often enough to notice when the thread was paused.
+            // Read at least twice within `STALL_THRESHOLD`, so that a longer gap shows that the thread was paused.
             next.min(now() + STALL_THRESHOLD / 2)
         } else {
             next
@@ -338,7 +345,7 @@ impl Task for Port {
     }
 }
 
-/// How to find the program that uses the port, if that is the reason of the error.
+/// If the error says that the port is in use, returns a hint on how to find the program that holds the port.
 fn owner_hint(port: u16, error: &io::Error) -> String {
     if error.kind() != io::ErrorKind::AddrInUse {
         return String::new();
@@ -397,7 +404,7 @@ mod tests {
             wait_for_delivery();
         }
 
-        /// How many brokers there are some ms later.
+        /// Lets `ms` pass, does the due work, and returns the number of brokers.
         async fn fleet_after(&mut self, ms: u64) -> u64 {
             time::advance(Duration::from_millis(ms)).await;
             self.port.do_due_work().await;
@@ -407,7 +414,10 @@ mod tests {
 
         fn codes(&self) -> Vec<&'static str> {
             let notices = self.subscriber.inbox.take(|pending| pending.notices.take());
-            notices.iter().map(|it| it.code().as_str()).collect()
+            notices
+                .iter()
+                .map(|notice| notice.code().as_str())
+                .collect()
         }
     }
 

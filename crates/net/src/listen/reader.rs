@@ -1,4 +1,4 @@
-//! Receives datagrams on a port, and knows whether some may have been missed.
+//! Receives the datagrams of a port, and detects gaps in which heartbeats may have been lost.
 
 use std::future;
 use std::io;
@@ -15,14 +15,15 @@ use crate::clock::now;
 use super::receive::Buffers;
 use super::socket::Socket;
 
-/// Sockets with these addresses hear everything.
+/// The wildcard addresses. A socket with such an address receives all IPv4 or all IPv6 datagrams of its port.
 pub(super) const ANY_IPV4: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 pub(super) const ANY_IPV6: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
 
 /// The open sockets of a port.
 #[derive(Debug)]
 pub(super) struct Reader {
-    /// The first one stays open. Each of the others hears only what is sent to its address.
+    /// The sockets, each with the address that it is bound to. The first socket stays open, and
+    /// [`bind_addresses`](Self::bind_addresses) opens and closes the others.
     sockets: Vec<(IpAddr, Socket)>,
     address: SocketAddr,
     /// How many bytes fit into the receive buffer of a socket.
@@ -32,7 +33,7 @@ pub(super) struct Reader {
     polled_at: Option<Instant>,
     /// When datagrams were last received.
     received_at: Option<Instant>,
-    /// Until when the next datagrams coalesce in the socket.
+    /// Until this time, the sockets are not read, so that datagrams collect there and one wake-up reads several.
     coalesce_until: Option<Instant>,
 }
 
@@ -42,35 +43,36 @@ pub(super) struct Received<'a> {
     pub(super) now: Instant,
     pub(super) arrival: Arrival,
     pub(super) bytes: &'a [u8],
-    /// It may have waited in the socket for over a second.
+    /// The datagram may have waited in the socket for over a second.
     pub(super) is_late: bool,
 }
 
 /// The result of reading everything.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct ReadSummary {
-    /// Everything that had arrived by then has been read.
+    /// All datagrams that had arrived by this time have been read.
     pub(super) up_to: Instant,
-    /// Heartbeats may have been missed: the socket was closed, or was not read for over a second.
+    /// Heartbeats may have been lost: the socket was closed, was not read for over a second, or the task panicked.
     pub(super) has_missed: bool,
-    /// How many datagrams the system has dropped since the last time.
+    /// How many datagrams the system has dropped since the previous summary.
     pub(super) drops: u64,
 }
 
-/// After a longer pause between two reads, heartbeats may have been missed.
+/// A longer gap between two reads means that the thread was paused, and that heartbeats may have been lost.
 pub(super) const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
-/// How often sockets are read if the event loop cannot watch them.
+/// How often the sockets are polled if the runtime cannot watch for datagrams.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How many addresses get a socket of their own. A host can have thousands of addresses: kube-proxy gives
-/// it one for each service.
+/// The most addresses that get a socket of their own. A host can have thousands of addresses: kube-proxy adds an
+/// address for each Kubernetes service.
 const MAX_ADDRESSES: usize = 64;
 
 impl Reader {
-    /// Binds the port. With port 0 the system chooses one.
+    /// Binds the port. With port 0, the system chooses a port.
     ///
-    /// With the address 0.0.0.0 it hears all of IPv4, otherwise only what is sent to that address.
+    /// With the address 0.0.0.0, the reader receives all IPv4 datagrams of the port. With another address, the reader
+    /// receives only the datagrams that are sent to that address.
     pub(super) fn open(address: IpAddr, port: u16) -> io::Result<Self> {
         let socket = Socket::bind(address, port)?;
         Ok(Self {
@@ -88,14 +90,14 @@ impl Reader {
         self.address
     }
 
-    /// How many of its sockets are bound to this address.
+    /// How many of the reader's sockets are bound to this address.
     pub(super) fn count(&self, address: IpAddr) -> usize {
         let sockets = self.sockets.iter();
         sockets.filter(|(other, _)| *other == address).count()
     }
 
-    /// Opens one more socket for each of these addresses, and closes those of other addresses. Linux
-    /// prefers such a socket to one that hears everything, even if that one belongs to another process.
+    /// Opens a further socket for each of these addresses, and closes the further sockets of other addresses. Linux
+    /// prefers a socket with an exact address to a wildcard socket, even to the wildcard socket of another process.
     ///
     /// Skips an address that cannot be bound, such as `::` on a host without IPv6.
     ///
@@ -131,7 +133,7 @@ impl Reader {
     /// If a socket cannot be registered with the event loop, returns that error after [`POLL_INTERVAL`]. The
     /// socket can still be read, so the caller falls back to polling.
     pub(super) async fn readable(&self) -> io::Result<()> {
-        // Do not watch the sockets meanwhile: each datagram would wake the thread.
+        // Do not watch the sockets while datagrams collect: each datagram would wake the thread.
         if let Some(until) = self.coalesce_until {
             time::sleep_until(until.into()).await;
             return Ok(());
@@ -144,8 +146,8 @@ impl Reader {
                 return Err(error);
             }
         };
-        future::poll_fn(|cx| {
-            if watches.iter().any(|is_readable| is_readable(cx)) {
+        future::poll_fn(|context| {
+            if watches.iter().any(|is_readable| is_readable(context)) {
                 Poll::Ready(Ok(()))
             } else {
                 Poll::Pending
@@ -156,8 +158,8 @@ impl Reader {
 
     /// Reads everything that has arrived.
     ///
-    /// Under a flood, a socket never gets empty. So this stops when it has read as many bytes as fit into
-    /// the receive buffer. By then, it has read everything that had arrived before the call.
+    /// Under a flood, a socket never gets empty. So the reading of a socket stops after as many bytes as fit into the
+    /// receive buffer. Those bytes include everything that had arrived before this method started.
     pub(super) async fn read(
         &mut self,
         mut handle: impl FnMut(Received<'_>),
@@ -172,7 +174,7 @@ impl Reader {
                 let result = socket.receive(&mut self.buffers);
                 let now = now();
                 let polled_at = self.polled_at.replace(now);
-                has_missed |= polled_at.is_some_and(|at| now - at > STALL_THRESHOLD);
+                has_missed |= polled_at.is_some_and(|polled_at| now - polled_at > STALL_THRESHOLD);
                 match result {
                     Ok(()) => {}
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
@@ -201,17 +203,18 @@ impl Reader {
         })
     }
 
-    /// Call this if datagrams were read but not handled. The next [`ReadSummary`] says that some were missed.
+    /// Call this method if datagrams may have been read but not handled. The next [`ReadSummary`] then has
+    /// `has_missed`.
     pub(super) fn mark_as_missed(&mut self) {
         self.polled_at = None;
     }
 
-    /// Does not let the next datagrams coalesce.
+    /// Cancels the coalescing delay, so that the next datagram is read as soon as it arrives.
     pub(super) fn read_at_once(&mut self) {
         self.coalesce_until = None;
     }
 
-    /// Decides whether the next datagrams coalesce before they are read.
+    /// Decides whether to delay the next read, so that several datagrams are read together.
     fn coalesce(&mut self, now: Instant, read: usize) {
         self.coalesce_until = None;
         if read > 0 {
@@ -230,20 +233,21 @@ fn footprint(datagram: &[u8]) -> usize {
     datagram.len().max(MIN_FOOTPRINT)
 }
 
-/// How long to let datagrams coalesce, if `read` bytes came in the time `elapsed`, and `capacity` bytes fit into
-/// the receive buffer. Waking the thread costs far more than reading a heartbeat, so it wakes once for
-/// several of them.
+/// How long to let datagrams collect before the next read. Waking the thread costs far more than reading a heartbeat,
+/// so one wake-up should read several heartbeats.
+///
+/// `read` bytes have come in the time `elapsed`, and `capacity` bytes fit into the receive buffer.
 fn coalescing_delay(read: usize, elapsed: Duration, capacity: usize) -> Option<Duration> {
-    /// The longest delay for a new broker, if many brokers announce themselves.
+    /// The longest delay. If many brokers announce themselves, a new broker is noticed this much later.
     const MAX_DELAY: Duration = Duration::from_millis(20);
 
-    /// How late the timer can be: it counts whole milliseconds.
+    /// How late the timer can fire, since the timer counts whole milliseconds.
     const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
 
-    // Whether at least one more is likely to come in that time.
+    // A delay pays off only if another datagram is likely to come within `MAX_DELAY`.
     let comes_fast =
         MAX_DELAY.as_nanos() * read as u128 > elapsed.as_nanos() * MIN_FOOTPRINT as u128;
-    // Only a quarter, since more may come than before.
+    // Let only a quarter of the buffer fill up, since the rate may rise.
     let until_quarter_full = elapsed.mul_f64(capacity as f64 / 4.0 / read as f64);
     let delay = until_quarter_full
         .min(MAX_DELAY)
@@ -268,7 +272,7 @@ mod tests {
         wait_for_delivery();
     }
 
-    /// Reads everything. Returns each datagram with whether it is late.
+    /// Reads everything. Returns the text and the flag `is_late` of each datagram.
     async fn read(reader: &mut Reader) -> (Vec<(String, bool)>, ReadSummary) {
         let mut texts = Vec::new();
         let reading = reader.read(|datagram| {
@@ -315,7 +319,7 @@ mod tests {
         for is_first in [true, false] {
             wait_for_delivery();
             let (mut count, mut late) = (0, 0);
-            // Two more datagrams come for each one that is read.
+            // For each datagram that is read, two more are sent.
             let flood = reader.read(|datagram| {
                 (0..2).for_each(|_| drop(sender.send_to(b"up", to)));
                 count += 1;
@@ -339,7 +343,7 @@ mod tests {
         assert_eq!(coalesce(1, 20 * MS), None);
         assert_eq!(coalesce(1, 19 * MS), Some(19 * MS));
         assert_eq!(coalesce(20, 20 * MS), Some(19 * MS));
-        // 100,000 a second.
+        // 100,000 datagrams a second.
         assert_eq!(coalesce(200, 2 * MS), Some(MS * 28 / 100));
         assert_eq!(coalesce(400, 2 * MS), None);
         assert_eq!(coalescing_delay(10 * 65_507, 2 * MS, capacity), None);
@@ -381,7 +385,9 @@ mod tests {
             own.map(|(address, _)| *address).collect::<Vec<_>>()
         };
         // A host may have no address but 127.0.0.1. A socket can always be bound to a multicast group.
-        let many: Vec<_> = (1..=100).map(|n| IpAddr::from([239, 255, 64, n])).collect();
+        let many: Vec<_> = (1..=100)
+            .map(|last_byte| IpAddr::from([239, 255, 64, last_byte]))
+            .collect();
         let other = many[0];
         assert_eq!(bound(&[ONE, other]), [ONE, other]);
         assert_eq!(bound(&[other]), [other]);

@@ -16,7 +16,8 @@ pub(super) struct Buffers {
     filled: usize,
 }
 
-/// Longer than any datagram, joined ones included, so that nothing is ever cut.
+/// The size of one buffer. Any datagram fits, and so do datagrams that the system has joined, so nothing is
+/// truncated.
 const BUFFER: usize = 64 * 1024;
 
 impl Buffers {
@@ -29,8 +30,8 @@ impl Buffers {
         }
     }
 
-    /// What was last received. Each buffer holds one datagram or, where the system joins them,
-    /// several of the same length (the last may be shorter) from one sender.
+    /// The datagrams that were last received. A buffer usually holds one datagram. If the system joins datagrams, a
+    /// buffer holds several from one sender, which have the same length except that the last may be shorter.
     pub(super) fn datagrams(&self) -> impl Iterator<Item = (Arrival, &[u8])> {
         let received = self.meta[..self.filled]
             .iter()
@@ -53,7 +54,7 @@ impl Receiver {
         UdpSocketState::new(UdpSockRef::from(socket)).map(Self)
     }
 
-    /// Replaces the datagrams in `buffers` by the next ones. Fails with
+    /// Receives the next datagrams into `buffers`, and overwrites the previous contents. Fails with
     /// [`WouldBlock`](io::ErrorKind::WouldBlock) if there is no datagram.
     pub(super) fn receive(&self, socket: &UdpSocket, buffers: &mut Buffers) -> io::Result<()> {
         buffers.filled = 0;
@@ -81,7 +82,7 @@ fn arrival(meta: &RecvMeta) -> Arrival {
 pub(super) fn dropped(socket: &UdpSocket) -> u32 {
     use std::os::fd::AsRawFd;
 
-    /// The last of these values is the number of drops. Linux has it since 4.8.
+    /// How many values to read from `SO_MEMINFO`. The last value is the number of drops, which Linux has since 4.8.
     const VALUES: usize = libc::SK_MEMINFO_DROPS as usize + 1;
 
     let mut info = [0u32; VALUES];
@@ -97,7 +98,7 @@ pub(super) fn dropped(socket: &UdpSocket) -> u32 {
             &raw mut length,
         )
     };
-    // Still 0 if the kernel does not report it.
+    // The value is still 0 if the kernel does not report drops.
     info[VALUES - 1]
 }
 
@@ -107,7 +108,7 @@ pub(super) fn dropped(_socket: &UdpSocket) -> u32 {
     0
 }
 
-/// The datagrams in `bytes`, each `stride` long; an empty one is a datagram too.
+/// Splits `bytes` into datagrams of `stride` bytes each. Empty `bytes` count as one empty datagram.
 fn split(bytes: &[u8], stride: usize) -> impl Iterator<Item = &[u8]> {
     let empty = bytes.is_empty().then_some(bytes);
     empty.into_iter().chain(bytes.chunks(stride.max(1)))

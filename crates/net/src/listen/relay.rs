@@ -1,8 +1,8 @@
 //! Copies unicasts to the other processes of this host.
 //!
-//! The system gives a broadcast to every socket on a port, but a unicast to only one of them. The process
-//! that receives the unicast sends a copy to the loopback group, which all processes hear. The copy is a
-//! multicast, so nobody copies it again.
+//! The system gives a broadcast to every socket on a port, but a unicast to only one socket. The process that
+//! receives the unicast sends a copy to the loopback group, which all processes hear. The copy is a multicast, and so
+//! is not relayed again.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -19,31 +19,32 @@ use crate::loopback::{self, LOOPBACK_GROUP, RELAY};
 pub(super) struct Conditions {
     /// Another process listens on the port.
     pub(super) has_neighbors: bool,
-    /// It was sent to an address of this host. Other processes do not hear it.
+    /// The datagram was sent to an address of this host, so other processes have not received the datagram.
     pub(super) is_unicast: bool,
-    /// It may have waited here for over a second. Other processes may know newer announcements already. An
-    /// old one would make them add a broker that has left, or remove one that is back.
+    /// The datagram may have waited in the socket for over a second, and other processes may know newer announcements
+    /// already. An old copy would make those processes add a broker that has left, or remove a broker that is back.
     pub(super) is_late: bool,
-    /// `None` if it is not an announcement.
+    /// `None` if the datagram is not an announcement.
     pub(super) class: Option<Class>,
 }
 
-/// Each class has its own limit, so that a flood of one class leaves room for the others.
+/// The kinds of announcement that the relay tells apart. Each class has its own rate limit, so that a flood of one
+/// class leaves room for the other classes.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Class {
-    /// It is not trusted here. Other processes may have its key.
+    /// This process does not trust the announcement, but other processes may have the right key.
     Unauthenticated,
-    /// It changes nothing here, but perhaps in other processes.
+    /// The announcement changes nothing in this process, but may matter to other processes.
     Other,
-    /// It changes the fleet.
+    /// The announcement changes the fleet.
     Change,
-    /// It is from a broker that is known here. This class needs no limit, since the fleet has one.
+    /// The heartbeat of a known broker. This class needs no rate limit, since the size of the fleet is limited.
     Heartbeat,
 }
 
 impl Class {
-    /// The class of a datagram, by what a fleet did with it. `outcome` is `None` if the datagram came from a
-    /// network that the option `address` excludes. Returns `None` if it is not an announcement.
+    /// The class of a datagram, by the `outcome` that a fleet has returned. `outcome` is `None` if the datagram came
+    /// from a network that the option `address` excludes. Returns `None` if the datagram is not an announcement.
     pub(super) fn of(outcome: Option<Outcome>) -> Option<Self> {
         match outcome {
             Some(Outcome::Changed) => Some(Self::Change),
@@ -55,7 +56,7 @@ impl Class {
     }
 }
 
-/// The class to relay a datagram in. `None`: do not relay it.
+/// Returns the class of a datagram that should be relayed, and `None` for any other datagram.
 fn decide(conditions: Conditions) -> Option<Class> {
     let Conditions {
         has_neighbors,
@@ -79,8 +80,8 @@ impl Relay {
         matches!(&self.sender, Some((_, address)) if *address == source)
     }
 
-    /// Sends a copy of a datagram to all processes on `port`, if that is needed and the limits allow it.
-    /// Returns `None` if it sent none.
+    /// Sends a copy of a datagram to all processes on `port`, if a copy is needed and is within the rate limits.
+    /// Returns the result of sending, or `None` if the datagram is not relayed.
     pub(super) fn handle(
         &mut self,
         now: Instant,
@@ -109,14 +110,15 @@ impl Relay {
     }
 }
 
-/// Sending takes much more time than reading. Without limits, a flood would keep the thread from reading.
+/// Limits the copies that the relay sends. Sending takes much more time than reading, so without limits, a flood
+/// would keep the thread from reading.
 #[derive(Debug, Default)]
 struct RateLimiter {
-    /// When the last datagram of the same kind, id and endpoint passed, by their hash. The hash has a
-    /// random key, so that nobody can find two datagrams with the same hash.
+    /// When a datagram last passed, by the hash of its kind, id and endpoint. The hash has a random key, so that an
+    /// attacker cannot craft a collision.
     passed: HashMap<u64, Instant>,
     hasher: RandomState,
-    /// When the current second began, and how many datagrams of each class have passed in it.
+    /// When the current second began. `counts` has how many datagrams of each class have passed since then.
     second: Option<Instant>,
     counts: [usize; 4],
 }
@@ -125,7 +127,7 @@ impl RateLimiter {
     /// An `up` or `down` of the same id and endpoint passes at most once in this time.
     const DEDUP_WINDOW: Duration = Duration::from_millis(100);
 
-    /// How many of each class may pass in a second, except heartbeats.
+    /// How many datagrams of each class may pass in a second. Heartbeats have no such limit.
     const MAX_PER_SECOND: usize = 5000;
 
     fn admit(&mut self, now: Instant, class: Class, datagram: &[u8]) -> bool {
@@ -139,18 +141,23 @@ impl RateLimiter {
         else {
             return false;
         };
-        let is_recent = |at: Instant| now.saturating_duration_since(at) < Self::DEDUP_WINDOW;
+        let is_recent =
+            |passed_at: Instant| now.saturating_duration_since(passed_at) < Self::DEDUP_WINDOW;
         if self
             .second
-            .is_none_or(|at| now.saturating_duration_since(at).as_secs() > 0)
+            .is_none_or(|began_at| now.saturating_duration_since(began_at).as_secs() > 0)
         {
-            self.passed.retain(|_, at| is_recent(*at));
+            self.passed.retain(|_, passed_at| is_recent(*passed_at));
             (self.second, self.counts) = (Some(now), [0; 4]);
         }
-        // A datagram that is not trusted must not keep a trusted one from passing.
+        // A forged datagram must not make the broker's real announcement look like a duplicate.
         let is_trusted = class != Class::Unauthenticated;
         let key = self.hasher.hash_one((is_trusted, kind, id, host, port));
-        if self.passed.get(&key).is_some_and(|at| is_recent(*at)) {
+        if self
+            .passed
+            .get(&key)
+            .is_some_and(|passed_at| is_recent(*passed_at))
+        {
             return false;
         }
         let count = &mut self.counts[class as usize];
@@ -219,7 +226,9 @@ mod tests {
     /// How many of these datagrams pass.
     fn passed(limits: &mut RateLimiter, at: Instant, class: Class, datagrams: &[String]) -> usize {
         let datagrams = datagrams.iter().map(String::as_bytes);
-        datagrams.filter(|it| limits.admit(at, class, it)).count()
+        datagrams
+            .filter(|datagram| limits.admit(at, class, datagram))
+            .count()
     }
 
     fn ups(count: usize) -> Vec<String> {
@@ -254,7 +263,7 @@ mod tests {
         let varied: Vec<_> = (0..100)
             .map(|number| format!("imq\ta\tup\th:1\t1\tplain\t{number}"))
             .collect();
-        let at = |ms| now + Duration::from_millis(ms);
+        let at = |millis| now + Duration::from_millis(millis);
         assert_eq!(passed(&mut limits, at(0), Class::Heartbeat, &varied), 1);
         assert_eq!(passed(&mut limits, at(99), Class::Heartbeat, &varied), 0);
         assert_eq!(passed(&mut limits, at(100), Class::Heartbeat, &varied), 1);

@@ -1,4 +1,4 @@
-//! A socket that listens.
+//! A UDP socket that receives announcements, and shares its port with other processes.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -12,30 +12,32 @@ use crate::loopback;
 
 use super::receive::{self, Buffers, Receiver};
 
-/// In bytes. Has room for the heartbeats of thousands of brokers while the network thread does not run.
+/// The size of the receive buffer in bytes. The buffer holds the heartbeats of thousands of brokers while the network
+/// thread does not run.
 const RECEIVE_BUFFER: usize = 4 * 1024 * 1024;
 
 #[derive(Debug)]
 pub(super) struct Socket {
     socket: UdpSocket,
     receiver: Receiver,
-    /// How many datagrams the system had dropped when it was last asked.
+    /// The system's count of dropped datagrams when [`drops`](Self::drops) last ran.
     dropped: u32,
 }
 
 impl Socket {
-    /// Binds a socket that shares the port with other processes. With the address 0.0.0.0 or `::`, it hears
-    /// all of IPv4 or IPv6 on the port. With an address of this host, it hears only what is sent there, on Linux.
+    /// Binds a socket that shares the port with other processes. With the address 0.0.0.0 or `::`, the socket
+    /// receives all IPv4 or all IPv6 datagrams of the port. With an address of this host, on Linux, the socket
+    /// receives only the datagrams that are sent to that address.
     pub(super) fn bind(address: IpAddr, port: u16) -> io::Result<Self> {
         let local = SocketAddr::new(address, port);
         let domain = Domain::for_address(local);
         let socket = socket2::Socket::new(domain, Type::DGRAM, Some(Protocol::UDP))?;
         if address.is_ipv6() {
-            // Otherwise it would hear IPv4 too, and each broadcast would come twice.
+            // Otherwise the socket would receive IPv4 too, and each broadcast would come twice.
             socket.set_only_v6(true)?;
         }
         socket.set_reuse_address(true)?;
-        // Some programs set only one of these two options.
+        // Set both reuse options, since other programs on the port may set only one of the two.
         #[cfg(unix)]
         socket.set_reuse_port(true)?;
         // The system may set a smaller size without an error.
@@ -45,7 +47,8 @@ impl Socket {
 
         let socket = UdpSocket::from(socket);
         if address.is_ipv4() && (address.is_unspecified() || address.is_multicast()) {
-            // A host without multicast must still hear its network. Senders to the group report the error.
+            // Ignore a failure, since a host without multicast must still hear its network. Senders to the group
+            // report the error.
             loopback::join(&socket).ok();
         }
         let receiver = Receiver::new(&socket)?;
@@ -56,8 +59,10 @@ impl Socket {
         })
     }
 
-    /// Linux divides unicasts between sockets with SO_REUSEPORT. Without this option, the newest IPv4 socket
-    /// gets them all. With IPv6, this socket would get them all.
+    /// Lets a socket that is bound later get all unicasts, by turning off SO_REUSEPORT. Linux divides unicasts
+    /// between sockets with that option. Without the option, the newest IPv4 socket gets all unicasts.
+    ///
+    /// Use this method only for IPv4. With IPv6, this socket would get all unicasts itself.
     pub(super) fn leave_unicasts_to_newer(&self) {
         #[cfg(target_os = "linux")]
         socket2::SockRef::from(&self.socket)
@@ -79,26 +84,26 @@ impl Socket {
         self.receiver.receive(&self.socket, buffers)
     }
 
-    /// Returns a function to poll. It says whether there is a datagram. While the function exists, each
-    /// datagram wakes the thread.
+    /// Returns a function that polls whether a datagram has arrived. As long as the function exists, each datagram
+    /// wakes the thread.
     pub(super) fn watch(&self) -> io::Result<impl Fn(&mut Context<'_>) -> bool> {
         #[cfg(unix)]
         #[expect(unsafe_code, reason = "registers a borrowed descriptor")]
         let is_readable = {
             let socket = std::os::fd::AsFd::as_fd(&self.socket);
-            // SAFETY: the socket is borrowed, and so stays open, as long as this is registered.
+            // SAFETY: the socket is borrowed, and so stays open, as long as the descriptor is registered.
             let watch = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?;
-            move |cx: &mut Context<'_>| watch.poll_read_ready(cx).is_ready()
+            move |context: &mut Context<'_>| watch.poll_read_ready(context).is_ready()
         };
         #[cfg(windows)]
         let is_readable = {
             let watch = tokio::net::UdpSocket::from_std(self.socket.try_clone()?)?;
-            move |cx: &mut Context<'_>| watch.poll_recv_ready(cx).is_ready()
+            move |context: &mut Context<'_>| watch.poll_recv_ready(context).is_ready()
         };
         Ok(is_readable)
     }
 
-    /// How many datagrams the system has dropped since the last call, because the receive buffer was full.
+    /// How many datagrams the system has dropped since this method last ran, because the receive buffer was full.
     pub(super) fn drops(&mut self) -> u64 {
         let total = receive::dropped(&self.socket);
         // The count of the system starts again at 0 after `u32::MAX`.

@@ -7,7 +7,7 @@ use imqueue_membership::{Changes, FleetCounters};
 
 use crate::inbox::{Inbox, Notices};
 
-/// The counters of a [`Listener`](crate::Listener). They only grow.
+/// The counters of a [`Listener`](crate::Listener). The counters only grow.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct ListenerStats {
@@ -15,15 +15,15 @@ pub struct ListenerStats {
     pub datagrams: u64,
     /// How many times receiving failed.
     pub receive_errors: u64,
-    /// Datagrams that the system dropped because the socket's buffer was full. Only Linux reports them.
+    /// Datagrams that the system dropped because the socket's buffer was full. Only Linux reports such drops.
     pub kernel_drops: u64,
     /// Unicast datagrams that were copied to the other processes of this host, failures included.
     pub relayed: u64,
     /// How many times sending such a copy failed.
     pub relay_errors: u64,
-    /// Copies that came back to the listener that had sent them, and were ignored.
+    /// Relayed copies that came back to their own sender, and were ignored.
     pub relay_echoes: u64,
-    /// The counters of the fleet. They include only datagrams from the listener's network.
+    /// The counters of the fleet, which include only datagrams from the listener's network.
     pub fleet: FleetCounters,
     /// Who sent the last datagram that is not an announcement.
     pub rejected_from: Option<SocketAddr>,

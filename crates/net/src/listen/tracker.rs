@@ -1,4 +1,4 @@
-//! A fleet, and the listeners that follow it.
+//! Connects one fleet with its listeners: passes datagrams to the fleet, and changes and notices to the listeners.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use super::subscriber::{ListenerStats, PortStatus, Subscriber};
 pub(super) struct Tracker {
     options: ListenerOptions,
     fleet: Fleet,
-    /// Events that the listeners do not know yet. `report` passes them on when everything is read.
+    /// Events that the listeners do not know yet. `report` passes these events on after all datagrams are read.
     events: Vec<Event>,
     diagnostics: Diagnostics,
     /// The network of the option `address`. `None`: all networks.
@@ -34,7 +34,7 @@ pub(super) struct Tracker {
     /// Who sent the last datagram that is not an announcement.
     rejected_from: Option<SocketAddr>,
     key_file: Option<KeyFile>,
-    /// For notices that any sender can cause. Their texts are made at most once a minute.
+    /// Limits the warnings that any sender can cause. The text of such a warning is built at most once a minute.
     throttle: Throttle<&'static str>,
 }
 
@@ -74,7 +74,8 @@ impl Tracker {
         &self.subscribers
     }
 
-    /// Adds a listener, and gives it what the others know. `port` is the last notice about the port.
+    /// Adds a listener, and gives the new listener the known brokers and the current notices. `port` is the last
+    /// notice about the port.
     pub(super) fn subscribe(
         &mut self,
         now: Instant,
@@ -82,7 +83,7 @@ impl Tracker {
         status: &PortStatus,
         port: Option<&Notice>,
     ) {
-        // The other listeners get the pending events first. The new one gets the whole fleet.
+        // The other listeners get the pending events first. The new listener gets the whole fleet instead.
         self.report(now, status, None);
         self.subscribers.push(Arc::clone(subscriber));
         *subscriber.status() = self.status(status);
@@ -102,14 +103,14 @@ impl Tracker {
         });
     }
 
-    /// Returns whether there are other listeners.
+    /// Removes a listener. Returns whether any listeners remain.
     pub(super) fn unsubscribe(&mut self, subscriber: &Arc<Subscriber>) -> bool {
         self.subscribers
             .retain(|other| !Arc::ptr_eq(other, subscriber));
         !self.subscribers.is_empty()
     }
 
-    /// Gives a datagram to the fleet. Returns `None` if it came from another network.
+    /// Gives a datagram to the fleet. Returns `None` if the datagram came from another network.
     pub(super) fn handle_datagram(&mut self, datagram: &Received<'_>) -> Option<Outcome> {
         let Received {
             now,
@@ -120,7 +121,7 @@ impl Tracker {
         if self
             .network
             .as_ref()
-            .is_some_and(|it| !it.accepts(&arrival))
+            .is_some_and(|network| !network.accepts(&arrival))
         {
             return None;
         }
@@ -180,8 +181,8 @@ impl Tracker {
         });
     }
 
-    /// Warns also if the interval of a known broker changes: somebody may forge a long one, to keep the
-    /// broker in the fleet after its end.
+    /// Warns of an interval above [`LONG_INTERVAL`]. Known brokers are checked too: an attacker may forge a long
+    /// interval, so that a dead broker stays in the fleet.
     fn warn_of_long_interval(&mut self, datagram: &Received<'_>) {
         if let Ok(up) = Datagram::parse(datagram.bytes)
             && up.kind == DatagramKind::Up
@@ -198,14 +199,15 @@ impl Tracker {
         }
     }
 
-    /// Sends a warning at most once a minute, since any sender can cause it again and again.
+    /// Sends a warning at most once a minute for each code, since any sender can cause these warnings again and
+    /// again.
     fn warn(&mut self, now: Instant, code: NoticeCode, text: impl FnOnce() -> String) {
         if self.throttle.admit(now, code.as_str()).is_some() {
             self.notify(now, &Notice::new(Level::Warn, code, text()));
         }
     }
 
-    /// Call this when everything that had arrived by `up_to` was handled. Reports what has changed, then
+    /// Call this method when all datagrams that had arrived by `up_to` were handled. Reports what has changed, then
     /// removes the brokers whose deadline has passed. Returns whether the fleet has changed.
     pub(super) fn finish_reading(
         &mut self,
@@ -229,11 +231,11 @@ impl Tracker {
         has_changed
     }
 
-    /// Gives the events to the listeners, with a notice if there is one.
+    /// Gives the pending events, and an optional notice, to the listeners.
     pub(super) fn report(&mut self, now: Instant, status: &PortStatus, notice: Option<Notice>) {
         let status = self.status(status);
         for subscriber in &self.subscribers {
-            // Before the listener is called, so that it finds the new counters.
+            // Update the counters before the waker runs, so that the listener sees the new values.
             *subscriber.status() = status;
             subscriber.inbox.post(|pending| {
                 for event in &self.events {
@@ -268,7 +270,8 @@ impl Tracker {
         if has_changed {
             let text = format!("keys of the fleet: {keys}");
             let is_gone = |id: &KeyId| keys.ids().all(|other| other != *id);
-            // On `keyRemoved`, queues also drop silent brokers: these may have signed with the removed key.
+            // On `keyRemoved`, queues also drop silent brokers, since those brokers may have signed with the removed
+            // key.
             let is_removal =
                 self.options.fleet.signatures == Signatures::Require && old.iter().any(is_gone);
             let notice = match is_removal {
@@ -290,7 +293,7 @@ impl Tracker {
     /// Looks for interfaces with the network of the option `address`.
     pub(super) fn refresh_network(&mut self, now: Instant, interfaces: &Interfaces) {
         let network = self.network.as_mut();
-        if let Some(notice) = network.and_then(|it| it.find_interfaces(interfaces)) {
+        if let Some(notice) = network.and_then(|network| network.find_interfaces(interfaces)) {
             self.notify(now, &notice);
         }
     }
@@ -325,7 +328,7 @@ impl Tracker {
     }
 }
 
-/// The broker that a datagram announces, and who sent it.
+/// Describes the announced broker and the sender of a datagram, for the log.
 fn name(datagram: &Received<'_>) -> String {
     let sender = sender(datagram.arrival.source);
     match Datagram::parse(datagram.bytes) {
@@ -369,16 +372,23 @@ mod tests {
 
     fn codes(subscriber: &Subscriber) -> Vec<&'static str> {
         let notices = subscriber.inbox.take(|pending| pending.notices.take());
-        notices.iter().map(|it| it.code().as_str()).collect()
+        notices
+            .iter()
+            .map(|notice| notice.code().as_str())
+            .collect()
     }
 
     #[test]
     fn a_new_broker_is_reported_before_others_are_removed() {
         let seen: Arc<Mutex<Vec<String>>> = Arc::default();
-        let subscriber = Arc::new_cyclic(|me: &Weak<Subscriber>| {
-            let (me, seen) = (Weak::clone(me), Arc::clone(&seen));
+        let subscriber = Arc::new_cyclic(|weak_subscriber: &Weak<Subscriber>| {
+            let (weak_subscriber, seen) = (Weak::clone(weak_subscriber), Arc::clone(&seen));
             subscriber(Arc::new(move || {
-                let changes = me.upgrade().unwrap().inbox.take(|it| it.changes.take());
+                let changes = weak_subscriber
+                    .upgrade()
+                    .unwrap()
+                    .inbox
+                    .take(|pending| pending.changes.take());
                 let hosts = changes.iter().map(|change| match change {
                     Change::Added(server) => format!("+{}", server.host),
                     Change::Removed(server, _) => format!("-{}", server.host),
@@ -393,7 +403,7 @@ mod tests {
         for up in ["n a up old:1 1", "n b up new:1 1"] {
             hear(&mut tracker, now, up);
             tracker.finish_reading(now, now, &status);
-            // By then, the first one has timed out.
+            // By then, the first broker has timed out.
             now += Duration::from_millis(6_500);
         }
         assert_eq!(*seen.lock().unwrap(), ["+old", "+new", "-old"]);
