@@ -10,7 +10,7 @@ const MARKS = /** @type {const} */ ({
     passed: ['green', '✓'],
 });
 
-/** Names come from the network. A terminal must not obey these characters in them. */
+/** Control characters. Names come from the network, and must not be able to control a terminal. */
 const CONTROLS = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
 
 /** A line that begins with the sign of its level. */
@@ -23,10 +23,12 @@ function printable(/** @type {string} */ text) {
     return text.replace(CONTROLS, '\uFFFD');
 }
 
-/** `JSON.stringify` alone escapes only some control characters. */
+/**
+ * JSON that is safe for a terminal. `JSON.stringify` alone escapes only some control characters.
+ */
 function printableJson(/** @type {object} */ value) {
-    const escape = (/** @type {string} */ it) =>
-        `\\u${it.charCodeAt(0).toString(16).padStart(4, '0')}`;
+    const escape = (/** @type {string} */ character) =>
+        `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
     return JSON.stringify(value).replace(CONTROLS, escape);
 }
 
@@ -38,7 +40,7 @@ function plural(/** @type {number} */ count, /** @type {string} */ noun) {
     return `${count} ${noun}${count === 1 ? '' : 's'}`;
 }
 
-/** The first three, and how many more. */
+/** Joins the first three items, and says how many more there are. */
 function list(/** @type {string[]} */ items) {
     return items.slice(0, 3).join(', ') + (items.length > 3 ? ` and ${items.length - 3} more` : '');
 }

@@ -2,7 +2,8 @@
 // @ts-check
 'use strict';
 
-// Each command is a module in commands/. Its `run(settings)` resolves with the exit code.
+// The entry point of the command line tool. Each command is a module in commands/, whose
+// `run(settings)` resolves with the exit code.
 
 const { Command, CommanderError, Option } = require('commander');
 
@@ -67,7 +68,7 @@ command('dev', 'run a fleet and its dashboard on this machine; keys break its br
     .option('--brokers <count>', 'how many Redis servers to start', integer(1, 100), 3)
     .option('--download', 'if Redis is not installed, download one without asking')
     .addOption(prefix)
-    // Not 8080: the service under development may need it.
+    // The default is not 8080, because the service under development may need that port.
     .addOption(http('127.0.0.1:63080'));
 command('announce', 'announce running Redis servers, for development').argument(
     '<host:port...>',
@@ -109,7 +110,7 @@ function command(/** @type {string} */ verb, /** @type {string} */ description, 
         });
 }
 
-/** A command that connects to brokers. */
+/** Defines a command that connects to brokers, and so has the options for login and TLS. */
 function redisCommand(/** @type {string} */ verb, /** @type {string} */ description) {
     return command(verb, description, true)
         .option(
@@ -129,7 +130,7 @@ function exit(/** @type {number} */ code) {
 
 // The program that reads the output may end first, such as `head`.
 process.stdout.on('error', () => process.exit());
-// The process cannot exit while it waits for a DNS server.
+// A pending DNS lookup keeps the process from exiting, so lookups get a short timeout.
 process.env.RES_OPTIONS ??= 'timeout:1 attempts:1';
 
 program.parseAsync().catch(error => {

@@ -12,18 +12,19 @@ const { readEndpoint, readFlag } = require('../util/validate.js');
 /** @typedef {import('../discovery/broker-entry.js').Entry} Entry */
 
 /**
- * The options of a command. index.js describes them, and says which command has which.
+ * The options of a command. index.js describes each option, and says which commands have the
+ * option.
  *
  * @typedef {{
  *     access: import('./fleet/connection.js').Access, endpoints: Endpoint[], http: Endpoint,
  *     port: number, prefix: string, name?: string, keyFile?: string, queue?: string, id?: string,
- *     brokers: number, limit: number, expect?: number, wait?: number, events?: boolean, json?: boolean,
- *     list?: { entries: Entry[], origin: string }, mustBeAnnounced?: Entry[], listens: boolean, download?: boolean,
- *     queues?: boolean, safeDelivery?: boolean,
+ *     brokers: number, limit: number, expect?: number, wait?: number, events?: boolean,
+ *     json?: boolean, list?: { entries: Entry[], origin: string }, mustBeAnnounced?: Entry[],
+ *     listens: boolean, download?: boolean, queues?: boolean, safeDelivery?: boolean,
  * }} Settings
  */
 
-/** An argument or a variable is wrong. The message names it. */
+/** The error for a wrong argument or environment variable, which the message names. */
 class UsageError extends Error {}
 
 function integer(/** @type {number} */ min, /** @type {number} */ max) {
@@ -47,7 +48,10 @@ function endpoints(/** @type {string} */ text, /** @type {Endpoint[]} */ earlier
     return [...earlier, endpoint(text)];
 }
 
-/** A URL here is a broker whose comma is missing. As a name, it would be printed with its password. */
+/**
+ * Refuses a URL as the name of a queue. Such a URL is a broker whose comma is missing, and the
+ * output would show its password.
+ */
 function queueName(/** @type {string} */ text) {
     if (/rediss?:\/\//i.test(text)) {
         throw new InvalidArgumentError('Expected the name of a queue. Separate brokers by commas.');
@@ -56,25 +60,27 @@ function queueName(/** @type {string} */ text) {
 }
 
 /**
- * Commander repeats a wrong argument in its error. This hides each argument that may contain a password.
+ * Commander repeats a wrong argument in its error. This function hides each argument that may
+ * contain a password.
  *
  * @param {string} message
- * @param {string[]} args - of the process
+ * @param {string[]} args - the arguments of the process
  */
 function hideUrls(message, args) {
-    const values = args.map(arg => arg.replace(/^--[\w-]+=/, ''));
+    const values = args.map(argument => argument.replace(/^--[\w-]+=/, ''));
     const urls = values.filter(value => /:\/\/|:.*@/s.test(value));
     // Other tools have flags such as `--password=...` and `-a...`.
     const withoutFlagValues = message.replace(/(unknown option '(?:--[^=']*=|-[^-])).+'/, "$1***'");
 
-    // The longest first, since one URL may begin with another.
+    // Replace the longest URL first, since one URL may begin with another.
     return urls
         .sort((a, b) => b.length - a.length)
         .reduce((text, url) => text.replaceAll(url, '(a URL)'), withoutFlagValues);
 }
 
 /**
- * Where the brokers come from. With a list, only `--port` makes a command listen for heartbeats, too.
+ * Decides where the brokers come from: a list, heartbeats, or both. With a list, a command listens
+ * for heartbeats only if `--port` is given.
  *
  * @param {string | undefined} brokers - the value of `--brokers`
  * @param {string[]} named - the arguments of `doctor`
@@ -126,7 +132,7 @@ function readSources(brokers, named, hasPort, env) {
         : { listens: true, mustBeAnnounced };
 }
 
-/** `REDIS_CLUSTER`, if services with these variables use it. */
+/** The value of `REDIS_CLUSTER`, if a service with the same environment would use that list. */
 function listVariable(
     /** @type {Variables} */ { DISABLE_CLUSTER_MANAGER: flag, REDIS_CLUSTER: text = '' },
 ) {

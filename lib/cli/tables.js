@@ -20,11 +20,17 @@ const QUEUE_NOTES = [
     'A busy queue shows 0 waiting messages while its consumers keep up.',
 ];
 
-/** @type {<K extends string>(row: Record<K, number | null> & { atLeast: Record<K, number | null> }, field: K) => string | number | null} */
+/**
+ * @type {<K extends string>(row: Record<K, number | null> & { atLeast: Record<K, number | null> },
+ *     field: K) => string | number | null}
+ */
 const count = (row, field) =>
     row[field] ?? (row.atLeast[field] === null ? null : `at least ${row.atLeast[field]}`);
 
-/** Each function returns lines. Columns that do not fit into `width` are left out, the last first. */
+/**
+ * Returns the lines of the table of brokers. If the table exceeds `width`, columns are left out
+ * from the right.
+ */
 function brokerTable(/** @type {Snapshot} */ { brokers }, width = Infinity) {
     const megabytes = (/** @type {number} */ bytes) => Math.round(bytes / 2 ** 20);
     const rows = brokers.map(({ isWritable, maxBytes, pingMs, usedBytes, ...broker }) => ({
@@ -74,7 +80,7 @@ function deadLetterTable(/** @type {import('./fleet/types.js').DeadLetter[]} */ 
     return draw(rows, Infinity);
 }
 
-/** The lines that explain the tables of these brokers and queues. An empty table needs none. */
+/** The lines that explain the tables of these brokers and queues. An empty table gets no notes. */
 function noteLines(/** @type {Partial<Snapshot>} */ { brokers = [], queues = [] }) {
     const notes = [
         ...(brokers.length > 0 ? BROKER_NOTES : []),
@@ -90,7 +96,10 @@ function problemLines(/** @type {Pick<Snapshot, 'problems' | 'unknown'>} */ { pr
     ];
 }
 
-/** @type {(rows: Record<string, string | number | null>[], width: number, head?: string[]) => string[]} */
+/**
+ * @type {(rows: Record<string, string | number | null>[], width: number, head?: string[]) =>
+ *     string[]}
+ */
 function draw(rows, width, head = Object.keys(rows[0] ?? {})) {
     const style = { border: [], head: [], 'padding-left': 0, 'padding-right': 2 };
     const table = new Table({ chars: CHARS, head, style });

@@ -1,7 +1,8 @@
 // @ts-check
 'use strict';
 
-// A readiness probe and Prometheus metrics for a service. The public side is documented in types.d.ts.
+// A readiness probe and Prometheus metrics for a service. The public side is documented in
+// types.d.ts.
 
 const { createServer } = require('node:http');
 const { Counter, Gauge, Registry } = require('prom-client');
@@ -34,8 +35,8 @@ function registerMetrics(manager, registry) {
             labelNames,
             registers: [],
             collect() {
-                // Start from nothing: the manager has the totals, and a removed broker must lose
-                // its series.
+                // Reset the metric first: the manager has the totals, and a removed broker must
+                // lose its series.
                 metric.reset();
                 for (const [value, labels = {}] of read(takeSnapshot())) {
                     metric.inc(labels, value);
@@ -68,6 +69,6 @@ function serveProbes(manager, registry = new Registry()) {
     });
 }
 
-// ES modules can import these names only if each has an assignment of its own.
+// ES modules can import these names only if each name has an assignment of its own.
 exports.registerMetrics = registerMetrics;
 exports.serveProbes = serveProbes;

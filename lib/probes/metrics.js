@@ -6,7 +6,11 @@
 /** @typedef {import('../../index.js').ClusterStats & { isReady: boolean }} Snapshot */
 /** @typedef {[value: number, labels?: Record<string, string>]} Sample */
 
-/** @typedef {{ name: string, help: string, labelNames?: string[], read(stats: Snapshot): Sample[] }} Metric */
+/**
+ * @typedef {{
+ *     name: string, help: string, labelNames?: string[], read(stats: Snapshot): Sample[],
+ * }} Metric
+ */
 
 /** A name that ends in `_total` is a counter, and any other name is a gauge. @type {Metric[]} */
 const METRICS = [
@@ -83,7 +87,8 @@ const METRICS = [
 /**
  * A metric with one series for each broker, from a field of `stats().brokers`.
  *
- * @type {(field: Exclude<keyof import('../../index.js').BrokerStats, 'circuit' | 'lastError' | 'state'>, name: string, help: string) => Metric}
+ * @type {(field: Exclude<keyof import('../../index.js').BrokerStats, 'circuit' | 'lastError' |
+ *     'state'>, name: string, help: string) => Metric}
  */
 function perBroker(field, name, help) {
     /** @type {Metric['read']} */
@@ -97,7 +102,8 @@ function perBroker(field, name, help) {
  * A metric with one series for each queue, from a field of `stats().queues`. `factor` converts the
  * unit.
  *
- * @type {(field: keyof import('../../index.js').QueueStats, name: string, help: string, factor?: number) => Metric}
+ * @type {(field: keyof import('../../index.js').QueueStats, name: string, help: string,
+ *     factor?: number) => Metric}
  */
 function perQueue(field, name, help, factor = 1) {
     /** @type {Metric['read']} */

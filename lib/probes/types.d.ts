@@ -7,25 +7,28 @@ import type { RustUDPClusterManager } from '../../index.js';
  * Makes an HTTP server for a readiness probe and for Prometheus. Call `listen()` on the result.
  *
  * - `/ready` answers 200 while `manager.isReady` is true, and 503 otherwise.
- * - `/metrics` has all metrics of the registry, with those of {@link registerMetrics}.
+ * - `/metrics` has all metrics of the registry, including the metrics of {@link registerMetrics}.
  *
  * @example
  * ```ts
  * const server = serveProbes(manager).listen(9464);
  * ```
  *
- * @param registry - of `prom-client`. Pass your own to serve its metrics too. By default, a new one is made
+ * @param registry - a registry of `prom-client`. Pass your own registry to serve its metrics too.
+ *     The default is a new registry
  * @throws TypeError if an argument is no manager or no registry
  * @throws Error if the registry already has the metrics of a manager
  */
 export declare function serveProbes(manager: RustUDPClusterManager, registry?: Registry): Server;
 
 /**
- * Adds the numbers of `manager.stats()` and `manager.isReady` to a registry of `prom-client`, for a service that
- * already serves its metrics. The names begin with `imqueue_manager_`, and docs/monitoring.md lists them.
+ * Adds the numbers of `manager.stats()` and `manager.isReady` to a registry of `prom-client`, for a
+ * service that already serves its metrics. The names begin with `imqueue_manager_`, and
+ * docs/monitoring.md lists them.
  *
  * @remarks
- * The values are read at each scrape. The counters of a broker start at 0 again if that broker leaves and returns.
+ * The values are read at each scrape. The counters of a broker start at 0 again if that broker
+ * leaves and returns.
  *
  * @throws TypeError if an argument is no manager or no registry
  * @throws Error if the registry already has the metrics of a manager

@@ -15,18 +15,18 @@ const LOOPBACK_BROADCAST = '127.255.255.255';
 
 /**
  * @typedef {object} Settings
- * @property {readonly string[]} args - of Redis
- * @property {string} directory - of the fleet
- * @property {number} interval - between heartbeats, in seconds
+ * @property {readonly string[]} args - more arguments for Redis
+ * @property {string} directory - the temporary folder of the fleet
+ * @property {number} interval - the time between heartbeats, in seconds
  * @property {import('../../index.js').Logger} logger
- * @property {string} server - the command of Redis
- * @property {string} [sidecar] - the command of `imq-announcer`
+ * @property {string} server - the name or path of the Redis server
+ * @property {string} [sidecar] - the name or path of `imq-announcer`
  * @property {AbortSignal} signal - aborted when the fleet stops
  * @property {number} udpPort
  * @property {(broker: LocalBroker, id?: string) => Promise<void>} whenDiscovered
  */
 
-/** One Redis and its announcer. Users see it as `TestBroker` of types.d.ts. */
+/** One Redis and its announcer. The public side is documented as `TestBroker` in types.d.ts. */
 class LocalBroker {
     /** @type {Announcer | undefined} */
     #announcer;
@@ -70,7 +70,7 @@ class LocalBroker {
                 '--save',
                 '',
                 ...args,
-                // We wait for a line of its log.
+                // These arguments come last and so win, because we wait for a line of the log.
                 ...['--logfile', '', '--loglevel', 'notice'],
             ]);
         }
@@ -81,7 +81,7 @@ class LocalBroker {
     }
 
     async stop() {
-        // A sidecar announces `down` when it sees Redis end.
+        // The sidecar stops last, because a sidecar announces `down` on seeing Redis end.
         const inOrder = [this.#announcer, this.#redis, this.#sidecar];
 
         this.#announcer = this.#sidecar = undefined;
@@ -128,7 +128,8 @@ class LocalBroker {
         this.#announcer = undefined;
         await announcer?.stop();
         if (this.#sidecar) {
-            // As a drain does. To stop the sidecar would send no `down`.
+            // Mark the broker as leaving, as a drain does. A sidecar that is only stopped sends no
+            // `down`.
             const [, runId] = String(await this.call('INFO', 'server')).match(/run_id:(\w+)/) ?? [];
 
             await this.call('SET', LEAVING_KEY, runId);

@@ -3,7 +3,7 @@
 const { execFileSync, spawnSync } = require('node:child_process');
 const { join } = require('node:path');
 
-/** What tests and demo download. Git ignores it. */
+/** The folder for the downloads of tests and demo, which Git ignores. */
 const CACHE = join(__dirname, '..', '..', '.cache');
 
 /** Installs packages of conda-forge, such as `redis-server=6.2`, into a new folder. */

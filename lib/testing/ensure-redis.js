@@ -1,7 +1,7 @@
 'use strict';
 
-// Gives tests, demo, benchmarks and `dev` a Redis. If none is installed, it unpacks one into a cache.
-// It needs no root, and does not change the system. It is also Jest's `globalSetup`.
+// Gives tests, demo, benchmarks and `dev` a Redis. If none is installed, a Redis is unpacked into a
+// cache, without root and without a change to the system. This module is also Jest's `globalSetup`.
 
 const { execFileSync } = require('node:child_process');
 const { mkdirSync, readdirSync, rmSync, writeFileSync } = require('node:fs');
@@ -15,12 +15,15 @@ const SOURCES = {
     'conda-forge': prefix => installFromConda('redis-server', prefix),
 };
 
-/** Puts a Redis on the PATH of this process. Throws, with the install command, if it gets none. */
+/**
+ * Puts a Redis on the PATH of this process. If that fails, throws an error that says how to install
+ * Redis.
+ */
 function ensureRedis({ cacheRoot = CACHE } = {}) {
     const prefix = join(cacheRoot, 'redis');
 
     process.env.PATH += [prefix, join(USER_CACHE, 'redis')]
-        .map(one => delimiter + join(one, 'bin'))
+        .map(folder => delimiter + join(folder, 'bin'))
         .join('');
     try {
         findServer();
@@ -46,7 +49,10 @@ function tryUnpack(source, prefix) {
     }
 }
 
-/** Downloads with private package lists. Also unpacks the libraries that the system lacks. */
+/**
+ * Downloads Redis by apt, with private package lists. Also unpacks the libraries that the system
+ * lacks.
+ */
 function unpackFromApt(prefix) {
     const cwd = join(prefix, 'apt');
     const env = { ...process.env, LC_ALL: 'C' };
@@ -82,7 +88,7 @@ function unpackFromApt(prefix) {
     ['redis-cli', 'redis-server'].forEach(name => writeLauncher(prefix, name));
 }
 
-/** A script that runs an unpacked program with the unpacked libraries. */
+/** Writes a script that runs an unpacked program with the unpacked libraries. */
 function writeLauncher(prefix, name) {
     const script = `#!/bin/sh
 root=\${0%/*}/..

@@ -21,9 +21,10 @@ const INSTALL_COMMANDS = {
 /**
  * Finds a Redis server that runs on this machine.
  *
- * @param {string} [server] - a name or path. By default, `redis-server` or `valkey-server` of the PATH, or that of `dev`
+ * @param {string} [server] - a name or path. By default, `redis-server` or `valkey-server` of the
+ *     PATH, or the Redis that `dev` has downloaded
  * @returns {string} the command
- * @throws {Error} with the code `ERR_NO_REDIS_SERVER`; the message says how to install one
+ * @throws {Error} with the code `ERR_NO_REDIS_SERVER`; the message says how to install Redis
  */
 function findServer(server) {
     const candidates = server

@@ -29,7 +29,7 @@ const program = validate.primitive('string', 'the name or path of a program', Bo
 /** @type {Record<keyof import('./types.js').FleetOptions, validate.Check>} */
 const CHECKS = {
     args(value, label) {
-        if (!Array.isArray(value) || value.some(arg => typeof arg !== 'string')) {
+        if (!Array.isArray(value) || value.some(argument => typeof argument !== 'string')) {
             throw new TypeError(validate.mismatch(label, 'an array of strings', value));
         }
     },
@@ -46,7 +46,7 @@ async function startFleet(/** @type {import('./types.js').FleetOptions} */ optio
     const advice = oldCoreAdvice();
 
     if (advice) {
-        // Not to the logger, which is silent by default.
+        // The advice goes to the console, because the logger is silent by default.
         console.warn(`startFleet: ${advice}`);
     }
     const fleet = new Fleet({
@@ -64,10 +64,15 @@ async function startFleet(/** @type {import('./types.js').FleetOptions} */ optio
     return fleet;
 }
 
-/** Its public side is documented in types.d.ts. */
+/** The brokers of a test, and their manager. The public side is documented in types.d.ts. */
 class Fleet {
     #cancelReaping;
-    /** A manager stops with its last cluster. This one keeps it listening between tests. @type {any} */
+    /**
+     * A manager stops when its last cluster is removed. This empty cluster keeps the manager
+     * listening between tests.
+     *
+     * @type {any}
+     */
     #idleCluster = { add() {}, remove() {} };
     #manager;
     #settings;
@@ -75,7 +80,10 @@ class Fleet {
     /** @type {LocalBroker[]} */
     brokers = [];
 
-    /** @param {Omit<import('./broker.js').Settings, 'directory' | 'signal' | 'whenDiscovered'>} settings */
+    /**
+     * @param {Omit<import('./broker.js').Settings, 'directory' | 'signal' | 'whenDiscovered'>}
+     *     settings
+     */
     constructor(settings) {
         const { logger, udpPort: port } = settings;
 
@@ -123,14 +131,16 @@ class Fleet {
 
     /**
      * @param {LocalBroker} broker
-     * @param {string} [id] - of its announcer, if it is known
+     * @param {string} [id] - the id of the broker's announcer, if known
      */
     async #whenDiscovered({ address, port }, id) {
         const deadline = now() + DISCOVERY_TIMEOUT_MS;
 
-        while (!this.#manager.servers.some(one => (id ? one.id === id : one.port === port))) {
+        while (
+            !this.#manager.servers.some(server => (id ? server.id === id : server.port === port))
+        ) {
             this.#stopping.signal.throwIfAborted();
-            // A test may have destroyed it.
+            // A test may have destroyed the manager, and `init()` starts the manager again.
             this.#manager.init(this.#idleCluster);
             if (now() > deadline) {
                 throw new Error(`no heartbeat of ${address} arrived on UDP port ${this.port}`);
@@ -141,7 +151,8 @@ class Fleet {
 }
 
 /**
- * An unknown option is an error here: by default, nobody would see a warning.
+ * Reads options, and throws for an unknown option. Nobody would see a warning, because the logger
+ * is silent by default.
  *
  * @template {Record<string, any>} Given
  * @template {Record<string, any>} Defaults

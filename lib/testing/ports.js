@@ -6,10 +6,16 @@ const { randomInt } = require('node:crypto');
 const { createSocket } = require('node:dgram');
 const { once } = require('node:events');
 
-/** Linux uses higher ports for outgoing connections, which could take a free one. */
+/**
+ * The range to choose from. Linux uses higher ports for outgoing connections, which could take a
+ * port that we have just found free.
+ */
 const [MIN_PORT, MAX_PORT] = [10_000, 32_768];
 
-/** No port is given twice: the first program may use it later, or in another network namespace. */
+/**
+ * The ports that were handed out. No port is given twice, because its first owner may bind the port
+ * later, or in another network namespace.
+ */
 const given = new Set();
 
 /** A free TCP port on the loopback interface. */

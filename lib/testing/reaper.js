@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
 
-// Cleans up after a process that cannot do it itself, as after SIGKILL. The reaper is a child
+// Cleans up after a process that ends without a cleanup, as after SIGKILL. The reaper is a child
 // process that reads what to remove from a pipe, and acts when the system closes that pipe.
 
 const { spawn } = require('node:child_process');
@@ -19,7 +19,7 @@ let pipe;
  * Kills a process, or removes a directory, when this process ends.
  *
  * @param {Resource} resource
- * @returns {() => void} cancels this
+ * @returns {() => void} a function that cancels the cleanup
  */
 function reapOnExit(resource) {
     resources.add(resource);
@@ -42,7 +42,7 @@ function update() {
 
 function startReaper() {
     const reaper = spawn(process.execPath, [__filename], {
-        // In its own process group, it survives Ctrl+C.
+        // In its own process group, the reaper survives Ctrl+C.
         detached: true,
         env: { ...process.env, NODE_OPTIONS: '' },
         stdio: ['pipe', 'ignore', 'ignore'],
@@ -68,7 +68,7 @@ async function reap() {
                 rmSync(directory, { force: true, maxRetries: 3, recursive: true });
             }
         } catch {
-            // It is gone already.
+            // The process or the directory is gone already.
         }
     }
 }

@@ -10,12 +10,14 @@ const { reapOnExit } = require('./reaper.js');
 
 const STOP_TIMEOUT_MS = 5000;
 
-/** A child process that never outlives this one. Emits `line` for each line that it prints. */
+/**
+ * A child process that never outlives its parent. Emits `line` for each line that the child prints.
+ */
 class ServerProcess extends EventEmitter {
     #child;
     #command;
     isRunning = true;
-    /** What it has printed. */
+    /** All that the process has printed, on stdout and stderr. */
     log = '';
 
     /**
@@ -78,7 +80,7 @@ class ServerProcess extends EventEmitter {
         }
     }
 
-    /** Sends SIGTERM, and SIGKILL if that does not help. Resolves when it has exited. */
+    /** Sends SIGTERM, and SIGKILL after a timeout. Resolves when the process has exited. */
     async stop() {
         this.signal('SIGTERM');
         this.signal('SIGCONT');
@@ -86,7 +88,7 @@ class ServerProcess extends EventEmitter {
         await this.kill();
     }
 
-    /** Sends SIGKILL. Resolves when it has exited. */
+    /** Sends SIGKILL. Resolves when the process has exited. */
     async kill() {
         this.signal('SIGKILL');
         await this.exited;

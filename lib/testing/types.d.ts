@@ -8,7 +8,11 @@ export interface FleetOptions {
     /** How many brokers to start, from 0 to 1000. @defaultValue 2 */
     brokers?: number;
 
-    /** Name or path of the Redis server. @defaultValue `redis-server` or `valkey-server` of the PATH */
+    /**
+     * Name or path of the Redis server.
+     *
+     * @defaultValue `redis-server` or `valkey-server` of the PATH
+     */
     server?: string;
 
     /** More arguments for each Redis, such as `['--maxmemory', '10mb']`. */
@@ -17,19 +21,27 @@ export interface FleetOptions {
     /** Seconds between two heartbeats of a broker. @defaultValue 0.1 */
     interval?: number;
 
-    /** Path of `imq-announcer`, to run it as the sidecar of each broker. By default, this process announces them. */
+    /**
+     * Path of `imq-announcer`, which then runs as the sidecar of each broker. By default, this
+     * process announces the brokers.
+     */
     sidecar?: string;
 
-    /** Gets the log of the manager, and of all that use {@link Fleet.options}. @defaultValue no log */
+    /**
+     * Gets the log of the manager, and of all services, clients and queues that use
+     * {@link Fleet.options}.
+     *
+     * @defaultValue no log
+     */
     logger?: ILogger;
 }
 
 /** Options of {@link Fleet.add}. */
 export interface TestBrokerOptions {
-    /** Arguments for this Redis, after those of the fleet. */
+    /** Arguments for this Redis, which follow the arguments of the fleet. */
     args?: readonly string[];
 
-    /** Whether to announce it. @defaultValue true */
+    /** Whether to announce the broker. @defaultValue true */
     announce?: boolean;
 }
 
@@ -37,40 +49,45 @@ export interface TestBrokerOptions {
 export interface TestBroker {
     readonly host: string;
 
-    /** Its TCP port. It stays the same after a restart. */
+    /** The TCP port, which stays the same after a restart. */
     readonly port: number;
 
     /** `host:port` */
     readonly address: string;
 
-    /** The process id of Redis, while it runs. */
+    /** The process id of Redis, or `undefined` if Redis does not run. */
     readonly pid: number | undefined;
 
-    /** A graceful shutdown: announces `down`, and stops Redis. Its messages are not moved. */
+    /** A graceful shutdown: announces `down`, and stops Redis. The messages are not moved. */
     stop(): Promise<void>;
 
     /** A crash: kills Redis by SIGKILL. The heartbeats stop without a `down`. */
     kill(): Promise<void>;
 
-    /** Starts it again after {@link stop} or {@link kill}, empty and with a new id. */
+    /** Starts the broker again after {@link stop} or {@link kill}, empty and with a new id. */
     start(options?: Pick<TestBrokerOptions, 'announce'>): Promise<void>;
 
-    /** A hang: pauses Redis by SIGSTOP. Its connections stay open, and its announcer goes on. */
+    /**
+     * A hang: pauses Redis by SIGSTOP. The connections stay open, and the announcer keeps running.
+     */
     freeze(): void;
 
     /** Ends a {@link freeze}. */
     resume(): void;
 
-    /** Announces `down`. Redis goes on. */
+    /** Announces `down`. Redis keeps running. */
     leave(): Promise<void>;
 
-    /** Stops the heartbeats without a `down`. Redis goes on. */
+    /** Stops the heartbeats without a `down`. Redis keeps running. */
     silence(): Promise<void>;
 
-    /** Starts the heartbeats again. Resolves when the first one has arrived. */
+    /** Starts the heartbeats again. Resolves when the first heartbeat has arrived. */
     announce(): Promise<void>;
 
-    /** Runs a Redis command on a new connection, such as `call('LLEN', 'imq:Orders')`. Rejects on an error reply. */
+    /**
+     * Runs a Redis command on a new connection, such as `call('LLEN', 'imq:Orders')`. Rejects on an
+     * error reply.
+     */
     call(command: string, ...args: (string | number)[]): Promise<unknown>;
 }
 
@@ -82,10 +99,13 @@ export interface Fleet {
     /** The UDP port. Another process joins by `new RustUDPClusterManager({ port })`. */
     readonly port: number;
 
-    /** All brokers, oldest first. Those that were stopped stay in the list. */
+    /** All brokers, oldest first. Stopped brokers stay in the list. */
     readonly brokers: readonly TestBroker[];
 
-    /** Starts one more broker. Resolves when it is discovered. Rejects with the log of a Redis that does not start. */
+    /**
+     * Starts one more broker. Resolves when the broker is discovered. Rejects with the log of a
+     * Redis that does not start.
+     */
     add(options?: TestBrokerOptions): Promise<TestBroker>;
 
     /** Ends all brokers, and removes their files. Destroy your services and clients first. */
@@ -96,10 +116,12 @@ export interface Fleet {
 }
 
 /**
- * Starts real Redis servers and their announcers, for a test. They end with this process, even if it is killed.
+ * Starts real Redis servers and their announcers, for a test. The servers end with this process,
+ * even after SIGKILL.
  *
- * @returns a promise that resolves when all brokers are discovered. It rejects with a `TypeError` or `RangeError`
- * for a wrong option, and with the `code` `ERR_NO_REDIS_SERVER` if no Redis is installed
+ * @returns a promise that resolves when all brokers are discovered. The promise rejects with a
+ *     `TypeError` or `RangeError` for a wrong option, and with the `code` `ERR_NO_REDIS_SERVER` if
+ *     no Redis is installed
  *
  * @example
  * ```ts

@@ -14,7 +14,7 @@ use crate::options::{ApiServer, PodsOptions, is_label};
 use crate::pod::{Listing, PodList, RawPod, WatchUpdate};
 use crate::watcher::{Events, Source};
 
-/// The pods of a namespace, asked for over the network.
+/// The real [`Source`] of pods, which sends requests to the Kubernetes API.
 pub(crate) struct Api {
     options: PodsOptions,
     /// `None` after a failure: the next attempt reads all files again, and connects again.
@@ -28,13 +28,14 @@ struct Session {
     timeout: Duration,
 }
 
-/// How many pods to ask for at a time. Each can have 50 KB.
+/// How many pods one request asks for. The description of one pod can have 50 KB.
 const PAGE_SIZE: u32 = 100;
 
-/// Give up a list after this many pages. A cluster has at most 150,000 pods.
+/// A list fails after this many pages, so that a faulty API cannot keep a list going for ever. A cluster has at most
+/// 150,000 pods.
 const MAX_PAGES: usize = 5000;
 
-/// There can be many finished pods, and they need no announcements.
+/// A field selector that leaves out finished pods, which can be many and need no announcements.
 const NOT_FINISHED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
 impl Api {
@@ -118,7 +119,7 @@ impl Session {
             let named = format!("its namespace {namespace:?} is not valid");
             return Err(Failure::Account(named));
         }
-        // Otherwise kube tries again for up to an hour if the API asks for a delay, and reports nothing.
+        // With its own retries, kube would silently retry for up to an hour if the API asks for a delay.
         config.default_retry = false;
         config.connect_timeout = Some(options.timeout);
         Ok(Self {
@@ -167,7 +168,10 @@ impl Source for Api {
     }
 
     fn scope(&self) -> String {
-        let namespace = self.session.as_ref().map(|it| it.namespace.as_str());
+        let namespace = self
+            .session
+            .as_ref()
+            .map(|session| session.namespace.as_str());
         let namespace = namespace.or(self.options.namespace.as_deref());
         let scope = format!("namespace {}", namespace.unwrap_or("of this pod"));
         match &self.options.selector {
@@ -187,7 +191,7 @@ impl Events for Watch {
     async fn next(&mut self) -> Result<Option<WatchUpdate>, Failure> {
         match self.events.try_next().await {
             Ok(Some(event)) => WatchUpdate::parse(event, &self.session.namespace).map(Some),
-            // Watch requests often break. If something is wrong, the next one fails.
+            // A broken watch is common, and counts as a normal end. If the cause lasts, the next request fails.
             Ok(None) | Err(kube::Error::ReadEvents(_)) => Ok(None),
             Err(error) => Err(Failure::from_kube(
                 error,

@@ -10,7 +10,7 @@ pub(crate) type Policy = fn(min: Duration, max: Duration) -> ExponentialBuilder;
 /// Each delay is 50 to 100 % of the [`exact`] one: "equal jitter" in Marc Brooker's "Exponential Backoff
 /// And Jitter" (2015).
 pub(crate) fn jittered(min: Duration, max: Duration) -> ExponentialBuilder {
-    // backon adds up to 100 %, also to the maximum.
+    // The jitter of backon adds up to 100 %, even to the maximum delay. So both limits are halved.
     exact(min / 2, max / 2).with_jitter()
 }
 

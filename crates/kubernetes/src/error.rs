@@ -1,4 +1,4 @@
-//! Why pods are not watched at all.
+//! The errors that keep the pod watch from starting.
 
 use std::io;
 
@@ -6,7 +6,8 @@ use thiserror::Error;
 
 /// Why [`Pods::watch`](crate::Pods::watch) did not start.
 ///
-/// A failure that may end by itself is no such error: it is reported as a notice, and tried again.
+/// A failure that may end by itself is not a `PodsError`. Such a failure is reported as a notice, and the request is
+/// retried.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum PodsError {

@@ -12,10 +12,10 @@ use thiserror::Error;
 /// Why the pods cannot be followed now.
 #[derive(Clone, Debug, Error)]
 pub(crate) enum Failure {
-    /// Not in a cluster, or without a readable service account.
+    /// The process does not run in a cluster, or has no readable service account.
     #[error("the service account cannot be read: {0}")]
     Account(String),
-    /// No connection, one that is not trusted, or one that broke.
+    /// The connection could not be opened, is not trusted, or broke.
     #[error("the Kubernetes API cannot be reached: {0}")]
     Unreachable(String),
     #[error("the Kubernetes API did not answer within {0:?}")]
@@ -34,7 +34,7 @@ pub(crate) enum Failure {
         namespace: String,
         message: String,
     },
-    /// The version to watch from, or the rest of a list, has been forgotten (410).
+    /// The API no longer has the version to watch from, or the rest of a list (status 410).
     #[error("the Kubernetes API has dropped a list before all of it was read: {0}")]
     Expired(String),
     #[error("the Kubernetes API answers {code}: {message}")]
@@ -46,12 +46,12 @@ pub(crate) enum Failure {
     },
     #[error("the Kubernetes API sent an unexpected answer: {0}")]
     Protocol(String),
-    /// The API works. The namespace or the selector may be wrong.
+    /// The API works, but finds no pod with an address. The namespace or the selector may be wrong.
     #[error("there is no pod with an address in {0}")]
     Empty(String),
 }
 
-/// What a permission allows.
+/// A kind of request, as the permissions of Kubernetes (RBAC) name it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Verb {
     List,
@@ -61,7 +61,7 @@ pub(crate) enum Verb {
 /// The kind of a failure. Each kind is logged at most once a minute.
 pub(crate) type FailureKind = (Discriminant<Failure>, u16);
 
-/// The API is asked again after this time even if it asks for a longer delay.
+/// The longest delay before a retry, even if the API asks for a longer delay.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// How many characters of an answer are logged.
@@ -74,7 +74,7 @@ impl Failure {
             kube::Error::Api(status) => Self::from_status(*status, verb, namespace),
             kube::Error::SerdeError(error) => Self::Protocol(error.to_string()),
             kube::Error::FromUtf8(error) => Self::Protocol(error.to_string()),
-            // The text that kube adds has no information.
+            // Only the cause is kept, because the text that kube adds has no information.
             kube::Error::Service(cause) => Self::Unreachable(chain(&*cause)),
             other => Self::Unreachable(chain(&other)),
         }
@@ -91,8 +91,10 @@ impl Failure {
                 message,
             },
             code => {
-                let seconds = status.details.map_or(0, |it| it.retry_after_seconds);
-                // With 429 it usually asks for a second, in a header that kube does not return.
+                let seconds = status
+                    .details
+                    .map_or(0, |details| details.retry_after_seconds);
+                // With status 429, the API usually asks for a delay of 1 s, in a header that kube does not return.
                 let seconds = if code == 429 { seconds.max(1) } else { seconds };
                 let delay = Duration::from_secs(seconds.into()).min(MAX_RETRY_AFTER);
                 Self::status(code, message, (!delay.is_zero()).then_some(delay))
@@ -100,12 +102,12 @@ impl Failure {
         }
     }
 
-    /// There is no usable service account.
+    /// Converts an error that leaves the process without a usable service account.
     pub(crate) fn account(error: &(dyn StdError + 'static)) -> Self {
         Self::Account(chain(error))
     }
 
-    /// An error with any other code.
+    /// Converts an error of the API whose status code is neither 401 nor 403.
     pub(crate) fn status(code: u16, message: String, retry_after: Option<Duration>) -> Self {
         match code {
             410 => Self::Expired(message),

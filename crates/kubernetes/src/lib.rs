@@ -1,8 +1,8 @@
 //! Follows the addresses of Kubernetes pods, so that brokers can announce to each pod.
 //!
-//! [`Pods::watch`] lists the pods of a namespace, watches them, and reports each change of their addresses
-//! at once. If the service account may only `list` pods, it lists them every few seconds instead. That is why it
-//! does not use the watcher of `kube-runtime`. The protocol is that of
+//! [`Pods::watch`] lists the pods of a namespace, watches for changes, and reports each change of an address at once.
+//! If the service account may only `list` pods, the crate lists the pods every few seconds instead. That fallback is
+//! why the crate does not use the watcher of `kube-runtime`. The protocol is that of
 //! [Efficient detection of changes](https://kubernetes.io/docs/reference/using-api/api-concepts/#efficient-detection-of-changes).
 //!
 //! ```no_run
@@ -18,22 +18,22 @@
 //!
 //! # Which pods
 //!
-//! Pods that have an address and have not finished. A pod that is shutting down counts, since its service
-//! still works. A pod counts before its phase is `Running`, since its service may already listen. If several
-//! pods share an address, it is reported once. A dual-stack pod has two addresses.
+//! A pod counts if it has an address and has not finished. That includes a pod that is shutting down, whose service
+//! still works, and a pod that is not yet `Running`, whose service may already listen. An address that several pods
+//! share is reported once. A dual-stack pod has two addresses.
 //!
 //! # When the API fails
 //!
-//! Services drop a broker after some seconds without an announcement. So the last known addresses stay in
-//! use while the API fails, unless [`PodsOptions::max_age`] is set. The next attempt follows after at most
-//! five seconds, or when the API asks for it. If the API says that there are no pods, the last addresses
-//! stay in use for one more minute.
+//! Services drop a broker after some seconds without an announcement. So the last known addresses stay in use while the
+//! API fails, unless [`PodsOptions::max_age`] is set. The next attempt follows after at most five seconds, unless the
+//! API asks for a longer delay. If the API says that there are no pods, the last addresses stay in use for one more
+//! minute.
 //!
 //! # Inside
 //!
-//! `watcher.rs` lists and watches pods, with the requests of `api.rs`. `state.rs` decides what to ask next,
-//! `store.rs` which addresses to report, and `reporter.rs` what to log. All of this runs in one thread, which
-//! ends when [`Pods`] is dropped.
+//! `watcher.rs` lists and watches pods, with the requests of `api.rs`. `state.rs` decides what to ask next, `store.rs`
+//! which addresses to report, and `reporter.rs` what to log. All of these run in one thread, which ends when [`Pods`]
+//! is dropped.
 
 #![forbid(unsafe_code)]
 #![warn(clippy::missing_errors_doc)]

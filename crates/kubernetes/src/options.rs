@@ -8,22 +8,22 @@ use crate::error::PodsError;
 /// Which pods to follow, and how.
 #[derive(Clone, Debug)]
 pub struct PodsOptions {
-    /// The namespace of the pods. `None`: that of the pod's own service account, or `default` if
-    /// [`server`](Self::server) is given. If it does not exist, a notice says that it has no pods.
+    /// The namespace of the pods. `None` means the namespace of this pod's service account, or `default` if
+    /// [`server`](Self::server) is given. If the namespace does not exist, a notice says that there are no pods.
     pub namespace: Option<String>,
-    /// A label selector, as in `kubectl get pods -l`. `None`: all pods. Pods that it does not match get no
-    /// announcements.
+    /// A label selector, as in `kubectl get pods -l`. Only the pods that match get announcements. `None` selects all
+    /// pods.
     pub selector: Option<String>,
     /// The delay between two lists if the service account may not `watch`. Default: 5 s, and at least 0.1 s.
     /// A new pod can wait this long for its first announcement.
     pub refresh: Duration,
     /// How long the API may take to answer a request. Default: 5 s. A large list needs several requests.
     pub timeout: Duration,
-    /// How long to use the last known addresses while the API does not confirm them. After that,
-    /// [`Changed`](crate::PodsEvent::Changed) reports that there is no address. Default: `None`, for ever. If
-    /// the API fails for longer than this, services lose all brokers.
+    /// How long to use the last known addresses without a confirmation by the API. After that,
+    /// [`Changed`](crate::PodsEvent::Changed) reports that there is no address. Default: `None`, for ever. If the API
+    /// fails for longer than this, services lose all brokers.
     pub max_age: Option<Duration>,
-    /// The API. `None`: the one in the environment and the service account of this pod.
+    /// The API server. `None` means the server that the environment names, with the service account of this pod.
     pub server: Option<ApiServer>,
 }
 
@@ -43,9 +43,9 @@ impl Default for PodsOptions {
 /// An API server, for programs outside of its cluster.
 #[derive(Clone, Debug)]
 pub struct ApiServer {
-    /// Its address, such as `https://10.0.0.1:6443`.
+    /// The address of the server, such as `https://10.0.0.1:6443`.
     pub url: String,
-    /// A PEM file with the certificate authorities to trust. `None`: those of the system.
+    /// A PEM file with the certificate authorities to trust. `None` means the authorities of the system.
     pub ca_file: Option<PathBuf>,
     /// A file with a bearer token, read again at least once a minute. `None`: no token.
     pub token_file: Option<PathBuf>,
@@ -72,7 +72,7 @@ impl PodsOptions {
         Ok(())
     }
 
-    /// How long one watch request lasts. A connection that hangs is noticed `timeout` after that.
+    /// How long one watch request lasts. A connection counts as hung if the watch is still open `timeout` later.
     pub(crate) fn watch_seconds(&self) -> u32 {
         const LONGEST: u64 = 30;
 

@@ -16,7 +16,7 @@ pub(crate) enum PodChange {
     Deleted(Box<str>),
 }
 
-/// A pod, and where it can be reached.
+/// The name and the addresses of a pod.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Pod {
     pub(crate) name: Box<str>,
@@ -24,7 +24,7 @@ pub(crate) struct Pod {
     pub(crate) addresses: Vec<IpAddr>,
 }
 
-/// All pods, at a version.
+/// The result of a complete list: all pods, and the resource version from which a watch can continue.
 #[derive(Debug)]
 pub(crate) struct Listing {
     pub(crate) pods: Vec<Pod>,
@@ -43,7 +43,7 @@ pub(crate) struct Page {
 /// An event of a watch.
 #[derive(Debug, PartialEq)]
 pub(crate) struct WatchUpdate {
-    /// The next watch can continue from here.
+    /// The resource version from which the next watch can continue.
     pub(crate) version: String,
     pub(crate) change: Option<PodChange>,
 }
@@ -75,7 +75,7 @@ fn changed(item: RawPod, change: impl FnOnce(Pod) -> PodChange) -> Result<WatchU
     }
 }
 
-/// A page of a list, as the API sends it.
+/// A page of a list, in the JSON format of the API.
 #[derive(Debug, Deserialize)]
 pub(crate) struct PodList {
     kind: String,
@@ -107,7 +107,7 @@ struct ListMetadata {
     next: Option<String>,
 }
 
-/// A pod, as the API sends it.
+/// A pod, in the JSON format of the API.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct RawPod {
     kind: Option<String>,
@@ -140,8 +140,8 @@ struct PodIp {
 
 impl From<RawPod> for Pod {
     fn from(item: RawPod) -> Self {
-        // Another pod may have the address of a finished one. A pod that is shutting down keeps its
-        // address and still works.
+        // The address of a finished pod may already belong to another pod. A pod that is only shutting down keeps its
+        // address, and still works.
         let has_finished = matches!(item.status.phase.as_deref(), Some("Succeeded" | "Failed"));
         Self {
             name: item.metadata.name,
@@ -172,7 +172,7 @@ impl RawPodStatus {
     }
 }
 
-/// Whether it is the address of a single host. A wrong answer of the API must not cause broadcasts.
+/// Whether the address belongs to a single host. A wrong answer of the API must not cause broadcasts.
 fn is_unicast(address: &IpAddr) -> bool {
     let broadcast = *address == Ipv4Addr::BROADCAST;
     !(address.is_unspecified() || address.is_multicast() || broadcast)

@@ -19,24 +19,25 @@ use crate::watcher::Watcher;
 
 /// Follows the pods of a namespace, in a thread of its own.
 ///
-/// Dropping it ends the thread within some milliseconds, even if the API hangs. After that, there are no
-/// more events. `on_event` must not drop it.
+/// Dropping a `Pods` ends the thread within some milliseconds, even if the API hangs. No event follows the drop. The
+/// drop waits for the thread, so `on_event` must not drop the `Pods`.
 #[derive(Debug)]
 pub struct Pods {
     snapshot: Arc<Mutex<Snapshot>>,
     max_age: Option<Duration>,
-    /// Dropping it ends the thread.
+    /// The thread ends when this sender is dropped.
     running: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Pods {
-    /// Starts to follow pods. The thread calls `on_event`, and waits until it returns.
+    /// Starts to follow pods. The thread calls `on_event` for each event, and does nothing else until `on_event`
+    /// returns.
     ///
     /// # Errors
     ///
-    /// The options can never work, or the system refuses the thread. Other failures, such as a missing
-    /// service account, are reported as notices and tried again.
+    /// Fails if the options can never work, or if the system refuses the thread. Other failures, such as a missing
+    /// service account, are reported as notices, and the request is retried.
     pub fn watch(
         options: PodsOptions,
         on_event: impl Fn(PodsEvent) + Send + 'static,
@@ -68,7 +69,7 @@ impl Pods {
     #[must_use]
     pub fn status(&self) -> PodsStatus {
         let snapshot = *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
-        let age = snapshot.confirmed.map(|at| at.elapsed());
+        let age = snapshot.confirmed.map(|confirmed| confirmed.elapsed());
         let is_too_old = self.max_age.is_some_and(|max_age| age >= Some(max_age));
         PodsStatus {
             pods: snapshot.pods,
@@ -111,7 +112,7 @@ fn run(runtime: Runtime, mut watcher: Watcher<Api>, mut stopped: oneshot::Receiv
         }
     }
     drop(watcher);
-    // Do not wait for a DNS lookup.
+    // To drop the runtime would wait for a DNS lookup that still runs.
     runtime.shutdown_background();
 }
 
@@ -126,7 +127,7 @@ mod tests {
 
     const DEADLINE: Duration = Duration::from_secs(20);
 
-    /// Nothing listens there.
+    /// Options for an API server at a port where nothing listens.
     fn options() -> PodsOptions {
         PodsOptions {
             server: Some(ApiServer {

@@ -17,7 +17,7 @@ pub(crate) struct Reporter {
     /// When each cause was logged in the last minute.
     logged: HashMap<FailureKind, Instant>,
     outage: Option<Outage>,
-    /// Since when the API answers that the request is not allowed.
+    /// Since when the API has refused each request for lack of a permission.
     refused_since: Option<Instant>,
     /// Whether pods were ever found.
     has_worked: bool,
@@ -25,27 +25,27 @@ pub(crate) struct Reporter {
     polls: bool,
 }
 
-/// A time without known pods, or without the API.
+/// A period in which the API fails, or finds no pods.
 #[derive(Debug)]
 struct Outage {
     since: Instant,
     is_logged: bool,
-    /// Whether the API has failed. Otherwise it has answered that there are no pods.
+    /// Whether the API has failed. If not, the API has only answered that there are no pods.
     api_failed: bool,
 }
 
-/// How long there is no other line for a cause.
+/// The shortest time between two log lines for the same cause.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How long a refusal lasts before it is logged. An API server that has just started refuses requests that
-/// it allows a moment later.
+/// A refusal is logged only after it has lasted this long, because an API server that has just started refuses valid
+/// requests for a moment.
 pub(crate) const FORBIDDEN_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// How many characters of a reason are logged. It can contain any text of the API.
+/// How many characters of a reason are logged. A reason can contain any text that the API has sent.
 const MAX_REASON: usize = 500;
 
 impl Reporter {
-    /// The API has failed, or has no pods.
+    /// Records that the API has failed, or has no pods. Returns the line to log, if any.
     pub(crate) fn failed(
         &mut self,
         now: Instant,
@@ -64,11 +64,12 @@ impl Reporter {
         if self.has_worked
             && self
                 .refused_since
-                .is_some_and(|at| now < at + FORBIDDEN_GRACE_PERIOD)
+                .is_some_and(|since| now < since + FORBIDDEN_GRACE_PERIOD)
         {
             return None;
         }
-        self.logged.retain(|_, at| now < *at + LOG_INTERVAL);
+        self.logged
+            .retain(|_, logged_at| now < *logged_at + LOG_INTERVAL);
         if self.logged.contains_key(&failure.kind()) {
             return None;
         }
@@ -96,9 +97,10 @@ impl Reporter {
         Some(notice(failure.level(), format!("{reason}{lasts}{rest}")))
     }
 
-    /// The API has returned pods, for the first time or again.
+    /// Records that the API has returned pods. Returns a line for the first success, and for the end of a logged
+    /// outage.
     pub(crate) fn works(&mut self, now: Instant, scope: &str, pods: usize) -> Option<PodsEvent> {
-        let outage = self.outage.take().filter(|it| it.is_logged);
+        let outage = self.outage.take().filter(|outage| outage.is_logged);
         self.refused_since = None;
         let is_first = !mem::replace(&mut self.has_worked, true);
         let pods = match pods {
@@ -116,7 +118,7 @@ impl Reporter {
         Some(notice(Level::Info, text))
     }
 
-    /// Pods may be listed, but `refusal` says that they may not be watched.
+    /// Records that the service account may list pods, but may not watch pods. Returns a warning when polling begins.
     pub(crate) fn polls(&mut self, refusal: &Failure, refresh: Duration) -> Option<PodsEvent> {
         if self.polls {
             return None;
@@ -130,7 +132,7 @@ impl Reporter {
         Some(notice(Level::Warn, text))
     }
 
-    /// Pods may be watched.
+    /// Records that a watch is allowed. Returns a line if the log has said the opposite before.
     pub(crate) fn watches(&mut self, scope: &str) -> Option<PodsEvent> {
         if !self.polls {
             return None;
@@ -140,7 +142,7 @@ impl Reporter {
         Some(notice(Level::Info, text))
     }
 
-    /// The addresses are older than `max_age`.
+    /// The warning that announcements have stopped, because the addresses are older than `max_age`.
     pub(crate) fn expired(now: Instant, store: &Store) -> PodsEvent {
         let text = format!(
             "stopped announcing to all pods: the Kubernetes API has not confirmed any for {} s",
@@ -152,7 +154,11 @@ impl Reporter {
 
 /// How many seconds ago the API last confirmed the pods.
 fn age(now: Instant, store: &Store) -> u64 {
-    whole_seconds(store.confirmed().map_or(Duration::ZERO, |at| now - at))
+    whole_seconds(
+        store
+            .confirmed()
+            .map_or(Duration::ZERO, |confirmed| now - confirmed),
+    )
 }
 
 fn whole_seconds(duration: Duration) -> u64 {

@@ -16,22 +16,22 @@ use crate::pod::{Listing, WatchUpdate};
 use crate::reporter::{self, FORBIDDEN_GRACE_PERIOD, Reporter};
 use crate::store::Store;
 
-/// What is known from one request to the next.
+/// The state that the watcher keeps from one request to the next.
 pub(crate) struct WatchState {
     refresh: Duration,
-    /// How long a watch request may last. If it lasts longer, its connection hangs.
+    /// How long a watch request may last. After this time, the connection counts as hung.
     pub(crate) watch_timeout: Duration,
     /// The namespace and labels of the pods, for the log.
     pub(crate) scope: String,
     /// Where the next watch begins. `None`: list all pods first.
     pub(crate) position: Option<Position>,
-    /// Until when not to try to watch pods, and why.
+    /// Set after the API has refused a watch: the time until which pods are only listed, and the refusal.
     lists_only: Option<(Instant, Failure)>,
     /// Since when watches are refused.
     refused_since: Option<Instant>,
-    /// Between watches that are refused.
+    /// The delays between watches that the API refuses.
     watch_backoff: Backoff,
-    /// Between requests that fail.
+    /// The delays between requests that fail.
     backoff: Backoff,
     store: Store,
     reporter: Reporter,
@@ -43,11 +43,12 @@ pub(crate) struct WatchState {
 #[derive(Debug)]
 pub(crate) struct Position {
     pub(crate) version: String,
-    /// Whether it comes from a list, and no watch from there has lasted long yet.
+    /// Whether the version comes straight from a list: no watch has since brought an event, or lasted for
+    /// [`MIN_HEALTHY_WATCH`].
     pub(crate) fresh: bool,
 }
 
-/// What other threads can read.
+/// The part of the state that other threads read, through [`Pods::status`](crate::Pods::status).
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Snapshot {
     pub(crate) pods: usize,
@@ -55,11 +56,12 @@ pub(crate) struct Snapshot {
     pub(crate) api_works: bool,
 }
 
-/// After a watch that ends sooner, there is a delay: a server may end each watch at once.
+/// A watch that ends sooner causes a backoff. Otherwise a server that ends each watch at once would get requests in a
+/// tight loop.
 const MIN_HEALTHY_WATCH: Duration = Duration::from_secs(1);
 
-/// The delay before it tries to watch pods again after the API has refused that. It doubles each time. An
-/// API server that has just started refuses requests that it allows a moment later.
+/// The first delay before a refused watch is retried. The delay doubles after each refusal. The first retry comes soon,
+/// because an API server that has just started refuses valid requests for a moment.
 const MIN_WATCH_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_WATCH_RETRY_DELAY: Duration = Duration::from_secs(60);
 
@@ -69,10 +71,10 @@ const MIN_REFRESH: Duration = Duration::from_millis(100);
 /// How many characters of a panic are logged.
 const MAX_PANIC: usize = 500;
 
-/// The delay after the first failure. It doubles with each.
+/// The delay after the first failure. The delay doubles with each further failure.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// Services drop a broker after some seconds, so the API must be asked again soon.
+/// The limit of that doubling. Services drop a broker after some seconds, so the API must be asked again soon.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 impl WatchState {
@@ -98,10 +100,10 @@ impl WatchState {
         }
     }
 
-    /// Waits for `work`. Meanwhile, reports changes of the addresses when they are due.
+    /// Waits for `work`. Meanwhile, reports each change of the addresses when the report is due.
     pub(crate) async fn drive<T>(&mut self, work: impl Future<Output = T>) -> T {
         tokio::select! {
-            // Report them even if `work` is always ready.
+            // Reports come first, so that changes are reported even if `work` is always ready.
             biased;
             never = self.report_changes() => match never {},
             done = work => done,
@@ -132,12 +134,12 @@ impl WatchState {
         }
     }
 
-    /// Takes the result of a list. Returns the delay after it.
+    /// Records the result of a list. Returns the delay before the next request.
     pub(crate) fn listed(
         &mut self,
         listing: Result<Listing, Failure>,
     ) -> Result<Duration, Failure> {
-        // After a failure, try again whether pods may be watched.
+        // After a failed list, forget that watches were refused, so that the next good list leads to a watch.
         let listing = listing.inspect_err(|_| self.lists_only = None)?;
         self.store.replace(listing.pods);
         self.store.confirm(Instant::now());
@@ -154,7 +156,7 @@ impl WatchState {
         }
     }
 
-    /// A watch has begun.
+    /// Records that the API has accepted a watch.
     pub(crate) fn opened(&mut self) {
         self.locked().api_works = true;
         self.refused_since = None;
@@ -164,7 +166,7 @@ impl WatchState {
         self.confirm();
     }
 
-    /// Takes an event of a watch.
+    /// Applies an event of a watch to the known pods.
     pub(crate) fn take(&mut self, event: WatchUpdate) {
         self.position = Some(Position {
             version: event.version,
@@ -176,7 +178,7 @@ impl WatchState {
         self.confirm();
     }
 
-    /// A watch has ended, or could not begin. Returns the delay after it.
+    /// Records that a watch has ended, or could not begin. Returns the delay before the next request.
     pub(crate) fn closed(
         &mut self,
         lasted: Duration,
@@ -186,14 +188,19 @@ impl WatchState {
         if good {
             self.backoff.reset();
         }
-        let fresh = !good && self.position.as_ref().is_some_and(|it| it.fresh);
+        let fresh = !good
+            && self
+                .position
+                .as_ref()
+                .is_some_and(|position| position.fresh);
         if let Some(position) = &mut self.position {
             position.fresh = fresh;
         }
         match end {
             Ok(()) if good => Ok(Duration::ZERO),
             Ok(()) => Ok(self.backoff.next_delay_from_zero()),
-            // This is normal if no pod has changed for long. List the pods again, unless that was just done.
+            // A version normally expires if no pod has changed for a long time, and a new list gives a new version. The
+            // expiry is a failure only if the version has just come from a list.
             Err(Failure::Expired(_)) if !fresh => {
                 self.position = None;
                 Ok(self.backoff.next_delay_from_zero())
@@ -203,14 +210,14 @@ impl WatchState {
                 let now = Instant::now();
                 self.refused_since.get_or_insert(now);
                 self.lists_only = Some((now + self.watch_backoff.next_delay(), refusal));
-                // If the pods were not just listed, do that at once: it may still be allowed.
+                // A list may still be allowed. So list the pods at once, unless a list has just ended.
                 Ok(if fresh { self.poll() } else { Duration::ZERO })
             }
             Err(failure) => Err(failure),
         }
     }
 
-    /// Logs a failure. Returns the delay after it.
+    /// Logs a failure. Returns the delay before the next request.
     pub(crate) fn fail(&mut self, failure: &Failure) -> Duration {
         if !failure.keeps_version() {
             self.position = None;
@@ -225,7 +232,7 @@ impl WatchState {
             .map_or(delay, |asked| asked.max(delay))
     }
 
-    /// Starts again after a panic. It may have happened in `on_event`, so all addresses are reported again.
+    /// Starts again after a panic. The panic may have happened in `on_event`, so all addresses are reported again.
     pub(crate) async fn recover(&mut self, panic: &str) {
         self.position = None;
         self.store.repeat();
@@ -237,7 +244,7 @@ impl WatchState {
         self.log(Some(reporter::notice(Level::Error, text)));
     }
 
-    /// The pods were listed, and watching them is not allowed. Returns the delay before the next list.
+    /// Records a successful list while watches are refused. Returns the delay before the next list.
     fn poll(&mut self) -> Duration {
         self.backoff.reset();
         self.locked().api_works = true;
@@ -249,14 +256,14 @@ impl WatchState {
             self.log(line);
         }
         self.confirm();
-        // It may be time to try a watch before that.
+        // The delay is shorter than `refresh` if the next attempt to watch is due earlier.
         self.lists_only.as_ref().map_or(self.refresh, |(until, _)| {
             self.refresh
                 .min(until.saturating_duration_since(Instant::now()))
         })
     }
 
-    /// The API has confirmed the known pods.
+    /// Records that the API has confirmed the known pods.
     fn confirm(&mut self) {
         let now = Instant::now();
         self.store.confirm(now);
@@ -271,7 +278,7 @@ impl WatchState {
         self.publish();
     }
 
-    /// Whether the API reports changes now.
+    /// Whether changes of the pods reach us at present, by a watch or by polling.
     fn api_works(&self) -> bool {
         self.locked().api_works
     }

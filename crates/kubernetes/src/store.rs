@@ -8,15 +8,15 @@ use tokio::time::Instant;
 
 use crate::pod::{Pod, PodChange};
 
-/// The pods as the API last described them, and the addresses that were reported.
+/// The API's latest description of the pods, and the addresses that were reported.
 #[derive(Debug)]
 pub(crate) struct Store {
-    /// The addresses of each pod that has any, by its name.
+    /// The addresses of each pod that has any, by the name of the pod.
     pods: BTreeMap<Box<str>, Vec<IpAddr>>,
     reported: Vec<IpAddr>,
     /// Whether the pods may have changed since the last report.
     changed: bool,
-    /// Whether to report the addresses even if they are the same.
+    /// Whether to report the addresses even without a change.
     must_repeat: bool,
     /// The earliest time for the next report.
     next_report: Option<Instant>,
@@ -27,8 +27,8 @@ pub(crate) struct Store {
     max_age: Option<Duration>,
 }
 
-/// How long to keep the last addresses when the API says that there are no pods. This may be a mistake. But
-/// later, other pods can get the addresses of deleted ones.
+/// How long to keep the last addresses when the API says that there are no pods. Such an answer may be a mistake. But
+/// the time is limited, because other pods can later get the addresses of deleted pods.
 const EMPTY_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// The shortest time between two reports: a rollout changes hundreds of pods at a time.
@@ -68,7 +68,7 @@ impl Store {
         self.changed = true;
     }
 
-    /// The API has confirmed the pods.
+    /// Records that the API has confirmed the pods.
     pub(crate) fn confirm(&mut self, now: Instant) {
         self.confirmed = Some(now);
         if self.pods.is_empty() {
@@ -81,7 +81,8 @@ impl Store {
         }
     }
 
-    /// The API fails. If it has said that there are no pods, it has to say so for another minute.
+    /// Records a failure of the API. An earlier answer without pods no longer counts, so [`EMPTY_GRACE_PERIOD`] starts
+    /// again.
     pub(crate) const fn api_failed(&mut self) {
         self.empty_since = None;
     }
@@ -117,10 +118,10 @@ impl Store {
         [change, self.expiry(api_works)].into_iter().flatten().min()
     }
 
-    /// The addresses to report: sorted, each once, or none if they are older than `max_age`. Returns `None` if
-    /// nothing has to be reported now.
+    /// The addresses to report, sorted and without duplicates. The list is empty after `max_age` or
+    /// [`EMPTY_GRACE_PERIOD`]. Returns `None` if nothing has to be reported now.
     pub(crate) fn report(&mut self, now: Instant, api_works: bool) -> Option<Vec<IpAddr>> {
-        if self.changed && self.next_report.is_none_or(|at| at <= now) {
+        if self.changed && self.next_report.is_none_or(|earliest| earliest <= now) {
             self.changed = false;
             let addresses = self.addresses();
             let is_sure = !addresses.is_empty() || self.is_empty(now);
@@ -189,7 +190,7 @@ mod tests {
         let reported = texts(store.report(now, true));
         assert_eq!(reported, addresses(["10.0.0.2", "10.0.0.3", "fd00::1"]));
 
-        // The address is still that of the other pod.
+        // Pod "b" still has the address of pod "a".
         store.apply(PodChange::Deleted("a".into()));
         assert_eq!(store.report(now + SECOND, true), None);
         store.apply(PodChange::Applied(pod("b", &[])));
@@ -241,7 +242,7 @@ mod tests {
         store.confirm(now);
         assert!(store.report(now, true).is_some());
 
-        // Not while the API works.
+        // The addresses do not expire while the API works.
         assert_eq!(store.due(now, true), None);
         assert_eq!(store.report(now + SECOND * 60, true), None);
         assert_eq!(store.due(now, false), Some(now + SECOND * 10));

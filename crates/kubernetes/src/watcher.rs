@@ -14,7 +14,7 @@ use crate::state::{Position, WatchState};
 pub(crate) trait Source {
     type Watch: Events;
 
-    /// All pods.
+    /// Lists all pods.
     fn list(&mut self) -> impl Future<Output = Result<Listing, Failure>>;
 
     /// Watches all changes after a version.
@@ -26,7 +26,7 @@ pub(crate) trait Source {
 
 /// The events of a watch.
 pub(crate) trait Events {
-    /// The next event, or `None` at the end of the watch. A canceled call loses no event.
+    /// The next event, or `None` at the end of the watch. No event is lost if the future is dropped.
     fn next(&mut self) -> impl Future<Output = Result<Option<WatchUpdate>, Failure>>;
 }
 
@@ -41,7 +41,7 @@ impl<S: Source> Watcher<S> {
         Self { source, state }
     }
 
-    /// Never ends.
+    /// Lists and watches pods for ever, with a backoff after each failure.
     pub(crate) async fn run(&mut self) -> Infallible {
         loop {
             let result = match self.state.position.take() {
@@ -58,14 +58,14 @@ impl<S: Source> Watcher<S> {
         self.state.recover(panic).await;
     }
 
-    /// Lists all pods. Returns the delay after that.
+    /// Lists all pods. Returns the delay before the next request.
     async fn list(&mut self) -> Result<Duration, Failure> {
         let listing = self.state.drive(self.source.list()).await;
         self.state.scope = self.source.scope();
         self.state.listed(listing)
     }
 
-    /// Watches the pods until the watch ends. Returns the delay after that.
+    /// Watches the pods until the watch ends. Returns the delay before the next request.
     async fn watch(&mut self, position: Position) -> Result<Duration, Failure> {
         let opened = Instant::now();
         let watch = self.source.watch(&position.version);

@@ -11,12 +11,14 @@ const { UsageError } = require('../options.js');
 
 const LIMITED_BROADCAST = '255.255.255.255';
 
-/** Announces Redis servers until it is interrupted. */
+/** Announces Redis servers until the command is interrupted. */
 async function run(/** @type {Settings} */ settings) {
     const { endpoints } = settings;
-    // Before the first heartbeat, so that each one is followed by a `down`.
+    // Catch signals before the first heartbeat, so that each announced broker also sends a `down`.
     const end = interrupted();
-    const announcers = await Promise.all(endpoints.map(it => startAnnouncer(it, settings)));
+    const announcers = await Promise.all(
+        endpoints.map(endpoint => startAnnouncer(endpoint, settings)),
+    );
 
     console.log(`Announcing ${endpoints.map(endpointOf).join(', ')} until you press Ctrl+C`);
     await end;
@@ -24,7 +26,10 @@ async function run(/** @type {Settings} */ settings) {
     return 0;
 }
 
-/** @type {(endpoint: Settings['http'], settings: Settings) => Promise<import('../../../index.js').Announcer>} */
+/**
+ * @type {(endpoint: Settings['http'], settings: Settings) =>
+ *     Promise<import('../../../index.js').Announcer>}
+ */
 async function startAnnouncer({ host, port }, settings) {
     const { keyFile, name = 'imq-broker' } = settings;
     const logger = { info() {}, warn: console.error, error: console.error };

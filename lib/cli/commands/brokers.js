@@ -4,7 +4,7 @@
 const { Observer } = require('../fleet/observer.js');
 const { brokerTable, noteLines, problemLines } = require('../tables.js');
 
-/** Prints the brokers once. Resolves with 1 if none was found. */
+/** Prints the brokers once. Resolves with 1 if no broker was found. */
 exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {
     const snapshot = await Observer.inspect(settings);
     const { brokers, problems, unknown } = snapshot;

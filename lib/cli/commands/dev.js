@@ -18,7 +18,7 @@ const MAX_MEMORY = '256mb';
 /** The settings that docs/deployment.md recommends. */
 const ARGS = ['--notify-keyspace-events', 'Ex', '--tcp-keepalive', '15', '--maxmemory', MAX_MEMORY];
 
-/** To fill a broker, it gets a limit and a key of this size. */
+/** To fill a broker, we set `maxmemory` to this size, and write a key of the same size. */
 const FULL_BYTES = 8 * 2 ** 20;
 const FILLER = 'imqueue-dev:filler';
 
@@ -47,11 +47,14 @@ class DevBroker {
     ) {
         this.redis = redis;
         this.#settings = settings;
-        // Somebody else may kill it.
+        // Another program may kill Redis. The heartbeats must then stop too.
         setInterval(() => redis.pid ?? this.leave(), CHECK_MS);
     }
 
-    /** Starts Redis if it does not run. A test fleet has a private UDP port: we announce on that of your services. */
+    /**
+     * Starts Redis if necessary, and announces the broker. A test fleet has a private UDP port, so
+     * a separate announcer sends to the port of the user's services.
+     */
     async start() {
         await this.redis.start({ announce: false });
         this.#announcer ??= await startAnnouncer(this.redis, this.#settings);
@@ -93,7 +96,7 @@ class DevBroker {
     }
 }
 
-/** Runs brokers on 127.0.0.1 and the dashboard, until it is interrupted. */
+/** Runs brokers on 127.0.0.1 and the dashboard, until the command is interrupted. */
 exports.run = async (/** @type {Settings} */ settings) => {
     await provideRedis(settings);
     const fleet = await startFleet({ args: ARGS, brokers: 0 });
@@ -102,13 +105,14 @@ exports.run = async (/** @type {Settings} */ settings) => {
         const servers = await Promise.all(
             Array.from({ length: settings.brokers }, () => fleet.add({ announce: false })),
         );
-        // In the order of the dashboard.
+        // Sorted by port, so that the brokers are numbered in the order of the dashboard.
         const brokers = servers
             .sort((a, b) => a.port - b.port)
-            .map(it => new DevBroker(it, settings));
+            .map(server => new DevBroker(server, settings));
 
         await startDashboard({ ...settings, access: {} });
-        // Before the first heartbeat, so that each one is followed by a `down`.
+        // Catch signals before the first heartbeat, so that each announced broker also sends a
+        // `down`.
         const end = interrupted();
         await Promise.all(brokers.map(broker => broker.start()));
         servers.forEach(({ address }, index) => console.log(`Broker ${index + 1} is ${address}`));
@@ -124,7 +128,7 @@ exports.run = async (/** @type {Settings} */ settings) => {
     }
 };
 
-/** If no Redis is installed, it downloads one, but only if the user agrees. */
+/** Downloads Redis if none is installed, but only if the user agrees. */
 async function provideRedis(/** @type {Settings} */ { download }) {
     try {
         findServer();
@@ -138,7 +142,7 @@ async function provideRedis(/** @type {Settings} */ { download }) {
     }
 }
 
-/** Without a terminal, the answer is no. */
+/** Asks the user for yes or no. Without a terminal, the answer is no. */
 async function confirm(/** @type {string} */ question) {
     if (!process.stdin.isTTY || !process.stdout.isTTY) {
         return false;
@@ -157,7 +161,7 @@ async function confirm(/** @type {string} */ question) {
     return /^y(es)?$/i.test(String(answer).trim());
 }
 
-/** Resolves at q. Without a keyboard, it never does. */
+/** Runs the action of each key that the user presses. Resolves only at q or Ctrl+C. */
 function obeyKeys(/** @type {DevBroker[]} */ brokers) {
     let selected = 1;
     let done = Promise.resolve();
@@ -179,7 +183,7 @@ function obeyKeys(/** @type {DevBroker[]} */ brokers) {
     }
 
     return new Promise(resolve => {
-        // In raw mode, Ctrl+C is a key too.
+        // In raw mode, Ctrl+C arrives as a key, and not as a signal.
         process.stdin.setRawMode?.(true);
         process.stdin
             .resume()

@@ -4,7 +4,7 @@
 const { Observer } = require('../fleet/observer.js');
 const { noteLines, problemLines, queueTable } = require('../tables.js');
 
-/** Prints the queues once. Resolves with 1 if they are not all known. */
+/** Prints the queues once. Resolves with 1 if the result may be incomplete. */
 exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {
     const snapshot = await Observer.inspect(settings);
     const { problems, queues, unknown } = snapshot;

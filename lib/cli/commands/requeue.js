@@ -6,7 +6,10 @@ const { error } = require('../fleet/problems.js');
 const { plural, printableJson } = require('../format.js');
 const { problemLines } = require('../tables.js');
 
-/** Puts dead letters back. Resolves with 1 if the queue or the id is unknown, or a broker was not asked. */
+/**
+ * Requeues dead letters. Resolves with 1 if the queue or the id is unknown, or a broker was not
+ * asked.
+ */
 exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {
     const { id, json, queue } = settings;
     let requeued = 0;

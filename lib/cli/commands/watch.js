@@ -8,7 +8,7 @@ const { brokerTable, noteLines, problemLines, queueTable } = require('../tables.
 
 const { stdin, stdout } = process;
 
-/** Shows the fleet until it is interrupted. */
+/** Shows the fleet until the command is interrupted. */
 exports.run = async (/** @type {import('../options.js').Settings} */ settings) => {
     const observer = new Observer(settings);
 
@@ -28,12 +28,14 @@ exports.run = async (/** @type {import('../options.js').Settings} */ settings) =
     return 0;
 };
 
-/** Draws only the snapshot, so no line outlives its cause. */
+/**
+ * Draws the screen from the snapshot alone, so a line disappears as soon as its cause has ended.
+ */
 function draw(
     /** @type {import('../fleet/types.js').Snapshot} */ snapshot,
     /** @type {import('../options.js').Settings} */ { list },
 ) {
-    // Some terminals do not say how large they are.
+    // Some terminals do not report their size.
     const [width, height] = [stdout.columns || 80, stdout.rows || 24];
     const { brokers, queues } = snapshot;
     const visible = {
@@ -51,16 +53,15 @@ function draw(
         ...queueTable(visible, width),
     ];
     // On a small screen, the notes are left out first.
-    const shown = [[...lines, ...noteLines(snapshot)], lines].find(all => all.length < height) ?? [
-        ...lines.slice(0, height - 2),
-        '…',
-    ];
+    const shown = [[...lines, ...noteLines(snapshot)], lines].find(
+        candidate => candidate.length < height,
+    ) ?? [...lines.slice(0, height - 2), '…'];
 
-    // Over the old lines, and without line wrap. Clearing the screen would flicker.
+    // Overwrite the old lines, with line wrap turned off. Clearing the screen would flicker.
     stdout.write(`\x1b[H\x1b[?7l${shown.map(line => `\x1b[K${line}\n`).join('')}\x1b[J\x1b[?7h`);
 }
 
-/** Resolves at q. In raw mode, Ctrl+C is a key too. */
+/** Resolves when the user presses q or Ctrl+C, which raw mode delivers as a key. */
 function quitKey() {
     return new Promise(resolve => {
         if (stdin.isTTY) {

@@ -3,16 +3,19 @@
 
 const { endpointOf } = require('../../util/server.js');
 
-/** Restarts that follow each other within this time come from rival announcers. */
+/** Several restarts within this time mean that rival announcers announce the same broker. */
 const FLAPPING_MS = 10_000;
 
 /** A rate over a shorter time is noise. */
 const MIN_SAMPLE_MS = 500;
 
-/** A Redis at its limit takes a small write now and then. */
+/**
+ * Above this share of `maxmemory`, a broker counts as full. A test write is not enough, because a
+ * Redis at its limit takes a small write now and then.
+ */
 const FULL = 0.98;
 
-/** Messages travel by these commands. Our polls use none of them. */
+/** The commands that carry messages. Our polls use other commands, and so add no errors here. */
 const DELIVERY = ['lpush', 'zadd', 'brpop', 'brpoplpush', 'blmove', 'lrange', 'publish'];
 const FAILURES_KEPT_MS = 5000;
 
@@ -22,29 +25,44 @@ const DROPS = [
     'evicted_clients',
 ];
 
-/** Services drop a broker at once for these reasons, and it is not polled. @type {Record<string, string>} */
+/**
+ * The reasons for which services drop a broker at once. Such a broker is not polled.
+ *
+ * @type {Record<string, string>}
+ */
 const EXPELLED = {
     unauthenticated: 'signs with a key that was removed',
     replaced: 'now belongs to another fleet',
 };
 
-/** One broker, by its address: it stays the same through restarts. Times are in ms. */
+/**
+ * What is known about one broker. The address identifies the broker, even across restarts. Times
+ * are in ms.
+ */
 class ObservedBroker {
     name = '';
     interval = 0;
-    /** Whether a list names it. It then needs no heartbeats. */
+    /** Whether a list names the broker. A listed broker needs no heartbeats. */
     isListed = false;
-    /** Why it is not announced. @type {import('../../../index.js').RemovalReason | 'unheard' | undefined} */
+    /**
+     * Why the broker is not announced.
+     *
+     * @type {import('../../../index.js').RemovalReason | 'unheard' | undefined}
+     */
     removed = 'unheard';
     /** @type {import('./poller.js').Reading} */
     reading = {};
-    /** Its messages when they were last counted. */
+    /** How many messages the broker had at the last count. */
     backlog = 0;
-    /** Whether a drain ran at that time. It may have moved them since. */
+    /** Whether a drain ran at the last count. The drain may have moved the messages since. */
     wasDraining = false;
-    /** When it was last announced, or last answered. */
+    /** When the broker was last announced, or last answered. */
     aliveAt = 0;
-    /** The recent polls at which Redis had counted new errors. @type {{ at: number, command: string }[]} */
+    /**
+     * The recent polls at which Redis had counted new errors.
+     *
+     * @type {{ at: number, command: string }[]}
+     */
     failures = [];
     /** When Redis last closed a connection because of a buffer limit. */
     droppedAt = -Infinity;
@@ -63,7 +81,7 @@ class ObservedBroker {
         return String(this.removed) in EXPELLED;
     }
 
-    /** Which keys it deletes when it is full: `allkeys`, `volatile` for those that expire, or none. */
+    /** Which keys a full Redis evicts: `allkeys`, `volatile` (keys that expire), or none. */
     get evicts() {
         const { maxmemory, maxmemory_policy: policy = '' } = this.reading.info ?? {};
         return Number(maxmemory) > 0 ? /^(allkeys|volatile)/.exec(policy)?.[0] : undefined;
@@ -80,7 +98,7 @@ class ObservedBroker {
         return this.removed === 'lapsed' ? 'silent' : 'unannounced';
     }
 
-    /** Whether several programs announce it, each with its own id. */
+    /** Whether several programs announce the broker, each with its own id. */
     get isContested() {
         return this.#restarts.length > 2;
     }
@@ -102,7 +120,7 @@ class ObservedBroker {
     polled(/** @type {import('./poller.js').Reading} */ reading, /** @type {number} */ now) {
         const count = received(reading) ?? NaN;
         const [added, elapsed] = [count - this.#sample.count, now - this.#sample.at];
-        const command = DELIVERY.find(it => failed(reading, it) > failed(this.reading, it));
+        const command = DELIVERY.find(name => failed(reading, name) > failed(this.reading, name));
 
         this.failures = this.failures
             .filter(({ at }) => now - at < FAILURES_KEPT_MS)
@@ -115,9 +133,10 @@ class ObservedBroker {
             this.#rate = added >= 0 ? Math.round((1000 * added) / elapsed) : null;
             this.#sample = { at: now, count };
         }
-        this.#restarts = this.#restarts.filter(at => now - at < FLAPPING_MS);
+        this.#restarts = this.#restarts.filter(restartedAt => now - restartedAt < FLAPPING_MS);
         this.reading = reading;
-        this.backlog = this.#sum(it => it.waiting + it.delayed + it.dead) ?? this.backlog;
+        this.backlog =
+            this.#sum(({ dead, delayed, waiting }) => waiting + delayed + dead) ?? this.backlog;
         this.wasDraining = reading.isDraining ?? this.wasDraining;
         if (this.state !== 'lost') {
             this.aliveAt = now;
@@ -136,7 +155,7 @@ class ObservedBroker {
         const isCounted = found && !found.gap && found.queues.every(key => counts?.has(key));
         let fault = this.isExpelled ? { code: removed, message: EXPELLED[removed] } : reading.fault;
 
-        // One that evicts keys is always at its limit, and still takes writes.
+        // A Redis that evicts keys is always at its limit, and still takes writes.
         if (maxBytes && Number(usedBytes) > FULL * maxBytes && !this.evicts) {
             fault ??= { code: 'memoryFull', message: 'is full (maxmemory)' };
         }
@@ -160,13 +179,16 @@ class ObservedBroker {
 
     #sum(/** @type {(counts: import('./types.js').Counts) => number} */ read) {
         const { counts } = this.reading;
-        return counts ? [...counts.values()].reduce((sum, it) => sum + read(it), 0) : null;
+        return counts
+            ? [...counts.values()].reduce((sum, queueCounts) => sum + read(queueCounts), 0)
+            : null;
     }
 }
 
 /**
- * The batches (LPUSH commands) since Redis started. Core sends one message in each, and our transport one or many.
- * Redis counts commands only for the whole server, so it cannot tell the messages of one queue.
+ * The batches (LPUSH commands) since Redis started. Core sends one message in each, and our
+ * transport one or many. Redis counts commands only for the whole server, so there is no such
+ * number for a single queue.
  */
 function received(/** @type {import('./poller.js').Reading} */ { info }) {
     return info ? Number(/^calls=(\d+)/.exec(info.cmdstat_lpush)?.[1] ?? 0) : null;
@@ -177,23 +199,29 @@ function failed(/** @type {ObservedBroker['reading']} */ { info }, /** @type {st
     const counts = /rejected_calls=(\d+),failed_calls=(\d+)/.exec(
         info?.[`cmdstat_${command}`] ?? '',
     );
-    // A consumer that stops ends its blocking read by CLIENT UNBLOCK ERROR. Redis counts that as failed.
+    // A consumer that stops ends its blocking read by CLIENT UNBLOCK ERROR. Redis counts that read
+    // as failed, so only rejections count for blocking commands.
     const errors = command.startsWith('b') ? 0 : Number(counts?.[2] ?? 0);
     return info ? Number(counts?.[1] ?? 0) + errors : NaN;
 }
 
-/** How many connections Redis has closed because of a buffer limit. Redis 6 does not say. */
+/**
+ * How many connections Redis has closed because of a buffer limit. Redis 6 lacks these counters.
+ */
 function dropped(/** @type {ObservedBroker['reading']} */ { info }) {
     return info ? DROPS.reduce((sum, field) => sum + Number(info[field] ?? 0), 0) : NaN;
 }
 
 /**
- * Leaves out the addresses that add no broker, as services do. One Redis may be announced at several addresses: this
- * keeps one of them, if possible one that is up. And a list may name a primary together with its standby nodes.
+ * Leaves out the addresses that add no broker, as services do. One Redis may be announced at
+ * several addresses: only one address is kept, if possible an address that is up. A list may also
+ * name the standby nodes of a primary, which are left out.
  */
 function distinct(/** @type {ObservedBroker[]} */ brokers) {
     const upLast = brokers.toSorted((a, b) => Number(!a.removed) - Number(!b.removed));
-    const kept = new Set(new Map(upLast.map(it => [it.reading.info?.run_id ?? it, it])).values());
+    const kept = new Set(
+        new Map(upLast.map(broker => [broker.reading.info?.run_id ?? broker, broker])).values(),
+    );
     const primaries = brokers.filter(({ reading }) => reading.isWritable);
 
     return brokers.filter(
@@ -201,7 +229,11 @@ function distinct(/** @type {ObservedBroker[]} */ brokers) {
     );
 }
 
-/** A replica of the primary, or another node of its cluster. @type {(primary: ObservedBroker, broker: ObservedBroker) => boolean} */
+/**
+ * Whether a listed broker is a replica of the primary, or another node of the primary's cluster.
+ *
+ * @type {(primary: ObservedBroker, broker: ObservedBroker) => boolean}
+ */
 function isStandbyOf({ reading: { info = {} } }, { isListed, reading }) {
     const code = isListed && reading.fault?.code;
     const hasSameData =

@@ -12,19 +12,29 @@ const { withTimeout } = require('../../util/time.js');
  * @typedef {object} Endpoint
  * @property {string} host
  * @property {number} port
- * @property {string} [primaryAddress] - if `host` is a name with several addresses: the one that leads to the primary
- * @property {string} [serverName] - the name in its certificate, if that is not `host`
- * @property {import('../../discovery/broker-entry.js').Login} [login] - of its URL. It replaces the common login as a whole
- * @property {boolean} [usesTls] - whether its URL has the scheme `rediss`
+ * @property {string} [primaryAddress] - the address that leads to the primary, if `host` is a name
+ *     with several addresses
+ * @property {string} [serverName] - the name in the broker's certificate, if that name is not
+ *     `host`
+ * @property {import('../../discovery/broker-entry.js').Login} [login] - the login in the broker's
+ *     URL, which replaces the common login as a whole
+ * @property {boolean} [usesTls] - whether the broker's URL has the scheme `rediss`
  */
 
-/** @typedef {{ username?: string, password?: string, tls?: object }} Access - for all brokers. `tls` is for `tls.connect()` */
+/**
+ * @typedef {{ username?: string, password?: string, tls?: object }} Access - the login and TLS
+ *     settings for all brokers. `tls` is for `tls.connect()`
+ */
 
 const TIMEOUT_MS = 2000;
 
 const NEEDS_HASH_TAG = 'is in cluster mode, so the prefix must be a hash tag, such as "{imq}"';
 
-/** The error of Redis or of the system, its code, and our text. @type {[RegExp, string, string][]} */
+/**
+ * The known faults: a pattern for the error of Redis or of the system, our code, and our text.
+ *
+ * @type {[RegExp, string, string][]}
+ */
 const FAULTS = [
     [/^NOAUTH/, 'passwordMissing', 'needs a password'],
     [/^WRONGPASS|invalid password/, 'passwordWrong', 'refuses the password or the user'],
@@ -60,7 +70,10 @@ const FAULTS = [
     [/ECONNRESET|EPIPE|closed/, 'closed', 'has closed the connection'],
 ];
 
-/** Begins each script, and gives it `call`. The error of `redis.call` would not name the command. */
+/**
+ * The start of each Lua script. Defines the function `call`, whose error names the failed command.
+ * The error of `redis.call` does not.
+ */
 const LUA_CALL = `
 local function call(command, ...)
   local reply = redis.pcall(command, ...)
@@ -70,7 +83,9 @@ local function call(command, ...)
   return reply
 end`;
 
-/** Its message continues a sentence that begins with the broker. */
+/**
+ * A failure of a broker. The message continues a sentence that begins with the broker's address.
+ */
 class BrokerError extends Error {
     constructor(/** @type {any} */ cause, command = 'a command') {
         const whole = String(cause.message || cause.code || cause);
@@ -86,24 +101,32 @@ class BrokerError extends Error {
 
         super(text.replace('COMMAND', inScript ?? command).replace('REASON', () => shown));
         this.code = code;
-        /** Whether Redis replied with it. The connection then still works. */
+        /** Whether the error is a reply of Redis. The connection then still works. */
         this.isReply = isReply;
-        /** Whether Redis does not have the command: it is too old, or the command was removed. */
+        /**
+         * Whether Redis lacks the command, because Redis is too old, or the command was removed.
+         */
         this.isUnknownCommand = /^ERR unknown (sub|Redis )?command/i.test(reason);
     }
 }
 
 /** One connection, which is never reopened. All methods reject with a `BrokerError`. */
 class Connection {
-    /** Why it closed. ioredis tells commands only that it did. @type {Error | undefined} */
+    /**
+     * Why the connection closed. ioredis rejects the commands without that reason.
+     *
+     * @type {Error | undefined}
+     */
     #error;
 
     constructor(/** @type {Endpoint} */ endpoint, /** @type {Access} */ { tls }) {
         const { host, port, primaryAddress, serverName = host, usesTls } = endpoint;
-        // Providers tell their servers apart by this name (SNI). Node.js sends none by itself.
+        // Providers tell their servers apart by this name (SNI), which Node.js does not send by
+        // default.
         const servername = isIP(serverName) ? undefined : serverName;
 
-        // As an argument, ioredis would read the host as a URL, and refuse an IPv6 address.
+        // The host goes into the options. ioredis would read a separate argument as a URL, and
+        // refuse an IPv6 address.
         this.client = new Redis({
             disableClientInfo: true,
             enableReadyCheck: false,
@@ -126,7 +149,8 @@ class Connection {
             return connection;
         } catch (/** @type {any} */ error) {
             connection.close();
-            // Redis says why it closes a new connection, but ioredis may miss that.
+            // Redis sends a reason before closing a new connection, but ioredis may lose that
+            // reason. A plain TCP connection can read the reason.
             const cause = ['closed', 'other'].includes(error.code) && (await probeTcp(endpoint));
             throw cause ? new BrokerError(cause) : error;
         }
@@ -136,19 +160,29 @@ class Connection {
         return this.client.status === 'ready';
     }
 
-    /** @type {(command: string, ...args: (string | number | Buffer)[]) => Promise<any>} such as `'CLIENT LIST'` */
-    call = (command, ...args) => {
+    /**
+     * Sends a Redis command, and resolves with the reply. `command` may have several words, such as
+     * `'CLIENT LIST'`.
+     *
+     * @type {(command: string, ...args: (string | number | Buffer)[]) => Promise<any>}
+     */
+    execute = (command, ...args) => {
         const [name, ...words] = command.toLowerCase().split(' ');
         return this.#settle(this.client.call(name, ...words, ...args), command);
     };
 
-    /** Reads a part of a list, and keeps its bytes as they are. @type {(key: string, start: number, stop: number) => Promise<any>} */
+    /**
+     * Reads a part of a list as buffers, so that no byte is changed.
+     *
+     * @type {(key: string, start: number, stop: number) => Promise<any>}
+     */
     range = (key, start, stop) =>
         this.#settle(this.client.lrangeBuffer(key, start, stop), 'LRANGE');
 
     async ping() {
-        // A Redis that cannot save refuses PING, but can still be read. The ACL of core has no PING.
-        const reply = await this.call('PING').catch(fallback('PONG', 'cannotSave', 'forbidden'));
+        // A Redis that cannot save refuses PING, but can still be read. The ACL of core has no
+        // PING.
+        const reply = await this.execute('PING').catch(fallback('PONG', 'cannotSave', 'forbidden'));
         if (reply !== 'PONG') {
             throw new BrokerError('this is no Redis');
         }
@@ -158,7 +192,10 @@ class Connection {
         this.client.disconnect();
     }
 
-    /** Not by ioredis, which prints a warning if Redis needs no password. */
+    /**
+     * Sends AUTH. The login of ioredis is not used, because ioredis prints a warning if Redis needs
+     * no password.
+     */
     async #authenticate(/** @type {Access} */ { username, password }) {
         if (username || password) {
             const args = [...(username ? [username] : []), password ?? ''];
@@ -184,8 +221,8 @@ class Connection {
 }
 
 /**
- * Anybody can announce a server that is no Redis. Some replies make the parser of ioredis throw, which would
- * end the process. This closes the connection instead.
+ * Anybody can announce a server that is no Redis. Some replies make the parser of ioredis throw,
+ * which would end the process. This guard closes the connection instead.
  */
 function guardParser(/** @type {import('node:net').Socket} */ socket) {
     const emit = socket.emit.bind(socket);
@@ -204,7 +241,8 @@ function guardParser(/** @type {import('node:net').Socket} */ socket) {
 }
 
 /**
- * For `catch`: gives `value` for an error with one of these codes, and throws any other.
+ * Makes a handler for `catch` that returns `value` for an error with one of these codes, and throws
+ * any other error.
  *
  * @type {<T>(value: T, ...codes: string[]) => (error: BrokerError) => T}
  */
@@ -217,7 +255,10 @@ function fallback(value, ...codes) {
     };
 }
 
-/** For `catch`: the broker has just answered, so a timeout has this cause. */
+/**
+ * Makes a handler for `catch` that replaces a timeout with a more exact cause. Use the handler only
+ * if the broker has just answered another command.
+ */
 function timeoutMeans(/** @type {string} */ cause) {
     return (/** @type {BrokerError} */ error) => {
         throw error.code === 'timeout' ? new BrokerError(cause) : error;

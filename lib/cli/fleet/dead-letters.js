@@ -1,7 +1,8 @@
 // @ts-check
 'use strict';
 
-// Reads and moves dead letters. Each is an unchanged packet, and the newest is on the left of its list.
+// Reads and moves dead letters. A dead letter is an unchanged packet in a list, with the newest on
+// the left.
 
 const { decode } = require('../../queue/packet.js');
 const { distinct } = require('./broker.js');
@@ -10,10 +11,10 @@ const { DEAD_SUFFIX } = require('./keys.js');
 const { Observer } = require('./observer.js');
 const { error } = require('./problems.js');
 
-/** Messages in one round trip. They may be large. */
+/** How many messages one round trip handles. The number is small, because messages may be large. */
 const BATCH = 20;
 
-/** Moves the dead letter ARGV[1], or else the oldest one. Returns 0 if it is gone. */
+/** Requeues the dead letter ARGV[1], or else the oldest. Returns 0 if that dead letter is gone. */
 const REQUEUE = `${LUA_CALL}
 local dead, queue, missing = unpack(KEYS)
 local letter = ARGV[1] or call('LINDEX', dead, -1)
@@ -26,14 +27,17 @@ call('LREM', missing, 0, '')
 call('LPUSH', queue, letter)
 return call('LREM', dead, -1, letter)`;
 
-/** The dead letters of one queue on one broker. Those that arrive after `length` was read are left alone. */
+/**
+ * The dead letters of one queue on one broker. Dead letters that arrive after `length` was read are
+ * left alone.
+ */
 class DeadLetterList {
     #connection;
     #keys;
 
     /**
      * @param {Connection} connection
-     * @param {string} key - of the queue
+     * @param {string} key - the key of the queue
      * @param {number} length
      */
     constructor(connection, key, length) {
@@ -43,7 +47,8 @@ class DeadLetterList {
     }
 
     /**
-     * Yields the newest first. Positions count from the right, so no push or removal makes it skip one.
+     * Yields the dead letters, newest first. Positions count from the right, so a push, or the
+     * removal of a yielded dead letter, does not shift the rest.
      *
      * @returns {AsyncGenerator<Buffer>}
      */
@@ -57,7 +62,10 @@ class DeadLetterList {
         }
     }
 
-    /** Puts back all dead letters, or those with this id. Yields how many each step has moved. */
+    /**
+     * Requeues all dead letters, or only the dead letters with this id. Yields how many each step
+     * has moved.
+     */
     async *requeue(/** @type {string | undefined} */ id) {
         if (id === undefined) {
             for (let rest = this.length; rest > 0; rest -= BATCH) {
@@ -75,7 +83,7 @@ class DeadLetterList {
 
     /** @returns {Promise<number>} */
     #move(/** @type {Buffer[]} */ ...letter) {
-        return this.#connection.call('EVAL', REQUEUE, 3, ...this.#keys, ...letter);
+        return this.#connection.execute('EVAL', REQUEUE, 3, ...this.#keys, ...letter);
     }
 }
 
@@ -94,7 +102,8 @@ function describe(/** @type {Buffer} */ packet) {
  *
  * @param {import('../options.js').Settings} settings
  * @param {(list: DeadLetterList, place: { queue: string, broker: string }) => Promise<void>} visit
- * @returns the number of brokers that were `asked`, and of their dead letters. `unknown` says what was missed
+ * @returns the number of brokers that were `asked`, and of their dead letters. `unknown` says why
+ *     the result may be incomplete
  */
 async function visitDeadLetters(settings, visit) {
     const observer = new Observer({ ...settings, isEager: true }).on('notice', console.error);
@@ -114,13 +123,14 @@ async function visitDeadLetters(settings, visit) {
             unknown.add(`${address} has dead letters that a drain has staged`);
         }
         try {
-            // A stranger may have its address by now, and must not get the password.
+            // A stranger may have the address of a removed broker by now, and must not get the
+            // password.
             if (removed) {
                 throw new Error(`is no longer ${removed === 'unlisted' ? 'listed' : 'announced'}`);
             }
             connection = await Connection.open(endpoint, access);
             for (const key of keys) {
-                const length = await connection.call('LLEN', key + DEAD_SUFFIX);
+                const length = await connection.execute('LLEN', key + DEAD_SUFFIX);
                 const place = { queue: fleet.nameOf(key), broker: address };
 
                 total += length;

@@ -2,17 +2,19 @@
 'use strict';
 
 // The names that @imqueue/core, our transport and `imq-announcer drain` use in Redis.
-// __test__/fixtures/keys.json has an example of each.
+// __test__/fixtures/keys.json has an example of each name.
 
 const { decode, isReplyQueue } = require('../../queue/packet.js');
 
-/** A drain holds this key while it lives. The keys that it stages begin with it. */
+/**
+ * The lock that a running drain holds. The names of the drain's staged keys begin with this text.
+ */
 const DRAIN_LOCK = 'imqueue-broker:drain';
 
 /** The set of all staged keys. */
 const DRAIN_INDEX = 'imqueue-broker:staged';
 
-/** Follows the key of a queue, and names the list of its dead letters. */
+/** The key of a queue plus this suffix is the list of the queue's dead letters. */
 const DEAD_SUFFIX = ':dead-letters';
 
 const UUID = '[0-9a-f-]{36}';
@@ -26,7 +28,7 @@ const CONNECTION = /^(.+):(reader|writer|watcher|subscription|leases):(pid:\d+:h
  * @param {string} key
  * @param {string} type - as TYPE replies
  * @returns {{ role: 'queue' | 'delayed' | 'dead' | 'lease' | 'staged', queue: string } | undefined}
- *     `queue` is the key of the queue that it belongs to
+ *     `queue` is the key of the queue to which `key` belongs
  */
 function parseKey(key, type) {
     const [, original] = STAGED.exec(key) ?? [];
@@ -49,19 +51,26 @@ function parseKey(key, type) {
         : undefined;
 }
 
-/** Returns `undefined` for a connection that is not of core. `owner` identifies the process. */
+/**
+ * Returns `undefined` for a name that neither core nor our transport gives to a connection. `owner`
+ * identifies the process.
+ */
 function parseConnectionName(/** @type {string} */ name) {
     const [, queue, channel, owner] = CONNECTION.exec(name) ?? [];
     return queue ? { queue, channel, owner } : undefined;
 }
 
-/** Core 2.x returns the lease of a reply to its key without ":client". But a real queue may have such a name. */
+/**
+ * Whether a key may hold misplaced replies. Core 2.x requeues a leased reply to the key of the
+ * reply queue without ":client". But a real queue may have such a name too.
+ */
 function mayHoldStrayReplies(/** @type {string} */ key) {
     return /Client-[^:]+-\d+$/.test(key);
 }
 
 /**
- * Other applications have messages with an id and a sender, too. So nothing may differ, as for the drain.
+ * Tells whether a value is a packet of core. Other applications also have messages with an id and a
+ * sender, so the fields must match exactly. The drain has the same rule.
  *
  * @returns {'message' | 'reply' | 'foreign'} `reply` is the answer to an rpc call
  */

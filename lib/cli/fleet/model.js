@@ -25,15 +25,22 @@ const FOLLOW_MS = 1300;
 /** 10.0.0.9 comes before 10.0.0.10. */
 const { compare } = new Intl.Collator('en', { numeric: true });
 
-/** Brokers, queues and their problems. No I/O, and the time is an argument, in ms. */
+/**
+ * The model of the fleet: brokers, queues and their problems. The model does no I/O, and gets the
+ * time as an argument, in ms.
+ */
 class Fleet {
-    /** By address. @type {Map<string, ObservedBroker>} */
+    /** The brokers, by address. @type {Map<string, ObservedBroker>} */
     brokers = new Map();
     /** The keys of the queues to count on each broker. @type {string[]} */
     queues = [];
     /** @type {number | undefined} */
     firstHeardAt;
-    /** The entries of the list that have no address yet. Brokers may be missing. @type {Set<string>} */
+    /**
+     * The entries of the list that have no address yet. Brokers may be missing.
+     *
+     * @type {Set<string>}
+     */
     unresolved = new Set();
     #listens;
     /** When each queue last had a consumer. @type {Map<string, number>} */
@@ -51,10 +58,10 @@ class Fleet {
 
     /** How many Redis servers are announced or listed. */
     get announced() {
-        return distinct([...this.brokers.values()].filter(it => !it.removed)).length;
+        return distinct([...this.brokers.values()].filter(broker => !broker.removed)).length;
     }
 
-    /** Why it is not discovered. */
+    /** Why the discovery of the fleet is not complete. */
     get awaited() {
         return this.unresolved.size > 0
             ? `${list([...this.unresolved])} has no address`
@@ -72,7 +79,8 @@ class Fleet {
         const intervals = [...this.brokers.values()].map(({ interval }) => interval || 1000);
         const isRoundOver = now - this.#startedAt > RELAY_MS + Math.max(0, ...intervals);
 
-        // Brokers may learn late of a new pod. The others then follow the first one.
+        // Brokers may learn late of a new pod. So after the first heartbeat, the other brokers get
+        // some more time.
         return isRoundOver && now - (this.firstHeardAt ?? this.#startedAt) > FOLLOW_MS;
     }
 
@@ -106,7 +114,9 @@ class Fleet {
             symptoms.push(error('nothingHeard', 'No broker is announced. `doctor` says why'));
         }
         const problems = this.#confirm(symptoms, now);
-        const unknown = live.flatMap(it => gapsOf(it, shown).map(gap => `${it.address} ${gap}`));
+        const unknown = live.flatMap(broker =>
+            gapsOf(broker, shown).map(gap => `${broker.address} ${gap}`),
+        );
 
         if (!isDiscovered || live.length === 0) {
             unknown.push(this.awaited);
@@ -125,7 +135,10 @@ class Fleet {
         return { brokers: all.map(broker => broker.view()), queues, problems, hasPending, unknown };
     }
 
-    /** A queue that is read at once never has a key. Only its consumers show it. */
+    /**
+     * Returns the keys of all queues. A queue whose messages are taken at once has no key in Redis,
+     * so the connections of consumers count too.
+     */
     #findQueues(/** @type {ObservedBroker[]} */ brokers, /** @type {number} */ now) {
         const consumed = brokers.flatMap(({ reading }) => [...(reading.consumers?.keys() ?? [])]);
         const found = brokers.flatMap(({ reading }) => reading.found?.queues ?? []);
@@ -136,12 +149,13 @@ class Fleet {
                 this.#consumedAt.delete(key);
             }
         }
-        // Each rpc client has a reply queue. Those that it alone reads, and everywhere, need no count.
+        // Each rpc client has a reply queue. A reply queue needs no count if exactly one client
+        // reads the queue on each broker.
         const isRead = (/** @type {string} */ key) =>
             brokers.every(
                 ({ reading: { consumers } }) =>
                     !consumers ||
-                    consumers.get(key)?.every((it, index) => index === 0 && it.idle < 2),
+                    consumers.get(key)?.every(({ idle }, index) => index === 0 && idle < 2),
             );
         const counted = [...new Set(consumed)].filter(key => !(isReplyQueue(key) && isRead(key)));
 
@@ -161,7 +175,10 @@ class Fleet {
         return errorsFirst(problems);
     }
 
-    /** `imq:shop:Orders` keeps its prefix, since `shop:Orders` is another queue. */
+    /**
+     * The name to show for a queue: its key without the prefix. `imq:shop:Orders` keeps its prefix,
+     * since `shop:Orders` is another queue.
+     */
     nameOf(/** @type {string} */ key) {
         const name = key.slice(this.#prefix.length);
         return key.startsWith(this.#prefix) && !name.includes(':') ? name : key;
@@ -196,7 +213,7 @@ function totals(key, brokers, needed = 'every') {
         const known = readings.flatMap(reading => read(reading) ?? []);
         const isEnough =
             known.length > 0 && (needed === 'some' || known.length === readings.length);
-        return isEnough ? known.reduce((a, b) => a + b) : null;
+        return isEnough ? known.reduce((total, part) => total + part) : null;
     };
     const owners = readings
         .flatMap(({ consumers }) => consumers?.get(key) ?? [])

@@ -13,8 +13,8 @@ const { Fleet } = require('./model.js');
 const { BrokerPoller, OVERDUE_MS } = require('./poller.js');
 
 /**
- * @typedef {import('../options.js').Settings & { isEager?: boolean }} ObserverOptions - `isEager` is
- *     for commands that end: they scan all keys at once
+ * @typedef {import('../options.js').Settings & { isEager?: boolean }} ObserverOptions - `isEager`
+ *     is for commands that print once and exit, which scan all keys at once
  */
 
 const POLL_MS = 1000;
@@ -22,14 +22,18 @@ const DEFAULT_WAIT_SECONDS = 15;
 const DEFAULT_LOOKUP_SECONDS = 5;
 
 /**
- * Feeds the model: hears brokers or reads their list, and polls each one. It takes no heartbeat from the services of
- * this host. It runs until the process exits.
+ * Feeds the model: finds brokers by their heartbeats or in a list, and polls each broker. The
+ * observer takes no heartbeat away from the services of this host, and runs until the process
+ * exits.
  *
  * @extends {EventEmitter<{ tick: [], change: [import('./types.js').Change], notice: [string] }>}
  */
 class Observer extends EventEmitter {
     #settings;
-    /** By address: the entry that names a broker itself. Its login and its scheme apply, however the broker is found. */
+    /**
+     * The entries that name a single broker, by address. The login and the scheme of such an entry
+     * apply even if the broker is found in another way.
+     */
     #ownEntries;
     /** @type {Map<ObservedBroker, { poller: BrokerPoller, running?: Promise<void> }>} */
     #polls = new Map();
@@ -38,7 +42,7 @@ class Observer extends EventEmitter {
     /** The text of the last change. @type {WeakMap<ObservedBroker, string>} */
     #reported = new WeakMap();
 
-    /** @throws {UsageError} if it cannot listen, such as with an unreadable key file */
+    /** @throws {UsageError} if a manager cannot start, such as with an unreadable key file */
     constructor(/** @type {ObserverOptions} */ settings) {
         super();
         const { keyFile, list, listens, mustBeAnnounced = [], name, port, prefix } = settings;
@@ -52,13 +56,14 @@ class Observer extends EventEmitter {
         );
         this.fleet = new Fleet(prefix, now(), listens);
         this.fleet.unresolved = new Set(entries.map(({ shown }) => shown));
-        /** At most a second old. */
+        /** The latest state of the fleet, which is at most a second old. */
         this.snapshot = this.fleet.update(now());
-        /** It hears the heartbeats. */
+        /** The manager that listens for heartbeats, if the command listens at all. */
         this.manager = listens ? this.#follow({ keyFile, name, port }) : undefined;
         this.manager?.on('add', server => this.#announced(server));
         this.manager?.on('update', server => this.#announced(server, true));
-        // One manager for each entry tells which entries have an address, even if they overlap.
+        // Each entry gets its own manager. That shows which entries have an address, even if two
+        // entries lead to the same broker.
         for (const entry of entries) {
             const manager = this.#follow({ brokers: [entry.shown] });
 
@@ -70,7 +75,10 @@ class Observer extends EventEmitter {
         }, POLL_MS);
     }
 
-    /** For commands that print once: the fleet when all is heard and counted. */
+    /**
+     * Returns one snapshot, after all brokers are found and all queues are counted. This method is
+     * for commands that print once.
+     */
     static async inspect(/** @type {ObserverOptions} */ settings) {
         const observer = new Observer({ ...settings, isEager: true }).on('notice', console.error);
 
@@ -78,7 +86,7 @@ class Observer extends EventEmitter {
         return observer.settle();
     }
 
-    /** Returns the broker at this address. It is polled from now on, announced or not. */
+    /** Returns the broker at this address. The broker is polled from now on, announced or not. */
     add(/** @type {import('./connection.js').Endpoint} */ { host, port }) {
         const address = endpointOf({ host, port });
         const { login, usesTls } = this.#ownEntries.get(address) ?? {};
@@ -90,8 +98,9 @@ class Observer extends EventEmitter {
     }
 
     /**
-     * Listens until each broker had its turn and `expect` are heard, for at most `wait` seconds.
-     * With `wait` alone, it listens for all that time. A list is complete once DNS has answered.
+     * Listens until each broker had the time for a heartbeat, and `expect` brokers are found, but
+     * for at most `wait` seconds. With `wait` and no `expect`, listens for the whole time. A list
+     * is complete once DNS has answered.
      *
      * @param {{ expect?: number, wait?: number }} limits
      */
@@ -107,16 +116,20 @@ class Observer extends EventEmitter {
 
     /** Returns a fresh snapshot. Its problems may not be confirmed yet. */
     async count() {
-        // The first poll finds the queues, and the second counts them.
+        // The first poll finds the queues, and the second poll counts their messages.
         await this.#refresh();
-        // While we waited for a slow broker, the timer may have started polls that lack its queues.
+        // While we waited for a slow broker, the timer may have started polls that do not know the
+        // queues of that broker.
         await Promise.all([...this.#polls.values()].map(({ running }) => running));
         await this.#refresh();
         this.snapshot = this.fleet.update(now());
         return this.snapshot;
     }
 
-    /** Returns a fresh snapshot, after what looks wrong has passed or is confirmed. */
+    /**
+     * Returns a fresh snapshot, after a limited wait for each pending symptom to end or to become a
+     * problem.
+     */
     async settle() {
         await this.count();
         for (
@@ -129,9 +142,11 @@ class Observer extends EventEmitter {
     }
 
     /**
-     * The key of a queue, or all keys that it may have if no such queue was seen.
+     * Returns the key of a queue. If no such queue was seen, returns all keys that the name could
+     * mean.
      *
-     * @param {string} name - a key, or a name under our prefix or that of `@imqueue/job`
+     * @param {string} name - a key, or a name under our prefix or under the prefix of
+     *     `@imqueue/job`
      */
     keysOf(name) {
         const { prefix } = this.#settings;
@@ -150,7 +165,8 @@ class Observer extends EventEmitter {
     async backlog(name) {
         const keys = this.keysOf(name);
 
-        // The first poll of a broker tells whether it is another address of a known one.
+        // The first poll of a broker tells whether its address is only a second address of a known
+        // broker.
         await Promise.all(
             [...this.#polls].map(([{ reading }, { running }]) =>
                 reading.pingMs || reading.fault ? undefined : running,
@@ -168,7 +184,9 @@ class Observer extends EventEmitter {
             });
             return [...byKey.values()];
         });
-        return (await Promise.all(counts)).flat().reduce((sum, it) => sum + it.waiting + it.due, 0);
+        return (await Promise.all(counts))
+            .flat()
+            .reduce((sum, { due, waiting }) => sum + waiting + due, 0);
     }
 
     /** Starts a manager, and follows its removals. */
@@ -185,7 +203,7 @@ class Observer extends EventEmitter {
                 (server, reason) => {
                     const broker = this.add(server);
                     const isIn = (/** @type {Observer['manager']} */ manager) =>
-                        manager?.servers.some(it => endpointOf(it) === broker.address);
+                        manager?.servers.some(member => endpointOf(member) === broker.address);
 
                     broker.isListed = this.#lists.some(isIn);
                     if (!broker.isListed && !(reason === 'unlisted' && isIn(this.manager))) {
@@ -240,7 +258,10 @@ class Observer extends EventEmitter {
         return Promise.all(brokers.map(broker => this.#poll(broker)));
     }
 
-    /** One poll at a time for each broker. One that hangs delays no other. */
+    /**
+     * Polls a broker, unless its previous poll still runs. A broker that hangs delays no other
+     * broker.
+     */
     #poll(/** @type {ObservedBroker} */ broker) {
         const poll = this.#polls.get(broker) ?? {
             poller: new BrokerPoller(broker.endpoint, this.#settings),

@@ -21,17 +21,17 @@ const { Scanner } = require('./scanner.js');
 
 /**
  * @typedef {object} Consumer
- * @property {string} owner - its process
- * @property {number} idle - seconds in which it has sent no command
- * @property {boolean} [isAtLimit] - whether it waits for a free slot of its `concurrency`
+ * @property {string} owner - the process of the consumer
+ * @property {number} idle - seconds in which the consumer has sent no command
+ * @property {boolean} [isAtLimit] - whether the consumer waits for a free slot of its `concurrency`
  */
 
 /**
- * The result of one poll. What is not known is missing.
+ * The result of one poll. A field is missing if its value is unknown.
  *
  * @typedef {object} Reading
- * @property {import('./types.js').Fault} [fault] - why it cannot be read, or refuses writes
- * @property {number} [pingMs] - present if it can be read
+ * @property {import('./types.js').Fault} [fault] - why the broker cannot be read, or refuses writes
+ * @property {number} [pingMs] - present if the broker can be read
  * @property {boolean} [isWritable]
  * @property {boolean} [isDraining]
  * @property {Record<string, string>} [info] - the fields of INFO
@@ -41,13 +41,19 @@ const { Scanner } = require('./scanner.js');
  * @property {string[]} [refusals] - the commands that Redis refused
  */
 
-/** Steps of SCAN: in each poll, and in the first poll of a command that ends. */
+/**
+ * How many SCAN commands a poll may send. `eager` applies to the first scan of a CLI command that
+ * prints once and exits.
+ */
 const STEPS = { poll: 4, eager: 10_000 };
 
-/** Services look for due messages every 5 s (`watcherCheckDelay`), even if no event tells them. */
+/**
+ * A delayed message is overdue after being due for this time. Services look for due messages every
+ * 5 s (`watcherCheckDelay`), even without an expiry event.
+ */
 const OVERDUE_MS = 7000;
 
-/** Polls one broker. Changes nothing in it. */
+/** Polls one broker, and changes no data there. */
 class BrokerPoller {
     #endpoint;
     #settings;
@@ -69,8 +75,9 @@ class BrokerPoller {
 
     /**
      * @param {string[]} queues - the keys to count
-     * @param {boolean} mayConnect - false once it is not announced: a stranger may have its address
-     *     by then, and must not get the password. So even a connection that hangs is kept
+     * @param {boolean} mayConnect - false once the broker is no longer announced. A stranger may
+     *     have the address by then, and must not get the password. So even a connection that hangs
+     *     is kept
      * @returns {Promise<Reading>} never rejects
      */
     async poll(queues, mayConnect) {
@@ -83,7 +90,7 @@ class BrokerPoller {
         return this.#last;
     }
 
-    /** As services do, this tries the other addresses of a name that has led to a replica. */
+    /** Tries the other addresses of a name that has led to a replica, as services do. */
     async #findPrimary(/** @type {string[]} */ queues) {
         const standby = this.#last;
         const tried = this.#session?.connection.client.stream.remoteAddress;
@@ -125,7 +132,7 @@ class BrokerPoller {
         }
     }
 
-    /** Counts these queues now. Rejects if the first cannot be counted. */
+    /** Counts these queues now. Rejects if the first queue cannot be counted. */
     async count(/** @type {string[]} */ queues) {
         const connection = this.#session?.connection;
         const { found } = this.#last;
@@ -167,7 +174,7 @@ class BrokerPoller {
         const pingMs = now() - start;
         const info = await readInfo(connection).catch(timeoutMeans('no long reply')).catch(refused);
 
-        // Valkey has the second name.
+        // Valkey calls the field `server_mode`.
         if ((info?.redis_mode ?? info?.server_mode) === 'sentinel') {
             throw new BrokerError('this is Sentinel');
         }
@@ -175,7 +182,7 @@ class BrokerPoller {
         const found = await scanner.advance(steps).catch(refused);
         let { consumers, counts } = this.#last;
 
-        // At most 200 queues a second, on average.
+        // To limit the load on Redis, count at most 200 queues a second, on average.
         if (isEager || !counts || start - this.#countedAt > 5 * queues.length) {
             this.#countedAt = start;
             counts = await countMessages(connection, queues, found).catch(refused);
@@ -187,7 +194,7 @@ class BrokerPoller {
         }
         const reading = { consumers, counts, found, info, pingMs, refusals };
 
-        // The write comes last: if it hangs, so does the connection.
+        // The write comes last, because a write that hangs blocks the connection.
         return {
             ...reading,
             isDraining: await isDraining(connection),
@@ -195,7 +202,10 @@ class BrokerPoller {
         };
     }
 
-    /** The cost of CLIENT LIST grows with the connections. It is urgent only if something happens. */
+    /**
+     * Whether to send CLIENT LIST again, whose cost grows with the connections. A new list is
+     * urgent only if the number of connections has changed, or if messages wait.
+     */
     #isListStale(/** @type {number} */ connections, /** @type {Reading['counts']} */ counts) {
         const isUrgent =
             connections !== this.#listed.connections ||
@@ -216,35 +226,39 @@ function toFault(/** @type {unknown} */ error) {
     return { code, message };
 }
 
-/** Redis refuses LPUSHX whenever it refuses LPUSH. Without the key, it writes nothing. */
-async function tryWrite(/** @type {Connection} */ { call }, /** @type {string} */ prefix) {
+/**
+ * Tests whether the broker takes writes. Redis refuses LPUSHX whenever LPUSH would be refused, but
+ * LPUSHX writes nothing to a key that does not exist.
+ */
+async function tryWrite(/** @type {Connection} */ { execute }, /** @type {string} */ prefix) {
     try {
-        await call('LPUSHX', `${prefix}:doctor:${randomUUID()}`, '').catch(
+        await execute('LPUSHX', `${prefix}:doctor:${randomUUID()}`, '').catch(
             timeoutMeans('no write'),
         );
         return { isWritable: true };
     } catch (/** @type {any} */ error) {
-        // A read-only user says nothing about services.
+        // Our user may be read-only, which does not show whether services can write.
         return error.code === 'forbidden' ? {} : { isWritable: false, fault: toFault(error) };
     }
 }
 
 /** In a Redis Cluster, the keys of a drain may belong to another node than the queues. */
-function isDraining(/** @type {Connection} */ { call }) {
-    return call('EXISTS', DRAIN_LOCK).then(Boolean, fallback(undefined, 'forbidden', 'cluster'));
+function isDraining(/** @type {Connection} */ { execute }) {
+    return execute('EXISTS', DRAIN_LOCK).then(Boolean, fallback(undefined, 'forbidden', 'cluster'));
 }
 
-async function readInfo(/** @type {Connection} */ { call }) {
-    const text = (await Promise.all([call('INFO'), call('INFO', 'commandstats')])).join('\n');
+async function readInfo(/** @type {Connection} */ { execute }) {
+    const text = (await Promise.all([execute('INFO'), execute('INFO', 'commandstats')])).join('\n');
     return Object.fromEntries([...text.matchAll(/^(\w+):(.*)/gm)].map(([, ...pair]) => pair));
 }
 
-async function listConsumers(/** @type {Connection} */ { call }) {
-    const text = await call('CLIENT LIST');
+async function listConsumers(/** @type {Connection} */ { execute }) {
+    const text = await execute('CLIENT LIST');
 
-    // Services also work where connections cannot have names. Their consumers are then unknown, not absent.
+    // Services also work on a Redis that refuses to name connections. The consumers are then
+    // unknown, not absent. On such a Redis, the command below throws.
     if (!text.includes(':pid:') && / name= .* cmd=(b?rpop|b?lmove|lpush|zadd)\b/.test(text)) {
-        await call('CLIENT SETNAME', '');
+        await execute('CLIENT SETNAME', '');
     }
     const clients = text.matchAll(/ name=(\S+) .*?idle=(\d+) flags=(\w+)(?:.*? cmd=(\S+))?/g);
     /** @type {Map<string, Consumer[]>} */
@@ -255,9 +269,9 @@ async function listConsumers(/** @type {Connection} */ { call }) {
         if (client?.channel === 'reader') {
             const list = consumers.get(client.queue) ?? [];
             list.push({
-                // The flag "b": it is blocked, and so waits for a message.
+                // The flag "b" means that the connection is blocked, and so waits for a message.
                 idle: flags.includes('b') ? 0 : Number(idle),
-                // While our reader waits for a slot, it sends this command every second.
+                // Our reader sends LLEN every second while waiting for a free slot.
                 isAtLimit: command === 'llen',
                 owner: client.owner,
             });
@@ -267,12 +281,17 @@ async function listConsumers(/** @type {Connection} */ { call }) {
     return consumers;
 }
 
-/** @type {(connection: Connection, queues: string[], found?: Found) => Promise<Map<string, Counts>>} */
-async function countMessages({ call }, queues, found) {
+/**
+ * @type {(connection: Connection, queues: string[], found?: Found) => Promise<Map<string, Counts>>}
+ */
+async function countMessages({ execute }, queues, found) {
     const counts = new Map();
-    /** @type {(queue: string, field: keyof Counts, ...command: Parameters<typeof call>) => Promise<number>} */
+    /**
+     * @type {(queue: string, field: keyof Counts, ...command: Parameters<typeof execute>) =>
+     *     Promise<number>}
+     */
     const add = async (queue, field, ...command) => {
-        const count = Number(await call(...command).catch(fallback(0, 'wrongType')));
+        const count = Number(await execute(...command).catch(fallback(0, 'wrongType')));
         counts.get(queue)[field] += count;
         return count;
     };
@@ -294,7 +313,9 @@ async function countMessages({ call }, queues, found) {
         [queue, `${queue}:delayed`, 'zset'],
         [queue, queue + DEAD_SUFFIX, 'list'],
     ]);
-    const indexed = await call('SMEMBERS', DRAIN_INDEX).catch(fallback([], 'forbidden', 'cluster'));
+    const indexed = await execute('SMEMBERS', DRAIN_INDEX).catch(
+        fallback([], 'forbidden', 'cluster'),
+    );
     for (const key of new Set([...indexed, ...(found?.staged ?? [])])) {
         const type = key.endsWith(':delayed') ? 'zset' : 'list';
         const queue = parseKey(key, type)?.queue;
@@ -303,7 +324,7 @@ async function countMessages({ call }, queues, found) {
         }
     }
 
-    // An ACL may hide the queues of another prefix. Only these are then unknown.
+    // An ACL may hide the queues of another prefix. Only the hidden queues are then unknown.
     const results = await Promise.allSettled(
         keys.map(([queue, key, type]) => addKey(queue, key, type)),
     );

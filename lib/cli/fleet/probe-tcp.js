@@ -8,11 +8,12 @@ const { after } = require('../../util/time.js');
 const CONNECT_TIMEOUT_MS = 2000;
 
 /**
- * Opens and closes a TCP connection. It sends nothing, so also no password.
+ * Opens and closes a TCP connection. The probe sends nothing, so a stranger at the address gets no
+ * password.
  *
  * @param {{ host: string, port: number }} address
  * @param {number} [listenMs] - how long to wait for a refusal of Redis, such as `maxclients`
- * @returns {Promise<Error | undefined>} why the connection failed, if it did
+ * @returns {Promise<Error | undefined>} why the connection failed, or `undefined` on success
  */
 function probeTcp({ host, port }, listenMs = 100) {
     return new Promise(resolve => {

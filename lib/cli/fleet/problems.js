@@ -1,7 +1,8 @@
 // @ts-check
 'use strict';
 
-// What the polls show to be wrong. `doctor`, the tables and the dashboard all report these.
+// Finds the problems that the polls show. `doctor`, the tables and the dashboard all report these
+// problems.
 
 const { list, plural } = require('../format.js');
 const { NEEDS_HASH_TAG } = require('./connection.js');
@@ -9,12 +10,21 @@ const { isReplyQueue } = require('./keys.js');
 
 /** @typedef {import('./broker.js').ObservedBroker} ObservedBroker */
 /** @typedef {import('./types.js').Problem} Problem */
-/** @typedef {Problem & { forMs?: number }} Symptom - a problem once it has lasted `forMs`, like an alert */
+/**
+ * @typedef {Problem & { forMs?: number }} Symptom - becomes a problem after lasting for `forMs`,
+ *     like an alert
+ */
 
-/** Consumers need a moment to connect to a new broker. */
+/**
+ * How long most symptoms must last to become a problem. For example, consumers need a moment to
+ * connect to a new broker.
+ */
 const CONFIRM_MS = 3000;
 
-/** A reader sends commands while handlers run, and also at its concurrency limit. So a pause is a hang. */
+/**
+ * A consumer that sends no command for this time has stalled. A healthy consumer sends commands
+ * while handlers run, and also at its concurrency limit.
+ */
 const STALLED_SECONDS = 5;
 
 const NEARLY_FULL = 0.8;
@@ -31,12 +41,15 @@ const error = (code, message, subject) => ({ level: 'error', code, subject, mess
 /** @type {typeof error} */
 const warning = (code, message, subject) => ({ level: 'warning', code, subject, message });
 
-/** In cluster mode, keys may be used together only if they have the same text between their first braces. */
+/**
+ * In cluster mode, one command may use only keys with the same hash tag: the text between the first
+ * braces.
+ */
 const HASH_TAG = /^[^{]*\{[^}]+\}/;
 
 /**
  * @param {ObservedBroker} broker
- * @param {string} prefix - of the queues
+ * @param {string} prefix - the prefix of the queues
  * @param {number} now
  * @returns {Generator<Symptom>}
  */
@@ -100,9 +113,9 @@ function* brokerSymptoms(broker, prefix, now) {
 }
 
 /**
- * @param {string} key - of the queue
+ * @param {string} key - the key of the queue
  * @param {string} name
- * @param {ObservedBroker[]} brokers - those that are not lost
+ * @param {ObservedBroker[]} brokers - the brokers that are not lost
  * @returns {Generator<Symptom>}
  */
 function* queueSymptoms(key, name, brokers) {
@@ -110,14 +123,17 @@ function* queueSymptoms(key, name, brokers) {
         address,
         isUp: !removed,
         consumers: reading.consumers && (reading.consumers.get(key) ?? []),
-        // A drain takes care of its messages.
+        // The messages of a draining broker are not counted, because the drain moves those
+        // messages.
         ...(!reading.isDraining && reading.counts?.get(key)),
     }));
     const sum = (/** @type {'waiting' | 'due' | 'overdue' | 'dead'} */ field, where = parts) =>
         where.reduce((total, part) => total + (part[field] ?? 0), 0);
     const owners = (where = parts, minIdle = 0) => {
         const consumers = where.flatMap(part => part.consumers ?? []);
-        return [...new Set(consumers.filter(it => it.idle >= minIdle).map(it => it.owner))];
+        return [
+            ...new Set(consumers.filter(({ idle }) => idle >= minIdle).map(({ owner }) => owner)),
+        ];
     };
     const addresses = (where = parts) => list(where.map(part => part.address));
     const all = owners();
@@ -162,7 +178,8 @@ function* queueSymptoms(key, name, brokers) {
         const message = `has a consumer at its concurrency limit: ${workers}`;
         yield warning('concurrencyLimit', message, name);
     }
-    // Redis itself tells how long these two have lasted. Until then, they stay pending.
+    // For the next two symptoms, Redis itself tells the duration. Each symptom stays pending until
+    // that duration reaches its limit.
     if (owners(up, 2).length > 0) {
         const stalled = owners(up, STALLED_SECONDS);
         const message = `has a consumer that stopped reading: ${list(stalled)}`;
@@ -177,11 +194,20 @@ function* queueSymptoms(key, name, brokers) {
     }
 }
 
-/** Eviction has lost messages, so it is first. Most other problems can cause the last two. @type {Record<string, number>} */
+/**
+ * The order within a level. Eviction has lost messages, and so comes first. Failed commands and
+ * overdue messages come last, because most other problems can be their cause.
+ *
+ * @type {Record<string, number>}
+ */
 const RANKS = { evictionPolicy: -1, failedCommands: 1, overdue: 2 };
 const rank = (/** @type {Problem} */ { code }) => RANKS[code] ?? 0;
 
-/** Otherwise it keeps the order. @type {<T extends Problem>(problems: T[]) => T[]} */
+/**
+ * Sorts errors before warnings, and then by rank. Equal problems keep their order.
+ *
+ * @type {<T extends Problem>(problems: T[]) => T[]}
+ */
 const errorsFirst = problems =>
     problems.toSorted((a, b) => a.level.localeCompare(b.level) || rank(a) - rank(b));
 

@@ -7,15 +7,23 @@ const { isReplyQueue, mayHoldStrayReplies, parseKey, parsePacket } = require('./
 
 /** @typedef {import('./connection.js').Connection} Connection */
 
-/** Limits memory, metrics and the commands of a poll. */
+/**
+ * The most queues that are tracked. The limit bounds the memory, the metrics and the commands of a
+ * poll.
+ */
 const MAX_QUEUES = 1000;
 
 const KEYS_PER_STEP = 1000;
 
-/** A scan goes on for minutes on a large broker. Leases end much sooner. */
+/**
+ * How long the lease counts of a scan are valid. A scan of a large broker takes minutes, and leases
+ * end much sooner.
+ */
 const LEASES_VALID_MS = 30_000;
 
-/** What one scan of all keys has found. Each scan starts from nothing, so no limit stays exceeded. */
+/**
+ * What one scan of all keys has found. Each scan starts from nothing, so no limit stays exceeded.
+ */
 class Scan {
     startedAt = now();
     isTruncated = false;
@@ -23,7 +31,7 @@ class Scan {
     queues = new Map();
     /** @type {Set<string>} */
     staged = new Set();
-    /** What the keys hold whose names do not tell. @type {Map<string, string>} */
+    /** What a key holds, for each key whose name does not show that. @type {Map<string, string>} */
     inspected = new Map();
 
     hasRoom(/** @type {Map<string, unknown> | Set<string>} */ map, /** @type {string} */ key) {
@@ -45,14 +53,18 @@ class Scanner {
 
     /**
      * @param {Connection} connection
-     * @param {string} prefix - lists under it are queues. Others must show it by their content
+     * @param {string} prefix - a list under this prefix is a queue. Any other list is a queue only
+     *     if its content is a packet
      */
     constructor(connection, prefix) {
         this.#connection = connection;
         this.#prefix = prefix;
     }
 
-    /** Goes on for so many steps, or to the end of the scan. Returns what is known by then. */
+    /**
+     * Continues the scan for this many steps, or to the end of the scan. Returns what is known by
+     * then.
+     */
     async advance(/** @type {number} */ steps) {
         for (const scan = this.#current; steps > 0 && scan !== this.last; steps -= 1) {
             await this.#step();
@@ -76,7 +88,7 @@ class Scanner {
         const type = this.#type;
         const pattern = type === 'zset' ? '*:delayed' : '*';
         const filter = ['MATCH', pattern, 'TYPE', type, 'COUNT', KEYS_PER_STEP];
-        const [cursor, keys] = await this.#connection.call('SCAN', this.#cursor, ...filter);
+        const [cursor, keys] = await this.#connection.execute('SCAN', this.#cursor, ...filter);
 
         for (const key of keys) {
             await this.#add(key, type);
@@ -115,7 +127,10 @@ class Scanner {
         }
     }
 
-    /** Reads one element, once for as long as the key exists. */
+    /**
+     * Reads one element of a key, to tell what the key holds. The result is remembered for as long
+     * as the key exists.
+     */
     async #inspect(/** @type {string} */ key, /** @type {string} */ type) {
         const { inspected } = this.#current;
         if (!this.#current.hasRoom(inspected, key)) {
@@ -123,8 +138,9 @@ class Scanner {
         }
         let verdict = inspected.get(key) ?? this.last?.inspected.get(key);
         if (verdict === undefined) {
-            const { call } = this.#connection;
-            const reply = type === 'list' ? call('LINDEX', key, 0) : call('ZRANGE', key, 0, 0);
+            const { execute } = this.#connection;
+            const reply =
+                type === 'list' ? execute('LINDEX', key, 0) : execute('ZRANGE', key, 0, 0);
             const [first] = [await reply.catch(fallback('', 'forbidden', 'wrongType'))].flat();
             if (typeof first !== 'string') {
                 return 'unknown';

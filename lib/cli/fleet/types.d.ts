@@ -2,7 +2,7 @@
 
 export interface Snapshot {
     brokers: BrokerView[];
-    /** Without the reply queues of rpc clients. */
+    /** All queues, except for the reply queues of rpc clients. */
     queues: QueueView[];
     /** Errors first, and causes before their effects. */
     problems: Problem[];
@@ -13,11 +13,13 @@ export interface Snapshot {
 }
 
 /**
- * - `up`: it sends heartbeats
- * - `listed`: a fixed list or DNS names it, whether it answers or not
- * - `silent`: its heartbeats have lapsed, but it answers. Services still use it
- * - `unannounced`: it answers, but gets no new messages. A sidecar announces `down` for any cause
- * - `lost`: it is not announced, and does not answer
+ * - `up`: the broker sends heartbeats
+ * - `listed`: a fixed list or DNS names the broker, which may or may not answer
+ * - `silent`: the heartbeats have stopped, but the broker answers, and services still use the
+ *   broker
+ * - `unannounced`: the broker answers, but gets no new messages. A sidecar announces `down` for any
+ *   cause
+ * - `lost`: the broker is not announced, and does not answer
  */
 export type State = 'up' | 'listed' | 'silent' | 'unannounced' | 'lost';
 
@@ -25,9 +27,9 @@ export interface BrokerView {
     address: string;
     name: string;
     state: State;
-    /** Why it takes no messages. */
+    /** Why the broker takes no messages. */
     fault?: Fault;
-    /** Services send to it, it has answered, and it has no fault. */
+    /** Whether services send to the broker, and the broker has answered without a fault. */
     isUsable: boolean;
     isWritable: boolean | null;
     pingMs: number | null;
@@ -35,24 +37,24 @@ export interface BrokerView {
     /** 0 without a limit. */
     maxBytes: number | null;
     connections: number | null;
-    /** Messages since Redis started. */
+    /** The batches (LPUSH commands) since Redis started. */
     received: number | null;
     /** Batches a second. A batch is one LPUSH command, with one message or many. */
     rate: number | null;
     waiting: number | null;
-    /** The part that was counted. */
+    /** The messages that could be counted, even if some queues could not. */
     atLeast: { waiting: number | null };
 }
 
-/** Numbers of messages. Those that a drain has staged count for their queue. */
+/** Numbers of messages. Messages that a drain has staged count for their queue. */
 export interface Counts {
     waiting: number;
     delayed: number;
-    /** The delayed ones whose time has come. */
+    /** The delayed messages whose time has come. */
     due: number;
-    /** The due ones that services should have moved by now. */
+    /** The due messages that services should have moved by now. */
     overdue: number;
-    /** Dead letters. They do not wait: no consumer gets them. */
+    /** Dead letters, which no consumer gets. So `waiting` does not include dead letters. */
     dead: number;
 }
 
@@ -60,9 +62,12 @@ export interface Counts {
 export type Totals = Record<keyof Counts | 'leased' | 'consumers', number | null>;
 
 export interface QueueView extends Totals {
-    /** Its key in Redis, without the prefix that `--prefix` names. */
+    /** The key of the queue in Redis, without the prefix that `--prefix` names. */
     name: string;
-    /** The sums of the brokers that could be counted. A total is `null` unless all could. */
+    /**
+     * The sums of the brokers that could be counted. A total is `null` unless all brokers could be
+     * counted.
+     */
     atLeast: Totals;
     brokers: (Totals & { address: string })[];
 }
@@ -71,18 +76,18 @@ export interface QueueView extends Totals {
 export interface DeadLetter {
     queue: string;
     broker: string;
-    /** The size of its packet in Redis. */
+    /** The size of the packet in Redis. */
     bytes: number;
     id?: unknown;
     from?: unknown;
     message?: any;
-    /** Why the packet cannot be decoded. It is then given in `base64`. */
+    /** Why the packet cannot be decoded. The packet is then given in `base64`. */
     error?: string;
     base64?: string;
 }
 
 export interface Fault {
-    /** Stays the same when the words change. */
+    /** Identifies the fault, and stays the same when the wording of `message` changes. */
     code: string;
     message: string;
 }

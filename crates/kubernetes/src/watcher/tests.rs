@@ -85,7 +85,7 @@ async fn after_an_expired_version_it_lists_at_once_and_logs_nothing() {
         Step::Watch(vec![comes(2000, "3", "9")], End::After(2000)),
         Step::Refuse(status(410, None)),
         Step::List(Ok(&["3"])),
-        // This is normal if no pod has changed for long.
+        // A version normally expires if no pod has changed for a long time.
         Step::Watch(vec![], End::After(2000)),
         Step::Refuse(status(410, None)),
         Step::List(Ok(&["3"])),
@@ -229,7 +229,7 @@ async fn if_watching_is_not_allowed_it_lists_and_rarely_tries_again() {
             "7000 list",
             "7000 watch 1",
             "12000 list",
-            // A refusal is logged once it lasts.
+            // The refusal is logged only after the grace period of 10 s.
             "12000 the service account may",
             "15000 list",
             "15000 watch 1",

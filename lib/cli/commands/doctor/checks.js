@@ -35,21 +35,24 @@ const {
  * @property {Map<string, string>} notices - what the manager has logged, by code
  */
 
-/** Older ones ignore the option `clusterManagers`. */
+/** Older versions of core ignore the option `clusterManagers`. */
 const OLDEST_CORE = '2.0.26';
 
 const MAX_CLOCK_SKEW_MS = 5000;
 const MAX_KEEPALIVE_SECONDS = 60;
 
-/** What a drain needs beyond the commands of the round trips. `rename-command` can remove each. */
+/**
+ * What a drain needs beyond the commands of the round trips. `rename-command` can remove any
+ * command.
+ */
 const DRAIN_COMMANDS =
     'DEL EVAL EXEC LTRIM MULTI PEXPIRE RENAMENX SADD SCAN SREM TYPE WATCH ZRANGE ZREMRANGEBYRANK'.split(
         ' ',
     );
 
 /**
- * Causes come before their effects: the first error is the one to fix. A check passes only if it
- * yields nothing.
+ * Lists the checks. Causes come before their effects, so the user should fix the first error first.
+ * A check passes only if it yields nothing.
  *
  * @type {(facts: Facts) => [name: string, passed: string, outcomes: Outcomes][]}
  */
@@ -78,13 +81,16 @@ function checks(facts) {
         [
             'settings',
             'as recommended',
-            onEachBroker(facts, it => checkSettings(it, facts), 'reads'),
+            onEachBroker(facts, broker => checkSettings(broker, facts), 'reads'),
         ],
         ['queues', read, facts.settings.queues ? checkQueues(facts) : ['--no-queues is set']],
     ];
 }
 
-/** The core that rpc loads in this folder, or else the folder's own. */
+/**
+ * Checks the version of the core that rpc loads in this folder. Without rpc, checks the core of the
+ * folder itself.
+ */
 function* checkCore() {
     const here = createRequire(resolve('index.js'));
 
@@ -96,7 +102,7 @@ function* checkCore() {
             }
             return;
         } catch {
-            // Not installed.
+            // The package is not installed there.
         }
     }
     yield '@imqueue/core is not installed in this folder';
@@ -105,7 +111,7 @@ function* checkCore() {
 async function* checkBrokers(/** @type {Facts} */ facts) {
     const { observer, settings, snapshot } = facts;
     const own = Object.values(networkInterfaces()).flatMap((found = []) =>
-        found.map(it => it.address),
+        found.map(({ address }) => address),
     );
     const isOwn = (/** @type {string} */ host) => isLoopback(host) || own.includes(host);
 
@@ -127,7 +133,8 @@ async function* checkBrokers(/** @type {Facts} */ facts) {
 }
 
 /**
- * TLS on one side only looks like a network fault. Tries the other way, without the password.
+ * If only one side uses TLS, the failure looks like a network fault. To tell the two apart, this
+ * function connects with the opposite TLS setting, and sends no password.
  *
  * @type {(problem: Problem, broker: ObservedBroker, usesTls: boolean) => Promise<Problem>}
  */
@@ -219,9 +226,12 @@ async function* checkSettings(
     }
 }
 
-/** Services use their own clocks. The clock of Redis only hints that the hosts are not synchronized. */
-async function* checkClock(/** @type {Connection} */ { call }) {
-    const skew = Math.abs(1000 * (await call('TIME'))[0] - Date.now());
+/**
+ * Compares the clock of Redis with the clock of this host. Services use their own clocks, so a
+ * difference is only a hint that the hosts are not synchronized.
+ */
+async function* checkClock(/** @type {Connection} */ { execute }) {
+    const skew = Math.abs(1000 * (await execute('TIME'))[0] - Date.now());
 
     if (skew > MAX_CLOCK_SKEW_MS) {
         yield warning(
@@ -231,8 +241,8 @@ async function* checkClock(/** @type {Connection} */ { call }) {
     }
 }
 
-async function* checkDrainCommands(/** @type {Connection} */ { call }) {
-    const known = await call('COMMAND INFO', ...DRAIN_COMMANDS);
+async function* checkDrainCommands(/** @type {Connection} */ { execute }) {
+    const known = await execute('COMMAND INFO', ...DRAIN_COMMANDS);
     const missing = DRAIN_COMMANDS.filter((_, index) => !known[index]);
 
     if (missing.length > 0) {
@@ -240,8 +250,8 @@ async function* checkDrainCommands(/** @type {Connection} */ { call }) {
     }
 }
 
-async function* checkBufferLimit(/** @type {Connection} */ { call }) {
-    const [, limits] = await call('CONFIG GET', 'client-output-buffer-limit');
+async function* checkBufferLimit(/** @type {Connection} */ { execute }) {
+    const [, limits] = await execute('CONFIG GET', 'client-output-buffer-limit');
 
     if (limits === undefined) {
         yield 'hides client-output-buffer-limit';
@@ -250,8 +260,8 @@ async function* checkBufferLimit(/** @type {Connection} */ { call }) {
     }
 }
 
-async function* checkKeepalive(/** @type {Connection} */ { call }) {
-    const [, keepalive] = await call('CONFIG GET', 'tcp-keepalive');
+async function* checkKeepalive(/** @type {Connection} */ { execute }) {
+    const [, keepalive] = await execute('CONFIG GET', 'tcp-keepalive');
 
     if (keepalive === undefined) {
         yield 'hides tcp-keepalive';
@@ -271,9 +281,11 @@ function* checkQueues(/** @type {Facts} */ { observer, snapshot }) {
 }
 
 /**
- * Checks all brokers at once. A check that only reads also runs on a broker that refuses writes: it may find the cause.
+ * Checks all brokers at once. A check that only reads also runs on a broker that refuses writes,
+ * because the check may find the cause.
  *
- * @type {(facts: Facts, check: (broker: ObservedBroker) => Outcomes, needs?: 'reads' | 'writes') => Outcomes}
+ * @type {(facts: Facts, check: (broker: ObservedBroker) => Outcomes, needs?: 'reads' | 'writes') =>
+ *     Outcomes}
  */
 async function* onEachBroker({ observer, snapshot }, check, needs = 'writes') {
     const results = snapshot.brokers.map(async ({ address, fault, pingMs }) => {
@@ -284,14 +296,16 @@ async function* onEachBroker({ observer, snapshot }, check, needs = 'writes') {
         const reason = blockingFault?.message ?? (isLeaving && 'is leaving');
         const outcomes = reason ? [reason] : await collect(check(broker));
 
-        return outcomes.map(it =>
-            typeof it === 'string' ? `${address} ${it}` : { ...it, subject: address },
+        return outcomes.map(outcome =>
+            typeof outcome === 'string'
+                ? `${address} ${outcome}`
+                : { ...outcome, subject: address },
         );
     });
     yield* results.length > 0 ? (await Promise.all(results)).flat() : ['no broker was found'];
 }
 
-/** `Array.fromAsync` of Node 22. */
+/** Replaces `Array.fromAsync`, which needs Node 22. */
 async function collect(/** @type {Outcomes} */ outcomes) {
     const all = [];
     for await (const outcome of outcomes) {

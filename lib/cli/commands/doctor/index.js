@@ -12,14 +12,14 @@ const { runChecks } = require('./checks.js');
 /** @typedef {import('../../options.js').Settings} Settings */
 /** @typedef {Awaited<ReturnType<typeof runChecks>>[number]} Result */
 
-/** Tests the fleet, and says what to do first. Resolves with 1 if it finds an error. */
+/** Tests the fleet, and says what to do first. Resolves with 1 if a check finds an error. */
 exports.run = async (/** @type {Settings} */ settings) => {
     const results = await runChecks(await collectFacts(settings));
     const findings = errorsFirst(results.flatMap(result => result.findings)).map(problem => {
         return { ...problem, fix: advise(problem.code, settings) };
     });
-    const skipped = results.flatMap(({ check, ...it }) =>
-        it.skipped.map(reason => ({ check, reason })),
+    const skipped = results.flatMap(({ check, ...result }) =>
+        result.skipped.map(reason => ({ check, reason })),
     );
     const [first] = findings;
     const ok = first?.level !== 'error';
@@ -36,7 +36,7 @@ exports.run = async (/** @type {Settings} */ settings) => {
     return ok ? 0 : 1;
 };
 
-/** The last line if there is no error. It says what may still fail. */
+/** The last line of a report without errors, which says what may still fail. */
 function conclude(/** @type {Result[]} */ results) {
     const unchecked = results.filter(({ skipped }) => skipped.length > 0).map(({ check }) => check);
     const [leaseFault] = results.find(({ check }) => check === 'safeDelivery')?.findings ?? [];
@@ -74,7 +74,9 @@ function print({ check, findings, passed, skipped }, settings) {
     for (const code of new Set(findings.map(finding => finding.code))) {
         const [first, ...others] = errorsFirst(findings.filter(finding => finding.code === code));
         const also =
-            others.length > 0 ? `. Also: ${list(others.map(it => String(it.subject)))}` : '';
+            others.length > 0
+                ? `. Also: ${list(others.map(finding => String(finding.subject)))}`
+                : '';
 
         console.log(mark(first.level, `${check}: ${sentence(first)}${also} [${code}]`));
         console.log(`    ${advise(code, settings)}`);

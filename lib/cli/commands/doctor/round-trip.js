@@ -1,10 +1,11 @@
 // @ts-check
 'use strict';
 
-// Sends and receives with the commands of our transport, on keys that no service reads.
+// The tests of `doctor` that send and receive. The tests use the commands of our transport, on keys
+// that no service reads.
 //
-// The rule: a refused command is an error only if the transport fails without it. docs/acl.md lists those
-// commands, and __test__/monitoring/servers.spec.js compares each verdict with real calls.
+// A refused command is an error only if the transport needs that command. docs/acl.md lists the
+// needed commands, and __test__/monitoring/servers.spec.js compares each verdict with real calls.
 
 const { randomUUID } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
@@ -14,28 +15,28 @@ const { error, warning } = require('../../fleet/problems.js');
 
 /** @typedef {import('../../fleet/connection.js').BrokerError} BrokerError */
 /** @typedef {import('./checks.js').Outcome} Outcome */
-/** @typedef {Parameters<Connection['call']>} Command */
+/** @typedef {Parameters<Connection['execute']>} Command */
 /** @typedef {(probe: Probe) => AsyncGenerator<Outcome>} Test - throws a `BrokerError` */
 
 /**
  * @typedef {object} Probe
- * @property {Connection['call']} call
+ * @property {Connection['execute']} execute
  * @property {Connection} subscriber
- * @property {string} key - of a queue that only this test uses
+ * @property {string} key - the key of a queue that only this test uses
  * @property {import('../../options.js').Settings} settings
- * @property {string} [version] - of Redis, if it allows INFO
+ * @property {string} [version] - the version of Redis, if INFO is allowed
  */
 
 const TTL_MS = 10_000;
 const DELAY_MS = 20;
 
-/** The transport blocks for fractions of a second, too. */
+/** The timeout of a blocking pop. As in the transport, the timeout is a fraction of a second. */
 const BLOCK_SECONDS = 0.01;
 
 /** The first version with LMOVE and BLMOVE. */
 const OLDEST_FOR_LEASES = '6.2';
 
-/** Longer than a packet of any network. */
+/** A text that is longer than one network packet, to find links that drop large packets. */
 const LONG_TEXT = 'x'.repeat(10_000);
 
 const MOVE_DUE = `${LUA_CALL}
@@ -46,49 +47,54 @@ const MOVE_DUE = `${LUA_CALL}
     call('ZREMRANGEBYSCORE', KEYS[1], 0, 1)`;
 
 /** @type {Test} */
-async function* message({ call, key }) {
-    await call('BRPOP', key, BLOCK_SECONDS).catch(timeoutMeans('no write'));
-    await push(call, key, LONG_TEXT).catch(timeoutMeans('no long reply'));
-    if (!(await receives(call, key, LONG_TEXT).catch(timeoutMeans('no long reply')))) {
+async function* message({ execute, key }) {
+    await execute('BRPOP', key, BLOCK_SECONDS).catch(timeoutMeans('no write'));
+    await push(execute, key, LONG_TEXT).catch(timeoutMeans('no long reply'));
+    if (!(await receives(execute, key, LONG_TEXT).catch(timeoutMeans('no long reply')))) {
         yield notDelivered('a message');
     }
 }
 
 /** @type {Test} */
-async function* delayedMessage({ call, key }) {
+async function* delayedMessage({ execute, key }) {
     const keys = [`${key}:delayed`, key];
 
-    await Promise.all([call('ZADD', keys[0], 1, key), expire(call, keys[0])]);
-    await call('EVAL', MOVE_DUE, 2, ...keys).catch(async refusal => {
+    await Promise.all([execute('ZADD', keys[0], 1, key), expire(execute, keys[0])]);
+    await execute('EVAL', MOVE_DUE, 2, ...keys).catch(async refusal => {
         // An ACL may allow scripts only by their hash.
-        const hash = await call('SCRIPT LOAD', MOVE_DUE).catch(() => Promise.reject(refusal));
-        await call('EVALSHA', hash, 2, ...keys);
+        const hash = await execute('SCRIPT LOAD', MOVE_DUE).catch(() => Promise.reject(refusal));
+        await execute('EVALSHA', hash, 2, ...keys);
     });
-    if (!(await receives(call, key, key))) {
+    if (!(await receives(execute, key, key))) {
         yield notDelivered('a message');
     }
 }
 
 /** @type {Test} */
-async function* event({ call, key, subscriber }) {
-    await subscriber.call('SUBSCRIBE', key);
-    if (!(await hears(subscriber, 'message', key, () => call('PUBLISH', key, key)))) {
+async function* event({ execute, key, subscriber }) {
+    await subscriber.execute('SUBSCRIBE', key);
+    if (!(await hears(subscriber, 'message', key, () => execute('PUBLISH', key, key)))) {
         yield notDelivered('an event');
     }
 }
 
-/** `safeDelivery` is an option. So its failure is an error only if services are known to set it. @type {Test} */
-async function* leasedMessage({ call, key, settings, version }) {
+/**
+ * Tests the commands of a lease. `safeDelivery` is optional, so a refusal is an error only if
+ * services are known to use that option.
+ *
+ * @type {Test}
+ */
+async function* leasedMessage({ execute, key, settings, version }) {
     const lease = `${key}:lease`;
 
     try {
-        await call('BLMOVE', key, lease, 'RIGHT', 'LEFT', BLOCK_SECONDS);
-        await push(call, key, key);
+        await execute('BLMOVE', key, lease, 'RIGHT', 'LEFT', BLOCK_SECONDS);
+        await push(execute, key, key);
         const [leased] = await Promise.all([
-            call('LMOVE', key, lease, 'RIGHT', 'LEFT'),
-            expire(call, lease),
+            execute('LMOVE', key, lease, 'RIGHT', 'LEFT'),
+            expire(execute, lease),
         ]);
-        await call('DEL', lease);
+        await execute('DEL', lease);
         if (leased !== key) {
             yield notDelivered('a message');
         }
@@ -96,7 +102,7 @@ async function* leasedMessage({ call, key, settings, version }) {
         if (!fault.isReply) {
             throw fault;
         }
-        const clients = await call('CLIENT LIST').catch(ifRefused(''));
+        const clients = await execute('CLIENT LIST').catch(ifRefused(''));
         const report = settings.safeDelivery || clients.includes(':leases:pid:') ? error : warning;
 
         if (fault.isUnknownCommand && version && isOlder(version, OLDEST_FOR_LEASES)) {
@@ -110,8 +116,13 @@ async function* leasedMessage({ call, key, settings, version }) {
     }
 }
 
-/** Without these, the transport loses a feature or some speed, but delivers each message. @type {Test} */
-async function* optionalCommands({ call, key }) {
+/**
+ * Tests the optional commands. Without these commands, the transport loses a feature or some speed,
+ * but delivers each message.
+ *
+ * @type {Test}
+ */
+async function* optionalCommands({ execute, key }) {
     /** @type {[use: string, ...commands: Command[]][]} */
     const uses = [
         ['for batches and for the count of crashes', ['EVAL', 'return 1', 0]],
@@ -121,7 +132,7 @@ async function* optionalCommands({ call, key }) {
     const lacks = [];
 
     for (const [use, ...commands] of uses) {
-        const refused = await refusedAmong(call, commands);
+        const refused = await refusedAmong(execute, commands);
         lacks.push(...(refused.length > 0 ? [`${refused.join(', ')} (${use})`] : []));
     }
     if (lacks.length > 0) {
@@ -129,31 +140,37 @@ async function* optionalCommands({ call, key }) {
     }
 }
 
-/** A stock service uses core without our transport. It elects a watcher, which waits for expiry events. @type {Test} */
-async function* stockService({ call, key, settings, subscriber }) {
-    // Not ":ttl", or the watcher of a service would look for our message.
+/**
+ * Tests what a stock service needs, which uses core without our transport. Stock services elect a
+ * watcher, which waits for expiry events.
+ *
+ * @type {Test}
+ */
+async function* stockService({ execute, key, settings, subscriber }) {
+    // The timer must not end in ":ttl", or the watcher of a service would look for our message.
     const [lock, timer] = [`${key}:lock`, `${key}:timer`];
     const patterns = ['__keyevent@0__:expired', `${settings.prefix}:delayed:*`];
-    const refused = await refusedAmong(subscriber.call, [['PSUBSCRIBE', ...patterns]]);
+    const refused = await refusedAmong(subscriber.execute, [['PSUBSCRIBE', ...patterns]]);
     const isNotified = await hears(subscriber, 'pmessage', timer, async () => {
-        refused.push(...(await refusedAmong(call, [['SET', timer, '', 'PX', DELAY_MS, 'NX']])));
+        refused.push(...(await refusedAmong(execute, [['SET', timer, '', 'PX', DELAY_MS, 'NX']])));
         await sleep(2 * DELAY_MS);
-        // Among many keys, Redis may take long to notice that ours has expired.
-        refused.push(...(await refusedAmong(call, [['EXISTS', timer]])));
+        // Among many keys, Redis may take long to notice that the timer has expired. An access
+        // makes Redis notice at once.
+        refused.push(...(await refusedAmong(execute, [['EXISTS', timer]])));
     });
 
     if (!isNotified && refused.length === 0) {
         yield warning('keyspaceEvents', 'sends no expiry events, which only stock services need');
     }
     const [others] = await Promise.all([
-        refusedAmong(call, [
+        refusedAmong(execute, [
             ['SETNX', lock, ''],
             ['CLIENT SETNAME', `${key}:writer`],
             ['CLIENT LIST'],
             ['SCRIPT LOAD', MOVE_DUE],
             ['SCRIPT EXISTS', '0'.repeat(40)],
         ]),
-        expire(call, lock),
+        expire(execute, lock),
     ]);
     refused.push(...others);
     if (refused.length > 0) {
@@ -161,14 +178,20 @@ async function* stockService({ call, key, settings, subscriber }) {
     }
 }
 
-/** Sends all commands at once, and resolves with the names of those that Redis refuses. */
-async function refusedAmong(/** @type {Probe['call']} */ call, /** @type {Command[]} */ commands) {
-    const names = commands.map(command => call(...command).then(() => [], ifRefused([command[0]])));
+/** Sends all commands at once, and resolves with the names of the refused commands. */
+async function refusedAmong(
+    /** @type {Probe['execute']} */ execute,
+    /** @type {Command[]} */ commands,
+) {
+    const names = commands.map(command =>
+        execute(...command).then(() => [], ifRefused([command[0]])),
+    );
     return (await Promise.all(names)).flat();
 }
 
 /**
- * For `catch`: gives `value` for any error reply. Each provider has its own words for a command that it refuses.
+ * Makes a handler for `catch` that returns `value` for any error reply. The text of the reply is
+ * ignored, because each provider words a refusal differently.
  *
  * @type {<T>(value: T) => (fault: BrokerError) => T}
  */
@@ -181,29 +204,35 @@ function ifRefused(value) {
     };
 }
 
-/** Removes a test key even if `doctor` is killed. Services do not need PEXPIRE, so an ACL may forbid it. */
-function expire(/** @type {Probe['call']} */ call, /** @type {string} */ key) {
-    return call('PEXPIRE', key, TTL_MS).catch(ifRefused(0));
+/**
+ * Lets a test key expire, so that the key disappears even if `doctor` is killed. Services do not
+ * need PEXPIRE, so a refusal is ignored.
+ */
+function expire(/** @type {Probe['execute']} */ execute, /** @type {string} */ key) {
+    return execute('PEXPIRE', key, TTL_MS).catch(ifRefused(0));
 }
 
-/** @type {(call: Probe['call'], key: string, text: string) => Promise<unknown>} */
-function push(call, key, text) {
-    return Promise.all([call('LPUSH', key, text), expire(call, key)]);
+/** @type {(execute: Probe['execute'], key: string, text: string) => Promise<unknown>} */
+function push(execute, key, text) {
+    return Promise.all([execute('LPUSH', key, text), expire(execute, key)]);
 }
 
-/** @type {(call: Probe['call'], key: string, text: string) => Promise<boolean>} */
-async function receives(call, key, text) {
-    return (await call('BRPOP', key, BLOCK_SECONDS))?.[1] === text;
+/** @type {(execute: Probe['execute'], key: string, text: string) => Promise<boolean>} */
+async function receives(execute, key, text) {
+    return (await execute('BRPOP', key, BLOCK_SECONDS))?.[1] === text;
 }
 
-/** @type {(subscriber: Connection, type: string, text: string, send: () => Promise<void>) => Promise<boolean>} */
+/**
+ * @type {(subscriber: Connection, type: string, text: string, send: () => Promise<void>) =>
+ *     Promise<boolean>}
+ */
 async function hears(subscriber, type, text, send) {
     let isHeard = false;
 
     subscriber.client.on(type, (...args) => (isHeard ||= args.at(-1) === text));
     await send();
-    // Its reply, even a refusal, comes after all that was published before.
-    await subscriber.call('PING').catch(ifRefused(''));
+    // The reply to PING, even a refusal, arrives after all events that were published earlier.
+    await subscriber.execute('PING').catch(ifRefused(''));
     return isHeard;
 }
 
@@ -215,7 +244,10 @@ function isOlder(/** @type {string} */ version, /** @type {string} */ other) {
     return version.localeCompare(other, 'en', { numeric: true }) < 0;
 }
 
-/** The code and the text of a finding. No ACL brings back a command that Redis does not have. */
+/**
+ * The code and the text of a finding. A command that Redis lacks gets its own code, because no
+ * change of the ACL would help.
+ */
 function explain(/** @type {BrokerError} */ fault, /** @type {string | undefined} */ version) {
     if (fault.code === 'redisTooOld' && version) {
         return { code: fault.code, message: `is Redis ${version}, but services need 6.0 or newer` };
@@ -226,7 +258,7 @@ function explain(/** @type {BrokerError} */ fault, /** @type {string | undefined
 }
 
 /**
- * Runs a test on new connections, as a service that starts now would have.
+ * Runs a test on new connections, to see the broker as a newly started service would.
  *
  * @param {Test} test
  * @param {import('../../fleet/broker.js').ObservedBroker} broker
@@ -244,8 +276,8 @@ async function* roundTrip(test, { endpoint, evicts, reading }, settings) {
         writer = await Connection.open(endpoint, settings.access);
         subscriber = await Connection.open(endpoint, settings.access);
         // The option `cleanup` of core deletes keys that no connection is named after.
-        await writer.call('CLIENT SETNAME', `${key}:writer`).catch(ifRefused(''));
-        const probe = { call: writer.call, key, settings, subscriber, version };
+        await writer.execute('CLIENT SETNAME', `${key}:writer`).catch(ifRefused(''));
+        const probe = { execute: writer.execute, key, settings, subscriber, version };
 
         for await (const outcome of test(probe)) {
             const isLoss = typeof outcome !== 'string' && outcome.code === 'notDelivered';
@@ -259,7 +291,7 @@ async function* roundTrip(test, { endpoint, evicts, reading }, settings) {
         // One command for each key, since Redis in cluster mode may refuse several keys.
         const keys = ['', ':delayed', ':lease', ':lock'].map(suffix => key + suffix);
 
-        await Promise.allSettled(keys.map(testKey => writer?.call('DEL', testKey)));
+        await Promise.allSettled(keys.map(testKey => writer?.execute('DEL', testKey)));
         writer?.close();
         subscriber?.close();
     }

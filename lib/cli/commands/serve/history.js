@@ -4,13 +4,13 @@
 const MAX_SAMPLES = 300;
 const MAX_SERIES = 8;
 
-/** The recent values of one chart, so that a page has them when it opens. */
+/** The recent values of one chart, so that a newly opened page can show the past. */
 class History {
     /** @type {{ time: number, values: Map<string, number | null> }[]} */
     #samples = [];
 
     record(/** @type {[name: string, value: number | null][]} */ values) {
-        // Unlike `Date.now()`, this never goes back.
+        // Unlike `Date.now()`, this clock never goes back.
         const time = Math.round(performance.timeOrigin + performance.now()) / 1000;
         this.#samples = [...this.#samples, { time, values: new Map(values) }].slice(-MAX_SAMPLES);
     }
@@ -25,7 +25,7 @@ class History {
 
         return {
             times: this.#samples.map(({ time }) => time),
-            series: all.filter(it => top.includes(it)),
+            series: all.filter(series => top.includes(series)),
         };
     }
 }

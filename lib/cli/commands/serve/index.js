@@ -18,7 +18,10 @@ const { collectMetrics } = require('./metrics.js');
 
 const MAX_CHANGES = 10;
 
-/** Any other name that leads to loopback is DNS rebinding: a web page tries to read us. */
+/**
+ * The `Host` headers that a server on loopback accepts. Any other name may be DNS rebinding, by
+ * which a foreign web page tries to read the dashboard.
+ */
 const LOOPBACK_HOST = /^(localhost\.?|127(\.\d+){3}|\[::1\])(:\d+)?$/i;
 
 const HEADERS = {
@@ -28,7 +31,7 @@ const HEADERS = {
     'x-content-type-options': 'nosniff',
 };
 
-/** Serves until it is interrupted. */
+/** Serves the dashboard until the command is interrupted. */
 async function run(/** @type {Settings} */ settings) {
     const end = interrupted();
 
@@ -37,7 +40,7 @@ async function run(/** @type {Settings} */ settings) {
     return 0;
 }
 
-/** @throws {UsageError} if the address is taken */
+/** @throws {UsageError} if the server cannot listen on the address */
 async function startDashboard(/** @type {Settings} */ settings) {
     const address = endpointOf(settings.http);
     const routes = createRoutes(new Observer(settings).on('notice', console.error));
@@ -89,8 +92,10 @@ function createRoutes(/** @type {Observer} */ observer) {
 
     observer.on('change', change => (changes = [change, ...changes].slice(0, MAX_CHANGES)));
     observer.on('tick', () => {
-        charts.rate.record(observer.snapshot.brokers.map(it => [it.address, it.rate]));
-        charts.waiting.record(observer.snapshot.queues.map(it => [it.name, it.atLeast.waiting]));
+        charts.rate.record(observer.snapshot.brokers.map(broker => [broker.address, broker.rate]));
+        charts.waiting.record(
+            observer.snapshot.queues.map(queue => [queue.name, queue.atLeast.waiting]),
+        );
     });
     return {
         '/': file('./page/index.html', 'html'),
@@ -107,7 +112,10 @@ function createRoutes(/** @type {Observer} */ observer) {
     };
 }
 
-/** Rejects if a number is unknown: an autoscaler would take 0 for an empty queue. */
+/**
+ * Answers `/queues.json`. Rejects if a number is unknown, because an autoscaler would take 0 for an
+ * empty queue.
+ */
 async function backlogs(/** @type {Observer} */ observer, /** @type {URLSearchParams} */ query) {
     const { queues, unknown } = observer.snapshot;
 

@@ -20,7 +20,10 @@ const QUEUE_METRICS = /** @type {const} */ ([
     ['consumers', 'consumers', 'Processes that read the queue'],
 ]);
 
-/** Returns a new registry, so that no series outlives its subject. Unknown values are left out. */
+/**
+ * Returns a new registry each time, so that a removed broker or queue leaves no series behind.
+ * Unknown values are left out.
+ */
 function collectMetrics(/** @type {import('../../fleet/types.js').Snapshot} */ snapshot) {
     const { brokers, queues, unknown } = snapshot;
     const registry = new Registry();
@@ -44,12 +47,14 @@ function collectMetrics(/** @type {import('../../fleet/types.js').Snapshot} */ s
             }
         }
     };
-    /** @type {(name: string, help: string, read: (broker: (typeof live)[0]) => Sample[1]) => void} */
+    /**
+     * @type {(name: string, help: string, read: (broker: (typeof live)[0]) => Sample[1]) => void}
+     */
     const perBroker = (name, help, read) => {
         add(
             `broker_${name}`,
             help,
-            live.map(it => [{ broker: it.address, name: it.name }, read(it)]),
+            live.map(broker => [{ broker: broker.address, name: broker.name }, read(broker)]),
         );
     };
     const usable = brokers.filter(({ isUsable }) => isUsable).length;
@@ -59,25 +64,29 @@ function collectMetrics(/** @type {import('../../fleet/types.js').Snapshot} */ s
     add(
         'brokers',
         'Brokers in each state',
-        STATES.map(state => [{ state }, brokers.filter(it => it.state === state).length]),
+        STATES.map(state => [{ state }, brokers.filter(broker => broker.state === state).length]),
     );
-    perBroker('up', 'Whether the broker takes messages', it => it.isUsable);
-    perBroker('writable', 'Whether Redis accepts writes', it => it.isWritable);
-    perBroker('ping_seconds', 'Round trip of a PING', it => it.pingMs && it.pingMs / 1000);
-    perBroker('memory_used_bytes', 'used_memory of Redis', it => it.usedBytes);
-    perBroker('memory_max_bytes', 'maxmemory of Redis, if it is set', it => it.maxBytes || null);
-    perBroker('connections', 'Connected clients', it => it.connections);
+    perBroker('up', 'Whether the broker takes messages', broker => broker.isUsable);
+    perBroker('writable', 'Whether Redis accepts writes', broker => broker.isWritable);
+    perBroker('ping_seconds', 'Round trip of a PING', ({ pingMs }) => pingMs && pingMs / 1000);
+    perBroker('memory_used_bytes', 'used_memory of Redis', broker => broker.usedBytes);
+    perBroker(
+        'memory_max_bytes',
+        'maxmemory of Redis, if it is set',
+        broker => broker.maxBytes || null,
+    );
+    perBroker('connections', 'Connected clients', broker => broker.connections);
     perBroker(
         'writes_total',
         'Batches (LPUSH commands) since Redis started. Each carries one message or many',
-        it => it.received,
+        broker => broker.received,
     );
 
     for (const [field, name, help] of QUEUE_METRICS) {
         /** @type {Sample[]} */
-        const sums = queues.map(it => [{ queue: it.name }, it[field]]);
+        const sums = queues.map(queue => [{ queue: queue.name }, queue[field]]);
         const parts = queues.flatMap(({ name: queue, brokers: all }) =>
-            all.map(it => /** @type {Sample} */ ([{ broker: it.address, queue }, it[field]])),
+            all.map(part => /** @type {Sample} */ ([{ broker: part.address, queue }, part[field]])),
         );
         add(`fleet_${name}`, `${help}, on all brokers`, sums);
         add(`queue_${name}`, `${help}, on one broker`, parts);

@@ -12,7 +12,7 @@ use crate::pod::Pod;
 /// The answer to one request.
 pub(super) enum Step {
     List(Result<&'static [&'static str], Failure>),
-    /// Each event comes this many ms after the one before. Then the watch ends or fails.
+    /// A watch with its events, each with the delay in ms since the previous event. Then the watch ends or fails.
     Watch(Vec<(u64, WatchUpdate)>, End),
     Refuse(Failure),
 }
@@ -30,7 +30,7 @@ pub(super) struct Script {
     log: Log,
 }
 
-/// Lines, each after the ms at which it was written.
+/// The log of a test. Each line begins with its time in ms.
 #[derive(Clone)]
 pub(super) struct Log {
     begun: Instant,
@@ -59,7 +59,7 @@ impl Log {
 pub(super) struct ScriptedEvents(VecDeque<(u64, WatchUpdate)>, End);
 
 impl Script {
-    /// The next step. After the last one, the API does not answer.
+    /// The next step. After the last step, the API does not answer.
     async fn step(&mut self, asked: &str) -> Step {
         self.log.note(asked);
         match self.steps.pop_front() {
@@ -113,7 +113,7 @@ impl Events for ScriptedEvents {
     }
 }
 
-/// A pod. Its name is also the end of its address.
+/// A pod with the address `10.0.0.NAME`.
 pub(super) fn pod(name: &str) -> Pod {
     let address = format!("10.0.0.{name}").parse().ok();
     Pod {
@@ -149,7 +149,7 @@ pub(super) fn status(code: u16, retry_after: Option<u64>) -> Failure {
     Failure::status(code, "no".into(), retry_after.map(Duration::from_secs))
 }
 
-/// Follows a script. The log has all requests and events.
+/// Makes a watcher that talks to a scripted API. The log gets all requests and events.
 pub(super) fn watcher(
     options: &PodsOptions,
     steps: impl Into<VecDeque<Step>>,
@@ -180,7 +180,7 @@ pub(super) async fn run_for(seconds: u64, watcher: &mut Watcher<Script>) {
     assert!(time::timeout(end, watcher.run()).await.is_err());
 }
 
-/// All requests and events within some seconds, each after its time in ms.
+/// Runs a script for some seconds. Returns a line for each request and event, which begins with the time in ms.
 pub(super) async fn scenario(
     seconds: u64,
     options: PodsOptions,

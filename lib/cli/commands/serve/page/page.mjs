@@ -26,7 +26,10 @@ const find = (/** @type {string} */ selector) =>
     /** @type {HTMLElement} */ (document.querySelector(selector));
 const number = (/** @type {number | null} */ value) => value?.toLocaleString() ?? '?';
 
-/** Names come from the network, so they are only ever set as text. */
+/**
+ * Makes an element. Names come from the network, so a string is always added as text, and never as
+ * HTML.
+ */
 function element(/** @type {string} */ tag, className = '', /** @type {Child[]} */ ...children) {
     const made = Object.assign(document.createElement(tag), { className });
     made.append(...children);
@@ -41,7 +44,7 @@ function total(queue, field) {
         : number(known);
 }
 
-/** Replaces only the nodes that differ, so that a selection stays. */
+/** Replaces only the nodes that differ, so that selected text stays selected. */
 function patch(/** @type {Node} */ parent, /** @type {Node[]} */ children) {
     [...parent.childNodes].slice(children.length).forEach(node => node.remove());
     children.forEach((child, index) => {
@@ -58,10 +61,10 @@ function patch(/** @type {Node} */ parent, /** @type {Node[]} */ children) {
 
 /** @type {(selector: string, rows: { level?: string, cells: Record<string, Child> }[]) => void} */
 function drawTable(selector, rows) {
-    const head = Object.keys(rows[0]?.cells ?? { 'None seen.': '' }).map(it =>
-        element('th', '', it),
+    const head = Object.keys(rows[0]?.cells ?? { 'None seen.': '' }).map(title =>
+        element('th', '', title),
     );
-    // A narrow screen has no head, and shows the label in each cell.
+    // A narrow screen hides the header row, and shows the label in each cell.
     const cell = (/** @type {[string, Child]} */ [label, content]) =>
         element('td', '', element('span', 'label', label), content);
     const body = rows.map(({ level, cells }) =>
@@ -70,10 +73,10 @@ function drawTable(selector, rows) {
     patch(find(selector), [element('tr', '', ...head), ...body]);
 }
 
-/** One line for each kind of problem, so that many of one kind hide no other. */
+/** Draws one line for each kind of problem, so that a frequent problem cannot hide the others. */
 function drawProblems(/** @type {Dashboard} */ { hasPending, problems, unknown }) {
-    const more = (/** @type {unknown[]} */ all) =>
-        all.length > 1 ? ` (and ${all.length - 1} more)` : '';
+    const more = (/** @type {unknown[]} */ items) =>
+        items.length > 1 ? ` (and ${items.length - 1} more)` : '';
     const lines = [...new Set(problems.map(({ code }) => code))].map(code => {
         const same = problems.filter(problem => problem.code === code);
         const [{ level, subject = '', message }] = same;
@@ -90,7 +93,9 @@ function drawProblems(/** @type {Dashboard} */ { hasPending, problems, unknown }
 }
 
 function memory(/** @type {Dashboard['brokers'][0]} */ { usedBytes, maxBytes }) {
-    const [used, max] = [usedBytes, maxBytes].map(it => number(it && Math.round(it / 2 ** 20)));
+    const [used, max] = [usedBytes, maxBytes].map(bytes =>
+        number(bytes && Math.round(bytes / 2 ** 20)),
+    );
     if (!usedBytes || !maxBytes) {
         return usedBytes ? `${used} MB, no limit` : '?';
     }
@@ -112,8 +117,10 @@ function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queue
             Overdue: total(queue, 'overdue'),
             Leased: total(queue, 'leased'),
             'Dead letters': total(queue, 'dead'),
-            'Consumers by broker': queue.brokers.map(it => number(it.consumers)).join(' · '),
-            'Waiting by broker': queue.brokers.map(it => number(it.waiting)).join(' · '),
+            'Consumers by broker': queue.brokers
+                .map(broker => number(broker.consumers))
+                .join(' · '),
+            'Waiting by broker': queue.brokers.map(broker => number(broker.waiting)).join(' · '),
         },
     }));
     const brokerRows = brokers.map(broker => ({
@@ -136,7 +143,7 @@ function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queue
     drawTable('#queues', queueRows);
     drawTable('#brokers', brokerRows);
     drawTable('#changes', changeRows);
-    find('#partial').textContent = queues.some(it => it.waiting === null) ? '(at least)' : '';
+    find('#partial').textContent = queues.some(queue => queue.waiting === null) ? '(at least)' : '';
     patch(find('#usable'), [
         element('span', usable > 0 && usable === brokers.length ? 'good' : 'error', summary),
     ]);
