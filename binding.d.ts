@@ -13,7 +13,7 @@ export declare const __napiBindingTarget: 'native' | 'wasm32-wasi' | 'wasm32-was
 export declare class Announcer {
   /** Announces at once, and then in each interval. */
   constructor(environment: Environment, options: AnnouncerOptions)
-  /** Passes each notice since the last call to the callback. */
+  /** Passes each new notice to the callback. */
   takeEvents(onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void): void
   /** Stops announcing, and sends `down`. The notice `stopped` follows. */
   stop(): void
@@ -36,7 +36,7 @@ export declare class Environment {
   refer(): void
   /** Lets the event loop end even if there are listeners. */
   unrefer(): void
-  /** Ends every native object of this environment, and releases the handle. A second call does nothing. */
+  /** Ends every native object of this environment, and releases the handle. Does nothing the second time. */
   close(): void
 }
 
@@ -45,9 +45,8 @@ export declare class Listener {
   /** Starts to listen. */
   constructor(environment: Environment, options: ListenerOptions)
   /**
-   * Passes the notices and at most `limit` changes since the last call to the callbacks. Returns
-   * whether there may be more changes. If a callback throws, the remaining changes stay for the
-   * next call.
+   * Passes the new notices and at most `limit` new changes to the callbacks. Returns whether there
+   * may be more changes. If a callback throws, the remaining changes stay for the next time.
    */
   takeEvents(limit: number, onChange: (kind: 'add' | 'remove' | 'update', id: string, name: string, host: string, port: number, timeout: number, transport: string | null, detail: string | null) => void, onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void): boolean
   /** Calls `each` with every server that JavaScript knows. */
@@ -100,11 +99,11 @@ export declare class Transport {
   /** Waits for the writers of the known brokers. */
   connect(request: number): void
   /** Starts to read a queue. */
-  read(request: number, consumer: number, queue: string, options: ReadOptions): void
+  read(request: number, receiver: number, queue: string, options: ReadOptions): void
   /** Subscribes a queue to a channel. */
-  subscribe(request: number, consumer: number, queue: string, channel: string): void
+  subscribe(request: number, receiver: number, queue: string, channel: string): void
   /** Ends what `read` or `subscribe` has started. */
-  closeConsumer(request: number, consumer: number): void
+  closeReceiver(request: number, receiver: number): void
   /** Waits until all earlier messages are confirmed or have failed. */
   flush(request: number): void
   /** Waits for the earlier messages of a sender that ends. */
@@ -115,7 +114,7 @@ export declare class Transport {
   queueLength(request: number, queue: string): void
   /** Deletes the messages of a queue. */
   clear(request: number, queue: string): void
-  /** Ends all consumers, and flushes for at most `limit` ms. */
+  /** Ends all receivers, and flushes for at most `limit` ms. */
   shutDown(request: number, limit: number): void
   /** Like `shutDown`, but blocks. A process that exits calls this, and says whether its exit code is an error. */
   shutDownNow(limit: number, isError: boolean): void
@@ -169,7 +168,7 @@ export interface BrokerOptions {
 /** The text inside a zstd frame, unless that has more than `maxBytes`. */
 export declare function decompressZstd(frame: Uint8Array, maxBytes: number): string
 
-/** Switches the debug log on, for all transports of this process. Further calls do nothing. */
+/** Switches the debug log on, for all transports of this process. Does nothing if the log is on already. */
 export declare function enableDebugLog(): void
 
 /** Blocks until the waiting lines of the debug log are written, but at most for half a second. */
@@ -184,6 +183,9 @@ export declare const enum HandlerOutcome {
   /** The packet cannot be decoded. */
   Undecodable = 2,
 }
+
+/** Whether this is the unoptimized binary of `npm run build:debug`. The benchmarks refuse such a binary. */
+export declare const IS_DEBUG_BUILD: boolean
 
 /** The settings of a [`Listener`]. `lib/options.js` has checked them, and `index.d.ts` explains them. */
 export interface ListenerOptions {

@@ -843,5 +843,6 @@ module.exports.decompressZstd = nativeBinding.decompressZstd
 module.exports.enableDebugLog = nativeBinding.enableDebugLog
 module.exports.flushDebugLog = nativeBinding.flushDebugLog
 module.exports.HandlerOutcome = nativeBinding.HandlerOutcome
+module.exports.IS_DEBUG_BUILD = nativeBinding.IS_DEBUG_BUILD
 module.exports.VERSION = nativeBinding.VERSION
 module.exports.writeDebugLine = nativeBinding.writeDebugLine

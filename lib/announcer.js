@@ -100,8 +100,8 @@ class Announcer {
     }
 
     /**
-     * The bridge calls this when the native announcer has events. One call fetches all events, so
-     * the result, which says whether more are left, is always false.
+     * The bridge calls this when the native announcer has events. All events are fetched at once,
+     * so the result, which says whether more are left, is always false.
      */
     fetchEvents() {
         this.#native?.takeEvents((level, code, message) => {

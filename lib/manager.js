@@ -53,7 +53,7 @@ const DISCOVERY_ONLY_REASON =
  * The manager finds brokers (discovery/), and serves each cluster in one of two ways:
  *
  * - Usually, our transport carries the messages (queue/, transport/).
- * - With *discovery only*, the cluster just gets the brokers (cluster-sync.js).
+ * - With *discovery only*, the cluster just gets the brokers (discovery/cluster-sync.js).
  */
 class ClusterManager extends EventEmitter {
     #closed = Promise.resolve();
@@ -299,17 +299,17 @@ class ClusterManager extends EventEmitter {
             redeliver,
             routing,
         } = this.#settings;
-        /** @param {(receiver: ClusterSync | TransportPool) => void} call */
-        const notifyAll = call => {
-            call(pool);
-            this.#forEachSync(call);
+        /** @param {(target: ClusterSync | TransportPool) => void} notify */
+        const notifyAll = notify => {
+            notify(pool);
+            this.#forEachSync(notify);
         };
 
         this.#discovery = new Discovery(this.#bridge, this.#settings, this.#logger, {
-            joined: endpoint => notifyAll(receiver => receiver.joined(endpoint)),
-            left: (endpoint, reason) => notifyAll(receiver => receiver.left(endpoint, reason)),
+            joined: endpoint => notifyAll(target => target.joined(endpoint)),
+            left: (endpoint, reason) => notifyAll(target => target.left(endpoint, reason)),
             restarted: endpoint => pool.joined(endpoint),
-            keyRemoved: () => notifyAll(receiver => receiver.dropBrokersWithoutHeartbeats()),
+            keyRemoved: () => notifyAll(target => target.dropBrokersWithoutHeartbeats()),
             notify: (event, ...args) => this.#notify(event, ...args),
         });
         const pool = new TransportPool(this.#discovery, {
@@ -410,9 +410,9 @@ class ClusterManager extends EventEmitter {
         );
     }
 
-    /** Loops over a copy, since a call may remove a cluster. A detached sync ignores the call. */
-    #forEachSync(/** @type {(sync: ClusterSync) => void} */ call) {
-        [...this.#syncs.values()].forEach(sync => sync && call(sync));
+    /** Loops over a copy, since `action` may remove a cluster. A detached sync does nothing. */
+    #forEachSync(/** @type {(sync: ClusterSync) => void} */ action) {
+        [...this.#syncs.values()].forEach(sync => sync && action(sync));
     }
 
     /**

@@ -81,7 +81,7 @@ impl Announcer {
         })
     }
 
-    /// Passes each notice since the last call to the callback.
+    /// Passes each new notice to the callback.
     #[napi(
         catch_unwind,
         ts_args_type = "onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void"

@@ -16,7 +16,8 @@ pub(crate) type Hook = extern "C" fn(*mut c_void);
 /// Adds a hook that runs when the JavaScript environment ends. The hook that was added last
 /// runs first.
 pub(crate) fn add(env: &Env, hook: Hook, id: u32) -> Result<()> {
-    // SAFETY: `env` is that of the running call. The argument is a number, and is not used as a pointer.
+    // SAFETY: `env` belongs to the function that JavaScript is running. The argument is a number, and is not used as
+    // a pointer.
     check_status!(unsafe { sys::napi_add_env_cleanup_hook(env.raw(), Some(hook), argument(id)) })
 }
 

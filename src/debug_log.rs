@@ -30,7 +30,7 @@ static LINES: OnceLock<SyncSender<Vec<u8>>> = OnceLock::new();
 static WAITING_LINES: AtomicUsize = AtomicUsize::new(0);
 static DROPPED_LINES: AtomicUsize = AtomicUsize::new(0);
 
-/// Switches the debug log on, for all transports of this process. Further calls do nothing.
+/// Switches the debug log on, for all transports of this process. Does nothing if the log is on already.
 #[napi(catch_unwind)]
 pub fn enable_debug_log() {
     LINES.get_or_init(|| {

@@ -70,7 +70,7 @@ impl Environment {
             .map_or(Ok(()), |wake| wake.keep_alive(env, false))
     }
 
-    /// Ends every native object of this environment, and releases the handle. A second call does nothing.
+    /// Ends every native object of this environment, and releases the handle. Does nothing the second time.
     #[napi(catch_unwind)]
     pub fn close(&self, env: &Env) -> Result<()> {
         close_all(self.id);
@@ -86,7 +86,7 @@ impl Environment {
             if let Some(wake) = wake_functions().get_mut(&id)
                 && !wake.pending
             {
-                // The call fails only while Node closes the function. JavaScript takes no events after that.
+                // Waking fails only while Node closes the function. JavaScript takes no events after that.
                 let status = wake
                     .function
                     .call((), ThreadsafeFunctionCallMode::NonBlocking);

@@ -30,3 +30,7 @@ pub use transport::{
 /// The version of this binary. `lib/native/load.js` refuses a binary of another version.
 #[napi]
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Whether this is the unoptimized binary of `npm run build:debug`. The benchmarks refuse such a binary.
+#[napi]
+pub const IS_DEBUG_BUILD: bool = cfg!(debug_assertions);

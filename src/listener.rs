@@ -113,9 +113,8 @@ impl Listener {
         })
     }
 
-    /// Passes the notices and at most `limit` changes since the last call to the callbacks. Returns
-    /// whether there may be more changes. If a callback throws, the remaining changes stay for the
-    /// next call.
+    /// Passes the new notices and at most `limit` new changes to the callbacks. Returns whether there
+    /// may be more changes. If a callback throws, the remaining changes stay for the next time.
     #[napi(
         catch_unwind,
         ts_args_type = "limit: number, \
@@ -129,8 +128,8 @@ impl Listener {
         on_change: Function<'_, FnArgs<ChangeArgs<'_>>, ()>,
         on_notice: Function<'_, FnArgs<NoticeArgs<'_>>, ()>,
     ) -> Result<bool> {
-        // If this is the rest of an older batch, newer changes do not wake JavaScript again. So ask for one
-        // more call.
+        // If this is the rest of an older batch, newer changes do not wake JavaScript again. So ask
+        // JavaScript to come back once more.
         let rest_of_batch = !self.backlog.borrow().is_empty();
         if !rest_of_batch {
             let batch = self.native.with(net::Listener::take).unwrap_or_default();

@@ -50,7 +50,7 @@ class BrokerList {
      * @param {readonly Entry[]} entries
      * @param {import('../util/logger.js').ThrottledLogger} logger
      * @param {{ joined(server: Server): void, left(server: Server): void }} sink - gets the changes.
-     *     The first call comes after the constructor has returned
+     *     The first change comes after the constructor has returned
      */
     constructor(entries, logger, sink) {
         this.#logger = logger;

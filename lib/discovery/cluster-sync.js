@@ -207,13 +207,13 @@ class ClusterSync {
     /**
      * Calls the cluster, and never throws.
      *
-     * @param {() => unknown} call
+     * @param {() => unknown} action
      * @param {(error: unknown) => void} onError
-     * @param {unknown} [defaultResult] - the result if the call throws, or returns a promise
+     * @param {unknown} [defaultResult] - the result if the action throws, or returns a promise
      */
-    #call(call, onError, defaultResult) {
+    #call(action, onError, defaultResult) {
         try {
-            const result = call();
+            const result = action();
 
             if (!isPromise(result)) {
                 return result;

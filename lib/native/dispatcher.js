@@ -6,7 +6,7 @@ const { setImmediate } = require('node:timers');
 
 const { now } = require('../util/time.js');
 
-/** @import { Consumer } from './types.js' */
+/** @import { Receiver } from './types.js' */
 
 /**
  * If all handlers of a batch were started within this time, this process keeps up, and the next
@@ -24,7 +24,7 @@ const BATCH_TIMEOUT_MS = 50;
  * @property {number} id
  * @property {string} endpoint - `host:port` of that broker
  * @property {string[]} packets - oldest first
- * @property {Consumer | undefined} reader - `undefined` if the reader has closed
+ * @property {Receiver | undefined} reader - `undefined` if the reader has closed
  * @property {number} startedCount - how many of the packets were given to the reader
  * @property {number} [startedAt] - when the first packet had its turn
  */
@@ -49,7 +49,7 @@ class Dispatcher {
         return this.#batches.size === 0;
     }
 
-    /** @type {(reader: Consumer | undefined, id: number, endpoint: string, packets: string[]) => void} */
+    /** @type {(reader: Receiver | undefined, id: number, endpoint: string, packets: string[]) => void} */
     add(reader, id, endpoint, packets) {
         const batch = { endpoint, id, packets, reader, startedAt: undefined, startedCount: 0 };
 

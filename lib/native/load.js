@@ -15,11 +15,11 @@ const { startNativeDebugLog } = require('../util/debug.js');
 let binding;
 
 /**
- * Returns the native binding. The first call loads it, so that the package can be imported on
+ * Returns the native binding. It is loaded on first use, so that the package can be imported on
  * every platform.
  *
  * @returns {Binding}
- * @throws {Error} with the code `ERR_NATIVE_BINDING`; the next call tries again
+ * @throws {Error} with the code `ERR_NATIVE_BINDING`; the next use tries again
  */
 function loadBinding() {
     if (!binding) {
@@ -29,7 +29,7 @@ function loadBinding() {
     return binding;
 }
 
-/** A binary of another version may load, and crash the process in a later call. */
+/** A binary of another version may load, and crash the process later. */
 function checkVersion(/** @type {Binding} */ found) {
     if (found.VERSION === version) {
         return found;

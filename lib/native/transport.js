@@ -10,7 +10,7 @@ const { callUser, oneLine } = require('../util/logger.js');
 const { watchProcessEnd } = require('./process-end.js');
 const { Dispatcher } = require('./dispatcher.js');
 
-/** @import { Consumer, TransportSink } from './types.js' */
+/** @import { Receiver, TransportSink } from './types.js' */
 /** @import { Server } from '../util/server.js' */
 /** @import { SendError } from '../../index.js' */
 /** @typedef {import('../../binding.js').Transport} Native */
@@ -40,7 +40,7 @@ const { Dispatcher } = require('./dispatcher.js');
  */
 const ROOT_CONTEXT = new AsyncResource('RustUDPClusterManager');
 
-// The context still works after this call, and Jest no longer lists it as an open handle.
+// The context still works after this, and Jest no longer lists it as an open handle.
 ROOT_CONTEXT.emitDestroy();
 
 /**
@@ -67,7 +67,7 @@ const HANDLER_OUTCOMES = { finished: 0, endedAfterDestroy: 1, undecodable: 2 };
 let lastTicket = 0;
 
 /**
- * A *ticket* numbers a message or a request. Tickets grow in the order of the calls, over all
+ * A *ticket* numbers a message or a request. Each ticket is higher than all earlier ones, over all
  * transports.
  */
 function nextTicket() {
@@ -79,13 +79,13 @@ function nextTicket() {
  * manager that use the same login.
  *
  * Calls go to the transport's own thread, and results return as events: see `#sink`. This class
- * matches those events with promises, error handlers and consumers. It closes when its last
+ * matches those events with promises, error handlers and receivers. It closes when its last
  * `hold()` is released.
  */
 class Transport {
     #bridge;
-    /** The readers and subscribers, by id. @type {Map<number, Consumer>} */
-    #consumers = new Map();
+    /** The readers and subscribers, by id. @type {Map<number, Receiver>} */
+    #receivers = new Map();
     #dispatcher;
     /**
      * The `onError` of each unconfirmed message that has one, by ticket.
@@ -259,41 +259,41 @@ class Transport {
     /**
      * Makes a request of the native transport, and waits for its result.
      *
-     * @param {(requestId: number) => void} call - calls the native method
+     * @param {(requestId: number) => void} start - calls the native method
      * @returns {Promise<number>}
      */
-    request(call) {
+    request(start) {
         const id = nextTicket();
 
-        call(id);
+        start(id);
         return this.#wait(id);
     }
 
     /**
      * Like `request`, but it also keeps the transport open until the result arrives.
      *
-     * @param {(id: number) => void} call
+     * @param {(id: number) => void} start
      */
-    heldRequest(call) {
+    heldRequest(start) {
         const release = this.hold();
 
-        return this.request(call).finally(release);
+        return this.request(start).finally(release);
     }
 
     /**
-     * Registers a reader or a subscriber. `call` makes the native request that starts it.
+     * Registers a reader or a subscriber. `open` makes the native request for that.
      *
-     * @type {(consumer: Consumer, call: (id: number) => void) => Promise<unknown>}
+     * @type {(receiver: Receiver, open: (id: number) => void) => Promise<unknown>}
      */
-    openConsumer(consumer, call) {
-        this.#consumers.set(consumer.id, consumer);
-        return this.request(call);
+    openReceiver(receiver, open) {
+        this.#receivers.set(receiver.id, receiver);
+        return this.request(open);
     }
 
     /** Ends a reader or a subscriber. The leases of running handlers stay. */
-    async closeConsumer(/** @type {Consumer} */ consumer) {
-        await this.request(id => this.native.closeConsumer(id, consumer.id));
-        this.#consumers.delete(consumer.id);
+    async closeReceiver(/** @type {Receiver} */ receiver) {
+        await this.request(id => this.native.closeReceiver(id, receiver.id));
+        this.#receivers.delete(receiver.id);
     }
 
     /** The bridge calls this. Returns whether more events are left. */
@@ -353,9 +353,9 @@ class Transport {
 
     /** Takes the events of the native transport. @type {TransportSink} */
     #sink = {
-        onMessages: (consumer, batch, endpoint, packets) =>
-            this.#dispatcher.add(this.#consumers.get(consumer), batch, endpoint, packets),
-        onPublished: (consumer, payload) => this.#consumers.get(consumer)?.receive(payload, '', 0),
+        onMessages: (receiver, batch, endpoint, packets) =>
+            this.#dispatcher.add(this.#receivers.get(receiver), batch, endpoint, packets),
+        onPublished: (receiver, payload) => this.#receivers.get(receiver)?.receive(payload, '', 0),
         onTimedOut: message => {
             this.#timeoutHandlers.get(message)?.();
             this.#timeoutHandlers.delete(message);
@@ -399,9 +399,9 @@ class Transport {
                 id,
                 await this.#owner.askForLogin({ host, port, serverName }),
             ),
-        onConsumerFailed: (consumer, step, message) => {
+        onReceiverFailed: (receiver, step, message) => {
             this.#owner.logger.report('warn', 'queueFailed', oneLine(message), step);
-            this.#consumers.get(consumer)?.onError(new Error(oneLine(message)), step);
+            this.#receivers.get(receiver)?.onError(new Error(oneLine(message)), step);
         },
         onLog: (level, code, subject, message, count) => {
             this.#owner.onNotice(code);

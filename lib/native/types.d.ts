@@ -4,9 +4,9 @@ import type { CircuitCause, SendError } from '../../index.js';
 
 /** Gets the events of a native transport. `crates/transport/src/api.rs` explains each of them. */
 export interface TransportSink {
-    onMessages(consumer: number, batch: number, endpoint: string, packets: string[]): void;
+    onMessages(receiver: number, batch: number, endpoint: string, packets: string[]): void;
     onTimedOut(message: number): void;
-    onPublished(consumer: number, payload: string): void;
+    onPublished(receiver: number, payload: string): void;
     onAccepted(ticket: number): void;
     onConfirmed(tickets: number[]): void;
     onFailed(
@@ -27,7 +27,7 @@ export interface TransportSink {
         message: string,
     ): void;
     onCredentialsWanted(id: number, host: string, port: number, serverName: string): void;
-    onConsumerFailed(consumer: number, step: string, message: string): void;
+    onReceiverFailed(receiver: number, step: string, message: string): void;
     onLog(
         level: 'info' | 'warn' | 'error',
         code: string,
@@ -38,7 +38,7 @@ export interface TransportSink {
 }
 
 /** The reader or the subscriber of a queue, as a transport sees it. No method may throw. */
-export interface Consumer {
+export interface Receiver {
     id: number;
     /** Takes a message or an event. Only a message has the endpoint of its broker, and an id. */
     receive(packet: string, endpoint: string, id: number): void;
@@ -46,7 +46,7 @@ export interface Consumer {
     wantsMore?(): boolean;
     /** Whether so many handlers run that the next read should take only one message. */
     isBusy?(): boolean;
-    /** Takes an error of the transport that concerns this consumer, such as a refused read. */
+    /** Takes an error of the transport that concerns this receiver, such as a refused read. */
     onError(error: Error, step: string): void;
 }
 

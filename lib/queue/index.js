@@ -21,19 +21,19 @@ const { TransportHandle } = require('../transport/handle.js');
 /** How often a shutdown checks whether the handlers have ended. The exit is up to this much late. */
 const SHUTDOWN_POLL_MS = 10;
 
-/** The last id that was given to a queue or a consumer. The id 0 stands for the transport itself. */
+/** The last id that was given to a queue or a receiver. The id 0 stands for the transport itself. */
 let lastId = 0;
 
 /**
  * Implements the nine public methods of a queue of core on our transport. placeholder.js puts these
  * methods in place of core's, and docs/compatibility.md lists what differs.
  *
- * A queue has up to two *consumers*: a `Reader` for its messages, and a `Subscriber` for its events.
+ * A queue has up to two *receivers*: a `Reader` for its messages, and a `Subscriber` for its events.
  * process-end.js explains what `stop()`, `destroy()` and a signal mean for running handlers.
  */
 class Queue {
     /**
-     * What `stop()` and `destroy()` wait for: consumers that are closing, and the closing handle.
+     * What `stop()` and `destroy()` wait for: receivers that are closing, and the closing handle.
      *
      * @type {Set<Promise<unknown>>}
      */
@@ -48,13 +48,13 @@ class Queue {
     /** The last result of `queueLength()` for which a broker has replied. */
     #lastLength = 0;
     #pool;
-    /** @type {{ consumer: Reader, ready: Promise<unknown> } | undefined} */
+    /** @type {{ receiver: Reader, ready: Promise<unknown> } | undefined} */
     #reader;
     /** This outlives each reader, since handlers go on after `stop()`. */
     #running = new RunningMessages();
     /** @type {State} */
     #state = 'new';
-    /** @type {{ consumer: Subscriber, ready: Promise<unknown> } | undefined} */
+    /** @type {{ receiver: Subscriber, ready: Promise<unknown> } | undefined} */
     #subscriber;
 
     /**
@@ -226,15 +226,15 @@ class Queue {
             );
         }
         this.#subscriber ??= this.#openSubscriber(channel);
-        const { consumer, ready } = this.#subscriber;
+        const { receiver, ready } = this.#subscriber;
 
-        if (consumer.channel !== channel) {
+        if (receiver.channel !== channel) {
             throw new TypeError(
-                `cannot subscribe to "${channel}": this queue has subscribed to "${consumer.channel}"`,
+                `cannot subscribe to "${channel}": this queue has subscribed to "${receiver.channel}"`,
             );
         }
         if (typeof handler === 'function') {
-            consumer.handlers.push(handler);
+            receiver.handlers.push(handler);
         }
         this.#updateReader();
         await ready;
@@ -348,15 +348,15 @@ class Queue {
             this.#reader = this.#openReader(transport);
         } else if (transport && !shouldRead && this.#reader) {
             debug('queue %s: stops reading', this.#key);
-            this.#reader.consumer.isClosed = true;
-            this.#trackClosing(transport.closeConsumer(this.#reader.consumer));
+            this.#reader.receiver.isClosed = true;
+            this.#trackClosing(transport.closeReceiver(this.#reader.receiver));
             this.#reader = undefined;
         }
     }
 
     #openReader(/** @type {Transport} */ transport) {
         const settings = readerSettings(this.#imq.options, this.#pool);
-        const consumer = new Reader(++lastId, transport, {
+        const receiver = new Reader(++lastId, transport, {
             hasConcurrencyLimit: settings.concurrency !== undefined,
             imq: this.#imq,
             isDestroyed: () => this.#state === 'destroyed',
@@ -368,11 +368,11 @@ class Queue {
         });
 
         debug('queue %s: starts reading, with %j', this.#key, settings);
-        const ready = transport.openConsumer(consumer, requestId =>
-            transport.native.read(requestId, consumer.id, this.#key, settings),
+        const ready = transport.openReceiver(receiver, requestId =>
+            transport.native.read(requestId, receiver.id, this.#key, settings),
         );
 
-        return { consumer, ready };
+        return { receiver, ready };
     }
 
     /**
@@ -395,26 +395,26 @@ class Queue {
 
     #openSubscriber(/** @type {string} */ channel) {
         const transport = this.#handle.open();
-        const consumer = new Subscriber(++lastId, channel, this.#reportError);
+        const receiver = new Subscriber(++lastId, channel, this.#reportError);
 
         debug('queue %s: subscribes to %s', this.#key, channel);
-        const ready = transport.openConsumer(consumer, requestId =>
-            transport.native.subscribe(requestId, consumer.id, this.#key, this.#keyOf(channel)),
+        const ready = transport.openReceiver(receiver, requestId =>
+            transport.native.subscribe(requestId, receiver.id, this.#key, this.#keyOf(channel)),
         );
 
-        return { consumer, ready };
+        return { receiver, ready };
     }
 
     #closeSubscriber() {
-        const consumer = this.#subscriber?.consumer;
+        const receiver = this.#subscriber?.receiver;
         const { transport } = this.#handle;
 
         this.#subscriber = undefined;
-        if (!consumer || !transport) {
+        if (!receiver || !transport) {
             return undefined;
         }
-        debug('queue %s: unsubscribes from %s', this.#key, consumer.channel);
-        return this.#trackClosing(transport.closeConsumer(consumer));
+        debug('queue %s: unsubscribes from %s', this.#key, receiver.channel);
+        return this.#trackClosing(transport.closeReceiver(receiver));
     }
 
     #trackClosing(/** @type {Promise<unknown>} */ closed) {

@@ -5,7 +5,7 @@ const { debug } = require('../util/debug.js');
 const { decode } = require('./packet.js');
 const { isPromise } = require('../util/time.js');
 
-/** @import { Consumer, CoreQueue, ReportError } from '../native/types.js' */
+/** @import { Receiver, CoreQueue, ReportError } from '../native/types.js' */
 
 /**
  * If more handlers run, each read takes one message, as in core, so that other processes get a
@@ -41,7 +41,7 @@ const MAX_RUNNING_FOR_BATCHES = 256;
  *
  * process-end.js explains what happens if the process ends before a handler does.
  *
- * @implements {Consumer}
+ * @implements {Receiver}
  */
 class Reader {
     #context;
@@ -69,7 +69,7 @@ class Reader {
         return this.#context.running.count > MAX_RUNNING_FOR_BATCHES;
     }
 
-    /** @type {Consumer['onError']} */
+    /** @type {Receiver['onError']} */
     onError(error, step) {
         this.#context.reportError(error, step);
     }
@@ -77,7 +77,7 @@ class Reader {
     /**
      * Decodes a packet, runs the handlers, and reports their end to the transport.
      *
-     * @type {Consumer['receive']}
+     * @type {Receiver['receive']}
      */
     receive(packet, endpoint, id) {
         const { isDestroyed, running } = this.#context;

@@ -3,13 +3,13 @@
 
 const { isPromise } = require('../util/time.js');
 
-/** @import { Consumer, ReportError } from '../native/types.js' */
+/** @import { Receiver, ReportError } from '../native/types.js' */
 
 /**
  * Gives the events of one channel to the handlers of a queue, from `subscribe()` until
  * `unsubscribe()` or `destroy()`.
  *
- * @implements {Consumer}
+ * @implements {Receiver}
  */
 class Subscriber {
     #reportError;
@@ -17,7 +17,7 @@ class Subscriber {
     handlers = [];
 
     /**
-     * @param {number} id - the id of this consumer in the transport
+     * @param {number} id - the id of this receiver in the transport
      * @param {string} channel - the name of the channel, without the prefix
      * @param {ReportError} reportError
      */
@@ -27,7 +27,7 @@ class Subscriber {
         this.#reportError = reportError;
     }
 
-    /** @type {Consumer['onError']} */
+    /** @type {Receiver['onError']} */
     onError(error, step) {
         this.#reportError(error, step);
     }

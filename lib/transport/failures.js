@@ -5,7 +5,7 @@ const { nextTicket } = require('../native/transport.js');
 
 /** @import { SendError } from '../../index.js' */
 /**
- * @typedef {object} Period - the failures among the messages sent between two calls of `flush()`
+ * @typedef {object} Period - the failures among the messages sent from one `flush()` to the next
  * @property {number} count - how many messages have failed
  * @property {SendError[]} errors - one for each failed batch
  * @property {number} endTicket - the messages of this period have lower tickets than this
@@ -19,7 +19,7 @@ const MAX_ERRORS = 100;
 /**
  * Collects the failed messages of a manager until `manager.flush()` reports them. Each message has
  * a *ticket*, a number that grows with each send. The ticket tells whether a message was sent
- * before or after a call of `flush()`.
+ * before or after a `flush()`.
  */
 class Failures {
     /**

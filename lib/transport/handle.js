@@ -13,8 +13,8 @@ const { now, sleep } = require('../util/time.js');
 const CONNECT_GRACE_MS = 2000;
 
 /**
- * After a call on a queue that is not open, the transport stays open for this time. A series of such
- * calls can then share its connections.
+ * After an operation on a queue that is not open, the transport stays open for this time. A series
+ * of such operations can then share its connections.
  */
 const LINGER_MS = 1000;
 
@@ -32,7 +32,7 @@ const LINGER_MS = 1000;
  * Queues share a transport, which closes when nothing holds it. A queue is *open*, and holds the
  * transport, from its first start or subscription until `destroy()`. A queue that is not open can
  * still send, as when a handler replies after `destroy()`, which core allows before 3.5.2. The
- * handle then holds the transport just for that call.
+ * handle then holds the transport just for that operation.
  */
 class TransportHandle {
     /** @type {{ openedAt: number, release(): Promise<void>, transport: Transport } | undefined} */
@@ -86,19 +86,19 @@ class TransportHandle {
     }
 
     /**
-     * Waits for the consumers of the queue to close, then for its messages, and then releases the
+     * Waits for the receivers of the queue to close, then for its messages, and then releases the
      * transport. The queue counts as not open at once.
      *
-     * @param {Iterable<Promise<unknown>>} closingConsumers
+     * @param {Iterable<Promise<unknown>>} closingReceivers
      * @returns {Promise<void> | undefined} `undefined` if the queue was not open
      */
-    close(closingConsumers) {
+    close(closingReceivers) {
         const open = this.#open;
 
         this.#open = undefined;
         return (
             open &&
-            Promise.all(closingConsumers)
+            Promise.all(closingReceivers)
                 .then(() => this.#flush(open.transport))
                 .then(open.release)
         );

@@ -212,12 +212,12 @@ function errorText(error, { stack = false } = {}) {
  * uncaught exception in the next tick, so that the caller can first finish its work.
  *
  * @template {unknown[]} Arguments
- * @param {(...args: Arguments) => unknown} call
+ * @param {(...args: Arguments) => unknown} callback
  * @param {Arguments} args
  */
-function callUser(call, ...args) {
+function callUser(callback, ...args) {
     try {
-        call(...args);
+        callback(...args);
     } catch (error) {
         process.nextTick(() => {
             throw error;

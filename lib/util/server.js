@@ -38,8 +38,8 @@ class Server {
     }
 
     /**
-     * The broker as clusters and event listeners get it. Each call returns a new object, since the
-     * receiver may keep and change that object.
+     * The broker as clusters and event listeners get it. The object is new each time, since a
+     * cluster or a listener may keep and change that object.
      *
      * @param {'up' | 'down'} type - the type of the broker's last announcement
      */

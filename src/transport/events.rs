@@ -1,4 +1,4 @@
-//! Turns the events of a transport into calls of `TransportSink` (lib/native/types.d.ts).
+//! Passes the events of a transport to the methods of `TransportSink` (lib/native/types.d.ts).
 
 use imqueue_transport::{Cause, Event, Failure};
 use napi::bindgen_prelude::{FnArgs, Function, JsObjectValue, JsValuesTupleIntoVec, Object};
@@ -16,7 +16,7 @@ pub(super) fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> 
         |tickets: Vec<u64>| Vec::from_iter(tickets.into_iter().map(|ticket| ticket as i64));
     match event {
         Event::Messages {
-            consumer,
+            receiver,
             batch,
             endpoint,
             packets,
@@ -28,12 +28,12 @@ pub(super) fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> 
             call(
                 sink,
                 "onMessages",
-                (consumer, batch as i64, &*endpoint, packets),
+                (receiver, batch as i64, &*endpoint, packets),
             )
         }
         Event::TimedOut(message) => call(sink, "onTimedOut", (message as i64,)),
-        Event::Published(consumer, payload) => {
-            call(sink, "onPublished", (consumer, text(&payload)?))
+        Event::Published(receiver, payload) => {
+            call(sink, "onPublished", (receiver, text(&payload)?))
         }
         Event::Accepted(ticket) => call(sink, "onAccepted", (ticket as i64,)),
         Event::Confirmed(tickets) => call(sink, "onConfirmed", (numbers(tickets),)),
@@ -80,11 +80,11 @@ pub(super) fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> 
                 broker.server_name,
             ),
         ),
-        Event::ConsumerFailed {
-            consumer,
+        Event::ReceiverFailed {
+            receiver,
             step,
             message,
-        } => call(sink, "onConsumerFailed", (consumer, step, message)),
+        } => call(sink, "onReceiverFailed", (receiver, step, message)),
         Event::Log {
             level,
             code,

@@ -12,8 +12,8 @@ use std::fmt;
 use std::rc::Rc;
 
 use imqueue_transport::{
-    self as transport, BrokerState, CallOptions, CircuitState, Command, ConsumerKind, Outgoing,
-    Presence, Publication, QueueOptions, Request,
+    self as transport, BrokerState, CallOptions, CircuitState, Command, Outgoing, Presence,
+    Publication, QueueOptions, ReceiverKind, Request,
 };
 use napi::bindgen_prelude::{FnArgs, Function, Object};
 use napi::{Either, Env, Result};
@@ -215,7 +215,7 @@ impl Transport {
 
     /// Starts to read a queue.
     #[napi(catch_unwind)]
-    pub fn read(&self, request: i64, consumer: u32, queue: String, options: ReadOptions) {
+    pub fn read(&self, request: i64, receiver: u32, queue: String, options: ReadOptions) {
         let options = QueueOptions {
             prefix: options.prefix,
             lease_ttl: options.lease_ttl.map(duration),
@@ -226,23 +226,23 @@ impl Transport {
         };
         self.request(
             request,
-            Request::Open(consumer, queue, ConsumerKind::Reader(options)),
+            Request::Open(receiver, queue, ReceiverKind::Reader(options)),
         );
     }
 
     /// Subscribes a queue to a channel.
     #[napi(catch_unwind)]
-    pub fn subscribe(&self, request: i64, consumer: u32, queue: String, channel: String) {
+    pub fn subscribe(&self, request: i64, receiver: u32, queue: String, channel: String) {
         self.request(
             request,
-            Request::Open(consumer, queue, ConsumerKind::Subscriber(channel)),
+            Request::Open(receiver, queue, ReceiverKind::Subscriber(channel)),
         );
     }
 
     /// Ends what `read` or `subscribe` has started.
     #[napi(catch_unwind)]
-    pub fn close_consumer(&self, request: i64, consumer: u32) {
-        self.request(request, Request::Close(consumer));
+    pub fn close_receiver(&self, request: i64, receiver: u32) {
+        self.request(request, Request::Close(receiver));
     }
 
     /// Waits until all earlier messages are confirmed or have failed.
@@ -288,7 +288,7 @@ impl Transport {
         self.request(request, Request::Clear(queue));
     }
 
-    /// Ends all consumers, and flushes for at most `limit` ms.
+    /// Ends all receivers, and flushes for at most `limit` ms.
     #[napi(catch_unwind)]
     pub fn shut_down(&self, request: i64, limit: f64) {
         let limit = duration(limit);

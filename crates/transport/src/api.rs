@@ -1,7 +1,7 @@
 //! The commands that a [`Transport`](crate::Transport) takes, and the events with which it answers.
 //!
 //! The *user* of a transport is `lib/native/transport.js`, or the simulation. The user chooses the ids of senders,
-//! consumers and requests, and a *ticket* for each message that it sends.
+//! receivers and requests, and a *ticket* for each message that it sends.
 
 use std::fmt;
 use std::sync::Arc;
@@ -50,9 +50,9 @@ pub struct QueueOptions {
     pub sweep_interval: Duration,
 }
 
-/// What a consumer takes from all brokers.
+/// What a receiver takes from all brokers.
 #[derive(Debug)]
-pub enum ConsumerKind {
+pub enum ReceiverKind {
     /// The messages of its queue.
     Reader(QueueOptions),
     /// The events of this channel.
@@ -209,9 +209,9 @@ pub enum Command {
 pub enum Request {
     /// Waits until the known brokers have a writer.
     Connect,
-    /// Starts the consumer with this id, for the queue with this key, and waits for the consumer's connections.
-    Open(u32, String, ConsumerKind),
-    /// Ends the consumer with this id, and waits until the messages that no handler has started are requeued.
+    /// Starts the receiver with this id, for the queue with this key, and waits for the receiver's connections.
+    Open(u32, String, ReceiverKind),
+    /// Ends the receiver with this id, and waits until the messages that no handler has started are requeued.
     Close(u32),
     /// Waits until all earlier messages are confirmed or have failed.
     Flush,
@@ -225,7 +225,7 @@ pub enum Request {
     Length(String),
     /// Deletes the waiting and the delayed messages of the queue with this key.
     Clear(String),
-    /// Ends all consumers, waits for the unconfirmed messages, and requeues the leases of unfinished handlers.
+    /// Ends all receivers, waits for the unconfirmed messages, and requeues the leases of unfinished handlers.
     /// Messages that are still unconfirmed then fail. `leases/shutdown.rs` has the rules.
     Shutdown {
         /// The longest time that this may take.
@@ -242,7 +242,7 @@ pub enum Event {
     /// [`Command::Dispatched`].
     Messages {
         /// The id of the reader.
-        consumer: u32,
+        receiver: u32,
         /// The id of the batch.
         batch: u64,
         /// The broker, as `host:port`.
@@ -285,10 +285,10 @@ pub enum Event {
     Circuit(Arc<str>, bool, Cause),
     /// A connection needs a login. Answer with [`Command::Credentials`] and this id.
     CredentialsWanted(u64, CredentialsQuery),
-    /// Redis refuses what a consumer needs.
-    ConsumerFailed {
-        /// The id of the consumer.
-        consumer: u32,
+    /// Redis refuses what a receiver needs.
+    ReceiverFailed {
+        /// The id of the receiver.
+        receiver: u32,
         /// The name that core gives to this step in its `error` event.
         step: &'static str,
         /// The text of the error.

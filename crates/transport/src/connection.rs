@@ -386,7 +386,7 @@ pub(crate) fn args(command: &Cmd) -> impl Iterator<Item = &[u8]> {
 /// Wraps a command in a script, so that a Redis that is out of memory accepts the command. The script uses a scratch
 /// key of this queue, which the ACL has to allow.
 pub(crate) fn even_if_full(queue: &str, refused: &Cmd) -> Cmd {
-    EVEN_IF_FULL.call(scratch_key(queue), Vec::from_iter(args(refused)))
+    EVEN_IF_FULL.eval(scratch_key(queue), Vec::from_iter(args(refused)))
 }
 
 /// Describes an error for the log, with the names that users of Node.js know.

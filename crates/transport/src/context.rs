@@ -21,10 +21,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::broker::Broker;
 use crate::connection::describe;
-use crate::consumer::Consumer;
 use crate::leases::{LeaseAction, LeaseId, LeaseTable};
 use crate::login::CredentialsProvider;
 use crate::mailbox::Mailbox;
+use crate::receiver::Receiver;
 use crate::routing::{Action, BrokerId, ConnectionState, Health, Message, Router, Time};
 use crate::system::random;
 use crate::{BrokerAddress, Event, Settings};
@@ -33,7 +33,7 @@ use crate::{BrokerAddress, Event, Settings};
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Executes an action of the router. This is always `worker::actions::execute`, which starts tasks. The tasks need
-/// the context, so a direct call would be an import cycle.
+/// the context, so to name that function here would be an import cycle.
 type Execute = fn(&Rc<Context>, Action);
 
 /// The state of one transport. All tasks run on one thread, so cells are enough, but no borrow may last across an
@@ -50,7 +50,7 @@ pub(crate) struct Context {
     /// The brokers that the source still has, by endpoint. If such a broker is lost, the transport tries to connect
     /// again.
     pub(crate) wanted: RefCell<BTreeMap<String, BrokerAddress>>,
-    pub(crate) consumers: RefCell<BTreeMap<u32, Rc<Consumer>>>,
+    pub(crate) receivers: RefCell<BTreeMap<u32, Rc<Receiver>>>,
     pub(crate) lease_table: RefCell<LeaseTable>,
     /// The batches that the event loop has not answered. Each answer says whether the batch was fast.
     pub(crate) batches: RefCell<BTreeMap<u64, oneshot::Sender<bool>>>,
@@ -85,7 +85,7 @@ impl Context {
             started_at: Instant::now(),
             brokers: RefCell::default(),
             wanted: RefCell::default(),
-            consumers: RefCell::default(),
+            receivers: RefCell::default(),
             lease_table: RefCell::new(lease_table),
             batches: RefCell::default(),
             event_queue: Mutex::default(),
@@ -145,9 +145,9 @@ impl Context {
     }
 
     /// Calls the router with the current time, and then executes the router's actions.
-    pub(crate) fn route<T>(&self, call: impl FnOnce(&mut Router, Time) -> T) -> T {
+    pub(crate) fn route<T>(&self, operation: impl FnOnce(&mut Router, Time) -> T) -> T {
         let mut router = self.router.borrow_mut();
-        let result = call(&mut router, self.started_at.elapsed());
+        let result = operation(&mut router, self.started_at.elapsed());
         let actions = mem::take(&mut router.actions);
         drop(router);
         if let Some(context) = self.this.upgrade() {
@@ -159,9 +159,9 @@ impl Context {
     }
 
     /// Calls the lease table with the current time, and then executes the table's actions.
-    pub(crate) fn leases<T>(&self, call: impl FnOnce(&mut LeaseTable, Time) -> T) -> T {
+    pub(crate) fn leases<T>(&self, operation: impl FnOnce(&mut LeaseTable, Time) -> T) -> T {
         let mut table = self.lease_table.borrow_mut();
-        let result = call(&mut table, self.started_at.elapsed());
+        let result = operation(&mut table, self.started_at.elapsed());
         let actions = table.take_actions();
         drop(table);
         for action in actions {
@@ -216,15 +216,15 @@ impl Context {
         self.brokers.borrow().values().cloned().collect()
     }
 
-    pub(crate) fn consumers(&self) -> Vec<Rc<Consumer>> {
-        self.consumers.borrow().values().cloned().collect()
+    pub(crate) fn receivers(&self) -> Vec<Rc<Receiver>> {
+        self.receivers.borrow().values().cloned().collect()
     }
 
     /// Hands messages to the event loop, as a batch that has the id of the first message. The result resolves
     /// when the event loop starts no more of the batch, and says whether the handlers were fast.
     pub(crate) fn offer(
         &self,
-        consumer: u32,
+        receiver: u32,
         broker: &Broker,
         ids: Vec<LeaseId>,
         packets: Vec<Bytes>,
@@ -234,7 +234,7 @@ impl Context {
         self.batches.borrow_mut().insert(batch, sender);
         self.mailbox.offer(batch, ids);
         self.emit(Event::Messages {
-            consumer,
+            receiver,
             batch,
             endpoint: Arc::clone(&broker.endpoint),
             packets,

@@ -35,7 +35,7 @@ pub(crate) fn ask_next_due(queue: &str, latest: Option<u64>) -> Cmd {
 
 /// Moves the due messages into the queue. The reply has the same form as the reply to [`ask_next_due`].
 pub(crate) fn move_due(queue: &str) -> Cmd {
-    MOVE_DUE.call((delayed_key(queue), queue), unix_millis())
+    MOVE_DUE.eval((delayed_key(queue), queue), unix_millis())
 }
 
 /// An ACL may allow scripts only by their hash, as core runs them. This command returns that hash.

@@ -105,27 +105,27 @@ impl Transport {
 
     /// Returns the counters. Blocks until the transport's thread answers.
     pub fn stats(&self) -> Stats {
-        let (sender, receiver) = sync_mpsc::channel();
+        let (sender, answer) = sync_mpsc::channel();
         self.0.post(Mail::Stats(sender), true);
-        receiver.recv_timeout(ANSWER_TIMEOUT).unwrap_or_default()
+        answer.recv_timeout(ANSWER_TIMEOUT).unwrap_or_default()
     }
 
     /// Says why the transport cannot write to any broker, or cannot read one of its queues. Returns `None` if the
     /// transport is ready. Blocks until the transport's thread answers.
     pub fn not_ready_reason(&self) -> Option<String> {
-        let (sender, receiver) = sync_mpsc::channel();
+        let (sender, answer) = sync_mpsc::channel();
         self.0.post(Mail::NotReadyReason(sender), true);
-        receiver
+        answer
             .recv_timeout(ANSWER_TIMEOUT)
             .unwrap_or_else(|_| Some("the transport does not answer".to_owned()))
     }
 
     /// Like [`Request::Shutdown`], but blocks. A process that exits has no event loop to wait in.
     pub fn shut_down_now(&self, limit: Duration, is_error: bool) {
-        let (sender, receiver) = sync_mpsc::channel();
+        let (sender, answer) = sync_mpsc::channel();
         self.0.post(Mail::ShutdownWaiter(sender), false);
         self.command(Command::Request(0, Request::Shutdown { limit, is_error }));
-        receiver.recv_timeout(limit + ANSWER_TIMEOUT).ok();
+        answer.recv_timeout(limit + ANSWER_TIMEOUT).ok();
     }
 }
 

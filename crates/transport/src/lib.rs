@@ -13,9 +13,9 @@
 //! | `handle.rs` | the side of the user, and the thread |
 //! | `worker/` | executes the user's commands, and what the router decides |
 //! | `tasks/` | what runs for each broker: the writer, readers, subscriptions, leases and delays |
-//! | `calls.rs` | how tasks call a broker, and wait for it |
+//! | `broker_io.rs` | how tasks connect to a broker, execute commands there, and wait for the replies |
 //! | `context.rs` | what the tasks share |
-//! | `broker/`, `consumer.rs`, `delay.rs` | the state of a broker and of a consumer, and their commands |
+//! | `broker/`, `receiver.rs`, `delay.rs` | the state of a broker and of a receiver, and their commands |
 //! | `leases/` | owns each message that was read: `safeDelivery`, `concurrency`, timeouts and duplicates. Its rules do no I/O |
 //! | `connection.rs`, `login.rs`, `resp.rs`, `resolver.rs` | sockets, passwords and tokens, the replies of Redis, and names |
 //! | `api.rs`, `mailbox.rs` | commands and events, and how they cross between the threads |
@@ -28,15 +28,15 @@
 //! *Core* is `@imqueue/core`, and a *stock service* is one that uses core without this package. *Core's ACL* is the
 //! least set of Redis rights that core needs (docs/acl.md). A *drain* moves the messages of a broker to the others.
 //!
-//! Two words have a second meaning here. A *consumer* is one reader or subscriber (`consumer.rs`), but in `leases/` it
-//! is a whole process, as other processes see it. A *call* is an rpc call, but in `calls.rs` it is a command to Redis.
+//! As in the docs, a *consumer* is a process that reads a queue, and a *call* is an rpc call. Inside a process, a
+//! *receiver* is the reader of one queue, or the subscriber of one channel.
 //!
 //! # Where the retry delays are set
 //!
 //! | what is tried again | the delay |
 //! | --- | --- |
 //! | A message whose consumer has crashed | `MAX_BACKOFF` in `leases/retry.lua` |
-//! | A connection, or a round of lease commands | `Backoff` in `calls.rs` |
+//! | A connection, or a round of lease commands | `Backoff` in `broker_io.rs` |
 //! | A broker that is lost | `worker/sources.rs`: its next heartbeat, or `LISTED_RETRY_DELAY` |
 //! | A broker whose circuit is open | `open_for` in `routing/config.rs` |
 //! | A write that one broker has refused | none: the write goes to another broker at once. If a replica refuses a write twice: `retry_after` |
@@ -58,9 +58,8 @@
 
 mod api;
 mod broker;
-mod calls;
+mod broker_io;
 mod connection;
-mod consumer;
 mod context;
 mod delay;
 mod handle;
@@ -68,6 +67,7 @@ mod leases;
 mod login;
 mod mailbox;
 mod packet;
+mod receiver;
 mod recent;
 mod resolver;
 mod resp;
@@ -80,8 +80,8 @@ mod tasks;
 mod worker;
 
 pub use api::{
-    BrokerAddress, BrokerState, BrokerStats, CallOptions, Command, ConsumerKind, Credentials,
-    CredentialsQuery, Event, HeartbeatAge, Login, Outgoing, Publication, QueueOptions, Request,
+    BrokerAddress, BrokerState, BrokerStats, CallOptions, Command, Credentials, CredentialsQuery,
+    Event, HeartbeatAge, Login, Outgoing, Publication, QueueOptions, ReceiverKind, Request,
     Settings, Stats,
 };
 pub use handle::Transport;

@@ -29,8 +29,8 @@ use crate::mailbox::Mailbox;
 use crate::resp::Reply;
 use crate::{Credentials, CredentialsQuery, Event, Login};
 
-/// After this time without an answer, the call of the function fails. That leaves room for a request to a cloud
-/// provider.
+/// After this time without an answer, a query to the function `credentials` fails. That leaves room for a request
+/// to a cloud provider.
 const PROVIDER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// After this time without an answer, a new connection uses the last token. The wait is far shorter than the five
@@ -88,7 +88,7 @@ impl Token {
 pub(crate) struct CredentialsProvider {
     mailbox: Arc<Mailbox>,
     last_id: Cell<u64>,
-    /// The unanswered calls, by their ids.
+    /// The unanswered queries, by their ids.
     waiting: RefCell<BTreeMap<u64, oneshot::Sender<Result<Credentials, String>>>>,
 }
 
@@ -101,18 +101,18 @@ impl CredentialsProvider {
         })
     }
 
-    /// Takes the result of a call. A result that comes after the timeout is dropped.
+    /// Takes the answer to a query. An answer that comes after the timeout is dropped.
     pub(crate) fn on_answer(&self, id: u64, result: Result<Credentials, String>) {
-        if let Some(caller) = self.waiting.borrow_mut().remove(&id) {
-            caller.send(result).ok();
+        if let Some(asker) = self.waiting.borrow_mut().remove(&id) {
+            asker.send(result).ok();
         }
     }
 
-    async fn call(&self, query: CredentialsQuery) -> Result<Credentials, String> {
+    async fn ask(&self, query: CredentialsQuery) -> Result<Credentials, String> {
         let id = self.last_id.get() + 1;
-        let (caller, answer) = oneshot::channel();
+        let (asker, answer) = oneshot::channel();
         self.last_id.set(id);
-        self.waiting.borrow_mut().insert(id, caller);
+        self.waiting.borrow_mut().insert(id, asker);
         self.mailbox.emit(Event::CredentialsWanted(id, query));
         let result = timeout(PROVIDER_TIMEOUT, answer).await;
         self.waiting.borrow_mut().remove(&id);
@@ -178,7 +178,7 @@ impl BrokerLogin {
     }
 
     async fn ask(self: Rc<Self>, query: CredentialsQuery) -> io::Result<Token> {
-        match self.provider.call(query).await {
+        match self.provider.ask(query).await {
             Ok(credentials) => {
                 let token = Token::new(credentials);
                 self.last_token.replace(Some(token.clone()));
@@ -260,7 +260,7 @@ async fn next_token(login: Rc<BrokerLogin>, expires_at: Instant) -> Token {
             // The broker has got a fixed login meanwhile, which its next connection uses.
             return std::future::pending().await;
         };
-        // A task of its own, so that the call is cleaned up even if the connection closes meanwhile.
+        // A task of its own, so that the query is cleaned up even if the connection closes meanwhile.
         if let Ok(Ok(token)) = spawn_local(Rc::clone(&login).ask(query)).await {
             return token;
         }

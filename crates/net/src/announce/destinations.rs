@@ -182,7 +182,10 @@ impl Destinations {
 
     /// The routes for a datagram of this kind, sorted and without duplicates.
     pub(super) fn routes(&mut self, kind: DatagramKind) -> Vec<Route> {
-        let is_broadcast = |target: &Destination| matches!(target, Destination::Address(to) if to.ip() == Ipv4Addr::BROADCAST);
+        let is_broadcast = |target: &Destination| match target {
+            Destination::Address(address) => address.ip() == Ipv4Addr::BROADCAST,
+            Destination::Name(..) => false,
+        };
         let networks = if self.list.iter().any(is_broadcast) {
             self.networks(kind)
         } else {

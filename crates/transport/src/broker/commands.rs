@@ -43,7 +43,7 @@ impl Broker {
     pub(crate) fn force(&self, replies: &[Rc<Message>]) {
         let packets = Vec::from_iter(replies.iter().map(|reply| &reply.packet[..]));
         self.request(
-            &[FORCE_REPLIES.call((&*replies[0].key, scratch_key(&replies[0].key)), packets)],
+            &[FORCE_REPLIES.eval((&*replies[0].key, scratch_key(&replies[0].key)), packets)],
             Purpose::Write,
         );
     }
@@ -71,7 +71,7 @@ impl Broker {
         let mut commands = Vec::from_iter(asks_next_due.then(|| delay::ask_next_due(key, None)));
         if !packets.is_empty() {
             let packets = Vec::from_iter(packets.iter().map(|packet| &packet[..]));
-            commands.push(POSITIONS.call(&**key, packets));
+            commands.push(POSITIONS.eval(&**key, packets));
         }
         commands.extend([command("INFO", "replication"), command("LLEN", &**key)]);
         self.request(

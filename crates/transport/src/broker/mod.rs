@@ -96,15 +96,14 @@ pub(crate) struct Pending {
     pub(crate) purpose: Purpose,
 }
 
-/// Why a request was sent, which decides who gets the replies. `Call` is for a task, and all others are for the
-/// router.
+/// Why a request was sent, which decides who gets the replies. All but `Task` are for the router.
 pub(crate) enum Purpose {
     Write,
     Poll { asks_next_due: bool },
     Search,
     Ping,
     DrainState,
-    Call(oneshot::Sender<Vec<Reply>>),
+    Task(oneshot::Sender<Vec<Reply>>),
 }
 
 impl Broker {
@@ -159,7 +158,7 @@ impl Broker {
         }
     }
 
-    /// Whether bytes of the oldest request have left, or bytes of its reply have come, since the last call. Later
+    /// Whether bytes of the oldest request have left, or bytes of its reply have come, since the last check. Later
     /// requests do not count, because the kernel of a frozen Redis still accepts their bytes.
     pub(crate) fn has_progressed(&self) -> bool {
         let mut writer = self.writer.borrow_mut();

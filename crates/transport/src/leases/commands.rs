@@ -47,17 +47,17 @@ impl Step {
             } => match verdict {
                 // Each message comes here, and a script would cost Redis more time.
                 Verdict::Acknowledge => return self.commands_without_scripts(),
-                Verdict::Requeue => MOVE.call((index, queue, leases), (FRONT, "remove")),
+                Verdict::Requeue => MOVE.eval((index, queue, leases), (FRONT, "remove")),
                 Verdict::DeadLetter => {
-                    MOVE.call((index, dead_letter_key(queue), leases), (BACK, "remove"))
+                    MOVE.eval((index, dead_letter_key(queue), leases), (BACK, "remove"))
                 }
-                Verdict::Retry => RETRY.call(
+                Verdict::Retry => RETRY.eval(
                     (index, queue, delayed_key(queue), leases),
                     (date, random(), crash_count_ttl.as_millis() as u64),
                 ),
             },
-            Task::Recover { .. } => MOVE.call((index, queue, leases), (FRONT, "keep")),
-            Task::Renew { key, new_name } => RENEW.call((index, leases, new_name), key.lease),
+            Task::Recover { .. } => MOVE.eval((index, queue, leases), (FRONT, "keep")),
+            Task::Renew { key, new_name } => RENEW.eval((index, leases, new_name), key.lease),
             Task::SendHeartbeat(heartbeat) => {
                 command("ZADD", (heartbeats_key(queue), heartbeat.0, &self.consumer))
             }
@@ -66,8 +66,8 @@ impl Step {
                 (heartbeats_key(queue), "-inf", "+inf", "WITHSCORES"),
             ),
             Task::Audit | Task::TakeOver(_) => command("ZRANGEBYSCORE", (index, 1, "+inf")),
-            Task::Unlist => UNLIST.call((index, heartbeats_key(queue)), &self.consumer),
-            Task::Relist { number, key } => RELIST.call(
+            Task::Unlist => UNLIST.eval((index, heartbeats_key(queue)), &self.consumer),
+            Task::Relist { number, key } => RELIST.eval(
                 (index, heartbeats_key(queue), key),
                 (&self.consumer, number),
             ),
@@ -109,7 +109,7 @@ impl Step {
             self.key_names(),
             reply_queue,
         );
-        DEAD_LETTER.call(keys, reply)
+        DEAD_LETTER.eval(keys, reply)
     }
 
     /// Reads the replies to [`commands`](Self::commands).

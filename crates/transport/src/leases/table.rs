@@ -25,7 +25,7 @@ pub(crate) struct Reservation {
     pub(crate) key: String,
 }
 
-/// All leases of a transport. After each call, the owner has to [take the actions](Self::take_actions).
+/// All leases of a transport. After each method, the owner has to [take the actions](Self::take_actions).
 #[derive(Debug)]
 pub(crate) struct LeaseTable {
     /// Identifies this process as a consumer. The id is the same for all queues and brokers, so the table finds its

@@ -25,7 +25,7 @@ struct World {
     own_heartbeat: Option<ConsumerHeartbeat>,
     /// What the broker has for other consumers.
     peer_heartbeat: Option<ConsumerHeartbeat>,
-    /// Since the last call of `verdicts`.
+    /// Since `verdicts` last ran.
     verdicts: Vec<Verdict>,
     takeovers: Vec<(Time, Verdict)>,
     notices: Vec<Notice>,
@@ -89,7 +89,7 @@ impl World {
         }
     }
 
-    /// What Redis has done with messages since the last call.
+    /// What Redis has done with messages since this method last ran.
     fn verdicts(&mut self) -> Vec<Verdict> {
         self.round();
         std::mem::take(&mut self.verdicts)

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// A timeout for a reply measures silence, not duration: the timeout starts again whenever bytes leave or a reply
 /// comes. So a large message on a slow link does not time out. `health.rs` explains *lag*, *silence* and *hung*.
 ///
-/// The limits for opening or closing a consumer, for finding a broker for an event, and for a second publish are
+/// The limits for opening or closing a receiver, for finding a broker for an event, and for a second publish are
 /// plain durations.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {

@@ -36,7 +36,7 @@ pub(crate) struct RoutingStats {
     pub(crate) counters: Counters,
 }
 
-/// Decides where and when each message is written. After each call of a method, the owner has to take and execute the
+/// Decides where and when each message is written. After each method, the owner has to take and execute the
 /// [`actions`](Self::actions).
 #[derive(Debug)]
 pub(crate) struct Router {
@@ -222,7 +222,7 @@ impl Router {
         }
     }
 
-    /// Applies the timeouts. The owner has to read its sockets between two calls, or unread replies would count as
+    /// Applies the timeouts. The owner has to read its sockets between two ticks, or unread replies would count as
     /// silence.
     pub(crate) fn tick(&mut self, now: Time) {
         self.balancer.monitor.advance(now);

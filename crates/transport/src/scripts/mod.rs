@@ -33,7 +33,7 @@ impl Script {
         }
     }
 
-    /// The file without its comments, since each call sends the whole text. The lines keep their numbers.
+    /// The file without its comments, since each `EVAL` sends the whole text. The lines keep their numbers.
     pub(crate) fn code(&self) -> &str {
         self.code.get_or_init(|| {
             let lines = self.file.lines().map(str::trim);
@@ -42,10 +42,10 @@ impl Script {
         })
     }
 
-    pub(crate) fn call(&self, keys: impl ToRedisArgs, args: impl ToRedisArgs) -> Cmd {
+    pub(crate) fn eval(&self, keys: impl ToRedisArgs, args: impl ToRedisArgs) -> Cmd {
         let keys = keys.to_redis_args();
-        let mut call = cmd("EVAL");
-        call.arg(self.code()).arg(keys.len()).arg(keys).arg(args);
-        call
+        let mut command = cmd("EVAL");
+        command.arg(self.code()).arg(keys.len()).arg(keys).arg(args);
+        command
     }
 }

@@ -47,8 +47,8 @@ use self::scenario::Scenario;
 /// The time since the run began.
 type Time = Duration;
 
-/// Without `SIMULATION_SEEDS`.
-const DEFAULT_SEEDS: &str = "1-50";
+/// The seeds without `SIMULATION_SEEDS`. They are few, since `npm test` runs them without optimization.
+const DEFAULT_SEEDS: &str = "1-8";
 const MAX_SHOWN_FAILURES: usize = 3;
 
 fn now() -> Time {

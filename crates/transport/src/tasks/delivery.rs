@@ -11,11 +11,11 @@ use tokio::select;
 use tokio::time::sleep;
 
 use super::lease_manager;
-use crate::calls::CallError;
+use crate::broker_io::ExecuteError;
 use crate::connection::command;
-use crate::consumer::{Consumer, Link};
 use crate::context::Context;
 use crate::leases::{LeaseId, Slot};
+use crate::receiver::{Link, Receiver};
 use crate::resp::Reply;
 use crate::routing::Message;
 use crate::scripts::PUSH_FRONT;
@@ -45,7 +45,7 @@ struct Accepted {
 /// Delivers the messages that one reader takes from one broker.
 pub(crate) struct Deliverer {
     pub(crate) context: Rc<Context>,
-    pub(crate) consumer: Rc<Consumer>,
+    pub(crate) receiver: Rc<Receiver>,
     pub(crate) link: Rc<Link>,
 }
 
@@ -74,7 +74,7 @@ impl Deliverer {
         let mut answer =
             pin!(
                 self.context
-                    .offer(self.consumer.id, &self.link.broker, ids, packets)
+                    .offer(self.receiver.id, &self.link.broker, ids, packets)
             );
         let is_fast = select! {
             biased;
@@ -93,7 +93,7 @@ impl Deliverer {
                     answer.await;
                     sleep(MAX_RESUME_DELAY * (random() % 100) as u32 / 100).await;
                 };
-                self.consumer.unless_ended(&self.link, resumed).await;
+                self.receiver.unless_ended(&self.link, resumed).await;
                 0
             }
         }
@@ -104,7 +104,7 @@ impl Deliverer {
     /// reads.
     async fn start_is_overdue(&self) {
         sleep(START_TIMEOUT).await;
-        while self.consumer.is_reply_queue || !self.context.is_available() {
+        while self.receiver.is_reply_queue || !self.context.is_available() {
             sleep(START_TIMEOUT).await;
         }
     }
@@ -113,7 +113,7 @@ impl Deliverer {
         self.context.leases(|table, now| {
             let accept = |Taken { packet, lease }| {
                 let id = table.on_message(
-                    &self.consumer.queue,
+                    &self.receiver.queue,
                     &self.link.broker.endpoint,
                     lease,
                     &packet,
@@ -127,10 +127,10 @@ impl Deliverer {
 
     /// Gives a concurrency slot to as many messages as possible. Returns how many messages may start.
     fn assign_slots(&self, messages: &[Accepted], mut slots: Vec<Slot>) -> usize {
-        if self.consumer.closed.is_cancelled() {
+        if self.receiver.closed.is_cancelled() {
             return 0;
         }
-        let Some(limiter) = &self.consumer.limiter else {
+        let Some(limiter) = &self.receiver.limiter else {
             return messages.len();
         };
         limiter.resize(&mut slots, messages.len());
@@ -151,7 +151,7 @@ impl Deliverer {
         }
         let context = &self.context;
         let broker = &self.link.broker;
-        let queue = &self.consumer.queue;
+        let queue = &self.receiver.queue;
         let is_leased = context.lease_table.borrow().is_in_redis(messages[0].id);
         context.leases(|table, now| {
             messages
@@ -202,7 +202,7 @@ impl Deliverer {
     /// Requeues messages that have no lease. Returns whether Redis has taken the messages, or `None` if the outcome
     /// is unknown.
     async fn push_to_front(&self, messages: &[Accepted]) -> Option<bool> {
-        let queue = &*self.consumer.queue;
+        let queue = &*self.receiver.queue;
         let newest_first = messages.iter().rev().map(|message| &message.packet[..]);
         let packets = Vec::from_iter(newest_first);
         let broker = &self.link.broker;
@@ -210,11 +210,11 @@ impl Deliverer {
             .move_data(&self.context, queue, &command("RPUSH", (queue, &packets)))
             .await;
         if reply.as_ref().is_ok_and(Reply::is_forbidden) {
-            let script = PUSH_FRONT.call((queue, scratch_key(queue)), &packets);
-            reply = broker.call_one(&self.context, &script).await;
+            let script = PUSH_FRONT.eval((queue, scratch_key(queue)), &packets);
+            reply = broker.execute_one(&self.context, &script).await;
         }
         match reply {
-            Err(CallError::Unknown) => None,
+            Err(ExecuteError::Unknown) => None,
             reply => Some(matches!(reply, Ok(Reply::Integer(_)))),
         }
     }

@@ -18,7 +18,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) async fn watch(context: &Context, broker: &Broker) {
     let ask = async |section: &str, field: &str| {
         let info = broker
-            .call_one(context, &command("INFO", section))
+            .execute_one(context, &command("INFO", section))
             .await
             .ok()?;
         info.info_field(field).map(String::from)

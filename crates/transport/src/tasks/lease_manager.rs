@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use tracing::debug;
 
 use crate::broker::Broker;
-use crate::calls::Backoff;
+use crate::broker_io::Backoff;
 use crate::connection::{Connection, MAX_CONTROL_TEXT_BYTES, describe, even_if_full};
 use crate::context::Context;
 use crate::leases::{Step, StepOutcome};
@@ -81,7 +81,7 @@ impl LeaseManager<'_> {
                     self.connection.take();
                 }
                 self.broker.has_lease_work.notified().await;
-            } else if let Some(outcomes) = self.execute(&steps).await {
+            } else if let Some(outcomes) = self.execute_steps(&steps).await {
                 self.context
                     .leases(|table, now| table.on_round_done(endpoint, steps, outcomes, now));
                 backoff = Backoff::new();
@@ -127,18 +127,18 @@ impl LeaseManager<'_> {
     }
 
     /// Executes the steps of one round. Returns `None` if the connection has failed.
-    async fn execute(&self, steps: &[Step]) -> Option<Vec<StepOutcome>> {
+    async fn execute_steps(&self, steps: &[Step]) -> Option<Vec<StepOutcome>> {
         let fraction = || random() as f64 / u64::MAX as f64;
         let commands = steps
             .iter()
             .map(|step| step.commands(unix_millis(), fraction));
-        let mut replies = self.call_groups(commands.collect()).await?;
+        let mut replies = self.execute_groups(commands.collect()).await?;
         for (step, replies) in steps.iter().zip(&mut replies) {
             // One at a time, since each packet may be large.
             if let Some(read) = step.read_of_dead_letter(replies) {
                 let packet = self.read_packet(read).await?;
                 let command = step.dead_letter_command(packet.bytes());
-                *replies = self.call_even_if_full(&[command]).await?;
+                *replies = self.execute_even_if_full(&[command]).await?;
             }
         }
         let mut outcomes = Vec::from_iter(
@@ -154,7 +154,7 @@ impl LeaseManager<'_> {
         let substitutes = forbidden
             .iter()
             .map(|index| steps[*index].commands_without_scripts());
-        let replies = self.call_groups(substitutes.collect()).await?;
+        let replies = self.execute_groups(substitutes.collect()).await?;
         for (index, replies) in forbidden.into_iter().zip(replies) {
             outcomes[index] = steps[index].outcome_without_scripts(&replies);
         }
@@ -169,30 +169,30 @@ impl LeaseManager<'_> {
             }
         };
         set_limit(self.context.settings.max_message_bytes);
-        let replies = self.call_even_if_full(&[read]).await;
+        let replies = self.execute_even_if_full(&[read]).await;
         set_limit(MAX_CONTROL_TEXT_BYTES);
         replies?.pop()
     }
 
     /// Runs groups of commands in one round trip, and returns the replies in the same groups.
-    async fn call_groups(&self, groups: Vec<Vec<Cmd>>) -> Option<Vec<Vec<Reply>>> {
+    async fn execute_groups(&self, groups: Vec<Vec<Cmd>>) -> Option<Vec<Vec<Reply>>> {
         let sizes = Vec::from_iter(groups.iter().map(Vec::len));
         let commands = Vec::from_iter(groups.into_iter().flatten());
-        let mut replies = self.call_even_if_full(&commands).await?.into_iter();
+        let mut replies = self.execute_even_if_full(&commands).await?.into_iter();
         let group = |size| Vec::from_iter(replies.by_ref().take(size));
         Some(sizes.into_iter().map(group).collect())
     }
 
     /// Runs commands, and forces through each command that Redis refuses for lack of memory. Logs the first other
     /// error reply.
-    async fn call_even_if_full(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
-        let mut replies = self.call(commands).await?;
+    async fn execute_even_if_full(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
+        let mut replies = self.execute(commands).await?;
         let refused =
             Vec::from_iter((0..replies.len()).filter(|index| replies[*index].is_out_of_memory()));
         let force =
             |index: &usize| even_if_full(&self.context.settings.first_queue, &commands[*index]);
         let forced = self
-            .call(&Vec::from_iter(refused.iter().map(force)))
+            .execute(&Vec::from_iter(refused.iter().map(force)))
             .await?;
         for (index, reply) in refused.into_iter().zip(forced) {
             replies[index] = reply;
@@ -216,7 +216,7 @@ impl LeaseManager<'_> {
         Some(replies)
     }
 
-    async fn call(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
+    async fn execute(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
         if commands.is_empty() {
             return Some(Vec::new());
         }
@@ -224,12 +224,12 @@ impl LeaseManager<'_> {
         let replies = match self.connection.take() {
             Some(connection) => {
                 let log_closed = |error: &io::Error| debug!(broker = %self.broker.endpoint, role = %"leases", reason = describe(error), "connection closed");
-                self.call_on(connection, commands)
+                self.execute_on(connection, commands)
                     .await
                     .inspect_err(log_closed)
                     .ok()?
             }
-            None => self.call_on_writer(commands).await?,
+            None => self.execute_on_writer(commands).await?,
         };
         let shortest_limit = self.context.settings.routing.read_timeout;
         self.silence_limit
@@ -238,7 +238,7 @@ impl LeaseManager<'_> {
     }
 
     /// Runs commands on the connection for leases. The connection is kept only if all replies arrive.
-    async fn call_on(
+    async fn execute_on(
         &self,
         mut connection: Connection,
         commands: &[Cmd],
@@ -268,11 +268,11 @@ impl LeaseManager<'_> {
 
     /// Runs commands on the writer. Gives up if the writer is slow, and the connection for leases has opened
     /// meanwhile.
-    async fn call_on_writer(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
-        let mut call = pin!(self.broker.call(self.context, commands));
+    async fn execute_on_writer(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
+        let mut execution = pin!(self.broker.execute(self.context, commands));
         while self.connection.borrow().is_none() {
             self.wants_connection.notify_one();
-            if let Ok(replies) = timeout(SWITCH_INTERVAL, &mut call).await {
+            if let Ok(replies) = timeout(SWITCH_INTERVAL, &mut execution).await {
                 return replies.ok();
             }
         }

@@ -12,15 +12,15 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::{pubsub, reader};
-use crate::ConsumerKind;
+use crate::ReceiverKind;
 use crate::broker::Broker;
-use crate::calls::{Backoff, STABLE_AFTER};
+use crate::broker_io::{Backoff, STABLE_AFTER};
 use crate::connection::{command, describe};
-use crate::consumer::{Consumer, Link};
 use crate::context::Context;
+use crate::receiver::{Link, Receiver};
 
-impl Consumer {
-    /// Starts to consume from a broker, until the broker's Redis is lost or this consumer is closed.
+impl Receiver {
+    /// Starts to receive from a broker, until the broker's Redis is lost or this receiver is closed.
     pub(crate) fn attach(self: &Rc<Self>, context: &Rc<Context>, broker: &Rc<Broker>) {
         let link = Rc::new(Link {
             broker: Rc::clone(broker),
@@ -33,9 +33,9 @@ impl Consumer {
         links.retain(|link| !link.done.is_cancelled());
         links.push(Rc::clone(&link));
 
-        let consumer = Rc::clone(self);
+        let receiver = Rc::clone(self);
         context.spawn(async move |context| {
-            consumer.keep_connected(context, &link).await;
+            receiver.keep_connected(context, &link).await;
             link.ready.cancel();
             link.done.cancel();
         });
@@ -62,14 +62,14 @@ impl Consumer {
         join_all(waits).await;
     }
 
-    /// Opens the connection again whenever it closes. Returns `None` when the consumer is closed or the Redis is
+    /// Opens the connection again whenever it closes. Returns `None` when the receiver is closed or the Redis is
     /// lost.
     async fn keep_connected(self: &Rc<Self>, context: &Rc<Context>, link: &Rc<Link>) -> Option<()> {
         let broker = &link.broker;
         let mut backoff = Backoff::new();
         let (role, first) = match &self.kind {
-            ConsumerKind::Reader(_) => ("reader", command("CLIENT", "ID")),
-            ConsumerKind::Subscriber(name) => ("subscription", cmd("SUBSCRIBE").arg(name).clone()),
+            ReceiverKind::Reader(_) => ("reader", command("CLIENT", "ID")),
+            ReceiverKind::Subscriber(name) => ("subscription", cmd("SUBSCRIBE").arg(name).clone()),
         };
         self.unless_ended(link, broker.connected(context)).await?;
         let mut has_subscribed = false;
@@ -87,13 +87,13 @@ impl Consumer {
                     context.connection_failed(broker, &error);
                     describe(&error)
                 }
-                (Ok((connection, id)), ConsumerKind::Reader(_)) => {
+                (Ok((connection, id)), ReceiverKind::Reader(_)) => {
                     link.is_reading.set(true);
                     let reason = reader::read(context, self, link, connection, id.integer()).await;
                     link.is_reading.set(false);
                     reason
                 }
-                (Ok((connection, reply)), ConsumerKind::Subscriber(_)) => {
+                (Ok((connection, reply)), ReceiverKind::Subscriber(_)) => {
                     if reply.error().is_none() && mem::replace(&mut has_subscribed, true) {
                         let problem = format!(
                             "the subscription of {} was cut, and is open again. Events of the time between are lost",

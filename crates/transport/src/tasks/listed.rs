@@ -106,12 +106,12 @@ pub(crate) async fn drop_when_empty(context: &Context, broker: &Broker) {
     let mut busy_at = Instant::now();
     while context.state(broker).presence() == Some(Presence::Unlisted) {
         let queues = context
-            .consumers()
+            .receivers()
             .into_iter()
-            .map(|consumer| consumer.queue.to_string());
+            .map(|receiver| receiver.queue.to_string());
         let keys = Vec::from_iter(queues.flat_map(|queue| [delayed_key(&queue), queue]));
         let ask = command("EXISTS", (&context.settings.first_queue, keys));
-        let reply = timeout(CHECK_INTERVAL, broker.call_one(context, &ask)).await;
+        let reply = timeout(CHECK_INTERVAL, broker.execute_one(context, &ask)).await;
         let has_leases = context
             .lease_table
             .borrow()

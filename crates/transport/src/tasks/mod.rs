@@ -3,7 +3,7 @@
 //! | file | what it does |
 //! | --- | --- |
 //! | `writer.rs` | keeps the one connection that all queues write to |
-//! | `link.rs` | keeps the connection of one consumer, for `reader/` (messages) or `pubsub.rs` (events) |
+//! | `link.rs` | keeps the connection of one receiver, for `reader/` (messages) or `pubsub.rs` (events) |
 //! | `delivery.rs` | hands what was read to the event loop, or requeues it |
 //! | `lease_manager.rs` | does in Redis what the lease table decides |
 //! | `timer.rs` | moves delayed messages when they are due |
@@ -34,8 +34,8 @@ use crate::context::Context;
 /// Starts the tasks for a new Redis.
 pub(crate) fn start(context: &Rc<Context>, broker: &Rc<Broker>) {
     broker.redis_lost.replace(CancellationToken::new());
-    for consumer in context.consumers() {
-        consumer.attach(context, broker);
+    for receiver in context.receivers() {
+        receiver.attach(context, broker);
     }
     context.spawn_for(broker, async |context, broker| {
         broker.keep_connected(context).await

@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use crate::broker::Broker;
-use crate::calls::CallError;
+use crate::broker_io::ExecuteError;
 use crate::connection::{Connection, command};
-use crate::consumer::{Consumer, Link};
 use crate::context::Context;
+use crate::receiver::{Link, Receiver};
 use crate::resp::Reply;
 use crate::routing::BrokerId;
 use crate::{Event, Failure, Publication};
@@ -51,7 +51,7 @@ type Published = Result<u64, (Failure, String)>;
 pub(crate) async fn publish(context: &Context, event: &Publication) -> Published {
     let mut tried = Vec::new();
     let mut refusal = None;
-    let receivers = loop {
+    let subscribers = loop {
         let Some(broker) = wait_for_broker(context, event, &tried).await? else {
             return Err(refusal.unwrap_or_else(|| (Failure::NoBroker, context.last_failure())));
         };
@@ -65,17 +65,17 @@ pub(crate) async fn publish(context: &Context, event: &Publication) -> Published
                 refusal = Some(failure);
             }
             Ok(0) => match publish_once_more(context, event, &tried).await {
-                Some(receivers) => break receivers,
+                Some(subscribers) => break subscribers,
                 None => return Ok(0),
             },
             result => break result?,
         }
     };
-    if receivers == 0 && !event.fans_out {
+    if subscribers == 0 && !event.fans_out {
         let line = format!("an event of {} had no subscriber", event.channel);
         context.log(Level::Warn, "noSubscriber", line, 0);
     }
-    Ok(receivers)
+    Ok(subscribers)
 }
 
 /// Waits until a broker has room for an event. Events pass here in their order, so none overtakes a waiting one.
@@ -174,7 +174,7 @@ fn publish_to(
     broker: Rc<Broker>,
     event: &Publication,
 ) -> impl Future<Output = Published> {
-    let replies = broker.call(
+    let replies = broker.execute(
         context,
         &[command("PUBLISH", (&event.channel, &event.payload))],
     );
@@ -184,10 +184,10 @@ fn publish_to(
         match broker.unless_silent(context, limit, replies).await {
             Some(Ok(replies)) => match &replies[0] {
                 Reply::Error(error) => failed(Failure::NoBroker, error),
-                receivers => Ok(receivers.integer().unwrap_or_default() as u64),
+                subscribers => Ok(subscribers.integer().unwrap_or_default() as u64),
             },
-            Some(Err(CallError::NotSent)) => failed(Failure::NoBroker, "not connected"),
-            Some(Err(CallError::Unknown)) => {
+            Some(Err(ExecuteError::NotSent)) => failed(Failure::NoBroker, "not connected"),
+            Some(Err(ExecuteError::Unknown)) => {
                 failed(Failure::OutcomeUnknown, "the connection was closed")
             }
             None => failed(Failure::OutcomeUnknown, "no reply"),
@@ -195,11 +195,11 @@ fn publish_to(
     }
 }
 
-/// Passes on the events of one connection, until the connection closes or is given up, or the consumer ends. Returns
+/// Passes on the events of one connection, until the connection closes or is given up, or the receiver ends. Returns
 /// the reason, for the debug log.
 pub(crate) async fn listen(
     context: &Context,
-    consumer: &Consumer,
+    receiver: &Receiver,
     link: &Link,
     mut connection: Connection,
     subscribed: &Reply,
@@ -207,10 +207,10 @@ pub(crate) async fn listen(
     if let Some(error) = subscribed.error() {
         let message = format!(
             "{}: {} cannot subscribe: {error}",
-            link.broker.endpoint, consumer.queue
+            link.broker.endpoint, receiver.queue
         );
-        context.emit(Event::ConsumerFailed {
-            consumer: consumer.id,
+        context.emit(Event::ReceiverFailed {
+            receiver: receiver.id,
             step: "OnSubscribe",
             message,
         });
@@ -221,7 +221,7 @@ pub(crate) async fn listen(
             let received = connection.received;
             if timeout(
                 PING_INTERVAL,
-                forward(context, consumer, link, &mut connection),
+                forward(context, receiver, link, &mut connection),
             )
             .await
             .is_ok()
@@ -229,20 +229,20 @@ pub(crate) async fn listen(
                 return;
             }
             if connection.received == received
-                && !is_alive(context, consumer, link, &mut connection).await
+                && !is_alive(context, receiver, link, &mut connection).await
             {
                 return;
             }
         }
     };
-    if consumer.unless_ended(link, listening).await.is_some() {
+    if receiver.unless_ended(link, listening).await.is_some() {
         return "the connection was closed, or does not answer a PING";
     }
     if link.redis_lost.is_cancelled() {
         return "the broker was dropped";
     }
     connection.send(&cmd("QUIT"));
-    let last_events = forward(context, consumer, link, &mut connection);
+    let last_events = forward(context, receiver, link, &mut connection);
     timeout(CLOSE_TIMEOUT, last_events).await.ok();
     "the subscription has ended"
 }
@@ -251,14 +251,14 @@ pub(crate) async fn listen(
 /// the writer.
 async fn is_alive(
     context: &Context,
-    consumer: &Consumer,
+    receiver: &Receiver,
     link: &Link,
     connection: &mut Connection,
 ) -> bool {
     let received = connection.received;
     let limit = context.settings.routing.read_timeout;
     connection.send(&cmd("PING"));
-    if timeout(limit, forward(context, consumer, link, connection))
+    if timeout(limit, forward(context, receiver, link, connection))
         .await
         .is_ok()
     {
@@ -269,25 +269,25 @@ async fn is_alive(
     }
     select! {
         biased;
-        () = forward(context, consumer, link, connection) => false,
+        () = forward(context, receiver, link, connection) => false,
         () = link.broker.replied_and_grace_passed(context) => connection.received > received,
     }
 }
 
 /// Passes events to the user until the connection closes.
-async fn forward(context: &Context, consumer: &Consumer, link: &Link, connection: &mut Connection) {
+async fn forward(context: &Context, receiver: &Receiver, link: &Link, connection: &mut Connection) {
     while let Ok(reply) = connection.reply().await {
         match reply.items() {
             // A copy, since the payload may share a much larger buffer, which the limit below would not count.
             [kind, _, Reply::Text(payload)] if kind.text() == Some("message") => {
                 context.emit(Event::Published(
-                    consumer.id,
+                    receiver.id,
                     Bytes::copy_from_slice(payload),
                 ));
             }
             [_, _, Reply::TooLarge(bytes)] => context.log_too_large(
                 &link.broker,
-                &consumer.queue,
+                &receiver.queue,
                 *bytes,
                 "The event is dropped",
             ),

@@ -5,10 +5,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::broker::Broker;
-use crate::calls::probe;
+use crate::broker_io::probe;
 use crate::context::Context;
 use crate::routing::{ConnectionState, Presence};
-use crate::{BrokerState, ConsumerKind};
+use crate::{BrokerState, ReceiverKind};
 
 /// The time between two probes. It is just below the router's `ping_interval`, so an idle broker needs no PING as
 /// well.
@@ -22,7 +22,7 @@ const DENIAL_TIME: Duration = Duration::from_secs(2);
 /// ready gets no traffic, and so could never become ready again.
 pub(crate) async fn keep_probing(context: &Context, broker: &Broker) {
     while broker.connected(context).await {
-        if let Ok(reply) = broker.call_one(context, &probe(context)).await {
+        if let Ok(reply) = broker.execute_one(context, &probe(context)).await {
             // An ACL may allow all that a queue needs, but not the probe.
             let refusal = reply
                 .error()
@@ -73,9 +73,9 @@ pub(crate) fn not_ready_reason(context: &Context) -> Option<String> {
         )
     };
     let mut readers = context
-        .consumers()
+        .receivers()
         .into_iter()
-        .filter(|consumer| matches!(consumer.kind, ConsumerKind::Reader(_)));
+        .filter(|receiver| matches!(receiver.kind, ReceiverKind::Reader(_)));
 
     let problem = if brokers.is_empty() {
         return Some(context.last_failure());

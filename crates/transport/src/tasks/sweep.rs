@@ -14,7 +14,7 @@ use imqueue_udp_net::Level;
 use redis::Cmd;
 use tokio::time::{Instant, sleep};
 
-use crate::ConsumerKind;
+use crate::ReceiverKind;
 use crate::broker::Broker;
 use crate::connection::command;
 use crate::context::Context;
@@ -55,8 +55,8 @@ pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
         let mut prefixes = BTreeSet::new();
         let mut patterns = BTreeSet::new();
         let mut interval = None;
-        for consumer in context.consumers() {
-            let ConsumerKind::Reader(options) = &consumer.kind else {
+        for receiver in context.receivers() {
+            let ReceiverKind::Reader(options) = &receiver.kind else {
                 continue;
             };
             let prefix = escape(&options.prefix);
@@ -114,7 +114,7 @@ impl Sweep<'_> {
         sleep(LEASE_GRACE).await;
         // CLIENT LIST is expensive, and most leases have ended by now.
         let keys = Vec::from_iter(leases.iter().map(|(key, _)| key));
-        if self.call(command("EXISTS", keys)).await? == Reply::Integer(0) {
+        if self.execute(command("EXISTS", keys)).await? == Reply::Integer(0) {
             return Some(());
         }
         let clients = self.clients(self.broker).await;
@@ -152,9 +152,9 @@ impl Sweep<'_> {
         if !self.orphans.is_empty() {
             let own_queues = self
                 .context
-                .consumers()
+                .receivers()
                 .into_iter()
-                .map(|consumer| printable(&consumer.queue));
+                .map(|receiver| printable(&receiver.queue));
             let connected = self
                 .clients(self.broker)
                 .await?
@@ -171,7 +171,7 @@ impl Sweep<'_> {
         self.orphans
             .retain(|key, _| old.binary_search(key).is_err());
         if let Some(example) = old.first()
-            && let Reply::Integer(count @ 1..) = self.call(command("DEL", &old)).await?
+            && let Reply::Integer(count @ 1..) = self.execute(command("DEL", &old)).await?
         {
             let line =
                 format!("cleanup has deleted {count} keys without an owner, such as {example}");
@@ -218,7 +218,7 @@ impl Sweep<'_> {
             .unwrap_or_else(|| "0".to_owned());
         for _ in 0..MAX_PAGES {
             let reply = self
-                .call(command("SCAN", (&cursor, "MATCH", pattern, "COUNT", 1000)))
+                .execute(command("SCAN", (&cursor, "MATCH", pattern, "COUNT", 1000)))
                 .await?;
             let [next, page] = reply.items() else {
                 return None;
@@ -243,7 +243,7 @@ impl Sweep<'_> {
     /// Lists the named connections of a broker. Also returns `None` if our own connection has no name there: the ACL
     /// may then forbid names for everybody, and living owners would look dead.
     async fn clients(&self, broker: &Broker) -> Option<Vec<ClientName>> {
-        let list = self.call_on(broker, command("CLIENT", "LIST")).await?;
+        let list = self.execute_on(broker, command("CLIENT", "LIST")).await?;
         let clients = ClientName::parse_list(&String::from_utf8_lossy(list.bytes()?));
         clients
             .iter()
@@ -251,12 +251,12 @@ impl Sweep<'_> {
             .then_some(clients)
     }
 
-    async fn call(&self, command: Cmd) -> Option<Reply> {
-        self.call_on(self.broker, command).await
+    async fn execute(&self, command: Cmd) -> Option<Reply> {
+        self.execute_on(self.broker, command).await
     }
 
-    async fn call_on(&self, broker: &Broker, command: Cmd) -> Option<Reply> {
-        let reply = broker.call_one(self.context, &command).await.ok()?;
+    async fn execute_on(&self, broker: &Broker, command: Cmd) -> Option<Reply> {
+        let reply = broker.execute_one(self.context, &command).await.ok()?;
         if reply.is_forbidden() {
             let consequence = "\"cleanup\" deletes nothing, and the leases of dead stock services return late or never";
             self.context.warn_of_forbidden(

@@ -48,9 +48,9 @@ async fn run(context: &Context, broker: &Broker, timer: &Timer, queue: &str) {
                 .ok();
             continue;
         }
-        // Messages that are confirmed during the call lower `first` again.
+        // Messages that are confirmed while the script runs lower `first` again.
         let first = timer.first.replace(u64::MAX);
-        let reply = broker.call_one(context, &move_due(queue)).await;
+        let reply = broker.execute_one(context, &move_due(queue)).await;
         let next = reply.map_or(first, |reply| next_due(&reply).unwrap_or(u64::MAX));
         timer.first.set(timer.first.get().min(next));
     }

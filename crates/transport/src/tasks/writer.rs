@@ -18,7 +18,7 @@ use tracing::debug;
 use super::listed;
 use crate::broker::commands::{drain_state, poll_result};
 use crate::broker::{Broker, Purpose, Writer};
-use crate::calls::{Backoff, REPLACEMENT_GRACE, STABLE_AFTER, probe};
+use crate::broker_io::{Backoff, REPLACEMENT_GRACE, STABLE_AFTER, probe};
 use crate::connection::{Connection, Progress, describe};
 use crate::context::Context;
 use crate::resp::Reply;
@@ -292,8 +292,8 @@ impl Broker {
             }
             (Purpose::DrainState, _) => Outcome::Drain(drain_state(&replies)),
             (Purpose::Ping, _) => Outcome::Other,
-            (Purpose::Call(caller), _) => {
-                caller.send(replies).ok();
+            (Purpose::Task(task), _) => {
+                task.send(replies).ok();
                 Outcome::Other
             }
         };

@@ -16,8 +16,8 @@ use crate::tasks::{self, timer};
 use crate::{Event, Failure};
 
 pub(super) fn execute(context: &Rc<Context>, action: Action) {
-    // An earlier action of the same call may have removed the broker.
-    let with_broker = |id, call: &dyn Fn(&Rc<Broker>)| context.broker(id).iter().for_each(call);
+    // An earlier action of the same list may have removed the broker.
+    let with_broker = |id, act: &dyn Fn(&Rc<Broker>)| context.broker(id).iter().for_each(act);
     let report_circuit = |id, is_open, cause| {
         if let Some(broker) = context.broker(id) {
             context.emit(Event::Circuit(Arc::clone(&broker.endpoint), is_open, cause));

@@ -64,11 +64,11 @@ pub(crate) async fn run(settings: Settings, mailbox: Arc<Mailbox>) {
 /// Tells the router where replies can be read. A broker can take requests, and still refuse the connection that would
 /// read their replies.
 fn report_reply_readers(context: &Context) {
-    let consumers = context.consumers();
+    let receivers = context.receivers();
     for broker in context.brokers() {
-        let is_missed = consumers
+        let is_missed = receivers
             .iter()
-            .any(|consumer| consumer.misses_replies_of(&broker));
+            .any(|receiver| receiver.misses_replies_of(&broker));
         context.route(|router, _| router.set_reads_replies(broker.id, !is_missed));
     }
 }

@@ -16,13 +16,13 @@ use tracing::debug;
 
 use crate::broker::Broker;
 use crate::connection::command;
-use crate::consumer::Consumer;
 use crate::context::Context;
 use crate::leases::{LeaseTable, QueueSettings};
+use crate::receiver::Receiver;
 use crate::resp::Reply;
 use crate::routing::{Router, Time};
 use crate::tasks::{lease_manager, pubsub};
-use crate::{ConsumerKind, Event, Failure, Request};
+use crate::{Event, Failure, ReceiverKind, Request};
 
 /// How often a flush checks whether all messages are confirmed. The exit of a process may be waiting, so the interval
 /// is short.
@@ -60,24 +60,24 @@ async fn serve(
             .await;
         }
         Request::Open(id, queue, kind) => {
-            let consumer = Rc::new(new_consumer(context, id, queue.into(), kind));
+            let receiver = Rc::new(new_receiver(context, id, queue.into(), kind));
             context
-                .consumers
+                .receivers
                 .borrow_mut()
-                .insert(id, Rc::clone(&consumer));
+                .insert(id, Rc::clone(&receiver));
             context
                 .brokers()
                 .iter()
-                .for_each(|broker| consumer.attach(context, broker));
-            timeout(request_timeout, consumer.ready(context)).await.ok();
+                .for_each(|broker| receiver.attach(context, broker));
+            timeout(request_timeout, receiver.ready(context)).await.ok();
         }
         Request::Close(id) => {
-            let consumer = context.consumers.borrow().get(&id).cloned();
-            if let Some(consumer) = consumer {
+            let receiver = context.receivers.borrow().get(&id).cloned();
+            if let Some(receiver) = receiver {
                 // A message that is still arriving after this time is requeued in the background.
                 let limit = context.settings.routing.reader_close_timeout();
-                timeout(limit, close(context, &consumer)).await.ok();
-                context.consumers.borrow_mut().remove(&id);
+                timeout(limit, close(context, &receiver)).await.ok();
+                context.receivers.borrow_mut().remove(&id);
             }
         }
         Request::Flush => flush(context, |router, _| router.is_flushed(ticket)).await,
@@ -125,11 +125,11 @@ async fn flush(context: &Context, is_done: impl Fn(&mut Router, Time) -> bool) {
 /// if no broker has replied.
 async fn sum(context: &Context, command: Cmd, limit: Duration) -> Option<u64> {
     let ask = async |broker: Rc<Broker>| {
-        let call = async {
+        let execution = async {
             broker.connected(context).await;
-            broker.call_one(context, &command).await
+            broker.execute_one(context, &command).await
         };
-        let cause = match broker.unless_silent(context, limit, call).await {
+        let cause = match broker.unless_silent(context, limit, execution).await {
             Some(Ok(Reply::Integer(count))) => return Some(count as u64),
             Some(Ok(Reply::Error(error))) => error,
             _ => "no reply".to_owned(),
@@ -151,8 +151,8 @@ async fn sum(context: &Context, command: Cmd, limit: Duration) -> Option<u64> {
     .reduce(u64::saturating_add)
 }
 
-fn new_consumer(context: &Context, id: u32, queue: Rc<str>, kind: ConsumerKind) -> Consumer {
-    let mut consumer = Consumer {
+fn new_receiver(context: &Context, id: u32, queue: Rc<str>, kind: ReceiverKind) -> Receiver {
+    let mut receiver = Receiver {
         id,
         is_reply_queue: is_reply_queue(&queue),
         queue,
@@ -161,33 +161,33 @@ fn new_consumer(context: &Context, id: u32, queue: Rc<str>, kind: ConsumerKind) 
         closed: CancellationToken::new(),
         links: RefCell::default(),
     };
-    if let ConsumerKind::Reader(options) = &consumer.kind {
-        let name = consumer.queue.strip_prefix(&format!("{}:", options.prefix));
+    if let ReceiverKind::Reader(options) = &receiver.kind {
+        let name = receiver.queue.strip_prefix(&format!("{}:", options.prefix));
         let settings = QueueSettings {
-            name: name.unwrap_or(&consumer.queue).to_owned(),
+            name: name.unwrap_or(&receiver.queue).to_owned(),
             prefix: options.prefix.as_str().into(),
-            is_reply_queue: consumer.is_reply_queue,
+            is_reply_queue: receiver.is_reply_queue,
             lease_ttl: options.lease_ttl,
             concurrency: options.concurrency,
             handler_timeout: options.handler_timeout,
         };
-        consumer.limiter = context.leases(|table, _| table.open_reader(&consumer.queue, settings));
+        receiver.limiter = context.leases(|table, _| table.open_reader(&receiver.queue, settings));
     }
-    consumer
+    receiver
 }
 
-/// Ends a consumer. Afterwards, the consumer's heartbeat on the brokers says "stopped". So if the process is killed
+/// Ends a receiver. Afterwards, our consumer heartbeat for that queue says "stopped". So if the process is killed
 /// later, its messages are requeued without counting a crash.
-async fn close(context: &Context, consumer: &Consumer) {
-    let was_open = !consumer.closed.is_cancelled();
-    consumer.closed.cancel();
-    let ConsumerKind::Reader(options) = &consumer.kind else {
-        return consumer.close(context).await;
+async fn close(context: &Context, receiver: &Receiver) {
+    let was_open = !receiver.closed.is_cancelled();
+    receiver.closed.cancel();
+    let ReceiverKind::Reader(options) = &receiver.kind else {
+        return receiver.close(context).await;
     };
     if was_open {
-        context.leases(|table, _| table.close_reader(&consumer.queue));
+        context.leases(|table, _| table.close_reader(&receiver.queue));
     }
-    consumer.close(context).await;
+    receiver.close(context).await;
     if options.lease_ttl.is_some() {
         flush_leases(context, context.settings.routing.request_timeout).await;
     }
@@ -209,14 +209,14 @@ async fn flush_leases(context: &Context, limit: Duration) {
 /// `is_error` says whether the process exits with an error. `leases/shutdown.rs` has the rules for the leases.
 pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool) {
     let start = Instant::now();
-    let consumers = context.consumers();
+    let receivers = context.receivers();
     context.leases(|table, now| table.abandon_handlers(is_error, now));
     // Each reader that waits for the event loop now stops waiting, and requeues the rest of its batch.
     context.batches.borrow_mut().clear();
 
     // A silent broker must not use up the whole limit. The last quarter is for the leases on the other brokers.
     let flush_deadline = start + limit * 3 / 4;
-    let closed = join_all(consumers.iter().map(|consumer| close(context, consumer)));
+    let closed = join_all(receivers.iter().map(|receiver| close(context, receiver)));
     let flushed = async {
         closed.await;
         flush(context, |router, _| {

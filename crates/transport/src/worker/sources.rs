@@ -68,7 +68,7 @@ pub(super) fn on_source(context: &Rc<Context>, address: BrokerAddress, presence:
         context.route(|router, now| router.transition(id, StateInput::Source(presence), now));
     }
     // After a reboot of the broker's host, the writer is half-open. A command makes that connection close.
-    drop(broker.call(context, &[cmd("PING")]));
+    drop(broker.execute(context, &[cmd("PING")]));
     if presence == Presence::Unlisted {
         context.spawn_for(&broker, async |context, broker| {
             listed::drop_when_empty(context, broker).await

@@ -22,11 +22,11 @@ impl Process {
     pub(super) fn on_event(self: &Rc<Self>, event: Event) {
         match event {
             Event::Messages {
-                consumer,
+                receiver,
                 batch,
                 endpoint,
                 packets,
-            } => self.spawn(Rc::clone(self).dispatch(consumer, batch, endpoint, packets)),
+            } => self.spawn(Rc::clone(self).dispatch(receiver, batch, endpoint, packets)),
             Event::Published(_, payload) => {
                 let job = Packet::decode(&payload).job();
                 self.note_start(job, "");
@@ -49,7 +49,7 @@ impl Process {
                 }
             }
             Event::Lost(endpoint) => self.note(&format!("has lost {endpoint}")),
-            Event::ConsumerFailed { message, .. } => self.note(&message),
+            Event::ReceiverFailed { message, .. } => self.note(&message),
             Event::Log { code, message, .. } => {
                 self.world.history.borrow_mut().log_codes.insert(code);
                 self.note(&format!("logs {code}: {message}"));
@@ -65,7 +65,7 @@ impl Process {
     /// As `lib/native/dispatcher.js` does.
     async fn dispatch(
         self: Rc<Self>,
-        consumer: u32,
+        receiver: u32,
         batch: u64,
         broker: Arc<str>,
         packets: Vec<Bytes>,
@@ -81,7 +81,7 @@ impl Process {
                 break;
             };
             let packet = Packet::decode(&packet);
-            if consumer == REPLY_READER {
+            if receiver == REPLY_READER {
                 self.take_reply(&packet);
                 self.end_handler(message, HandlerOutcome::Finished);
             } else {

@@ -27,7 +27,7 @@ use super::world::World;
 use super::{Time, ms, now, seconds};
 use crate::system::CLOCK_SKEW;
 use crate::{
-    CallOptions, Command, Config, ConsumerKind, Outgoing, Publication, QueueOptions, Request,
+    CallOptions, Command, Config, Outgoing, Publication, QueueOptions, ReceiverKind, Request,
     Settings, Transport,
 };
 
@@ -36,7 +36,7 @@ const WORK_QUEUE: &str = "imq:Work";
 pub(super) const BACKLOG_QUEUE: &str = "imq:Backlog";
 const CHANNEL: &str = "imq:News";
 
-/// The ids of the consumers.
+/// The ids of the receivers.
 const REPLY_READER: u32 = 1;
 const WORK_READER: u32 = 2;
 const SUBSCRIBER: u32 = 3;
@@ -291,7 +291,7 @@ impl Process {
             self.spawn(discovery::follow(Rc::clone(self), Rc::clone(broker)));
         }
         let reader = |concurrency| {
-            ConsumerKind::Reader(QueueOptions {
+            ReceiverKind::Reader(QueueOptions {
                 prefix: "imq".into(),
                 lease_ttl: scenario.safe_delivery.then_some(scenario.lease_ttl),
                 concurrency,
@@ -321,7 +321,7 @@ impl Process {
             drop(self.request(Request::Open(
                 SUBSCRIBER,
                 WORK_QUEUE.into(),
-                ConsumerKind::Subscriber(CHANNEL.into()),
+                ReceiverKind::Subscriber(CHANNEL.into()),
             )));
         }
         let process = Rc::clone(self);

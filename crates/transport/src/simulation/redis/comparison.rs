@@ -69,7 +69,7 @@ impl Fixture {
             ])
             .stdout(Stdio::null());
         let real = start.spawn().unwrap_or_else(|error| {
-            panic!("cannot run {program} ({error}). `npm run test:simulation` unpacks a Redis")
+            panic!("cannot run {program} ({error}). `npm run test:rust` unpacks a Redis")
         });
         let model = Server::new("model", false, Rc::new(RefCell::new(History::new())));
         Self { real, port, model }
@@ -207,13 +207,13 @@ fn random_command(random: &mut Rng) -> Cmd {
     match random.u8(..30) {
         0..3 => command("LPUSH", (list, packet, other_packet)),
         3 => command("RPUSH", (list, packet, other_packet)),
-        4 => PUSH_FRONT.call((list, "q:never-written"), (packet, other_packet)),
+        4 => PUSH_FRONT.eval((list, "q:never-written"), (packet, other_packet)),
         5 => command("RPOP", (list, random.bool().then_some(count))),
         6 => command("LMOVE", (list, lease, end, other_end)),
         7 => command("LLEN", list),
         8 => command("LPOS", (list, packet)),
         9 => command("LRANGE", (list, small, other_small)),
-        10 => LEASE_MORE.call(("q", lease, other_lease), count),
+        10 => LEASE_MORE.eval(("q", lease, other_lease), count),
         11 => command("DEL", (list, lease)),
         12 => command("EXISTS", (list, set, lease)),
         13 => command(
@@ -235,18 +235,18 @@ fn random_command(random: &mut Rng) -> Cmd {
         ),
         18 => command("ZREMRANGEBYSCORE", (set, small, other_small)),
         19 => even_if_full("q", &command("LMOVE", (list, lease, end, other_end))),
-        20 => FORCE_REPLIES.call((list, "q:never-written"), (packet, other_packet)),
-        21 => MOVE_DUE.call(("q:delayed", list), small),
-        22 => POP_MORE.call((list, "q:never-written"), (count, 9)),
-        23 => POSITIONS.call(list, (packet, other_packet)),
-        24 => relist.call(("q:index", "q:heartbeats", lease), (packet, count)),
-        25 => move_leases.call(
+        20 => FORCE_REPLIES.eval((list, "q:never-written"), (packet, other_packet)),
+        21 => MOVE_DUE.eval(("q:delayed", list), small),
+        22 => POP_MORE.eval((list, "q:never-written"), (count, 9)),
+        23 => POSITIONS.eval(list, (packet, other_packet)),
+        24 => relist.eval(("q:index", "q:heartbeats", lease), (packet, count)),
+        25 => move_leases.eval(
             ("q:index", list, lease, other_lease),
             (end, if random.bool() { "keep" } else { "remove" }),
         ),
-        26 => renew.call(("q:index", lease, other_lease), count),
-        27 => retry.call(("q:index", "q", "q:delayed", lease), (1, 0.5, 3_600_000)),
-        28 => dead_letter.call(
+        26 => renew.eval(("q:index", lease, other_lease), count),
+        27 => retry.eval(("q:index", "q", "q:delayed", lease), (1, 0.5, 3_600_000)),
+        28 => dead_letter.eval(
             (
                 "q:index",
                 "q",
@@ -256,7 +256,7 @@ fn random_command(random: &mut Rng) -> Cmd {
             ),
             packet,
         ),
-        _ => unlist.call(("q:index", "q:heartbeats"), packet),
+        _ => unlist.eval(("q:index", "q:heartbeats"), packet),
     }
 }
 
@@ -305,7 +305,7 @@ fn more_due_messages_than_one_script_moves_arrive_once_each() {
     let members = Vec::from_iter((0..1200).map(|number| (number / 400, number)));
     client.compare(&command("ZADD", ("q:delayed", members)));
     for expected in [500, 800, 800] {
-        client.compare(&MOVE_DUE.call(("q:delayed", "q"), 1));
+        client.compare(&MOVE_DUE.eval(("q:delayed", "q"), 1));
         assert_eq!(
             client.compare(&command("LLEN", "q")),
             Reply::Integer(expected)

@@ -26,16 +26,16 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use crate::calls::probe;
+use crate::broker_io::probe;
 use crate::connection::{Connection, command, describe};
-use crate::consumer::{Consumer, Link};
 use crate::context::Context;
 use crate::leases::{ConcurrencyLimiter, Slot};
+use crate::receiver::{Link, Receiver};
 use crate::resp::Reply;
 use crate::routing::is_not_primary;
 use crate::system::unix_millis;
 use crate::tasks::delivery::{Deliverer, START_TIMEOUT, Taken};
-use crate::{ConsumerKind, Event, delay};
+use crate::{Event, ReceiverKind, delay};
 
 /// The most messages in one batch.
 const MAX_COUNT: usize = 32;
@@ -109,19 +109,19 @@ struct ReadWatch {
     retired: CancellationToken,
 }
 
-/// Reads until the connection closes or is given up, or the consumer ends. Returns the reason, for the debug log.
+/// Reads until the connection closes or is given up, or the receiver ends. Returns the reason, for the debug log.
 pub(crate) async fn read(
     context: &Rc<Context>,
-    consumer: &Rc<Consumer>,
+    receiver: &Rc<Receiver>,
     link: &Rc<Link>,
     connection: Connection,
     client_id: Option<i64>,
 ) -> String {
-    let ConsumerKind::Reader(options) = &consumer.kind else {
-        return "the consumer is no reader".to_owned();
+    let ReceiverKind::Reader(options) = &receiver.kind else {
+        return "the receiver is no reader".to_owned();
     };
     let watch = Rc::new(ReadWatch::default());
-    let block_time = if consumer.is_reply_queue {
+    let block_time = if receiver.is_reply_queue {
         REPLY_QUEUE_BLOCK_TIME
     } else {
         BLOCK_TIME
@@ -129,7 +129,7 @@ pub(crate) async fn read(
     let reader = Reader {
         deliverer: Deliverer {
             context: Rc::clone(context),
-            consumer: Rc::clone(consumer),
+            receiver: Rc::clone(receiver),
             link: Rc::clone(link),
         },
         watch: Rc::clone(&watch),
@@ -151,7 +151,7 @@ pub(crate) async fn read(
         reason = &mut reading => return reason,
         () = link.redis_lost.cancelled() => "the broker was dropped",
         () = overdue(context, link, &watch, block_time) => "no reply, although the broker answers the writer",
-        () = unblock_when_closed(context, consumer, link, &watch, client_id) => STOPPED,
+        () = unblock_when_closed(context, receiver, link, &watch, client_id) => STOPPED,
     };
     // The pending read goes on in the background, since its reply may have the only copy of a message.
     watch.retired.cancel();
@@ -177,7 +177,7 @@ async fn overdue(context: &Context, link: &Link, watch: &ReadWatch, block_time: 
     }
 }
 
-/// When the consumer is closed, ends the blocking pop by `CLIENT UNBLOCK`. To close the connection instead would lose
+/// When the receiver is closed, ends the blocking pop by `CLIENT UNBLOCK`. To close the connection instead would lose
 /// a message that is on its way.
 ///
 /// This future usually never resolves, and the reader ends by itself. If Redis refuses to unblock, the pop ends by
@@ -185,18 +185,18 @@ async fn overdue(context: &Context, link: &Link, watch: &ReadWatch, block_time: 
 /// background.
 async fn unblock_when_closed(
     context: &Context,
-    consumer: &Consumer,
+    receiver: &Receiver,
     link: &Link,
     watch: &ReadWatch,
     client_id: Option<i64>,
 ) {
-    consumer.closed.cancelled().await;
+    receiver.closed.cancelled().await;
     // The pop may not have reached Redis yet.
     while watch.deadline.get().is_some() {
         let reply = match client_id {
             Some(id) => link
                 .broker
-                .call_one(context, &command("CLIENT", ("UNBLOCK", id)))
+                .execute_one(context, &command("CLIENT", ("UNBLOCK", id)))
                 .await
                 .ok(),
             None => None,
@@ -204,7 +204,7 @@ async fn unblock_when_closed(
         match reply {
             Some(Reply::Integer(0)) => sleep(UNBLOCK_RETRY_DELAY).await,
             Some(Reply::Integer(_)) => break,
-            _ if consumer.is_reply_queue => return,
+            _ if receiver.is_reply_queue => return,
             _ => break,
         }
     }
@@ -252,14 +252,14 @@ impl Reader {
     }
 
     fn has_ended(&self) -> bool {
-        self.deliverer.consumer.closed.is_cancelled() || self.watch.retired.is_cancelled()
+        self.deliverer.receiver.closed.is_cancelled() || self.watch.retired.is_cancelled()
     }
 
     /// Pops one batch, delivers the batch, and adapts the size of the next one.
     async fn read_batch(&mut self) -> Result<(), ReaderEnd> {
         let limiter = self
             .deliverer
-            .consumer
+            .receiver
             .limiter
             .clone()
             .filter(|_| self.has_found);
@@ -321,7 +321,7 @@ impl Reader {
         } else {
             self.report(step, "cannot read", error);
         }
-        debug!(broker = %self.deliverer.link.broker.endpoint, queue = %self.deliverer.consumer.queue, reason = error, delay_ms = REFUSED_POP_DELAY.as_millis(), "retrying a refused pop");
+        debug!(broker = %self.deliverer.link.broker.endpoint, queue = %self.deliverer.receiver.queue, reason = error, delay_ms = REFUSED_POP_DELAY.as_millis(), "retrying a refused pop");
         self.unless_ended(sleep(REFUSED_POP_DELAY)).await?;
         // The writer has the primary, but a proxy has led this connection to a replica. A new connection may do better.
         if is_not_primary(error) {
@@ -339,7 +339,7 @@ impl Reader {
             return Ok(false);
         }
         let reply = self
-            .unless_ended(link.broker.call_one(context, &probe(context)))
+            .unless_ended(link.broker.execute_one(context, &probe(context)))
             .await?;
         Ok(reply.map_or(true, |reply| reply.error().is_some_and(is_not_primary)))
     }
@@ -347,21 +347,21 @@ impl Reader {
     /// Fails if the connection closes meanwhile. The reader then connects again, or `cleanup` would take the queue
     /// for abandoned.
     async fn wait_for_slot(&mut self, limiter: &ConcurrencyLimiter) -> Result<Slot, ReaderEnd> {
-        let Deliverer { consumer, link, .. } = &self.deliverer;
-        let mut slot = pin!(consumer.unless_ended(link, limiter.acquire()));
+        let Deliverer { receiver, link, .. } = &self.deliverer;
+        let mut slot = pin!(receiver.unless_ended(link, limiter.acquire()));
         loop {
             select! {
                 biased;
                 slot = &mut slot => return slot.ok_or_else(ReaderEnd::stopped),
                 _ = self.connection.reply() => return Err(ReaderEnd("the connection was closed".to_owned())),
-                () = sleep(SIGN_OF_LIFE_INTERVAL) => self.connection.send_and_ignore(&command("LLEN", &*consumer.queue)),
+                () = sleep(SIGN_OF_LIFE_INTERVAL) => self.connection.send_and_ignore(&command("LLEN", &*receiver.queue)),
             }
         }
     }
 
     async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Result<T, ReaderEnd> {
         self.deliverer
-            .consumer
+            .receiver
             .unless_ended(&self.deliverer.link, work)
             .await
             .ok_or_else(ReaderEnd::stopped)
@@ -395,7 +395,7 @@ impl Reader {
 
     /// Moves the due delayed messages into the queue, or asks when the next one is due.
     async fn move_due(&mut self) -> io::Result<()> {
-        let queue = Rc::clone(&self.deliverer.consumer.queue);
+        let queue = Rc::clone(&self.deliverer.receiver.queue);
         let reply = if self.next_due <= unix_millis() {
             match self.ask(&delay::move_due(&queue)).await? {
                 refusal @ Reply::Error(_) => match self.ask(&delay::load_script()).await?.text() {
@@ -437,7 +437,7 @@ impl Reader {
             // After a refusal, a short pop soon shows whether the cause has passed.
             let longest = if self.count > 1 || !self.deliverer.link.is_reading.get() {
                 BURST_TIMEOUT
-            } else if self.can_unblock || self.deliverer.consumer.is_reply_queue {
+            } else if self.can_unblock || self.deliverer.receiver.is_reply_queue {
                 self.block_time
             } else {
                 SHORT_BLOCK_TIME
@@ -474,11 +474,11 @@ impl Reader {
 
     fn report(&self, step: &'static str, action: &str, error: &str) {
         let endpoint = &self.deliverer.link.broker.endpoint;
-        let queue = &self.deliverer.consumer.queue;
+        let queue = &self.deliverer.receiver.queue;
         self.deliverer.link.broker.note_error(error);
         let message = format!("{endpoint}: {action} {queue}: {error}");
-        self.deliverer.context.emit(Event::ConsumerFailed {
-            consumer: self.deliverer.consumer.id,
+        self.deliverer.context.emit(Event::ReceiverFailed {
+            receiver: self.deliverer.receiver.id,
             step,
             message,
         });

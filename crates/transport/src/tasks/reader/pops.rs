@@ -36,7 +36,7 @@ impl Reader {
         block_time: Duration,
         taken: &mut Vec<Taken>,
     ) -> io::Result<Reply> {
-        let queue = Rc::clone(&self.deliverer.consumer.queue);
+        let queue = Rc::clone(&self.deliverer.receiver.queue);
         let more = self.count - 1;
         self.connection.send(&match block_time {
             Duration::ZERO if self.allows_rpop => command("RPOP", &*queue),
@@ -52,7 +52,7 @@ impl Reader {
         } else if uses_script {
             let keys = (&*queue, scratch_key(&queue));
             self.connection
-                .send(&POP_MORE.call(keys, (more, MAX_BATCH_BYTES)));
+                .send(&POP_MORE.eval(keys, (more, MAX_BATCH_BYTES)));
         }
 
         let unleased = |packet| Taken {
@@ -90,7 +90,7 @@ impl Reader {
         taken: &mut Vec<Taken>,
     ) -> io::Result<Reply> {
         let context = Rc::clone(&self.deliverer.context);
-        let queue = Rc::clone(&self.deliverer.consumer.queue);
+        let queue = Rc::clone(&self.deliverer.receiver.queue);
         let last_date = unix_millis() + block_time.as_millis() as u64;
         let reservations = context.leases(|table, now| {
             let broker = &self.deliverer.link.broker.endpoint;
@@ -129,9 +129,9 @@ impl Reader {
         block_time: Duration,
         replies: &mut Vec<Reply>,
     ) -> io::Result<()> {
-        let queue = Rc::clone(&self.deliverer.consumer.queue);
+        let queue = Rc::clone(&self.deliverer.receiver.queue);
         let keys = Vec::from_iter(reservations.iter().map(|reservation| &*reservation.key));
-        let registration = if self.deliverer.consumer.is_reply_queue {
+        let registration = if self.deliverer.receiver.is_reply_queue {
             Vec::new()
         } else {
             let table = self.deliverer.context.lease_table.borrow();
@@ -150,7 +150,7 @@ impl Reader {
         let further_pops = match &keys[1..] {
             [] => None,
             [key] => Some(pop(key)),
-            further_keys => Some(LEASE_MORE.call((&*queue, further_keys), MAX_BATCH_BYTES)),
+            further_keys => Some(LEASE_MORE.eval((&*queue, further_keys), MAX_BATCH_BYTES)),
         };
 
         let commands = registration.iter().chain([&first_pop]).chain(&further_pops);
@@ -200,14 +200,14 @@ impl Reader {
         let Reply::TooLarge(bytes) = reply else {
             return reply.bytes().cloned();
         };
-        let consumer = &self.deliverer.consumer;
-        let consequence = match self.has_leases && !consumer.is_reply_queue {
+        let receiver = &self.deliverer.receiver;
+        let consequence = match self.has_leases && !receiver.is_reply_queue {
             true => "The message becomes a dead letter",
             false => "The message is dropped",
         };
         self.deliverer.context.log_too_large(
             &self.deliverer.link.broker,
-            &consumer.queue,
+            &receiver.queue,
             *bytes,
             consequence,
         );

@@ -28,9 +28,9 @@ use crate::system::random;
 /// The broker may just have woken up, and the old reply may be on its way.
 pub(crate) const REPLACEMENT_GRACE: Duration = Duration::from_millis(500);
 
-/// Why a call has no replies.
+/// Why commands have no replies.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum CallError {
+pub(crate) enum ExecuteError {
     /// The broker has no writer, so Redis has surely not run the commands.
     NotSent,
     /// The connection has closed, and Redis may or may not have run the commands.
@@ -119,33 +119,33 @@ impl Broker {
 
     /// Sends commands on the writer at once. The returned future waits for the replies, and has no timeout: use
     /// [`unless_silent`](Self::unless_silent) for one.
-    pub(crate) fn call(
+    pub(crate) fn execute(
         &self,
         context: &Context,
         commands: &[Cmd],
-    ) -> impl Future<Output = Result<Vec<Reply>, CallError>> + use<> {
+    ) -> impl Future<Output = Result<Vec<Reply>, ExecuteError>> + use<> {
         let has_writer = self.writer.borrow().is_some();
-        let replies = has_writer.then(oneshot::channel).map(|(sender, receiver)| {
+        let replies = has_writer.then(oneshot::channel).map(|(sender, replies)| {
             let bytes = commands.iter().flat_map(args).map(<[u8]>::len);
             context.route(|router, now| router.begin(self.id, bytes.sum(), now));
-            self.request(commands, Purpose::Call(sender));
-            receiver
+            self.request(commands, Purpose::Task(sender));
+            replies
         });
         async {
             replies
-                .ok_or(CallError::NotSent)?
+                .ok_or(ExecuteError::NotSent)?
                 .await
-                .or(Err(CallError::Unknown))
+                .or(Err(ExecuteError::Unknown))
         }
     }
 
-    pub(crate) async fn call_one(
+    pub(crate) async fn execute_one(
         &self,
         context: &Context,
         command: &Cmd,
-    ) -> Result<Reply, CallError> {
-        let mut replies = self.call(context, slice::from_ref(command)).await?;
-        replies.pop().ok_or(CallError::Unknown)
+    ) -> Result<Reply, ExecuteError> {
+        let mut replies = self.execute(context, slice::from_ref(command)).await?;
+        replies.pop().ok_or(ExecuteError::Unknown)
     }
 
     /// Waits for a writer, and runs a command that adds to this list. If Redis is out of memory, the command is
@@ -155,11 +155,12 @@ impl Broker {
         context: &Context,
         list: &str,
         command: &Cmd,
-    ) -> Result<Reply, CallError> {
+    ) -> Result<Reply, ExecuteError> {
         self.connected(context).await;
-        match self.call_one(context, command).await? {
+        match self.execute_one(context, command).await? {
             reply if reply.is_out_of_memory() => {
-                self.call_one(context, &even_if_full(list, command)).await
+                self.execute_one(context, &even_if_full(list, command))
+                    .await
             }
             reply => Ok(reply),
         }
@@ -178,7 +179,7 @@ impl Broker {
     /// Sends a command on the writer, and again on each new writer, until Redis replies or the broker is lost or
     /// gone.
     pub(crate) async fn replied(&self, context: &Context, command: &Cmd) {
-        while self.connected(context).await && self.call_one(context, command).await.is_err() {}
+        while self.connected(context).await && self.execute_one(context, command).await.is_err() {}
     }
 
     /// Waits for the writer's reply to a probe, plus [`REPLACEMENT_GRACE`]. Any other connection to this broker that

@@ -1,4 +1,4 @@
-//! A reader or a subscriber, which has one connection to each broker.
+//! A *receiver* is the reader of one queue, or the subscriber of one channel. It has one connection to each broker.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -6,25 +6,25 @@ use std::rc::Rc;
 use tokio::select;
 use tokio_util::sync::CancellationToken;
 
-use crate::ConsumerKind;
+use crate::ReceiverKind;
 use crate::broker::Broker;
 use crate::leases::ConcurrencyLimiter;
 
-pub(crate) struct Consumer {
+pub(crate) struct Receiver {
     pub(crate) id: u32,
-    /// The Redis key of the queue that the consumer belongs to.
+    /// The Redis key of the queue that the receiver belongs to.
     pub(crate) queue: Rc<str>,
-    pub(crate) kind: ConsumerKind,
-    /// Whether the consumer reads the replies to an rpc client.
+    pub(crate) kind: ReceiverKind,
+    /// Whether the receiver reads the replies to an rpc client.
     pub(crate) is_reply_queue: bool,
     /// `Some` for a reader with the option `concurrency`.
     pub(crate) limiter: Option<ConcurrencyLimiter>,
-    /// Cancelled when the user closes the consumer.
+    /// Cancelled when the user closes the receiver.
     pub(crate) closed: CancellationToken,
     pub(crate) links: RefCell<Vec<Rc<Link>>>,
 }
 
-/// Connects one consumer with one run of one Redis. A link outlives its connections, which `tasks/link.rs` reopens.
+/// Connects one receiver with one run of one Redis. A link outlives its connections, which `tasks/link.rs` reopens.
 pub(crate) struct Link {
     pub(crate) broker: Rc<Broker>,
     /// Cancelled when that Redis is lost.
@@ -37,8 +37,8 @@ pub(crate) struct Link {
     pub(crate) done: CancellationToken,
 }
 
-impl Consumer {
-    /// Whether the consumer reads from any broker that `is_good` accepts. A closed consumer needs no broker, so the
+impl Receiver {
+    /// Whether the receiver reads from any broker that `is_good` accepts. A closed receiver needs no broker, so the
     /// answer is then true.
     pub(crate) fn reads_from(&self, is_good: impl Fn(&Broker) -> bool) -> bool {
         self.closed.is_cancelled()
@@ -52,11 +52,11 @@ impl Consumer {
     /// Whether this is the reader of a reply queue that cannot get replies from this broker now.
     pub(crate) fn misses_replies_of(&self, broker: &Broker) -> bool {
         self.is_reply_queue
-            && matches!(self.kind, ConsumerKind::Reader(_))
+            && matches!(self.kind, ReceiverKind::Reader(_))
             && !self.reads_from(|source| source.id == broker.id)
     }
 
-    /// Waits for `work`. Returns `None` instead if the consumer is closed, or the Redis of the link is lost.
+    /// Waits for `work`. Returns `None` instead if the receiver is closed, or the Redis of the link is lost.
     pub(crate) async fn unless_ended<T>(
         &self,
         link: &Link,
