@@ -2,6 +2,7 @@
 
 // The option `redeliver`.
 
+const { execFileSync } = require('node:child_process');
 const { once } = require('node:events');
 
 const { sleep } = require('../../../../scripts/workload/wait.js');
@@ -242,27 +243,46 @@ exports['redeliver: a broker is killed while a blocked consumer has not got its 
         { brokers: 1 },
     );
 
+/** Blocks the event loop, so that a handler can ask before the next message starts. */
+function lengthOfQueue({ host, port }) {
+    const source = `const socket = net.connect(${port}, '${host}');
+        socket.end('LLEN imq:Work\\r\\n');
+        socket.pipe(process.stdout);`;
+
+    return Number(execFileSync(process.execPath, ['--eval', source]).subarray(':'.length));
+}
+
 for (const safeDelivery of [false, true]) {
     exports[
         `redeliver: a broker is killed with messages that a consumer has put back, safeDelivery ${safeDelivery}`
     ] = scenario(
         async (world, broker) => {
             const queue = world.createQueue('Work', { safeDelivery });
-            let stopped;
+            let [unread, unstarted, stopped] = [0, 0, undefined];
 
             // No sender has a backup of these.
-            await world.push(broker, 63);
-            queue.on('message', ({ number }) => number === 40 && (stopped = queue.stop()));
+            await world.push(broker, 400);
+            // The queue has to stop in the middle of a batch. The size of a batch depends on how fast
+            // the last one was started, so we ask Redis at each tenth message.
+            queue.on('message', ({ number }) => {
+                if (!stopped && number >= 40 && number % 10 === 0) {
+                    unread = lengthOfQueue(broker);
+                    unstarted = world.lost - unread;
+                    stopped = unstarted > 0 && queue.stop();
+                }
+            });
             await queue.start();
             await world.expect('it stops', () => stopped);
             await stopped;
-            const kept = world.manager.stats().outbox.messages;
 
             // What it has never read is not its concern.
-            for (const packet of (await broker.call('LPOP', 'imq:Work', 23 - kept)) ?? []) {
+            for (const packet of (await broker.call('LPOP', 'imq:Work', unread)) ?? []) {
                 world.receive(JSON.parse(packet).message);
             }
-            world.check('it keeps some', kept > 0);
+            await world.expect(
+                'it keeps what it has put back',
+                () => world.manager.stats().outbox.messages === unstarted,
+            );
             await broker.kill();
             await broker.start();
             await queue.start();
