@@ -4,7 +4,7 @@ const { useOwnTmpdir } = require('./scripts/workload/own-tmpdir.js');
 
 useOwnTmpdir();
 
-/** Each folder of `__test__` with specs is a project. CONTRIBUTING.md says what they need. */
+/** Each folder of `__test__` with specs is a project, but `redis` is two. See CONTRIBUTING.md. */
 function project(name, options) {
     return {
         displayName: name,
@@ -17,15 +17,25 @@ function project(name, options) {
 }
 
 const withRedis = { globalSetup: '<rootDir>/lib/testing/ensure-redis.js' };
+const redisFolders = { ...withRedis, roots: ['<rootDir>/__test__/redis', '<rootDir>/examples'] };
+
+/** The specs on real Redis that `npm test` runs. All others, also new ones, are in `redis-slow`. */
+const QUICK_REDIS_SPECS = [
+    '**/conformance/quick.spec.js',
+    '**/cli/list.spec.js',
+    '**/examples/*.spec.js',
+    '**/redis/{debug-log,log-codes,old-core,probes,register,testing}.spec.js',
+];
 
 module.exports = {
     projects: [
         project('unit'),
         project('addon'),
         project('package'),
-        project('redis', {
-            ...withRedis,
-            roots: ['<rootDir>/__test__/redis', '<rootDir>/examples'],
+        project('redis-quick', { ...redisFolders, testMatch: QUICK_REDIS_SPECS }),
+        project('redis-slow', {
+            ...redisFolders,
+            testMatch: ['**/*.spec.js', ...QUICK_REDIS_SPECS.map(pattern => `!${pattern}`)],
         }),
         project('broker', withRedis),
         project('network', withRedis),

@@ -6,6 +6,7 @@
 const { spawnSync } = require('node:child_process');
 const { join } = require('node:path');
 
+const { loadBinding } = require('../lib/native/load.js');
 const { useOwnTmpdir } = require('../scripts/workload/own-tmpdir.js');
 
 const BENCHMARKS = {
@@ -21,16 +22,21 @@ const BENCHMARKS = {
 const [name, ...args] = process.argv.slice(2);
 
 useOwnTmpdir();
-if (Object.hasOwn(BENCHMARKS, name)) {
-    process.exitCode =
-        spawnSync(process.execPath, [join(__dirname, name), ...args], { stdio: 'inherit' })
-            .status ?? 1;
-} else {
+if (!Object.hasOwn(BENCHMARKS, name)) {
     console.error(
         `${name ? `There is no benchmark "${name}". ` : ''}Usage: npm run bench -- NAME\n`,
     );
-    Object.entries(BENCHMARKS).forEach(([one, what]) =>
-        console.error(`  ${one.padEnd(12)}${what}`),
+    Object.entries(BENCHMARKS).forEach(([known, what]) =>
+        console.error(`  ${known.padEnd(12)}${what}`),
     );
     process.exitCode = 2;
+} else if (loadBinding().IS_DEBUG_BUILD) {
+    console.error(
+        'bench: the addon is unoptimized (npm run build:debug), so its figures would mislead. Run `npm run build` first.',
+    );
+    process.exitCode = 2;
+} else {
+    process.exitCode =
+        spawnSync(process.execPath, [join(__dirname, name), ...args], { stdio: 'inherit' })
+            .status ?? 1;
 }

@@ -14,11 +14,15 @@ env:
   CARGO_TERM_COLOR: always
 
 jobs:
-  # Everything that decides whether a change lands, as on a fresh Debian. It installs what it needs.
+  # Everything that decides whether a change lands, as on a fresh Debian. Each stage installs what it needs.
   gate:
-    name: .ci/run
+    name: .ci/run ${{ matrix.stage }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [static, node, simulation, broker]
     container:
       image: rust:1.95.0-bookworm
       # Tests make network namespaces.
@@ -31,7 +35,10 @@ jobs:
       # For other versions of Redis, and for Valkey.
       - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
       - run: git config --global --add safe.directory "$PWD"
-      - run: bash .ci/run
+      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
+        with:
+          key: ${{ matrix.stage }}
+      - run: bash .ci/run ${{ matrix.stage }}
 
   kubernetes:
     name: Helm chart on kind
@@ -106,10 +113,14 @@ jobs:
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
           node-version: ${{ matrix.node }}
+      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
       - run: npm ci
       - run: npm test
+      - if: ${{ !cancelled() }}
+        run: npm run test:redis:slow
       # How core's manager shares its UDP port depends on the version of Node.js.
-      - run: sudo env "PATH=$PATH" npx jest network/mixed
+      - if: ${{ !cancelled() }}
+        run: sudo env "PATH=$PATH" npx jest network/mixed
 
   advisories:
     name: RustSec advisories
@@ -152,8 +163,11 @@ jobs:
         with:
           node-version: 22
       - run: brew install redis
+      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
       - run: npm ci
       - run: npm test
+      - if: ${{ !cancelled() }}
+        run: npm run test:redis:slow
 
   windows:
     name: Windows
@@ -164,6 +178,7 @@ jobs:
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
           node-version: 22
+      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
       - run: npm ci
       - run: npm run build
       - run: npm run test:portable

@@ -26,13 +26,16 @@ jobs:
           - { core: latest, rpc: latest }
     env:
       IMQ_CORE_DIR: /tmp/other-core
+      # The weekly run also prints the table of what core's own manager loses.
+      IMQ_CONTROL: ${{ github.event_name == 'schedule' && 'always' || '' }}
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
           node-version: 24
+      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
       - run: npm ci
       - run: npm run build
       - run: npm install --prefix "$IMQ_CORE_DIR" @imqueue/core@${{ matrix.core }} @imqueue/rpc@${{ matrix.rpc }}
       - run: npm ls --prefix "$IMQ_CORE_DIR" @imqueue/core @imqueue/rpc
-      - run: npx jest --runInBand --selectProjects redis
+      - run: npm run test:redis

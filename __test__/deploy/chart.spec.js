@@ -11,6 +11,9 @@ const { parse, parseAllDocuments } = require('yaml');
 const { version } = require('../../package.json');
 const { modulePath } = require('../helpers/broker.js');
 const { ROOT } = require('../helpers/run-node.js');
+const { noProgram, skipIf } = require('../helpers/skip-if.js');
+
+const it = skipIf(noProgram('helm'), test);
 
 const CHART = join(ROOT, 'deploy/helm/imqueue-fleet');
 
@@ -106,14 +109,14 @@ it.each(['', ...SWITCHES, ...PAIRS, ALL])(
                 expect(securityContext.allowPrivilegeEscalation).toBe(false);
             }
             // The init container only copies files, and has no variables.
-            for (const { env, name } of containersOf(pod).filter(it => it.name !== 'prepare')) {
+            for (const { env, name } of containersOf(pod).filter(item => item.name !== 'prepare')) {
                 expect(names(env).includes('IMQ_FLEET_KEY_FILE')).toBe(name !== 'dashboard');
-                expect(names(env).some(it => it.endsWith('_TLS'))).toBe(values.includes('tls'));
+                expect(names(env).some(item => item.endsWith('_TLS'))).toBe(values.includes('tls'));
             }
         }
         for (const { spec } of objects.filter(object => object.spec?.template)) {
             const claims = spec.volumeClaimTemplates?.map(({ metadata }) => metadata) ?? [];
-            const mounts = containersOf(spec.template).flatMap(it => it.volumeMounts ?? []);
+            const mounts = containersOf(spec.template).flatMap(item => item.volumeMounts ?? []);
 
             expect(new Set(names(mounts))).toEqual(
                 new Set(names([...(spec.template.spec.volumes ?? []), ...claims])),

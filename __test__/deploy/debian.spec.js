@@ -8,12 +8,14 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { ROOT } = require('../helpers/run-node.js');
-const { noNamespaces, skipIf } = require('../helpers/skip-if.js');
+const { noNamespaces, noProgram, skipIf } = require('../helpers/skip-if.js');
 
 const run = (program, ...args) =>
     execFileSync(program, args, { cwd: ROOT, encoding: 'utf8', stdio: 'pipe' }).trim();
 
-skipIf(noNamespaces('mount'), describe)('the Debian package', () => {
+const reasonToSkip = noNamespaces('mount') || noProgram('cargo-deb') || noProgram('debootstrap');
+
+skipIf(reasonToSkip, describe)('the Debian package', () => {
     let root;
     const inside = script =>
         run(

@@ -1,5 +1,7 @@
 'use strict';
 
+const { spawnSync } = require('node:child_process');
+
 const LINUX = process.platform === 'linux';
 
 /**
@@ -30,4 +32,16 @@ function noNamespaces(kind) {
     return !(LINUX && process.getuid() === 0) && `${kind} namespaces need root on Linux`;
 }
 
-module.exports = { noNamespaces, onLinux, skipIf };
+/** The path of a program, or nothing if the PATH does not have it. */
+function which(name) {
+    return spawnSync('sh', ['-c', `command -v ${name}`])
+        .stdout?.toString()
+        .trim();
+}
+
+/** The reason why this process cannot run a program, or false. */
+function noProgram(name) {
+    return !which(name) && `needs ${name}`;
+}
+
+module.exports = { noNamespaces, noProgram, onLinux, skipIf, which };

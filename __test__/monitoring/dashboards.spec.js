@@ -12,17 +12,13 @@ const { startWorkload } = require('../../scripts/workload/index.js');
 const { waitFor } = require('../../scripts/workload/wait.js');
 const { withFleet } = require('../helpers/cli.js');
 const { LoggedProcess } = require('../helpers/logged-process.js');
-const { skipIf } = require('../helpers/skip-if.js');
+const { noProgram, skipIf, which } = require('../helpers/skip-if.js');
 
 jest.setTimeout(60_000);
 
 const ALERTS = join(__dirname, '../../deploy/helm/imqueue-fleet/files/alerts.yaml');
 
-const which = name =>
-    spawnSync('sh', ['-c', `command -v ${name}`])
-        .stdout?.toString()
-        .trim();
-const needs = name => skipIf(!which(name) && `needs ${name}`, it);
+const needs = name => skipIf(noProgram(name), it);
 
 /** Runs a test on `serve`, beside a healthy service. */
 const serving = test => () =>

@@ -6,7 +6,7 @@ const { onLinux } = require('../helpers/skip-if.js');
 const timeout = 90_000;
 jest.setTimeout(timeout);
 
-const bench = line => runNode(['bench', ...line.split(' ')], { timeout });
+const bench = (line, env) => runNode(['bench', ...line.split(' ')], { env, timeout });
 
 onLinux('benchmarks read /proc', describe)('npm run bench', () => {
     it('should measure a small idle fleet', async () => {
@@ -26,6 +26,16 @@ onLinux('benchmarks read /proc', describe)('npm run bench', () => {
         }
         // Leases add commands.
         expect(rows[2][2]).toBeGreaterThan(rows[1][2]);
+    });
+
+    it('should refuse an unoptimized addon', async () => {
+        const NAPI_RS_NATIVE_LIBRARY_PATH = require.resolve('../fixtures/debug-addon.js');
+
+        expect(await bench('calls', { NAPI_RS_NATIVE_LIBRARY_PATH })).toMatchObject({
+            code: 2,
+            stderr: expect.stringMatching(/unoptimized.*Run `npm run build` first/),
+            stdout: '',
+        });
     });
 
     it('should refuse a size that is no positive integer', async () => {

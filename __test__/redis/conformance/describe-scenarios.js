@@ -1,7 +1,10 @@
 'use strict';
 
-// Each scenario runs on a real core and real Redis servers: with our manager, and with core's own as
-// the control. `IMQ_CORE_DIR` selects another core.
+// Declares the scenarios as tests. Each scenario runs with our manager on a real core and real Redis
+// servers, and must not end worse than the *control*: the same scenario with core's own manager.
+//
+// `IMQ_CORE_DIR` selects another core. `IMQ_CONTROL=always` runs the control also where it cannot
+// change the verdict, and prints a table of the losses of both managers.
 
 const { mkdtempSync, rmSync } = require('node:fs');
 const { tmpdir } = require('node:os');
@@ -12,6 +15,7 @@ const { runNode } = require('../../helpers/run-node.js');
 const { SCENARIOS } = require('./scenarios/index.js');
 
 const TIMEOUT_MS = 120_000;
+const ALWAYS_RUNS_CONTROL = process.env.IMQ_CONTROL === 'always';
 
 /** These also run with a user that has only the rights of core: messages, delays, leases and events. */
 const UNDER_CORE_ACL = new RegExp(
@@ -30,7 +34,6 @@ const UNDER_CORE_ACL = new RegExp(
 );
 
 const isBefore = version => coreVersion.localeCompare(version, 'en', { numeric: true }) < 0;
-const NAMES = Object.keys(SCENARIOS).filter(name => isBefore(SCENARIOS[name].beforeCore ?? '999'));
 
 async function run(name, kind) {
     // Clients of rpc take their numbers from files in this directory.
@@ -66,42 +69,53 @@ function summary({ crashes, duplicated, lost, problems, sent }) {
     return [`${lost} of ${sent}`, ...notes.filter(Boolean)].join(', ');
 }
 
-describe(`on core ${coreVersion}`, () => {
+function printTable(rows) {
+    const head = [`| lost on core ${coreVersion} | ours | core's manager |`, '| --- | --- | --- |'];
+
+    process.stderr.write(`\n${[...head, ...rows].join('\n')}\n\n`);
+}
+
+/** Runs a scenario and, if needed, its control. Returns its row of the table. */
+async function compareWithControl(name) {
+    const { control: hasControl = true, inFlight = 0 } = SCENARIOS[name];
+    const ours = await run(name, 'ours');
+    // What is in flight at a fault is chance. Beyond that, we are never worse than the control.
+    const excess = ours.lost + ours.duplicated - Math.ceil(inFlight / 2);
+    const control = hasControl && (excess > 0 || ALWAYS_RUNS_CONTROL) && (await run(name, 'core'));
+
+    expectSuccess(name, ours);
+    if (control) {
+        expect(excess).toBeLessThanOrEqual(control.lost + control.duplicated);
+    }
+    return `| ${name} | ${summary(ours)} | ${control ? summary(control) : ''} |`;
+}
+
+/** Declares the tests of the scenarios whose names `isWanted` accepts. */
+function describeScenarios(isWanted) {
+    const names = Object.keys(SCENARIOS)
+        .filter(isWanted)
+        .filter(name => isBefore(SCENARIOS[name].beforeCore ?? '999'));
     const rows = new Map();
 
-    afterAll(() => {
-        const head = [
-            `| lost on core ${coreVersion} | ours | core's manager |`,
-            '| --- | --- | --- |',
-        ];
+    describe(`on core ${coreVersion}`, () => {
+        if (ALWAYS_RUNS_CONTROL) {
+            afterAll(() => printTable(names.flatMap(name => rows.get(name) ?? [])));
+        }
 
-        process.stderr.write(
-            `\n${[...head, ...Object.keys(SCENARIOS).flatMap(name => rows.get(name) ?? [])].join('\n')}\n\n`,
+        test.concurrent.each(names)(
+            '%s',
+            async name => {
+                rows.set(name, await compareWithControl(name));
+            },
+            2 * TIMEOUT_MS + 5000,
+        );
+
+        test.concurrent.each(names.filter(name => UNDER_CORE_ACL.test(name)))(
+            'under the ACL of core: %s',
+            async name => expectSuccess(name, await run(name, 'acl')),
+            TIMEOUT_MS + 5000,
         );
     });
+}
 
-    test.concurrent.each(NAMES)(
-        '%s',
-        async name => {
-            const { control: hasControl = true, inFlight = 0 } = SCENARIOS[name];
-            const [ours, control] = await Promise.all([
-                run(name, 'ours'),
-                hasControl && run(name, 'core'),
-            ]);
-
-            rows.set(name, `| ${name} | ${summary(ours)} | ${control ? summary(control) : ''} |`);
-            expectSuccess(name, ours);
-            // What is in flight at a fault is chance. Beyond that, we are never worse than the control.
-            expect(ours.lost + ours.duplicated).toBeLessThanOrEqual(
-                control ? control.lost + control.duplicated + Math.ceil(inFlight / 2) : Infinity,
-            );
-        },
-        TIMEOUT_MS + 5000,
-    );
-
-    test.concurrent.each(NAMES.filter(name => UNDER_CORE_ACL.test(name)))(
-        'under the ACL of core: %s',
-        async name => expectSuccess(name, await run(name, 'acl')),
-        TIMEOUT_MS + 5000,
-    );
-});
+exports.describeScenarios = describeScenarios;

@@ -1,0 +1,23 @@
+'use strict';
+
+// The scenarios of `npm test`.
+
+const { readdirSync } = require('node:fs');
+const { join } = require('node:path');
+
+const { describeScenarios } = require('./describe-scenarios.js');
+const { QUICK_SCENARIOS } = require('./quick-scenarios.js');
+const { SCENARIOS } = require('./scenarios/index.js');
+
+describeScenarios(name => QUICK_SCENARIOS.includes(name));
+
+test('the quick scenarios exist, and come from each file of scenarios', () => {
+    const files = readdirSync(join(__dirname, 'scenarios')).filter(
+        file => !/^index|helpers/.test(file),
+    );
+    const hasQuickScenario = file =>
+        QUICK_SCENARIOS.some(name => name in require(`./scenarios/${file}`));
+
+    expect(QUICK_SCENARIOS.filter(name => !(name in SCENARIOS))).toEqual([]);
+    expect(files.filter(file => !hasQuickScenario(file))).toEqual([]);
+});

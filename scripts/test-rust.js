@@ -1,0 +1,74 @@
+'use strict';
+
+// Runs the Rust tests of the crates in the addon, in one of two builds. Without optimization, the
+// build is quick, but the simulation is eight times slower. So only a few seeds run there.
+//
+//   npm run test:rust                             unoptimized: all but the long tests, and 8 seeds
+//   npm run test:simulation                       optimized: the long tests, and 50 seeds
+//   npm run test:simulation -- 1-1000             the long tests are left out, and these seeds run
+//   npm run test:simulation -- 1-1000 --overlap   the faults overlap, and only losses are checked
+//   npm run test:simulation -- 417 --trace        prints each event and each command of Redis
+//
+// crates/transport/src/simulation/mod.rs explains the simulation.
+
+const { spawnSync } = require('node:child_process');
+const { parseArgs } = require('node:util');
+
+const ensureRedis = require('../lib/testing/ensure-redis.js');
+
+const CRATES = ['imqueue-membership', 'imqueue-udp-net', 'imqueue-transport'];
+
+/** Each of these tests runs the simulation several times. */
+const LONG_TESTS = ['simulation::regressions::', 'simulation::a_seed_repeats_exactly'];
+const SEEDS_TEST = 'simulation::random_seeds';
+
+const { positionals, values } = parseArgs({
+    allowPositionals: true,
+    options: {
+        overlap: { type: 'boolean' },
+        quick: { type: 'boolean' },
+        trace: { type: 'boolean' },
+    },
+});
+const [seeds] = positionals;
+
+if (positionals.length > 1 || !/^\d+(-\d+)?$/.test(seeds ?? '1')) {
+    console.error(
+        `Expected a seed, or a range such as 1-1000, but got "${positionals.join(' ')}".`,
+    );
+    process.exit(2);
+}
+if (values.quick) {
+    // Some tests compare the model of Redis with a real one.
+    ensureRedis();
+    cargoTest(
+        CRATES.flatMap(name => ['--package', name]),
+        LONG_TESTS.flatMap(name => ['--skip', name]),
+        seeds,
+    );
+} else {
+    cargoTest(
+        ['--profile', 'simulation', '--package', 'imqueue-transport', '--lib'],
+        seeds ? [SEEDS_TEST, '--nocapture'] : [SEEDS_TEST, ...LONG_TESTS],
+        seeds ?? '1-50',
+    );
+}
+
+/** Without `range`, the simulation takes its few default seeds. */
+function cargoTest(buildArgs, testArgs, range) {
+    const args = ['test', '--locked', '--no-fail-fast', ...buildArgs, '--', ...testArgs];
+    const { error, status } = spawnSync('cargo', args, {
+        env: {
+            ...process.env,
+            SIMULATION_OVERLAP: values.overlap ? '1' : undefined,
+            SIMULATION_SEEDS: range,
+            SIMULATION_TRACE: values.trace ? '1' : undefined,
+        },
+        stdio: 'inherit',
+    });
+
+    if (error) {
+        console.error(`Cannot run cargo: ${error.message}`);
+    }
+    process.exitCode = status ?? 1;
+}
