@@ -812,14 +812,14 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
     remove(cluster: string | InitializedCluster, destroy?: boolean): Promise<void>;
 
     /**
-     * Calls a function for each cluster. If a call fails, the manager logs the error, and the other
-     * calls still run. The promise never rejects.
+     * Calls a function for each cluster. If the function fails, the manager logs the error, and
+     * goes on with the other clusters. The promise never rejects.
      */
     forEachCluster(fn: (cluster: InitializedCluster) => Promise<void> | void): Promise<void>;
 
     /**
-     * Calls a function for each cluster, as in core 2.x. If a call fails, the promise rejects with
-     * its error.
+     * Calls a function for each cluster, as in core 2.x. If the function fails, the promise
+     * rejects with that error.
      */
     anyCluster(fn: (cluster: InitializedCluster) => Promise<void> | void): Promise<void>;
 
@@ -828,7 +828,7 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      * far. Later messages and the events of `publish()` are not awaited. With `redeliver`, the wait
      * has no limit while no broker works.
      *
-     * @throws AggregateError if messages have failed since the last call. Its `errors` are {@link SendError}s, one for each
+     * @throws AggregateError if messages have failed since the last `flush()`. Its `errors` are {@link SendError}s, one for each
      * batch, and at most 100. A failure is reported once, whichever queue or handler has sent the message
      * @throws Error if a queue gets discovery only, since core then carries its messages
      */

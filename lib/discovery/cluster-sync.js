@@ -39,7 +39,7 @@ const REMOVALS = {
 
 /**
  * Keeps the brokers of one cluster in step with the fleet, by calling the cluster's `add`, `remove`
- * and `find`. Like core's manager, it makes these calls in order, and does not wait for their
+ * and `find`. Like core's manager, it calls these methods in order, and does not wait for their
  * promises.
  *
  * A sync exists only if our transport does not carry the messages of the cluster: with discovery

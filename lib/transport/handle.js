@@ -39,8 +39,8 @@ class TransportHandle {
     #open;
     #options;
     #pool;
-    /** How many calls were made while the queue was not open, and may have unconfirmed messages. */
-    #unflushedCalls = 0;
+    /** The operations on the queue while it was not open, which may have unconfirmed messages. */
+    #unflushedOperations = 0;
 
     /**
      * @param {import('./pool.js').TransportPool} pool
@@ -108,16 +108,16 @@ class TransportHandle {
      * Calls a function with the transport, whether or not the queue is open.
      *
      * @template T
-     * @param {(transport: Transport) => T} call
+     * @param {(transport: Transport) => T} operation
      */
-    use(call) {
+    use(operation) {
         if (this.#open) {
-            return call(this.#open.transport);
+            return operation(this.#open.transport);
         }
         const transport = this.#pool.get(this.#options.key, this.#options.imq.options);
-        const result = call(transport);
+        const result = operation(transport);
 
-        if (++this.#unflushedCalls === 1) {
+        if (++this.#unflushedOperations === 1) {
             this.#holdUntilFlushed(transport);
         }
         return result;
@@ -126,11 +126,11 @@ class TransportHandle {
     /**
      * Makes a request of the native transport, and resolves with its result.
      *
-     * @param {(native: Transport['native'], requestId: number) => void} call
+     * @param {(native: Transport['native'], requestId: number) => void} start
      */
-    request(call) {
+    request(start) {
         return this.use(transport =>
-            transport.heldRequest(requestId => call(transport.native, requestId)),
+            transport.heldRequest(requestId => start(transport.native, requestId)),
         );
     }
 
@@ -138,11 +138,11 @@ class TransportHandle {
     async #holdUntilFlushed(/** @type {Transport} */ transport) {
         const release = transport.hold();
 
-        while (this.#unflushedCalls > 0) {
-            const calls = this.#unflushedCalls;
+        while (this.#unflushedOperations > 0) {
+            const operations = this.#unflushedOperations;
 
             await this.#flush(transport);
-            this.#unflushedCalls -= calls;
+            this.#unflushedOperations -= operations;
         }
         sleep(LINGER_MS).then(release);
     }

@@ -45,11 +45,11 @@ impl<M: Default> Inbox<M> {
 
     /// Lets `write` add news. If `write` returns true, calls the waker, unless the user was already woken.
     pub(crate) fn post(&self, write: impl FnOnce(&mut M) -> bool) {
-        let call = {
+        let must_wake = {
             let mut slot = lock(&self.slot);
             write(&mut slot.pending) && !std::mem::replace(&mut slot.called, true)
         };
-        if call && let Some(waker) = &*lock(&self.waker) {
+        if must_wake && let Some(waker) = &*lock(&self.waker) {
             // Catch a panic of the waker, so that other users of the thread are not affected. The message of the
             // panic is on stderr already.
             if panic::catch_unwind(AssertUnwindSafe(|| waker())).is_err() {

@@ -86,7 +86,7 @@ impl SendQueue {
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Runs a task on the thread that all transports of a process share. The first call starts that thread.
+/// Runs a task on the thread that all transports of a process share. The first task starts that thread.
 pub(crate) fn spawn_on_thread<Task: Future<Output = ()> + 'static>(
     make_task: impl FnOnce() -> Task + Send + 'static,
 ) -> io::Result<()> {
