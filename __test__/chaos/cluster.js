@@ -1,13 +1,13 @@
 'use strict';
 
 const { execFile } = require('node:child_process');
-const { mkdtempSync, rmSync } = require('node:fs');
+const { rmSync } = require('node:fs');
 const { connect } = require('node:net');
-const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { createInterface } = require('node:readline');
 const { promisify } = require('node:util');
 
+const { makeTmpdir } = require('../../scripts/workload/own-tmpdir.js');
 const { withTimeout } = require('../../lib/util/time.js');
 const { monotonicNow } = require('../../scripts/workload/wait.js');
 const { RedisProcess, modulePath } = require('../helpers/broker.js');
@@ -29,7 +29,7 @@ const WRITE =
  */
 class Cluster {
     /** Clients of @imqueue/rpc write files to `TMPDIR`. */
-    #directory = mkdtempSync(join(tmpdir(), 'imqueue-chaos-'));
+    #directory = makeTmpdir('chaos');
     #lan;
     #processes = [];
     #settings;

@@ -13,11 +13,12 @@ onLinux('benchmarks read /proc', describe)('npm run bench', () => {
         const { code, stderr, stdout } = await bench(
             'fleet --brokers 2 --managers 3 --clients 1 --processes 2 --seconds 2',
         );
+
+        expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
         const rows = stdout
             .match(/^\| (core|this).*/gm)
             .map(line => line.split('|').slice(2, -1).map(Number));
 
-        expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
         expect(rows).toHaveLength(3);
         for (const row of rows) {
             expect(row.map(Number.isFinite)).toEqual(Array(6).fill(true));

@@ -4,11 +4,11 @@
 
 const { fork } = require('node:child_process');
 const { once } = require('node:events');
-const { mkdtempSync, rmSync } = require('node:fs');
-const { tmpdir } = require('node:os');
+const { rmSync } = require('node:fs');
 const { join } = require('node:path');
 
 const { reapOnExit } = require('../../lib/testing/reaper.js');
+const { makeTmpdir } = require('./own-tmpdir.js');
 const { waitFor } = require('./wait.js');
 
 /** A call is in flight at a crash if it was made within this time of it, on a busy machine. */
@@ -42,7 +42,7 @@ async function startWorkload(settings) {
 
 class Workload {
     /** Clients of @imqueue/rpc write files to `TMPDIR`. */
-    #directory = mkdtempSync(join(tmpdir(), 'imqueue-workload-'));
+    #directory = makeTmpdir('workload');
     #cancelReaping = reapOnExit({ directory: this.#directory });
 
     constructor(settings) {

@@ -1,18 +1,30 @@
 'use strict';
 
-const { mkdirSync } = require('node:fs');
+// Each client of @imqueue/rpc takes its number from files in the folder `.imq-rpc` of TMPDIR.
+
+const { mkdirSync, mkdtempSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 /**
- * Gives this user a TMPDIR of their own, also in child processes. @imqueue/rpc writes to one folder
- * in it. After a run as root, no other user could.
+ * Gives this user a TMPDIR of their own, also in child processes. Otherwise, after a run as root,
+ * no other user could write to rpc's folder.
  */
 function useOwnTmpdir() {
     const name = `imqueue-test-${process.getuid?.() ?? 'user'}`;
 
-    process.env.TMPDIR = tmpdir().includes(name) ? tmpdir() : join(tmpdir(), name);
-    mkdirSync(process.env.TMPDIR, { recursive: true });
+    process.env.TMPDIR = withRpcFolder(tmpdir().includes(name) ? tmpdir() : join(tmpdir(), name));
 }
 
-module.exports = { useOwnTmpdir };
+/** Makes a new TMPDIR for child processes, and returns its path. The caller removes the folder. */
+function makeTmpdir(/** @type {string} */ name) {
+    return withRpcFolder(mkdtempSync(join(tmpdir(), `imqueue-${name}-`)));
+}
+
+/** If two processes let rpc create its folder at the same moment, one of them fails with EEXIST. */
+function withRpcFolder(/** @type {string} */ directory) {
+    mkdirSync(join(directory, '.imq-rpc'), { recursive: true });
+    return directory;
+}
+
+module.exports = { makeTmpdir, useOwnTmpdir };

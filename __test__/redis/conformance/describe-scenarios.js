@@ -6,11 +6,10 @@
 // `IMQ_CORE_DIR` selects another core. `IMQ_CONTROL=always` runs the control also where it cannot
 // change the verdict, and prints a table of the losses of both managers.
 
-const { mkdtempSync, rmSync } = require('node:fs');
-const { tmpdir } = require('node:os');
-const { join } = require('node:path');
+const { rmSync } = require('node:fs');
 
 const { coreVersion } = require('../../../scripts/workload/imqueue.js');
+const { makeTmpdir } = require('../../../scripts/workload/own-tmpdir.js');
 const { runNode } = require('../../helpers/run-node.js');
 const { SCENARIOS } = require('./scenarios/index.js');
 
@@ -37,7 +36,7 @@ const isBefore = version => coreVersion.localeCompare(version, 'en', { numeric: 
 
 async function run(name, kind) {
     // Clients of rpc take their numbers from files in this directory.
-    const TMPDIR = mkdtempSync(join(tmpdir(), 'imqueue-conformance-'));
+    const TMPDIR = makeTmpdir('conformance');
     const options = { env: { ...SCENARIOS[name].env, TMPDIR }, timeout: TIMEOUT_MS };
     const { code, signal, stderr, stdout } = await runNode(
         [require.resolve('./run.js'), name, kind],
