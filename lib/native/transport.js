@@ -78,9 +78,9 @@ function nextTicket() {
  * Wraps one native transport (crates/transport), which has the Redis connections of all queues of a
  * manager that use the same login.
  *
- * Calls go to the transport's own thread, and results return as events: see `#sink`. This class
- * matches those events with promises, error handlers and receivers. It closes when its last
- * `hold()` is released.
+ * Messages and requests go to the transport's own thread, and results return as events: see
+ * `#sink`. This class matches the events with promises, error handlers and receivers. The transport
+ * closes when the last `hold()` is released.
  */
 class Transport {
     #bridge;
