@@ -37,6 +37,21 @@ const freeze =
     ({ workload }) =>
         process.kill(workload.processes[index].pid, 'SIGSTOP');
 
+/**
+ * Freezes one service of two while it runs a call. A service that is frozen between two pops holds
+ * no call, and the other service would answer them all.
+ */
+const FREEZE_DURING_CALL = {
+    load: { services: 2, workMs: 500 },
+    async make({ workload }) {
+        const countStarted = async () => (await workload.services[0].call('handled')).length;
+        const before = await countStarted();
+
+        await waitFor(async () => (await countStarted()) > before);
+        freeze(0)({ workload });
+    },
+};
+
 /** Fills the first broker with keys that expire, as a cache does. */
 const cache =
     policy =>
@@ -73,7 +88,7 @@ const OUTAGES = [
         { make: killService, queue: { prefix: 'shop', useGzip: true } },
     ],
     ['a frozen service', 'stalledConsumer', { make: freeze(0) }],
-    ['one frozen service of two', 'stalledConsumer', { make: freeze(0), load: { services: 2 } }],
+    ['one frozen service of two', 'stalledConsumer', FREEZE_DURING_CALL],
     ['a service that reads one broker', 'missedBroker', readsOneBroker('service')],
     ['a client that reads one broker', 'missedBroker', readsOneBroker('client')],
     ['a frozen broker', 'timeout', { make: ({ brokers }) => brokers[0].freeze() }],
