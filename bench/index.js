@@ -13,6 +13,7 @@ const BENCHMARKS = {
     calls: 'calls a second, CPU time and latency, against core alone',
     failover: 'calls that are lost or late while a broker is bad',
     throughput: 'messages a second by the number of brokers',
+    backlog: 'time, memory and the slowest command of Redis, for up to a million messages',
     idle: 'the commands that an idle service and client send to Redis',
     fleet: 'what a large idle fleet costs its brokers and services',
     drain: 'how long a drain takes for a million messages',

@@ -1,6 +1,6 @@
 'use strict';
 
-// The setups that idle.js and fleet.js compare. All have a fixed list of brokers.
+// The setups that idle.js, fleet.js and backlog.js compare. All have a fixed list of brokers.
 
 const { RustUDPClusterManager } = require('../index.js');
 

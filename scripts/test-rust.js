@@ -6,7 +6,7 @@
 //   npm run test:rust                             unoptimized: all but the long tests, and 8 seeds
 //   npm run test:simulation                       optimized: the long tests, and 50 seeds
 //   npm run test:simulation -- 1-1000             the long tests are left out, and these seeds run
-//   npm run test:simulation -- 1-1000 --overlap   the faults overlap, and only losses are checked
+//   npm run test:simulation -- 1-1000 --overlap   the faults overlap
 //   npm run test:simulation -- 417 --trace        prints each event and each command of Redis
 //
 // crates/transport/src/simulation/mod.rs explains the simulation.
@@ -19,7 +19,11 @@ const ensureRedis = require('../lib/testing/ensure-redis.js');
 const CRATES = ['imqueue-membership', 'imqueue-udp-net', 'imqueue-transport'];
 
 /** Each of these tests runs the simulation several times. */
-const LONG_TESTS = ['simulation::regressions::', 'simulation::a_seed_repeats_exactly'];
+const LONG_TESTS = [
+    'simulation::regressions::',
+    'simulation::planted::',
+    'simulation::a_seed_repeats_exactly',
+];
 const SEEDS_TEST = 'simulation::random_seeds';
 
 const { positionals, values } = parseArgs({

@@ -13,6 +13,8 @@ class TcpProxy {
     latency = 0;
     /** The most bytes a second that each connection carries to the broker. */
     uplink = Infinity;
+    /** The most bytes a second that each connection carries from the broker. */
+    downlink = Infinity;
     /** What is sent to the broker arrives in pieces of this size, 10 ms apart. */
     pieceBytes = Infinity;
     isPartitioned = false;
@@ -114,7 +116,13 @@ class TcpProxy {
             }
         });
         client.on('close', () => pass(() => this.#links.delete(link) && server.end()));
-        server.on('data', data => reply(() => client.write(data)));
+        server.on('data', data => {
+            reply(() => client.write(data));
+            if (this.downlink < Infinity) {
+                server.pause();
+                setTimeout(() => server.resume(), (1000 * data.length) / this.downlink);
+            }
+        });
         server.on('close', () => reply(() => client.end()));
         [client, server].forEach(socket => socket.on('error', () => {}));
     }

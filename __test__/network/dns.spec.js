@@ -43,6 +43,7 @@ describeHosts('a list with names', () => {
             'add addresses, survive an outage of the DNS, and empty a removed one',
             'dns+redis.test:6379',
         ],
+        ['give no password to an address that has left the DNS', 'dns+redis.test:6379 PASSWORD'],
         ['reconnect during an outage of the DNS, and follow a name that moves', 'redis.test:6379'],
     ])(
         'should %s',

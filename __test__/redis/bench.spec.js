@@ -29,6 +29,14 @@ onLinux('benchmarks read /proc', describe)('npm run bench', () => {
         expect(rows[2][2]).toBeGreaterThan(rows[1][2]);
     });
 
+    it('should measure small backlogs', async () => {
+        const { code, stderr, stdout } = await bench('backlog --largest 2000');
+
+        expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
+        expect(stdout.match(/^\| (\d[\d,]*|core.*|this.*) \| /gm)).toHaveLength(9 + 2 + 4);
+        expect(stdout).not.toMatch(/NaN|undefined/);
+    });
+
     it('should refuse an unoptimized addon', async () => {
         const NAPI_RS_NATIVE_LIBRARY_PATH = require.resolve('../fixtures/debug-addon.js');
 

@@ -78,10 +78,7 @@ class Dispatcher {
 
         if (messageId === null) {
             this.#batches.delete(batch);
-            this.#native.dispatched(
-                id,
-                isComplete && elapsed < FAST_BATCH_MS && !reader?.isBusy?.(),
-            );
+            this.#native.dispatched(id, isComplete && elapsed < FAST_BATCH_MS);
         } else {
             reader?.receive(packets[batch.startedCount++], endpoint, messageId);
         }

@@ -44,8 +44,6 @@ export interface Receiver {
     receive(packet: string, endpoint: string, id: number): void;
     /** Whether a reader takes a message now. */
     wantsMore?(): boolean;
-    /** Whether so many handlers run that the next read should take only one message. */
-    isBusy?(): boolean;
     /** Takes an error of the transport that concerns this receiver, such as a refused read. */
     onError(error: Error, step: string): void;
 }

@@ -15,14 +15,6 @@ const { loadBinding } = require('../native/load.js');
  */
 const MAX_MESSAGE_BYTES = 32 * 1024 * 1024;
 
-/**
- * Real data seldom compresses better than this. A packet that does is checked by `checkElements`.
- */
-const MAX_HARMLESS_RATIO = 100;
-
-/** An element of JSON, such as `{}`, takes at least so many bytes of memory when it is parsed. */
-const BYTES_OF_ELEMENT = 32;
-
 /** @typedef {{ id: string, message: unknown, from: string }} Envelope */
 
 /**
@@ -58,12 +50,7 @@ function decode(packet, maxBytes = MAX_MESSAGE_BYTES) {
     if (packet === '') {
         throw new RangeError('the packet is larger than "maxMessageBytes", or is empty');
     }
-    const json = decompress(packet, maxBytes);
-
-    if (json.length > MAX_HARMLESS_RATIO * packet.length) {
-        checkElements(json, Math.floor(maxBytes / BYTES_OF_ELEMENT));
-    }
-    const envelope = JSON.parse(json);
+    const envelope = JSON.parse(decompress(packet, maxBytes));
 
     if (typeof envelope !== 'object' || envelope === null) {
         throw new TypeError('the packet is no JSON object');
@@ -84,24 +71,6 @@ function decompress(packet, maxBytes) {
             return loadBinding().decompressZstd(Buffer.from(packet.slice(1), 'base64'), maxBytes);
         default:
             return packet;
-    }
-}
-
-/**
- * Throws if a JSON text may have more than `maxCount` elements. A packet of a few kB can expand to
- * millions of empty objects, which would take gigabytes once they are parsed.
- *
- * @type {(json: string, maxCount: number) => void}
- */
-function checkElements(json, maxCount) {
-    const separators = /[,[{]/g;
-
-    for (let count = 0; separators.test(json); count += 1) {
-        if (count === maxCount) {
-            throw new RangeError(
-                `it expands to more than the ${maxCount} elements that "maxMessageBytes" allows`,
-            );
-        }
     }
 }
 

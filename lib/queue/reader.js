@@ -8,12 +8,6 @@ const { isPromise } = require('../util/time.js');
 /** @import { Receiver, CoreQueue, ReportError } from '../native/types.js' */
 
 /**
- * If more handlers run, each read takes one message, as in core, so that other processes get a
- * share.
- */
-const MAX_RUNNING_FOR_BATCHES = 256;
-
-/**
  * @typedef {object} ReaderContext - what a reader needs from its queue
  * @property {boolean} hasConcurrencyLimit - whether the manager has the option `concurrency`
  * @property {CoreQueue} imq - core's queue, which has the listeners
@@ -63,10 +57,6 @@ class Reader {
 
     wantsMore() {
         return !this.isClosed && this.#context.imq.listenerCount('message') > 0;
-    }
-
-    isBusy() {
-        return this.#context.running.count > MAX_RUNNING_FOR_BATCHES;
     }
 
     /** @type {Receiver['onError']} */

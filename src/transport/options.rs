@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use imqueue_redis::TlsPem;
 use imqueue_transport::{
-    BrokerAddress, Config, Credentials, CredentialsQuery, HeartbeatAge, Login, Settings,
+    BrokerAddress, Config, Credentials, CredentialsQuery, HeartbeatAge, LeaseLimits, Login,
+    Settings,
 };
 use napi::Result;
 use napi_derive::napi;
@@ -119,6 +120,7 @@ impl TransportOptions {
         }
         Ok(Settings {
             routing,
+            lease_limits: LeaseLimits::default(),
             owner: self.owner,
             first_queue: self.first_queue,
             max_message_bytes: self.max_message_bytes as usize,

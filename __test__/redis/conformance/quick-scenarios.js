@@ -55,6 +55,7 @@ exports.QUICK_SCENARIOS = [
     'dead letters: a packet that cannot be decoded is kept, and its list can be read',
     'handlerTimeout: a handler that hangs loses its slot and its lease',
     'concurrency 2: a backlog waits in Redis, safeDelivery true',
+    'backlogs: a pop without a lease that loses its connection is logged',
     'flush() rejects with the failures since the last one',
     'limits: a flood of events leaves time for timers',
     'limits: the log counts each failed message, also at process.exit()',

@@ -12,8 +12,8 @@ use imqueue_redis::Tls;
 use imqueue_udp_net::Level;
 
 use crate::{
-    Cause, CircuitState, Config, Counters, Failure, HandlerOutcome, OutboxStats, Presence,
-    QueueStats,
+    Cause, CircuitState, Config, Counters, Failure, HandlerOutcome, LeaseLimits, OutboxStats,
+    Presence, QueueStats,
 };
 
 /// What all queues of a transport share.
@@ -21,6 +21,8 @@ use crate::{
 pub struct Settings {
     /// The timings and limits of routing.
     pub routing: Config,
+    /// How much work on leases Redis gets at a time.
+    pub lease_limits: LeaseLimits,
     /// This process, as `pid:N:host:NAME`.
     pub owner: String,
     /// The key of a queue of this process. The writer connections carry that key in their client name, as in core.
@@ -318,6 +320,12 @@ pub struct Stats {
     pub outbox: OutboxStats,
     /// The queues that are read, with their names. Reply queues are left out.
     pub queues: Vec<(String, QueueStats)>,
+    /// How many messages wait in backlogs, or for a search.
+    #[cfg(test)]
+    pub(crate) remembered_messages: usize,
+    /// Those among them that have left the outbox, each as its ticket and its mark.
+    #[cfg(test)]
+    pub(crate) uncounted_messages: Vec<(u64, crate::packet::Mark)>,
 }
 
 /// The state of a broker in `stats()`. index.d.ts explains each state, and `tasks/readiness.rs` derives it.

@@ -23,6 +23,7 @@ use crate::context::Context;
 use crate::resp::Reply;
 use crate::routing::{ConnectionState, is_not_primary};
 use crate::system::random;
+use crate::{Login, Presence};
 
 /// If a new connection to a broker works, an old silent connection gets this much more time before it is replaced.
 /// The broker may just have woken up, and the old reply may be on its way.
@@ -85,6 +86,14 @@ impl Broker {
         }
     }
 
+    /// Whether a new connection could give our login to a stranger: the address has left the DNS, and no certificate
+    /// proves who has it now. Such a broker gets new connections only while its old writer still replies.
+    pub(crate) fn may_be_stranger(&self, context: &Context) -> bool {
+        context.state(self).presence() == Some(Presence::Unlisted)
+            && !self.uses_tls.get()
+            && !matches!(*self.login.login.borrow(), Login::None)
+    }
+
     async fn open(
         &self,
         context: &Context,
@@ -93,6 +102,13 @@ impl Broker {
         role: &str,
         first: &Cmd,
     ) -> io::Result<(Connection, Reply)> {
+        if self.may_be_stranger(context) && self.address.get().is_some() {
+            let unproven =
+                |_| io::Error::other("it has left the DNS, and its last connection has closed");
+            self.execute_one(context, &cmd("PING"))
+                .await
+                .map_err(unproven)?;
+        }
         let server_name = self.server_name.borrow().clone();
         let target = Target {
             addresses,
@@ -101,7 +117,6 @@ impl Broker {
             login: &self.login,
             queue,
             role,
-            large_replies: &self.large_replies,
         };
         // Boxed, so that the task that waits here stays small afterwards.
         let opened = Box::pin(Connection::open(target, &context.settings, first)).await;

@@ -8,7 +8,6 @@ use std::mem::{self, MaybeUninit};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::task::{self, Poll, ready};
 use std::time::Duration;
 
@@ -18,10 +17,8 @@ use imqueue_redis::keys::{ClientName, scratch_key};
 use imqueue_redis::{Stream, describe_tls_error};
 use redis::{Cmd, cmd};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::coop;
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::PollSemaphore;
 use tracing::debug;
 
 use crate::Settings;
@@ -47,11 +44,6 @@ pub(crate) const MAX_CONTROL_TEXT_BYTES: usize = 8_000_000;
 /// The longest string in a reply until the login is done.
 const MAX_GREETING_BYTES: usize = 256 * 1024;
 
-/// Anybody can announce a server that sends huge replies on each connection. So only `MAX_LARGE_REPLIES`
-/// connections to one broker read a reply above this size at a time. The others wait for their turn.
-const LARGE_REPLY_BYTES: usize = 2_000_000;
-pub(crate) const MAX_LARGE_REPLIES: usize = 2;
-
 /// Where a connection leads, how it logs in, and the parts of its client name.
 #[derive(Clone, Copy)]
 pub(crate) struct Target<'a> {
@@ -62,8 +54,6 @@ pub(crate) struct Target<'a> {
     pub(crate) login: &'a Rc<BrokerLogin>,
     pub(crate) queue: &'a str,
     pub(crate) role: &'a str,
-    /// The [`MAX_LARGE_REPLIES`] permits that all connections to this broker share.
-    pub(crate) large_replies: &'a Arc<Semaphore>,
 }
 
 /// How many bytes have crossed a connection. While either count grows, the connection is not silent.
@@ -81,8 +71,6 @@ pub(crate) struct Connection {
     input: BytesMut,
     output: BytesMut,
     parser: Parser,
-    large_replies: PollSemaphore,
-    large_reply_permit: Option<OwnedSemaphorePermit>,
     /// Whether the next reply is that of [`send_and_ignore`](Self::send_and_ignore).
     skips_reply: bool,
     /// The number of commands that were sent, which is also the number of the next one.
@@ -131,8 +119,6 @@ impl Connection {
                 input: BytesMut::new(),
                 output: BytesMut::new(),
                 parser: Parser::new(MAX_GREETING_BYTES),
-                large_replies: PollSemaphore::new(Arc::clone(target.large_replies)),
-                large_reply_permit: None,
                 skips_reply: false,
                 commands_sent: 0,
                 replies_received: 0,
@@ -273,7 +259,7 @@ impl Connection {
     /// Fails if a caller has collected more replies than one reply may have. `collected` is the sum of their sizes.
     pub(crate) fn check_collected(&self, collected: usize) -> io::Result<()> {
         match collected > self.parser.max_reply_bytes() {
-            true => Err(no_redis()),
+            true => Err(io::Error::other("the replies are too large")),
             false => Ok(()),
         }
     }
@@ -318,7 +304,6 @@ impl Connection {
                 .map_err(|Malformed| no_redis())?
             {
                 budget.made_progress();
-                self.large_reply_permit = None;
                 if self.input.is_empty() {
                     // An idle connection keeps no buffer.
                     self.input = BytesMut::new();
@@ -329,9 +314,6 @@ impl Connection {
                 }
             }
             drop(budget);
-            if self.parser.reply_bytes() > LARGE_REPLY_BYTES && self.large_reply_permit.is_none() {
-                self.large_reply_permit = ready!(self.large_replies.poll_acquire(task_context));
-            }
             // Reserve the whole size at once. A buffer that grows step by step would leave as much garbage behind as
             // it holds.
             let wanted = self.parser.wanted_input_bytes();

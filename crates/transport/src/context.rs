@@ -74,7 +74,12 @@ impl Context {
         let first_turn = random() as u32 as usize;
         let consumer = consumer_id(u128::from(random()) << 64 | u128::from(random()));
         let redelivers = settings.routing.outbox_bytes.is_some();
-        let lease_table = LeaseTable::new(consumer, settings.owner.clone(), redelivers);
+        let lease_table = LeaseTable::new(
+            consumer,
+            settings.owner.clone(),
+            redelivers,
+            settings.lease_limits,
+        );
         Rc::new_cyclic(|this| Self {
             router: RefCell::new(Router::new(settings.routing, first_turn)),
             settings,
@@ -373,12 +378,13 @@ mod tests {
     use tokio::task::LocalSet;
 
     use super::*;
-    use crate::Config;
+    use crate::{Config, LeaseLimits};
 
     #[tokio::test(start_paused = true)]
     async fn a_task_that_panics_is_logged_and_starts_again() {
         let settings = Settings {
             routing: Config::default(),
+            lease_limits: LeaseLimits::default(),
             owner: String::new(),
             first_queue: String::new(),
             max_message_bytes: 0,

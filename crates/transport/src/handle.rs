@@ -110,6 +110,14 @@ impl Transport {
         answer.recv_timeout(ANSWER_TIMEOUT).unwrap_or_default()
     }
 
+    /// Like [`stats`](Self::stats), for the simulation, whose transports run on its own thread.
+    #[cfg(test)]
+    pub(crate) fn ask_for_stats(&self) -> sync_mpsc::Receiver<Stats> {
+        let (sender, answer) = sync_mpsc::channel();
+        self.0.post_quietly(Mail::Stats(sender));
+        answer
+    }
+
     /// Says why the transport cannot write to any broker, or cannot read one of its queues. Returns `None` if the
     /// transport is ready. Blocks until the transport's thread answers.
     pub fn not_ready_reason(&self) -> Option<String> {

@@ -85,6 +85,6 @@ pub use api::{
     Settings, Stats,
 };
 pub use handle::Transport;
-pub use leases::{HandlerOutcome, QueueStats};
+pub use leases::{HandlerOutcome, LeaseLimits, QueueStats};
 pub use packet::decompress_zstd;
 pub use routing::{Cause, CircuitState, Config, Counters, Failure, OutboxStats, Presence};

@@ -24,9 +24,6 @@ pub(crate) type Mark = u8;
 /// The highest mark, which all further copies keep. The mark has to be an ASCII character in a gzip header.
 const MAX_MARK: Mark = 127;
 
-/// The limit for a decompressed packet, which is Redis' own default limit for a string.
-const MAX_REQUEST_BYTES: u64 = 512 << 20;
-
 const GZIP_START: &[u8] = b"\x1f";
 const ZSTD_START: &[u8] = b"Z";
 
@@ -82,9 +79,14 @@ pub(crate) struct ErrorReply {
 }
 
 impl ErrorReply {
-    /// Returns `None` if the packet is no request of an rpc client.
-    pub(crate) fn for_dead_letter(prefix: &str, queue: &str, packet: &[u8]) -> Option<Self> {
-        let Envelope { id, message } = decode_request(packet)?;
+    /// Returns `None` if the packet is no request of an rpc client, or expands to more than `max_bytes`.
+    pub(crate) fn for_dead_letter(
+        prefix: &str,
+        queue: &str,
+        packet: &[u8],
+        max_bytes: usize,
+    ) -> Option<Self> {
+        let Envelope { id, message } = decode_request(packet, max_bytes)?;
         let key = format!("{prefix}:{}", message.from);
         if !is_reply_queue(&key) {
             return None;
@@ -127,9 +129,9 @@ struct RpcRequest {
 }
 
 /// The packet is parsed as a stream, so the arguments of the request are never in memory.
-fn decode_request(packet: &[u8]) -> Option<Envelope> {
+fn decode_request(packet: &[u8], max_bytes: usize) -> Option<Envelope> {
     let parse = |json: &mut dyn Read| {
-        serde_json::from_reader(BufReader::new(json.take(MAX_REQUEST_BYTES))).ok()
+        serde_json::from_reader(BufReader::new(json.take(max_bytes as u64))).ok()
     };
     let text = str::from_utf8(packet).ok()?;
     if packet.starts_with(GZIP_START) {
@@ -196,7 +198,10 @@ mod tests {
             for count in 0..200 {
                 assert_eq!(mark(&copy), count.min(MAX_MARK));
                 assert_eq!(without_mark(&copy), without_mark(&first));
-                assert_eq!(decode_request(&copy).unwrap().message.method, "run");
+                assert_eq!(
+                    decode_request(&copy, REQUEST.len()).unwrap().message.method,
+                    "run"
+                );
                 copy = with_next_mark(&copy);
             }
         }
@@ -204,8 +209,9 @@ mod tests {
 
     #[test]
     fn the_error_reply_goes_to_the_caller_in_an_encoding_that_the_caller_reads() {
-        let replies = encodings(REQUEST)
-            .map(|request| ErrorReply::for_dead_letter("a:b", "a:b:Work", &request).unwrap());
+        let replies = encodings(REQUEST).map(|request| {
+            ErrorReply::for_dead_letter("a:b", "a:b:Work", &request, REQUEST.len()).unwrap()
+        });
         let [plain, gzipped, for_zstd] = &replies;
         let reply: Value = serde_json::from_slice(&plain.packet).unwrap();
 
@@ -217,10 +223,17 @@ mod tests {
     }
 
     #[test]
+    fn a_request_is_not_expanded_beyond_the_limit_for_messages() {
+        for compressed in &encodings(REQUEST)[1..] {
+            assert!(decode_request(compressed, REQUEST.len() - 1).is_none());
+        }
+    }
+
+    #[test]
     fn nobody_is_told_about_other_dead_letters() {
         let plain = r#"{"id":"7","message":{"from":"Shop","method":"card"},"from":"Shop"}"#;
         for packet in [plain, r#"{"id":"7","message":1}"#, "", "\x1f", "Z", "Z!"] {
-            let reply = ErrorReply::for_dead_letter("imq", "imq:Work", packet.as_bytes());
+            let reply = ErrorReply::for_dead_letter("imq", "imq:Work", packet.as_bytes(), 1000);
             assert!(reply.is_none(), "{packet}");
         }
     }

@@ -20,6 +20,11 @@ const DEAD_SUFFIX = ':dead-letters';
 const UUID = '[0-9a-f-]{36}';
 const STAGED = new RegExp(`^${DRAIN_LOCK}:\\d+:(.+)$`, 's');
 const LEASE = new RegExp(`^(.+):worker:${UUID}:(?:pid:\\d+:host:.*:)?\\d+$`, 's');
+/** In a lease of our transport, the id is a UUID of version 8 that begins with the id of the consumer. */
+const LEASE_PARTS = new RegExp(
+    `:worker:(?:(.{14}8.{8})-[0-9a-f]{12}|${UUID}):(?:(pid:\\d+:host:.*):)?(\\d+)$`,
+    's',
+);
 const PROBE = new RegExp(`:doctor:${UUID}`);
 const ID = new RegExp(`^${UUID}$`, 'i');
 const CONNECTION = /^(.+):(reader|writer|watcher|subscription|leases):(pid:\d+:host:.*)$/;
@@ -49,6 +54,19 @@ function parseKey(key, type) {
     return type === 'zset' && key.endsWith(':delayed')
         ? { role: 'delayed', queue: key.replace(/:delayed$/, '') }
         : undefined;
+}
+
+/**
+ * Reads the key of a lease.
+ *
+ * @param {string} key - a key whose role is `lease`
+ * @returns {{ consumer?: string, owner?: string, expiry: number }} `consumer` is the id under which
+ *     the holder writes its heartbeats. Stock services have none. `owner` is the process, which older
+ *     cores leave out. `expiry` is in ms since 1970
+ */
+function parseLease(key) {
+    const [, consumer, owner, expiry] = LEASE_PARTS.exec(key) ?? [];
+    return { consumer, expiry: Number(expiry), owner };
 }
 
 /**
@@ -96,5 +114,6 @@ module.exports = {
     mayHoldStrayReplies,
     parseConnectionName,
     parseKey,
+    parseLease,
     parsePacket,
 };

@@ -14,6 +14,7 @@ const {
     parseConnectionName,
     parseKey,
 } = require('./keys.js');
+const { LeaseWatch } = require('./leases.js');
 const { Scanner } = require('./scanner.js');
 
 /** @typedef {import('./types.js').Counts} Counts */
@@ -38,6 +39,8 @@ const { Scanner } = require('./scanner.js');
  * @property {Found} [found]
  * @property {Map<string, Counts>} [counts] - by the key of the queue
  * @property {Map<string, Consumer[]>} [consumers] - by the key of the queue
+ * @property {import('./leases.js').SilentHolder[]} [silentHolders] - the holders of leases that are
+ *     not known to be alive
  * @property {string[]} [refusals] - the commands that Redis refused
  */
 
@@ -53,11 +56,13 @@ const STEPS = { poll: 4, eager: 10_000 };
  */
 const OVERDUE_MS = 7000;
 
+/** @typedef {{ connection: Connection, leases: LeaseWatch, scanner: Scanner }} Session */
+
 /** Polls one broker, and changes no data there. */
 class BrokerPoller {
     #endpoint;
     #settings;
-    /** @type {{ connection: Connection, scanner: Scanner } | undefined} */
+    /** @type {Session | undefined} */
     #session;
     /** @type {Reading} */
     #last = {};
@@ -120,13 +125,13 @@ class BrokerPoller {
                 this.close();
                 const connection = await Connection.open(this.#endpoint, this.#settings.access);
                 const scanner = new Scanner(connection, this.#settings.prefix);
-                this.#session = { connection, scanner };
+                this.#session = { connection, leases: new LeaseWatch(connection), scanner };
                 this.#last = {};
             }
             if (!this.#session?.connection.isOpen) {
                 throw new BrokerError((await probeTcp(this.#endpoint)) ?? 'closed');
             }
-            this.#last = await this.#read(this.#session.connection, this.#session.scanner, queues);
+            this.#last = await this.#read(this.#session, queues);
         } catch (error) {
             this.#last = { fault: toFault(error) };
         }
@@ -153,12 +158,11 @@ class BrokerPoller {
     }
 
     /**
-     * @param {Connection} connection
-     * @param {Scanner} scanner
+     * @param {Session} session
      * @param {string[]} queues
      * @returns {Promise<Reading>}
      */
-    async #read(connection, scanner, queues) {
+    async #read({ connection, leases, scanner }, queues) {
         const { isEager, prefix } = this.#settings;
         /** @type {string[]} */
         const refusals = [];
@@ -192,7 +196,10 @@ class BrokerPoller {
             this.#listed = { at: start, connections };
             consumers = await listConsumers(connection).catch(refused);
         }
-        const reading = { consumers, counts, found, info, pingMs, refusals };
+        const isRead = (/** @type {string} */ queue) => consumers?.has(queue) ?? true;
+        const silentHolders =
+            found && (await leases.findSilent(found.holders, isRead).catch(refused));
+        const reading = { consumers, counts, found, info, pingMs, refusals, silentHolders };
 
         // The write comes last, because a write that hangs blocks the connection.
         return {

@@ -27,6 +27,12 @@ const CONFIRM_MS = 3000;
  */
 const STALLED_SECONDS = 5;
 
+/**
+ * The holder of a lease is dead after this silence. Another consumer would have begun to take over
+ * by then.
+ */
+const ORPHANED_MS = 7000;
+
 const NEARLY_FULL = 0.8;
 const MIN_FREE_CONNECTIONS = 10;
 const LONG_BACKLOG = 100;
@@ -167,6 +173,7 @@ function* queueSymptoms(key, name, brokers) {
         const message = `has a backlog of ${sum('waiting')} messages`;
         yield { ...warning('backlog', message, name), forMs: CONFIRM_MS };
     }
+    yield* orphanedLeases(key, name, brokers);
     if (sum('dead') > 0) {
         yield warning('deadLetters', `has ${plural(sum('dead'), 'dead letter')}`, name);
     }
@@ -191,6 +198,33 @@ function* queueSymptoms(key, name, brokers) {
     if (sum('due') > 0) {
         const message = `has ${plural(sum('overdue'), 'overdue message')}`;
         yield { ...error('overdue', message, name), forMs: sum('overdue') > 0 ? 0 : Infinity };
+    }
+}
+
+/**
+ * The symptom stays pending until each holder has shown a heartbeat, or has been silent for long
+ * enough.
+ *
+ * @type {typeof queueSymptoms}
+ */
+function* orphanedLeases(key, name, brokers) {
+    const silent = brokers
+        .flatMap(({ reading }) => (reading.isDraining ? [] : (reading.silentHolders ?? [])))
+        .filter(({ queue }) => queue === key);
+    const dead = silent.filter(({ silentMs }) => silentMs >= ORPHANED_MS);
+    const count = dead.reduce((total, holder) => total + holder.count, 0);
+    const owners = [...new Set(dead.flatMap(({ owner }) => owner ?? []))];
+    const message = `has ${plural(count, 'lease')} that no living consumer holds`;
+
+    if (silent.length > 0) {
+        yield {
+            ...error(
+                'orphanedLeases',
+                owners.length > 0 ? `${message}, from ${list(owners)}` : message,
+                name,
+            ),
+            forMs: dead.length > 0 ? 0 : Infinity,
+        };
     }
 }
 

@@ -3,7 +3,14 @@
 
 const { now } = require('../../util/time.js');
 const { fallback } = require('./connection.js');
-const { isReplyQueue, mayHoldStrayReplies, parseKey, parsePacket } = require('./keys.js');
+const { LeaseHolders } = require('./leases.js');
+const {
+    isReplyQueue,
+    mayHoldStrayReplies,
+    parseKey,
+    parseLease,
+    parsePacket,
+} = require('./keys.js');
 
 /** @typedef {import('./connection.js').Connection} Connection */
 
@@ -29,6 +36,7 @@ class Scan {
     isTruncated = false;
     /** The number of leases, by queue. @type {Map<string, number>} */
     queues = new Map();
+    holders = new LeaseHolders();
     /** @type {Set<string>} */
     staged = new Set();
     /** What a key holds, for each key whose name does not show that. @type {Map<string, string>} */
@@ -77,6 +85,7 @@ class Scanner {
             queues: scans.flatMap(({ queues }) => [...queues.keys()]),
             staged: new Set(scans.flatMap(({ staged }) => [...staged])),
             leases: isFresh ? last.queues : undefined,
+            holders: (last ?? this.#current).holders,
             /** Why queues may be missing. */
             gap: last
                 ? last.isTruncated && `has more than ${MAX_QUEUES} queues or lists`
@@ -124,6 +133,9 @@ class Scanner {
 
         if (isOurs && !isStray && scan.hasRoom(scan.queues, queue)) {
             scan.queues.set(queue, (scan.queues.get(queue) ?? 0) + Number(role === 'lease'));
+            if (role === 'lease') {
+                scan.holders.add(queue, parseLease(key));
+            }
         }
     }
 

@@ -17,6 +17,7 @@
 exports.SCENARIOS = {
     // One of these takes a minute, so they start first.
     ...require('./stock-peers.js'),
+    ...require('./backlogs.js'),
     ...require('./leases.js'),
     ...require('./open-calls.js'),
     ...require('./dead-letters.js'),

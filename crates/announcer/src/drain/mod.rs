@@ -4,7 +4,7 @@
 //! 1. Take the lock, find the queues, and find brokers with room. Without room, nothing changes.
 //! 2. Stage the queues: rename their keys, since the manager of core 2.x deletes queues on `down`.
 //! 3. Write the key that makes the sidecar or the module announce `down`.
-//! 4. Move batches, scan, and stage new messages. Repeat this *pass* until Redis is empty and no more messages arrive.
+//! 4. Move batches (`turns.rs`), scan, and stage new messages. Repeat this *pass* until Redis is empty and no more messages arrive.
 //! 5. Write the key that tells rpc clients of the success, and give the clients a moment to see that key.
 //!
 //! The drained Redis is the *source*, and the other brokers are the *targets*. A batch is deleted from the source only
@@ -18,9 +18,10 @@ mod plan;
 mod report;
 mod source;
 mod target;
+mod turns;
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::HashSet;
 use std::mem;
 use std::process::ExitCode;
 use std::rc::Rc;
@@ -34,8 +35,8 @@ use tracing::{error, info, warn};
 use self::error::DrainError;
 pub(crate) use self::list::{ListEntry, Login};
 pub(crate) use self::peers::Discovery;
-use self::peers::{Peers, WriteOutcome};
-use self::plan::{Fill, Key, Move, Origin, Plan, QUIET_PERIOD, Reclaim};
+use self::peers::Peers;
+use self::plan::{Fill, Plan, QUIET_PERIOD, Reclaim};
 use self::source::{Phase, RESPONSE_TIMEOUT, Source, SourceError};
 use self::target::CHECK_TIMEOUT;
 use crate::log::{self, PROGRESS};
@@ -51,8 +52,6 @@ const HANDOVER: Duration = Duration::from_secs(3);
 /// A pass may move messages for this many times the duration of the last scan, so that slow scans take only a small
 /// share of the time.
 const MOVE_TO_SCAN_RATIO: u32 = 10;
-
-const BATCHES_PER_TURN: usize = 16;
 
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
@@ -356,83 +355,6 @@ impl Drain {
             self.last_arrival = Instant::now();
         }
         Ok(has_arrivals)
-    }
-
-    /// Moves the queues in turns, so that a long backlog holds up no other queue.
-    async fn move_batches(&mut self, moves: Vec<Move>, end: Instant) -> Result<()> {
-        let mut queues = BTreeMap::<_, VecDeque<_>>::new();
-        for item in moves
-            .into_iter()
-            .filter(|item| item.origin == Origin::Staged)
-        {
-            queues
-                .entry(item.destination)
-                .or_default()
-                .push_back(item.key);
-        }
-        let mut turns = VecDeque::from_iter(queues);
-        turns.rotate_left(turns.partition_point(|(name, _)| *name <= self.last_turn));
-
-        let mut result = Ok(());
-        while let Some((destination, mut keys)) = turns.pop_front() {
-            self.last_turn.clone_from(&destination);
-            match self.take_turn(&keys[0], &destination).await {
-                Ok(true) => drop(keys.pop_front()),
-                Ok(false) => {}
-                // Another queue may still fit.
-                Err(error @ (DrainError::NoRoom { .. } | DrainError::KeyRefused(_))) => {
-                    result = Err(error);
-                    keys.clear();
-                }
-                Err(error) => return Err(error),
-            }
-            if !keys.is_empty() {
-                turns.push_back((destination, keys));
-            }
-            if end <= Instant::now() || self.must_stop() {
-                break;
-            }
-        }
-        result
-    }
-
-    /// Moves a few batches. Returns whether the key is empty now.
-    async fn take_turn(&mut self, key: &Key, destination: &str) -> Result<bool> {
-        self.peers.refresh(&self.source.run_id);
-        let fill = self.fill();
-        let mut batch = self
-            .source
-            .read(key, 0, self.peers.batch_limits(fill))
-            .await?;
-        for left in (0..BATCHES_PER_TURN).rev() {
-            if batch.len() == 0 {
-                break;
-            }
-            // The source reads the next batch while the target writes this one.
-            let limits = if left == 0 || self.must_stop() {
-                (0, 0)
-            } else {
-                self.peers.batch_limits(fill)
-            };
-            let (outcome, next) = tokio::join!(
-                self.peers.write(destination, &batch, fill),
-                self.source.read(key, batch.len(), limits),
-            );
-            match outcome {
-                WriteOutcome::Written => {}
-                WriteOutcome::Retry => break,
-                WriteOutcome::NoRoom if self.peers.refuses(destination) => {
-                    return Err(DrainError::KeyRefused(destination.to_owned()));
-                }
-                WriteOutcome::NoRoom => {
-                    return Err(self.no_room(batch.cost() * batch.total / batch.len()));
-                }
-            }
-            PROGRESS.inc(batch.len());
-            self.source.delete(key, &batch).await?;
-            batch = next?;
-        }
-        Ok(batch.total == 0)
     }
 
     /// Puts the messages that were not moved back into their queues, and logs each key that is left.

@@ -14,12 +14,17 @@ use super::keys::{KeyType, Layout};
 pub(super) const QUIET_PERIOD: Duration = Duration::from_secs(6);
 
 pub(super) const MAX_BATCH_LEN: u64 = 2000;
+/// A lease takes four commands on its target, and its consumer misses the lease while the batch is on its way.
+pub(super) const MAX_LEASE_BATCH_LEN: u64 = 250;
 const MAX_BATCH_BYTES: u64 = 1024 * 1024;
 
 /// The bytes that Redis needs for a delayed message besides its text: for the node in the sorted set, and for the
 /// timer.
 const SORTED_SET_OVERHEAD: u64 = 120;
 const TIMER_BYTES: u64 = 140;
+
+/// The bytes that Redis needs for a lease besides its message: for its key, its list, and its entry in the index.
+pub(super) const LEASE_OVERHEAD: u64 = 700;
 
 /// A list or a sorted set.
 #[derive(Clone, Debug)]
@@ -29,7 +34,7 @@ pub(super) struct Key {
     pub(super) len: u64,
     /// The memory of the key. Zero if the scan did not measure the memory.
     pub(super) bytes: u64,
-    /// Whether the first and the last element are messages.
+    /// Whether the first and the last element are messages. The scan checks that for only some leases of a queue.
     pub(super) has_messages: bool,
 }
 
@@ -40,6 +45,22 @@ pub(super) struct Move {
     /// The key that gets the messages on the target.
     pub(super) destination: String,
     pub(super) origin: Origin,
+}
+
+impl Move {
+    /// Whether this is a lease that is not staged. Such leases are staged and moved in batches, at their turn. So a
+    /// consumer with 100,000 leases misses each of them only for a moment.
+    pub(super) fn is_lease(&self) -> bool {
+        matches!(
+            self.origin,
+            Origin::AbandonedLease { .. } | Origin::RunningLease
+        ) && self.key.len == 1
+    }
+
+    /// The key under which this move waits for its turn. The leases of a queue share the turn of that queue.
+    pub(super) fn turn(&self) -> &str {
+        Lease::parse(&self.destination).map_or(&self.destination, |lease| lease.queue)
+    }
 }
 
 /// Where the messages of a move come from. The moves are sorted in this order, so that the oldest messages go first.
@@ -93,6 +114,12 @@ impl Plan {
             .map(|client| &*client.queue)
             .collect();
         let owners: HashSet<_> = known.iter().map(|client| &*client.owner).collect();
+        let sampled_leases = keys
+            .iter()
+            .filter(|key| key.has_messages)
+            .filter_map(|key| Lease::parse(&key.name));
+        let with_leased_messages: HashSet<_> =
+            sampled_leases.map(|lease| lease.queue.to_owned()).collect();
 
         let mut plan = Self::default();
         for key in keys {
@@ -105,7 +132,9 @@ impl Plan {
                 Some(Layout::Staged(original)) => (original, Origin::Staged),
                 Some(Layout::Queue(queue)) if is_ours(queue) => (&*key.name, Origin::Queue),
                 Some(Layout::Bookkeeping) => continue,
-                Some(Layout::Lease(lease)) if is_ours(lease.queue) => {
+                Some(Layout::Lease(lease))
+                    if is_ours(lease.queue) || with_leased_messages.contains(lease.queue) =>
+                {
                     let Lease {
                         queue,
                         owner,

@@ -1,7 +1,9 @@
 //! What a drain tells its user: the plan of `--dry-run`, and the last lines of the log.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use imqueue_redis::keys::Lease;
 use indicatif::HumanBytes;
 use tracing::{info, warn};
 
@@ -9,21 +11,29 @@ use super::peers::Peers;
 use super::plan::{Key, Plan, shares};
 use super::target::TargetError;
 
+/// The lines about keys name at most this many leases of a queue one by one.
+const MAX_NAMED_LEASES: usize = 10;
+
 pub(super) fn print_plan(plan: &Plan, peers: &Peers) -> io::Result<()> {
     let mut out = io::stdout().lock();
     for Key {
         name, len, bytes, ..
-    } in plan.moves.iter().map(|item| &item.key)
+    } in summarize(plan.moves.iter().map(|item| &item.key))
     {
         writeln!(
             out,
             "move    {}: {len} messages, {}",
             name.escape_debug(),
-            HumanBytes(*bytes)
+            HumanBytes(bytes)
         )?;
     }
-    for key in &plan.running {
-        writeln!(out, "wait    {}: a running job", key.name.escape_debug())?;
+    for Key { name, len, .. } in summarize(&plan.running) {
+        let jobs = if len == 1 {
+            "a running job".to_owned()
+        } else {
+            format!("{len} running jobs")
+        };
+        writeln!(out, "wait    {}: {jobs}", name.escape_debug())?;
     }
     for key in &plan.foreign {
         writeln!(
@@ -54,13 +64,47 @@ pub(super) fn print_plan(plan: &Plan, peers: &Peers) -> io::Result<()> {
 
 pub(super) fn log_left(plan: &Plan) {
     let log = |key: &Key, what| warn!("left in {}: {} {what}", key.name.escape_debug(), key.len);
-    plan.moves
-        .iter()
-        .for_each(|item| log(&item.key, "messages"));
-    plan.running.iter().for_each(|key| log(key, "running job"));
+    for key in summarize(plan.moves.iter().map(|item| &item.key)) {
+        log(&key, "messages");
+    }
+    for key in summarize(&plan.running) {
+        log(
+            &key,
+            if key.len == 1 {
+                "running job"
+            } else {
+                "running jobs"
+            },
+        );
+    }
     plan.foreign
         .iter()
         .for_each(|key| log(key, "elements that are not messages of @imqueue"));
+}
+
+/// Returns the keys to report. A queue with many leases gets one entry for all of them, with the pattern of their names.
+fn summarize<'a>(keys: impl IntoIterator<Item = &'a Key>) -> Vec<Key> {
+    let mut summary = Vec::new();
+    let mut leases = BTreeMap::<_, Vec<_>>::new();
+    for key in keys {
+        match Lease::parse(&key.name) {
+            Some(lease) => leases.entry(lease.queue).or_default().push(key),
+            None => summary.push(key.clone()),
+        }
+    }
+    for (queue, keys) in leases {
+        if keys.len() <= MAX_NAMED_LEASES {
+            summary.extend(keys.into_iter().cloned());
+        } else {
+            summary.push(Key {
+                name: format!("{queue}:worker:*"),
+                len: keys.iter().map(|key| key.len).sum(),
+                bytes: keys.iter().map(|key| key.bytes).sum(),
+                ..keys[0].clone()
+            });
+        }
+    }
+    summary
 }
 
 pub(super) fn log_moved(peers: &Peers) {

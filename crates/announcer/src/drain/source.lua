@@ -50,17 +50,25 @@ end
 -- Returns the lists and sorted sets in one page of SCAN. SCAN itself can filter by only one type.
 function steps.scan(cursor, measure)
   local page, found = call('SCAN', cursor, 'COUNT', 1000), {}
+  local has_sample = {}
   for _, key in ipairs(page[2]) do
     local kind = call('TYPE', key).ok
     if kind == 'list' or kind == 'zset' then
+      -- A staged key needs no sample, because the drain recognizes its name. One lease speaks for all leases of its
+      -- queue, or the reply would hold a thousand messages.
+      local group = key:match('^.*:worker:%x+%-') and key:match('^(.*:worker:)') or key
+      local needs_sample = key:find(lock, 1, true) ~= 1 and not has_sample[group]
       -- Returns an element only if the element may be a packet, so that the data of other applications stays in Redis.
-      -- A staged key needs no sample, because the drain recognizes its name.
       local function packet(position)
-        local text = key:find(lock, 1, true) ~= 1 and call(kind == 'list' and 'LRANGE' or 'ZRANGE', key, position, position)[1]
+        local text = needs_sample and call(kind == 'list' and 'LRANGE' or 'ZRANGE', key, position, position)[1]
         return text and (text:find('^{"id":"') or text:find('^[\31Z]')) and text or ''
       end
-      local bytes = measure == '1' and tonumber(redis.pcall('MEMORY', 'USAGE', key, 'SAMPLES', 0)) or 0
-      found[#found + 1] = { key, kind, length(key, kind), bytes, packet(0), packet(-1) }
+      -- Redis measures a list in blocks of many messages, but would have to visit each member of a sorted set.
+      local samples = kind == 'list' and 0 or 1000
+      local bytes = measure == '1' and tonumber(redis.pcall('MEMORY', 'USAGE', key, 'SAMPLES', samples)) or 0
+      local first = packet(0)
+      has_sample[group] = has_sample[group] or first ~= ''
+      found[#found + 1] = { key, kind, length(key, kind), bytes, first, packet(-1) }
     end
   end
   return { page[1], found }
@@ -73,6 +81,32 @@ function steps.stage(key, staged)
     call('SADD', index, staged)
     call('RENAMENX', key, staged)
   end
+end
+
+-- Stages leases, and reads them, until their messages exceed `max_bytes`. The other arguments are pairs of a key and its
+-- staged name. Returns a message for each lease so far, or false if the lease has ended or was renewed since the scan.
+function steps.take_leases(max_bytes, ...)
+  local names, budget, messages = { ... }, tonumber(max_bytes), {}
+  for position = 1, #names, 2 do
+    local key, staged = names[position], names[position + 1]
+    local content = call('LRANGE', key, 0, 1)
+    local message = #content == 1 and content[1]
+
+    budget = budget - #(message or '')
+    if budget < 0 and #messages > 0 then
+      break
+    elseif message then
+      steps.stage(key, staged)
+    end
+    messages[#messages + 1] = message
+  end
+  return messages
+end
+
+-- Deletes staged leases.
+function steps.drop_leases(...)
+  call('DEL', ...)
+  call('SREM', index, ...)
 end
 
 -- Reads the oldest messages within both limits, but at least one message. The size of an element is unknown until the

@@ -13,7 +13,7 @@ use tracing::warn;
 use uuid::Uuid;
 
 use super::keys::{KeyType, is_message};
-use super::plan::{Key, Move, Origin, batch_cost};
+use super::plan::{Key, LEASE_OVERHEAD, Move, Origin, batch_cost};
 use crate::log;
 
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -73,7 +73,7 @@ impl Phase {
     }
 }
 
-/// The oldest messages of a staged key, oldest first.
+/// The oldest messages of a staged key, oldest first, or the messages of several leases.
 pub(super) struct Batch {
     pub(super) key_type: KeyType,
     pub(super) messages: Vec<Vec<u8>>,
@@ -81,6 +81,8 @@ pub(super) struct Batch {
     pub(super) scores: Vec<String>,
     /// The length of the key, including the messages of this batch.
     pub(super) total: u64,
+    /// For the messages of leases: the key that gets each message on the target.
+    pub(super) destinations: Vec<String>,
 }
 
 impl Batch {
@@ -96,8 +98,16 @@ impl Batch {
                 .iter()
                 .map(|message| message.len() as u64)
                 .sum(),
-        )
+        ) + LEASE_OVERHEAD * self.destinations.len() as u64
     }
+}
+
+pub(super) struct TakenLeases {
+    /// How many leases were looked at. The batch lacks those that have ended, or were renewed, since the scan.
+    pub(super) count: usize,
+    /// The staged key of each message of the batch.
+    pub(super) staged: Vec<String>,
+    pub(super) batch: Batch,
 }
 
 pub(super) struct Source {
@@ -283,8 +293,7 @@ impl Source {
         Ok(())
     }
 
-    /// Finds all lists and sorted sets. `measure` also gets the memory of each key, for which Redis has to walk the
-    /// whole key.
+    /// Finds all lists and sorted sets. `measure` also gets the memory of each key, which takes Redis longer.
     pub(super) async fn scan(&mut self, measure: bool) -> Result<Vec<Key>> {
         type Found = (Vec<u8>, String, u64, u64, Vec<u8>, Vec<u8>);
         let (mut keys, mut cursor) = (Vec::new(), 0);
@@ -370,14 +379,53 @@ impl Source {
     pub(super) async fn stage(&mut self, moves: &mut [Move]) -> Result<()> {
         for item in moves
             .iter_mut()
-            .filter(|item| item.origin != Origin::Staged)
+            .filter(|item| item.origin != Origin::Staged && !item.is_lease())
         {
-            self.sequence += 1;
-            let staged = format!("{STAGED_PREFIX}{}:{}", self.sequence, item.destination);
+            let staged = self.staged_name(item);
             () = self.step(("stage", &item.key.name, &staged)).await?;
             (item.key.name, item.origin) = (staged, Origin::Staged);
         }
         Ok(())
+    }
+
+    fn staged_name(&mut self, item: &Move) -> String {
+        self.sequence += 1;
+        format!("{STAGED_PREFIX}{}:{}", self.sequence, item.destination)
+    }
+
+    /// Stages and reads the first of these leases, up to `max_bytes`, but at least one.
+    pub(super) async fn take_leases(
+        &mut self,
+        leases: &[Move],
+        max_bytes: u64,
+    ) -> Result<TakenLeases> {
+        let names = Vec::from_iter(
+            leases
+                .iter()
+                .map(|lease| (&lease.key.name, self.staged_name(lease))),
+        );
+        let found: Vec<Option<Vec<u8>>> = self.step(("take_leases", max_bytes, &names)).await?;
+        let count = found.len();
+        let taken = found.into_iter().zip(leases).zip(names).filter_map(
+            |((message, lease), (_, staged))| Some((message?, lease.destination.clone(), staged)),
+        );
+        let (messages, destinations, staged): (Vec<_>, _, _) = taken.collect();
+        let batch = Batch {
+            key_type: KeyType::List,
+            total: messages.len() as u64,
+            messages,
+            scores: Vec::new(),
+            destinations,
+        };
+        Ok(TakenLeases {
+            count,
+            staged,
+            batch,
+        })
+    }
+
+    pub(super) async fn drop_leases(&mut self, staged: &[String]) -> Result<()> {
+        self.step(("drop_leases", staged)).await
     }
 
     /// Reads the next batch, after skipping the oldest `skip` messages. `limits` has the most messages and the most
@@ -391,6 +439,7 @@ impl Source {
             messages,
             scores,
             total,
+            destinations: Vec::new(),
         })
     }
 

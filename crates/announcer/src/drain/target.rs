@@ -1,11 +1,12 @@
 //! A *target*: a broker to which the drain moves messages.
 
+use std::slice;
 use std::time::Duration;
 
 use imqueue_broker::drain::LEAVING_KEY;
 use imqueue_redis::keys::{DELAYED_SUFFIX, Lease, register_leases, timer_key};
 use imqueue_redis::{ClientError, Connection, ConnectionInfo, with_timeout};
-use redis::{InfoDict, pipe};
+use redis::{InfoDict, Pipeline, pipe};
 use thiserror::Error;
 
 use super::keys::KeyType;
@@ -102,17 +103,13 @@ impl Target {
     pub(super) async fn write(&mut self, key: &str, batch: &Batch) -> Result<bool, TargetError> {
         let mut commands = pipe();
         match batch.key_type {
+            KeyType::List if batch.destinations.is_empty() => {
+                push(&mut commands, key, &batch.messages)
+            }
             KeyType::List => {
-                if let Some(lease) = Lease::parse(key)
-                    && let Some((consumer, number)) = lease.consumer_and_number()
-                {
-                    for command in register_leases(lease.queue, consumer, &[(number, key)]) {
-                        commands.add_command(command);
-                    }
-                    // A lease must hold only one message, even if this write is repeated.
-                    commands.cmd("DEL").arg(key);
+                for (destination, message) in batch.destinations.iter().zip(&batch.messages) {
+                    push(&mut commands, destination, slice::from_ref(message));
                 }
-                commands.cmd("LPUSH").arg(key).arg(&batch.messages);
             }
             KeyType::SortedSet => {
                 let members: Vec<_> = batch.scores.iter().zip(&batch.messages).collect();
@@ -137,4 +134,18 @@ impl Target {
         self.capacity.used += batch.cost();
         Ok(reply.is_some())
     }
+}
+
+/// Adds the commands that append messages to a queue, or that put a message under its lease.
+fn push(commands: &mut Pipeline, key: &str, messages: &[Vec<u8>]) {
+    if let Some(lease) = Lease::parse(key)
+        && let Some((consumer, number)) = lease.consumer_and_number()
+    {
+        for command in register_leases(lease.queue, consumer, &[(number, key)]) {
+            commands.add_command(command);
+        }
+        // A lease must hold only one message, even if this write is repeated.
+        commands.cmd("DEL").arg(key);
+    }
+    commands.cmd("LPUSH").arg(key).arg(messages);
 }

@@ -66,12 +66,13 @@ impl Broker {
         let routing::Poll {
             key,
             packets,
+            depths,
             asks_next_due,
         } = poll;
         let mut commands = Vec::from_iter(asks_next_due.then(|| delay::ask_next_due(key, None)));
         if !packets.is_empty() {
             let packets = Vec::from_iter(packets.iter().map(|packet| &packet[..]));
-            commands.push(POSITIONS.eval(&**key, packets));
+            commands.push(POSITIONS.eval(&**key, (depths, packets)));
         }
         commands.extend([command("INFO", "replication"), command("LLEN", &**key)]);
         self.request(

@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use imqueue_redis::ConnectionAddr;
 use redis::Cmd;
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use crate::BrokerAddress;
-use crate::connection::{Connection, MAX_LARGE_REPLIES, Progress};
+use crate::connection::{Connection, Progress};
 use crate::delay::Timer;
 use crate::login::{BrokerLogin, CredentialsProvider};
 use crate::resolver::Resolver;
@@ -61,8 +61,8 @@ pub(crate) struct Broker {
     /// duplicate that stands by.
     pub(crate) has_failed: Cell<bool>,
     pub(crate) writer: RefCell<Option<Writer>>,
-    /// The connections to this broker share these permits to read a large reply.
-    pub(crate) large_replies: Arc<Semaphore>,
+    /// How many pops without a lease wait for their replies, on other queues than reply queues.
+    pub(crate) unleased_pops: Cell<usize>,
     /// For each queue: the timer for the delayed messages that we have sent to this broker.
     pub(crate) timers: RefCell<HashMap<Rc<str>, Rc<Timer>>>,
     /// Wakes the lease manager of this broker.
@@ -130,7 +130,7 @@ impl Broker {
             state_changed: Notify::new(),
             has_failed: Cell::new(false),
             writer: RefCell::new(None),
-            large_replies: Arc::new(Semaphore::new(MAX_LARGE_REPLIES)),
+            unleased_pops: Cell::new(0),
             timers: RefCell::default(),
             has_lease_work: Notify::new(),
             lease_waiters: RefCell::default(),

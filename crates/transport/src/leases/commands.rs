@@ -1,15 +1,16 @@
 //! The steps of the table as commands of Redis. They use only commands that core's own ACL allows.
 
-use bytes::Bytes;
 use imqueue_redis::keys::{
-    Lease, dead_letter_key, delayed_key, heartbeats_key, index_key, register_leases,
+    dead_letter_key, delayed_key, heartbeats_key, index_key, register_leases,
 };
 use redis::Cmd;
 
+use super::indexes::number_in;
 use super::lease::Verdict;
 use super::outcomes::{KeyOutcome, StepOutcome};
 use super::peers::ConsumerHeartbeat;
 use super::steps::{Step, Task};
+use crate::Settings;
 use crate::connection::command;
 use crate::packet::ErrorReply;
 use crate::resp::Reply;
@@ -35,10 +36,16 @@ const REMOVED: u8 = 0;
 
 impl Step {
     /// `date` is in ms since 1970. `random` gives a number from 0 to 1, for the backoff of a retry.
-    pub(crate) fn commands(&self, date: u64, random: impl FnOnce() -> f64) -> Vec<Cmd> {
+    pub(crate) fn commands(
+        &self,
+        settings: &Settings,
+        date: u64,
+        random: impl Fn() -> f64,
+    ) -> Vec<Cmd> {
         let queue = &*self.queue;
         let index = index_key(queue, &self.consumer);
         let leases = self.key_names();
+        let max_bytes = settings.lease_limits.step_bytes;
         let only = match &self.task {
             Task::End {
                 verdict,
@@ -47,17 +54,50 @@ impl Step {
             } => match verdict {
                 // Each message comes here, and a script would cost Redis more time.
                 Verdict::Acknowledge => return self.commands_without_scripts(),
-                Verdict::Requeue => MOVE.eval((index, queue, leases), (FRONT, "remove")),
-                Verdict::DeadLetter => {
-                    MOVE.eval((index, dead_letter_key(queue), leases), (BACK, "remove"))
-                }
-                Verdict::Retry => RETRY.eval(
-                    (index, queue, delayed_key(queue), leases),
-                    (date, random(), crash_count_ttl.as_millis() as u64),
+                Verdict::Requeue => MOVE.eval((index, queue, leases), (max_bytes, FRONT, "remove")),
+                Verdict::DeadLetter => MOVE.eval(
+                    (index, dead_letter_key(queue), leases),
+                    (max_bytes, BACK, "remove"),
                 ),
+                Verdict::Retry => {
+                    let fractions = Vec::from_iter(leases.iter().map(|_| random()));
+                    RETRY.eval(
+                        (index, queue, delayed_key(queue), leases),
+                        (
+                            max_bytes,
+                            date,
+                            crash_count_ttl.as_millis() as u64,
+                            fractions,
+                        ),
+                    )
+                }
             },
-            Task::Recover { .. } => MOVE.eval((index, queue, leases), (FRONT, "keep")),
-            Task::Renew { key, new_name } => RENEW.eval((index, leases, new_name), key.lease),
+            // This leaves the lease as it is. Core's ACL has no LINDEX.
+            Task::ReadDeadLetter(key) => command("LMOVE", (&key.name, &key.name, BACK, BACK)),
+            Task::MakeDeadLetter { packet, prefix, .. } => {
+                let error = prefix
+                    .as_ref()
+                    .zip(packet.as_ref())
+                    .and_then(|(prefix, packet)| {
+                        ErrorReply::for_dead_letter(
+                            prefix,
+                            queue,
+                            packet,
+                            settings.max_message_bytes,
+                        )
+                    });
+                let (reply_queue, reply) = error.map(|error| (error.key, error.packet)).unzip();
+                DEAD_LETTER.eval(
+                    (index, queue, dead_letter_key(queue), leases, reply_queue),
+                    reply,
+                )
+            }
+            Task::Recover { .. } => MOVE.eval((index, queue, leases), (max_bytes, FRONT, "keep")),
+            Task::Renew { keys, new_names } => {
+                let renamings = Vec::from_iter(leases.into_iter().zip(new_names));
+                let numbers = Vec::from_iter(keys.iter().filter_map(|key| key.lease));
+                RENEW.eval((index, renamings), (max_bytes, numbers))
+            }
             Task::SendHeartbeat(heartbeat) => {
                 command("ZADD", (heartbeats_key(queue), heartbeat.0, &self.consumer))
             }
@@ -65,7 +105,10 @@ impl Step {
                 "ZRANGEBYSCORE",
                 (heartbeats_key(queue), "-inf", "+inf", "WITHSCORES"),
             ),
-            Task::Audit | Task::TakeOver(_) => command("ZRANGEBYSCORE", (index, 1, "+inf")),
+            Task::Audit(page) | Task::TakeOver(page, _) => command(
+                "ZRANGEBYSCORE",
+                (index, page.from, "+inf", "LIMIT", 0, page.max_keys),
+            ),
             Task::Unlist => UNLIST.eval((index, heartbeats_key(queue)), &self.consumer),
             Task::Relist { number, key } => RELIST.eval(
                 (index, heartbeats_key(queue), key),
@@ -73,43 +116,6 @@ impl Step {
             ),
         };
         vec![only]
-    }
-
-    /// If these replies to a retry say that the message has crashed too often: the command that reads its packet.
-    /// [`dead_letter_command`](Self::dead_letter_command) has to follow.
-    pub(crate) fn read_of_dead_letter(&self, replies: &[Reply]) -> Option<Cmd> {
-        let is_retry = matches!(
-            self.task,
-            Task::End {
-                verdict: Verdict::Retry,
-                ..
-            }
-        );
-        let lease = &self.keys().first()?.name;
-        // This leaves the lease as it is. Core's ACL has no LINDEX.
-        (is_retry && replies.first()?.items() == [Reply::Integer(2)])
-            .then(|| command("LMOVE", (lease, lease, BACK, BACK)))
-    }
-
-    /// Makes a dead letter, and tells its caller. The reply to this command is then the reply to this step.
-    pub(crate) fn dead_letter_command(&self, packet: Option<&Bytes>) -> Cmd {
-        let prefix = match &self.task {
-            Task::End { prefix, .. } => prefix.as_ref(),
-            _ => None,
-        };
-        let queue = &*self.queue;
-        let error = prefix
-            .zip(packet)
-            .and_then(|(prefix, packet)| ErrorReply::for_dead_letter(prefix, queue, packet));
-        let (reply_queue, reply) = error.map(|error| (error.key, error.packet)).unzip();
-        let keys = (
-            index_key(queue, &self.consumer),
-            queue,
-            dead_letter_key(queue),
-            self.key_names(),
-            reply_queue,
-        );
-        DEAD_LETTER.eval(keys, reply)
     }
 
     /// Reads the replies to [`commands`](Self::commands).
@@ -123,10 +129,12 @@ impl Step {
                 verdict: Verdict::Acknowledge,
                 ..
             } => self.outcome_without_scripts(replies),
-            Task::End { .. } | Task::Recover { .. } | Task::Renew { .. } => {
+            // Each of these scripts deals with at least one key.
+            _ if !self.keys().is_empty() && items.is_empty() => StepOutcome::Refused,
+            _ if !self.keys().is_empty() => {
                 let outcomes = items.iter().map(|reply| match reply {
                     Reply::Integer(0) => KeyOutcome::Missing,
-                    Reply::Integer(2) => KeyOutcome::DeadLetter,
+                    Reply::Integer(2) => KeyOutcome::TooManyCrashes,
                     _ => KeyOutcome::Done,
                 });
                 StepOutcome::Keys(outcomes.collect())
@@ -138,7 +146,10 @@ impl Step {
                 });
                 StepOutcome::Heartbeats(heartbeats.collect())
             }
-            Task::Audit | Task::TakeOver(_) => {
+            Task::ReadDeadLetter(_) => {
+                StepOutcome::Packet(replies.first().and_then(Reply::bytes).cloned())
+            }
+            Task::Audit(_) | Task::TakeOver(..) => {
                 let names = items.iter().filter_map(Reply::text);
                 StepOutcome::Index(names.map(String::from).collect())
             }
@@ -214,11 +225,10 @@ impl Step {
     /// The leases of a batch have consecutive numbers, so one command usually removes all of them.
     fn remove_from_index(&self) -> Vec<Cmd> {
         let index = index_key(&self.queue, &self.consumer);
-        let number_in_name = |name| Some(Lease::parse(name)?.consumer_and_number()?.1);
         let numbers = self
             .keys()
             .iter()
-            .filter_map(|key| key.lease.or_else(|| number_in_name(&key.name)));
+            .filter_map(|key| key.lease.or_else(|| number_in(&key.name)));
         let mut numbers = Vec::from_iter(numbers);
         numbers.sort_unstable();
         let runs = numbers.chunk_by(|earlier, later| earlier + 1 == *later);

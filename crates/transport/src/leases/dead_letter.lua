@@ -6,7 +6,7 @@
 -- KEYS[4]  the lease
 -- KEYS[5]  only for an rpc request: the reply queue of its client
 -- ARGV[1]  the reply with the error
--- Returns  { 0 } if the lease is gone, or { 2 }
+-- Returns  { 0 } if the lease is gone, or { 1 }
 local index, queue, dead_letters, lease, reply_queue = unpack(KEYS)
 
 -- This write changes nothing, but lets the rest of the script run on a full Redis.
@@ -23,4 +23,4 @@ redis.call('DEL', queue .. ':crashes:' .. redis.sha1hex(packet))
 if reply_queue then
   redis.call('LPUSH', reply_queue, ARGV[1])
 end
-return { 2 }
+return { 1 }

@@ -34,6 +34,8 @@
 //! | `timeouts.rs` | what the passing of time does to a lease |
 //! | `steps.rs`, `outcomes.rs` | what has to be done on a broker, and what its answers mean |
 //! | `commands.rs`, `*.lua` | those steps as commands of Redis |
+//! | `indexes.rs` | takeovers and audits, which read an index page by page |
+//! | `limits.rs` | how large a page, a step and a round may be |
 //! | `peers.rs` | which other consumers are dead |
 //! | `duplicates.rs` | which messages this process has seen |
 //! | `queue.rs` | the settings, the concurrency limit and the counters of a queue |
@@ -42,7 +44,9 @@
 mod commands;
 mod duplicates;
 mod handlers;
+mod indexes;
 mod lease;
+mod limits;
 mod notice;
 mod outcomes;
 mod peers;
@@ -60,6 +64,7 @@ use std::sync::Arc;
 #[cfg(test)]
 pub(crate) use commands::SCRIPTS;
 pub use lease::HandlerOutcome;
+pub use limits::LeaseLimits;
 pub(crate) use notice::Notice;
 pub(crate) use outcomes::StepOutcome;
 pub use queue::QueueStats;

@@ -3,22 +3,26 @@
 -- KEYS[1]    the index of the consumer
 -- KEYS[2]    the list
 -- KEYS[3..]  the leases
--- ARGV[1]    the end of the list that gets them. RIGHT is the front of a queue
--- ARGV[2]    `remove` the leases from the index, or `keep` them there because a pop may still fill them
--- Returns    for each lease: 1 if it had a message, or 0
+-- ARGV[1]    the limit of bytes
+-- ARGV[2]    the end of the list that gets them. RIGHT is the front of a queue
+-- ARGV[3]    `remove` the leases from the index, or `keep` them there because a pop may still fill them
+-- Returns    for each lease up to the limit: 1 if it had a message, or 0
 local index, list = KEYS[1], KEYS[2]
-local found = {}
+local room, outcomes = tonumber(ARGV[1]), {}
 
 -- This write changes nothing, but lets the rest of the script run on a full Redis.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 for position = 3, #KEYS do
   local lease = KEYS[position]
+  local packet = redis.call('LMOVE', lease, list, 'LEFT', ARGV[2])
 
-  found[position - 2] = redis.call('LMOVE', lease, list, 'LEFT', ARGV[1]) and 1 or 0
-  if ARGV[2] == 'remove' then
+  if ARGV[3] == 'remove' then
     redis.call('ZADD', index, 'XX', 0, lease)
   end
+  outcomes[#outcomes + 1] = packet and 1 or 0
+  room = room - #(packet or '')
+  if room <= 0 then break end
 end
 -- Removes what was given this score above. That stands in for ZREM, which core's ACL lacks.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
-return found
+return outcomes

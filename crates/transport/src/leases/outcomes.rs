@@ -1,10 +1,9 @@
 //! What the answers of a broker mean for the table. `steps.rs` explains rounds and audits.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use imqueue_redis::keys;
+use bytes::Bytes;
 use tracing::debug;
 
 use super::lease::{Protection, StoredKey, Verdict};
@@ -19,11 +18,13 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// What Redis has answered to a step.
 #[derive(Debug)]
 pub(crate) enum StepOutcome {
-    /// One outcome for each key of the step.
+    /// One outcome for each key of the step, up to the key at which its script has stopped.
     Keys(Vec<KeyOutcome>),
     Heartbeats(Vec<(String, ConsumerHeartbeat)>),
-    /// The keys in an index.
+    /// The keys in a page of an index, sorted by their numbers.
     Index(Vec<String>),
+    /// The message in a lease. `None` if the lease is gone, or the message is too large.
+    Packet(Option<Bytes>),
     Done,
     /// Redis has answered with an error.
     Refused,
@@ -33,8 +34,8 @@ pub(crate) enum StepOutcome {
 pub(crate) enum KeyOutcome {
     Missing,
     Done,
-    /// A retry has reached the limit of crashes.
-    DeadLetter,
+    /// A retry has reached the limit of crashes. The key still has its message.
+    TooManyCrashes,
 }
 
 impl LeaseTable {
@@ -57,8 +58,15 @@ impl LeaseTable {
         let Some(work) = self.brokers.get_mut(broker) else {
             return;
         };
-        // The outage may have cut off the other consumers too, so their missed heartbeats no longer count.
-        work.peers.clear();
+        match steps.iter().find(|step| step.consumer != self.consumer_id) {
+            // The steps about this consumer may be the cause, and must not delay the takeover from others.
+            Some(step) => work
+                .peers
+                .values_mut()
+                .for_each(|peers| peers.forget(&step.consumer)),
+            // The outage may have cut off the other consumers too, so their missed heartbeats no longer count.
+            None => work.peers.clear(),
+        }
         work.next_heartbeat_at = now;
         work.next_audit_at = now;
         for step in steps {
@@ -89,31 +97,77 @@ impl LeaseTable {
             consumer,
             task,
         } = step;
+        let step_with = |task| Step {
+            queue: Rc::clone(&queue),
+            consumer: consumer.clone(),
+            task,
+        };
         match (task, outcome) {
-            (Task::End { verdict, keys, .. }, StepOutcome::Keys(outcomes)) => {
+            (
+                Task::End {
+                    verdict, mut keys, ..
+                },
+                StepOutcome::Keys(outcomes),
+            ) => {
+                let rest = keys.split_off(outcomes.len().min(keys.len()));
                 for (key, outcome) in keys.into_iter().zip(outcomes) {
                     // Each empty pop is acknowledged too, which would flood the log.
                     if verdict != Verdict::Acknowledge {
                         debug!(%broker, %queue, lease = key.lease, key = key.name, ?verdict, ?outcome, "verdict executed");
                     }
-                    self.report_end(&queue, verdict, &key, outcome);
                     self.drop_key(broker, &key, outcome);
+                    match outcome {
+                        KeyOutcome::Missing => {}
+                        KeyOutcome::Done => self.report_end(&queue, verdict, &key),
+                        KeyOutcome::TooManyCrashes => {
+                            let read = Task::ReadDeadLetter(LeaseKey::foreign(key.name));
+                            self.add_step(broker, step_with(read));
+                        }
+                    }
+                }
+                if rest.first().is_some_and(|key| key.lease.is_none()) {
+                    let task = self.end_step(&queue, verdict, rest).task;
+                    self.continue_with(broker, step_with(task));
+                } else {
+                    self.plan_again(broker, &rest, now);
                 }
             }
-            (Task::Renew { key, .. }, StepOutcome::Keys(outcomes))
-                if outcomes == [KeyOutcome::Missing] =>
+            (Task::ReadDeadLetter(key), StepOutcome::Packet(packet)) => {
+                let prefix = self.prefix_of(&queue);
+                self.continue_with(
+                    broker,
+                    step_with(Task::MakeDeadLetter {
+                        key,
+                        packet,
+                        prefix,
+                    }),
+                );
+            }
+            (Task::MakeDeadLetter { key, .. }, StepOutcome::Keys(outcomes))
+                if outcomes == [KeyOutcome::Done] =>
             {
-                self.drop_key(broker, &key, KeyOutcome::Missing);
+                debug!(%broker, %queue, key = key.name, "dead letter made");
+                self.report_dead_letter(&queue, Notice::TooManyCrashes);
             }
-            (Task::Renew { key, new_name }, StepOutcome::Keys(_)) => {
+            (Task::Renew { keys, new_names }, StepOutcome::Keys(outcomes)) => {
                 let due_at = now + self.renewal_interval(&queue);
-                if let Some(stored) = self.stored_key(broker, &key) {
-                    stored.name = new_name;
-                    stored.due_at = due_at;
+                self.plan_again(broker, keys.get(outcomes.len()..).unwrap_or_default(), now);
+                for ((key, new_name), outcome) in keys.iter().zip(new_names).zip(outcomes) {
+                    if outcome == KeyOutcome::Missing {
+                        self.drop_key(broker, key, outcome);
+                    } else if let Some(stored) = self.stored_key(broker, key) {
+                        stored.name = new_name;
+                        stored.due_at = due_at;
+                    }
                 }
             }
-            (Task::Renew { key, .. }, _) => {
-                self.postpone(broker, &[key], now + self.renewal_interval(&queue))
+            (Task::Renew { keys, .. }, _) => {
+                self.postpone(broker, &keys, now + self.renewal_interval(&queue))
+            }
+            (Task::Recover { keys }, StepOutcome::Keys(outcomes)) => {
+                let (checked, rest) = keys.split_at(outcomes.len().min(keys.len()));
+                self.postpone(broker, checked, now + REPEAT_INTERVAL);
+                self.plan_again(broker, rest, now);
             }
             (Task::End { keys, .. } | Task::Recover { keys }, _) => {
                 self.postpone(broker, &keys, now + REPEAT_INTERVAL)
@@ -128,32 +182,24 @@ impl LeaseTable {
             (Task::ReadHeartbeats, StepOutcome::Heartbeats(heartbeats)) => {
                 self.judge_peers(broker, &queue, heartbeats)
             }
-            (Task::TakeOver(verdict), StepOutcome::Index(names)) => {
-                self.take_over(broker, &queue, &consumer, verdict, names)
+            (Task::TakeOver(page, verdict), StepOutcome::Index(names)) => {
+                for task in self.take_over(&queue, page, verdict, names) {
+                    self.add_step(broker, step_with(task));
+                }
             }
-            (Task::Audit, StepOutcome::Index(names)) => self.audit(broker, &queue, names, now),
+            (Task::Audit(page), StepOutcome::Index(names)) => {
+                self.audit(broker, &queue, page, names, now)
+            }
             _ => {}
         }
     }
 
-    fn report_end(
-        &mut self,
-        queue: &Rc<str>,
-        verdict: Verdict,
-        key: &LeaseKey,
-        outcome: KeyOutcome,
-    ) {
-        match (verdict, outcome) {
-            (_, KeyOutcome::Missing) | (Verdict::Acknowledge, _) => {}
-            (Verdict::DeadLetter, _) | (_, KeyOutcome::DeadLetter) => {
-                let notice = match verdict {
-                    Verdict::DeadLetter => Notice::Undecodable,
-                    _ => Notice::TooManyCrashes,
-                };
-                self.count(queue, |counters| &mut counters.dead_letters);
-                self.log(queue, notice, 1);
-            }
-            (Verdict::Retry | Verdict::Requeue, KeyOutcome::Done) => {
+    /// Counts and logs a verdict that Redis has executed.
+    fn report_end(&mut self, queue: &Rc<str>, verdict: Verdict, key: &LeaseKey) {
+        match verdict {
+            Verdict::Acknowledge => {}
+            Verdict::DeadLetter => self.report_dead_letter(queue, Notice::Undecodable),
+            Verdict::Retry | Verdict::Requeue => {
                 if verdict == Verdict::Retry {
                     self.count(queue, |counters| &mut counters.retries);
                 }
@@ -164,7 +210,22 @@ impl LeaseTable {
         }
     }
 
-    /// The broker no longer has this key.
+    fn report_dead_letter(&mut self, queue: &Rc<str>, cause: Notice) {
+        self.count(queue, |counters| &mut counters.dead_letters);
+        self.log(queue, cause, 1);
+    }
+
+    /// A script has stopped before these keys of our own leases. They are still due.
+    fn plan_again(&mut self, broker: &Endpoint, keys: &[LeaseKey], now: Time) {
+        for id in keys.iter().filter_map(|key| key.lease) {
+            self.schedule(id, now);
+            if let Some(work) = self.brokers.get_mut(broker) {
+                work.is_behind = true;
+            }
+        }
+    }
+
+    /// The table no longer needs this key.
     fn drop_key(&mut self, broker: &Endpoint, key: &LeaseKey, outcome: KeyOutcome) {
         let Some(id) = key.lease else { return };
         if let Some(lease) = self.leases.get_mut(&id) {
@@ -188,89 +249,5 @@ impl LeaseTable {
 
     fn stored_key(&mut self, broker: &Endpoint, key: &LeaseKey) -> Option<&mut StoredKey> {
         self.leases.get_mut(&key.lease?)?.key_mut(broker, &key.name)
-    }
-
-    fn judge_peers(
-        &mut self,
-        broker: &Endpoint,
-        queue: &Rc<str>,
-        mut heartbeats: Vec<(String, ConsumerHeartbeat)>,
-    ) {
-        let Some(work) = self.brokers.get_mut(broker) else {
-            return;
-        };
-        heartbeats.retain(|(consumer, _)| *consumer != self.consumer_id);
-        let peers = work.peers.entry(Rc::clone(queue)).or_default();
-        for (consumer, last) in peers.observe(heartbeats) {
-            let verdict = if last.has_stopped() {
-                Verdict::Requeue
-            } else {
-                Verdict::Retry
-            };
-            debug!(%broker, %queue, consumer, ?verdict, "taking over from a dead consumer");
-            let task = Task::TakeOver(verdict);
-            self.add_step(
-                broker,
-                Step {
-                    queue: Rc::clone(queue),
-                    consumer,
-                    task,
-                },
-            );
-        }
-    }
-
-    fn take_over(
-        &mut self,
-        broker: &Endpoint,
-        queue: &Rc<str>,
-        consumer: &str,
-        verdict: Verdict,
-        names: Vec<String>,
-    ) {
-        // The index is sorted by the numbers of the leases. The oldest message has to end up in front.
-        for name in names.into_iter().rev() {
-            let mut step = self.end_step(queue, verdict, vec![LeaseKey::foreign(name)]);
-            step.consumer = consumer.to_owned();
-            self.add_step(broker, step);
-        }
-        let unlist = Step {
-            queue: Rc::clone(queue),
-            consumer: consumer.to_owned(),
-            task: Task::Unlist,
-        };
-        self.add_step(broker, unlist);
-    }
-
-    /// Brings the table in line with our own index on a broker.
-    fn audit(&mut self, broker: &Endpoint, queue: &Rc<str>, names: Vec<String>, now: Time) {
-        let indexed = BTreeSet::from_iter(names);
-        // A renewal shows whether a key that has left the index is really gone.
-        let is_unindexed = |key: &StoredKey| key.broker == *broker && !indexed.contains(&key.name);
-        let mut doubtful =
-            self.ids_where(|lease| lease.queue == *queue && lease.keys.iter().any(is_unindexed));
-
-        for name in indexed {
-            let number = keys::Lease::parse(&name).and_then(|key| key.consumer_and_number());
-            let Some((id, lease)) =
-                number.and_then(|(_, id)| Some((id, self.leases.get_mut(&id)?)))
-            else {
-                // Redis has restored an older state, or a pop has arrived very late. A second run is safer than a loss.
-                let step = self.end_step(queue, Verdict::Requeue, vec![LeaseKey::foreign(name)]);
-                self.add_step(broker, step);
-                continue;
-            };
-            if lease.key_mut(broker, &name).is_none() {
-                lease.keys.push(StoredKey {
-                    broker: Endpoint::clone(broker),
-                    name,
-                    due_at: now,
-                });
-                doubtful.push(id);
-            }
-        }
-        for id in doubtful {
-            self.schedule(id, now);
-        }
     }
 }

@@ -37,6 +37,12 @@ struct Peer {
     missed: u32,
 }
 
+impl Peer {
+    fn is_dead(&self) -> bool {
+        self.missed >= MAX_MISSED_HEARTBEATS || self.last == ConsumerHeartbeat::CRASHED
+    }
+}
+
 /// The other consumers of one queue, by their ids.
 #[derive(Debug, Default)]
 pub(super) struct Peers(BTreeMap<String, Peer>);
@@ -54,11 +60,22 @@ impl Peers {
                 Some(peer) if peer.last == last => peer.missed + 1,
                 _ => 0,
             };
-            if missed >= MAX_MISSED_HEARTBEATS || last == ConsumerHeartbeat::CRASHED {
+            let peer = Peer { last, missed };
+            if peer.is_dead() {
                 dead.push((id.clone(), last));
             }
-            self.0.insert(id, Peer { last, missed });
+            self.0.insert(id, peer);
         }
         dead
+    }
+
+    /// Whether this consumer has a heartbeat, and has not missed too many.
+    pub(super) fn is_alive(&self, id: &str) -> bool {
+        self.0.get(id).is_some_and(|peer| !peer.is_dead())
+    }
+
+    /// Starts the count of missed heartbeats again.
+    pub(super) fn forget(&mut self, id: &str) {
+        self.0.remove(id);
     }
 }

@@ -1,21 +1,28 @@
--- Renames a lease, because its expiry is a part of its key. A service without this package requeues a lease
+-- Renames leases, because the expiry of a lease is a part of its key. A service without this package requeues a lease
 -- that has expired. Our own consumers are judged only by their heartbeats.
 --
--- KEYS[1]  the index of the consumer
--- KEYS[2]  the lease
--- KEYS[3]  its new key
--- ARGV[1]  its number, which is its score in the index
--- Returns  { 1 }, or { 0 } if the lease is gone
-local index, old, new = KEYS[1], KEYS[2], KEYS[3]
+-- KEYS[1]    the index of the consumer
+-- KEYS[2..]  for each lease: its key, and its new key
+-- ARGV[1]    the limit of bytes
+-- ARGV[2..]  for each lease: its number, which is its score in the index
+-- Returns    for each lease up to the limit: 1, or 0 if the lease is gone
+local index = KEYS[1]
+local room, outcomes = tonumber(ARGV[1]), {}
 
 -- This write changes nothing, but lets the rest of the script run on a full Redis.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
-local packet = redis.call('LMOVE', old, new, 'LEFT', 'LEFT')
+for position = 1, #ARGV - 1 do
+  local old, new = KEYS[2 * position], KEYS[2 * position + 1]
+  local packet = redis.call('LMOVE', old, new, 'LEFT', 'LEFT')
 
-redis.call('ZADD', index, 'XX', 0, old)
-if packet then
-  redis.call('ZADD', index, ARGV[1], new)
+  redis.call('ZADD', index, 'XX', 0, old)
+  if packet then
+    redis.call('ZADD', index, ARGV[position + 1], new)
+  end
+  outcomes[position] = packet and 1 or 0
+  room = room - #(packet or '')
+  if room <= 0 then break end
 end
 -- Removes what was given this score above. That stands in for ZREM, which core's ACL lacks.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
-return { packet and 1 or 0 }
+return outcomes

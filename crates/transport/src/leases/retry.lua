@@ -1,28 +1,30 @@
--- Counts a crash against a message, and decides when the message runs again.
+-- Counts a crash against each of these messages, and decides when the message runs again.
 --
 -- The message may have caused the crash, or may only have run beside the one that did. A random backoff
 -- separates the two, so that only the harmful message reaches the limit and becomes a dead letter.
 --
--- KEYS[1]  the index of the consumer
--- KEYS[2]  the queue
--- KEYS[3]  its delayed messages
--- KEYS[4]  the lease
--- ARGV[1]  the current date, in ms since 1970
--- ARGV[2]  a random number from 0 to 1
--- ARGV[3]  for how many ms Redis remembers the count
--- Returns  { 0 } if the lease is gone, { 1 } for a retry, { 2 } at the limit. The lease then
---          stays until `dead_letter.lua` ends it, so a consumer that dies between the two loses nothing
+-- KEYS[1]    the index of the consumer
+-- KEYS[2]    the queue
+-- KEYS[3]    its delayed messages
+-- KEYS[4..]  the leases
+-- ARGV[1]    the limit of bytes
+-- ARGV[2]    the current date, in ms since 1970
+-- ARGV[3]    for how many ms Redis remembers the count
+-- ARGV[4..]  for each lease: a random number from 0 to 1
+-- Returns    for each lease up to the limit of bytes: 0 if it is gone, 1 for a retry, or 2 after too many crashes. Such
+--            a lease stays until `dead_letter.lua` ends it, so a consumer that dies between the two loses nothing
 --
 -- It also writes QUEUE:crashes:HASH, the count, and QUEUE:HASH:ttl, which wakes stock services after a backoff.
-local index, queue, delayed, lease = unpack(KEYS)
-local now, random, count_ttl = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3]
+local index, queue, delayed = KEYS[1], KEYS[2], KEYS[3]
+local room, now, count_ttl = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3]
+local outcomes = {}
 
 -- The longest backoff after the first, second, third and fourth crash, in ms. The fifth makes a dead letter.
 -- The first retry is immediate, since most crashes have nothing to do with the message. The later ranges grow
 -- fourfold, so that even long handlers are unlikely to run together each time.
 local MAX_BACKOFF = { 0, 5000, 20000, 80000 }
 
-local function retry(packet)
+local function retry(lease, packet, random)
   local hash = redis.sha1hex(packet)
   local counter = queue .. ':crashes:' .. hash
   -- Core's ACL has neither GET nor INCR.
@@ -46,14 +48,19 @@ end
 
 -- This write changes nothing, but lets the rest of the script run on a full Redis.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
--- This reads the lease, and leaves it as it is. Core's ACL has no LINDEX.
-local packet = redis.call('LMOVE', lease, lease, 'LEFT', 'LEFT')
-local outcome = packet and retry(packet) or 0
+for position = 4, #KEYS do
+  local lease = KEYS[position]
+  -- This reads the lease, and leaves it as it is. Core's ACL has no LINDEX.
+  local packet = redis.call('LMOVE', lease, lease, 'LEFT', 'LEFT')
+  local outcome = packet and retry(lease, packet, tonumber(ARGV[position])) or 0
 
-if outcome == 2 then
-  return { outcome }
+  if outcome ~= 2 then
+    redis.call('ZADD', index, 'XX', 0, lease)
+  end
+  outcomes[#outcomes + 1] = outcome
+  room = room - #(packet or '')
+  if room <= 0 then break end
 end
-redis.call('ZADD', index, 'XX', 0, lease)
 -- Removes what was given this score above. That stands in for ZREM, which core's ACL lacks.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
-return { outcome }
+return outcomes

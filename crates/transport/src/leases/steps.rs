@@ -7,14 +7,18 @@
 //! does not have to know what became of such a round: an *audit* reads the consumer's own index, which names each
 //! key that Redis really has. The same audit finds the leases of a broker that has returned, and the leases that a
 //! drain has moved.
+//!
+//! A round has a limited size (`limits.rs`), and leaves the rest of the work to the following rounds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use imqueue_redis::keys;
 
+use super::indexes::IndexPage;
 use super::lease::{LeaseState, Verdict};
 use super::peers::{ConsumerHeartbeat, Peers};
 use super::queue::Queue;
@@ -26,14 +30,12 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two regular audits. An audit reads the whole index, so it is rarer than a heartbeat.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A Lua script takes only a few thousand arguments, and blocks Redis while it runs.
-const MAX_KEYS_IN_STEP: usize = 500;
-
 /// Redis remembers the crashes of a message for this time, plus the time that its handler may take. The count has to
 /// outlast a long backlog, in which the retried message may wait.
 const CRASH_COUNT_TTL: Duration = Duration::from_secs(24 * 3600);
 
-/// One thing to do for one queue.
+/// One thing to do for one queue. A script may stop before the last key of its step, and the rest is then planned
+/// again.
 #[derive(Debug)]
 pub(crate) struct Step {
     pub(crate) queue: Rc<str>,
@@ -44,14 +46,21 @@ pub(crate) struct Step {
 
 #[derive(Debug)]
 pub(crate) enum Task {
-    /// Executes a verdict. A retry has only one key.
+    /// Executes a verdict.
     End {
         verdict: Verdict,
         keys: Vec<LeaseKey>,
         is_indexed: bool,
         crash_count_ttl: Duration,
-        /// The prefix of the queue. The error for the caller of a dead letter goes to a reply queue with the same
-        /// prefix.
+    },
+    /// Reads a message that has crashed too often, to learn whom to tell.
+    ReadDeadLetter(LeaseKey),
+    /// Moves that message to the dead letters, and sends an error to its caller.
+    MakeDeadLetter {
+        key: LeaseKey,
+        /// `None` if the packet is too large to be read.
+        packet: Option<Bytes>,
+        /// The prefix of the queue, which the caller's reply queue has too.
         prefix: Option<Rc<str>>,
     },
     /// Requeues what these keys hold, and leaves the keys in the index.
@@ -59,15 +68,16 @@ pub(crate) enum Task {
         keys: Vec<LeaseKey>,
     },
     Renew {
-        key: LeaseKey,
-        new_name: String,
+        keys: Vec<LeaseKey>,
+        /// One for each key.
+        new_names: Vec<String>,
     },
     SendHeartbeat(ConsumerHeartbeat),
     ReadHeartbeats,
-    /// Reads our own index.
-    Audit,
-    /// Reads the index of a dead consumer, whose leases then get this verdict.
-    TakeOver(Verdict),
+    /// Reads a page of our own index.
+    Audit(IndexPage),
+    /// Reads a page of the index of a dead consumer, whose leases then get this verdict.
+    TakeOver(IndexPage, Verdict),
     /// Removes the heartbeat of a consumer that has no leases.
     Unlist,
     /// Makes sure that a lease is in the index of its consumer, and that this consumer is listed.
@@ -89,9 +99,11 @@ pub(crate) struct LeaseKey {
 pub(super) struct BrokerWork {
     /// The leases whose key on this broker needs a step.
     due: BTreeSet<LeaseId>,
-    /// The steps about leases that are not in this table. If their round fails, the steps are dropped: the next sweep
-    /// or heartbeat finds their cause again.
-    steps: Vec<Step>,
+    /// Whether the last round has left some of the leases that were due at its start.
+    pub(super) is_behind: bool,
+    /// All other steps that wait for a round: those of takeovers, audits and sweeps. If their round fails, the steps
+    /// are dropped: the next heartbeat, audit or sweep finds their cause again.
+    pub(super) queued: VecDeque<Step>,
     /// The queues whose heartbeat must not wait for the next second, because a reader has started or stopped.
     urgent_heartbeats: BTreeSet<Rc<str>>,
     /// The queues for which this broker may have our heartbeat.
@@ -99,6 +111,31 @@ pub(super) struct BrokerWork {
     pub(super) peers: BTreeMap<Rc<str>, Peers>,
     pub(super) next_heartbeat_at: Time,
     pub(super) next_audit_at: Time,
+}
+
+impl BrokerWork {
+    /// Takes the oldest queued steps, up to `max_keys`. They are all about one consumer, so a step that breaks its
+    /// round harms the takeover from no other consumer.
+    fn take_queued(&mut self, max_keys: usize) -> Vec<Step> {
+        let mut steps = Vec::<Step>::new();
+        let mut keys = 0;
+        while keys < max_keys
+            && let Some(step) = self.queued.pop_front_if(|next| {
+                steps
+                    .first()
+                    .is_none_or(|first| first.consumer == next.consumer)
+            })
+        {
+            keys += match &step.task {
+                Task::Audit(page) | Task::TakeOver(page, _) => page.max_keys,
+                // The packet may be large, so a round reads only one.
+                Task::ReadDeadLetter(_) => max_keys,
+                _ => step.keys().len().max(1),
+            };
+            steps.push(step);
+        }
+        steps
+    }
 }
 
 impl LeaseTable {
@@ -151,13 +188,25 @@ impl LeaseTable {
         let Some(work) = self.brokers.get_mut(broker) else {
             return Vec::new();
         };
-        let due = mem::take(&mut work.due);
-        let foreign_steps = mem::take(&mut work.steps);
+        // The newest lease comes first, because each requeued message goes in front of the one before.
+        let due = Vec::from_iter((0..self.limits.round_keys).map_while(|_| work.due.pop_last()));
+        work.is_behind = !work.due.is_empty();
+
+        let heartbeats = self.steps_for_heartbeats(broker, now);
         let mut steps = self.steps_for_leases(broker, &due, date, now);
-        steps.extend(foreign_steps);
-        // These come last, so that they see the effect of the other steps.
-        steps.extend(self.steps_for_heartbeats(broker, now));
+        // In this order, the reads of indexes and the end of our heartbeat see the effect of the steps before them.
+        if let Some(work) = self.brokers.get_mut(broker) {
+            steps.extend(work.take_queued(self.limits.round_keys));
+        }
+        steps.extend(heartbeats);
         steps
+    }
+
+    /// Whether the last round has left work that was due at its start, or has ended the last lease of a queue.
+    pub(crate) fn needs_another_round(&self, broker: &Endpoint) -> bool {
+        self.brokers
+            .get(broker)
+            .is_some_and(|work| work.is_behind || !work.urgent_heartbeats.is_empty())
     }
 
     /// Makes all keys of a lease due, so that the next round renews the keys or executes the verdict.
@@ -211,15 +260,15 @@ impl LeaseTable {
     fn steps_for_leases(
         &self,
         broker: &Endpoint,
-        due: &BTreeSet<LeaseId>,
+        due: &[LeaseId],
         date: u64,
         now: Time,
     ) -> Vec<Step> {
         let mut steps = Vec::new();
         let mut ended = BTreeMap::<_, Vec<_>>::new();
         let mut in_doubt = BTreeMap::<_, Vec<_>>::new();
-        // The newest lease comes first, because each requeued message goes in front of the one before.
-        for id in due.iter().rev() {
+        let mut renewed = BTreeMap::<_, Vec<_>>::new();
+        for id in due {
             let Some(lease) = self.leases.get(id) else {
                 continue;
             };
@@ -229,9 +278,6 @@ impl LeaseTable {
                     name: stored.name.clone(),
                 };
                 match (lease.verdict(), &lease.state) {
-                    (Some(Verdict::Retry), _) => {
-                        steps.push(self.end_step(&lease.queue, Verdict::Retry, vec![key]))
-                    }
                     (Some(verdict), _) => {
                         ended.entry((&lease.queue, verdict)).or_default().push(key)
                     }
@@ -241,8 +287,7 @@ impl LeaseTable {
                         in_doubt.entry(&lease.queue).or_default().push(key)
                     }
                     (None, _) if self.has_index(&lease.queue) => {
-                        let new_name = self.key_name(&lease.queue, *id, date);
-                        steps.push(self.own_step(&lease.queue, Task::Renew { key, new_name }));
+                        renewed.entry(&lease.queue).or_default().push(key)
                     }
                     // Without an index, a failed renewal would leave us without the name of the key.
                     (None, _) => {}
@@ -250,10 +295,23 @@ impl LeaseTable {
             }
         }
         for ((queue, verdict), keys) in ended {
-            steps.extend(in_chunks(keys).map(|keys| self.end_step(queue, verdict, keys)));
+            steps.extend(
+                self.in_chunks(keys)
+                    .map(|keys| self.end_step(queue, verdict, keys)),
+            );
         }
         for (queue, keys) in in_doubt {
-            steps.extend(in_chunks(keys).map(|keys| self.own_step(queue, Task::Recover { keys })));
+            steps.extend(
+                self.in_chunks(keys)
+                    .map(|keys| self.own_step(queue, Task::Recover { keys })),
+            );
+        }
+        for (queue, keys) in renewed {
+            for keys in self.in_chunks(keys) {
+                let ids = keys.iter().filter_map(|key| key.lease);
+                let new_names = ids.map(|id| self.key_name(queue, id, date)).collect();
+                steps.push(self.own_step(queue, Task::Renew { keys, new_names }));
+            }
         }
         steps
     }
@@ -265,7 +323,12 @@ impl LeaseTable {
         let mut queues = mem::take(&mut work.urgent_heartbeats);
         // Peers are judged only in these rounds, so that five missed heartbeats are at least five seconds.
         let is_regular = work.next_heartbeat_at <= now;
-        let is_audit = is_regular && work.next_audit_at <= now;
+        let is_auditing = || {
+            work.queued
+                .iter()
+                .any(|step| matches!(step.task, Task::Audit(_)))
+        };
+        let is_audit = is_regular && work.next_audit_at <= now && !is_auditing();
         if is_regular {
             work.next_heartbeat_at = now + HEARTBEAT_INTERVAL;
             let indexed = self
@@ -304,7 +367,11 @@ impl LeaseTable {
                 tasks.push((Rc::clone(&key), Task::ReadHeartbeats));
             }
             if is_audit {
-                tasks.push((key, Task::Audit));
+                work.queued.push_back(Step {
+                    queue: key,
+                    consumer: self.consumer_id.clone(),
+                    task: Task::Audit(IndexPage::first_of_audit(&self.limits)),
+                });
             }
         }
         let steps = tasks
@@ -315,12 +382,29 @@ impl LeaseTable {
 
     pub(super) fn add_step(&mut self, broker: &Endpoint, step: Step) {
         if let Some(work) = self.brokers.get_mut(broker) {
-            if work.steps.is_empty() {
+            if work.queued.is_empty() {
                 self.actions
                     .push(LeaseAction::Wake(Endpoint::clone(broker)));
             }
-            work.steps.push(step);
+            work.queued.push_back(step);
         }
+    }
+
+    /// Queues a step that continues one of the last round, ahead of all other steps.
+    pub(super) fn continue_with(&mut self, broker: &Endpoint, step: Step) {
+        if let Some(work) = self.brokers.get_mut(broker) {
+            work.queued.push_front(step);
+        }
+    }
+
+    /// Splits keys into the portions for one step each.
+    pub(super) fn in_chunks(
+        &self,
+        keys: Vec<LeaseKey>,
+    ) -> impl Iterator<Item = Vec<LeaseKey>> + use<> {
+        let (mut keys, size) = (keys.into_iter(), self.limits.step_keys);
+        let chunks = std::iter::repeat_with(move || Vec::from_iter(keys.by_ref().take(size)));
+        chunks.take_while(|chunk| !chunk.is_empty())
     }
 
     pub(super) fn end_step(&self, queue: &Rc<str>, verdict: Verdict, keys: Vec<LeaseKey>) -> Step {
@@ -345,14 +429,13 @@ impl LeaseTable {
                 keys,
                 is_indexed: !is_reply_queue,
                 crash_count_ttl,
-                prefix: self.prefix_of(queue),
             },
         )
     }
 
     /// Returns the prefix of a queue. The sweep also finds queues that we do not read, but only with the prefix of a
     /// queue that we do read.
-    fn prefix_of(&self, queue: &str) -> Option<Rc<str>> {
+    pub(super) fn prefix_of(&self, queue: &str) -> Option<Rc<str>> {
         let has_same_prefix = |other: &&Queue| {
             queue
                 .strip_prefix(&*other.settings.prefix)
@@ -365,7 +448,7 @@ impl LeaseTable {
         Some(Rc::clone(&known.settings.prefix))
     }
 
-    fn own_step(&self, queue: &Rc<str>, task: Task) -> Step {
+    pub(super) fn own_step(&self, queue: &Rc<str>, task: Task) -> Step {
         Step {
             queue: Rc::clone(queue),
             consumer: self.consumer_id.clone(),
@@ -382,10 +465,15 @@ impl Step {
     /// The leases that this step changes.
     pub(crate) fn keys(&self) -> &[LeaseKey] {
         match &self.task {
-            Task::End { keys, .. } | Task::Recover { keys } => keys,
-            Task::Renew { key, .. } => std::slice::from_ref(key),
+            Task::End { keys, .. } | Task::Recover { keys } | Task::Renew { keys, .. } => keys,
+            Task::MakeDeadLetter { key, .. } => std::slice::from_ref(key),
             _ => &[],
         }
+    }
+
+    /// Whether the reply to this step is as large as a message.
+    pub(crate) fn reads_packet(&self) -> bool {
+        matches!(self.task, Task::ReadDeadLetter(_))
     }
 }
 
@@ -393,11 +481,4 @@ impl LeaseKey {
     pub(super) fn foreign(name: String) -> Self {
         Self { lease: None, name }
     }
-}
-
-fn in_chunks(keys: Vec<LeaseKey>) -> impl Iterator<Item = Vec<LeaseKey>> {
-    let mut keys = keys.into_iter();
-    let chunks =
-        std::iter::repeat_with(move || Vec::from_iter(keys.by_ref().take(MAX_KEYS_IN_STEP)));
-    chunks.take_while(|chunk| !chunk.is_empty())
 }

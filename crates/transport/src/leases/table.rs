@@ -12,11 +12,12 @@ use super::duplicates::{Duplicates, Fingerprint, FirstCopy};
 use super::lease::{Lease, LeaseState, Protection, StoredKey, Verdict};
 use super::queue::{ConcurrencyLimiter, Queue, QueueSettings, QueueStats, Slot};
 use super::steps::BrokerWork;
-use super::{Endpoint, LeaseAction, LeaseId, Notice, Time};
+use super::{Endpoint, LeaseAction, LeaseId, LeaseLimits, Notice, Time};
 use crate::packet::{self, Mark};
 
-/// The shortest TTL of a lease. A shorter lease could expire between two renewals.
-const MIN_LEASE_TTL: Duration = Duration::from_secs(3);
+/// The shortest TTL of a lease. Only stock services look at the expiry. Core's default of 5 s would have Redis rename
+/// each lease every 1.7 s, which is costly for a process with thousands of running handlers.
+const MIN_LEASE_TTL: Duration = Duration::from_secs(30);
 
 /// An empty key, into which a pop may move a message.
 #[derive(Debug)]
@@ -36,6 +37,7 @@ pub(crate) struct LeaseTable {
     /// Whether each message is checked for duplicates. With `redeliver`, any message may come twice. Otherwise only a
     /// leased message may.
     expects_duplicates: bool,
+    pub(super) limits: LeaseLimits,
     next_id: LeaseId,
     pub(super) leases: BTreeMap<LeaseId, Lease>,
     pub(super) queues: BTreeMap<Rc<str>, Queue>,
@@ -52,11 +54,17 @@ pub(crate) struct LeaseTable {
 }
 
 impl LeaseTable {
-    pub(crate) fn new(consumer_id: String, owner: String, expects_duplicates: bool) -> Self {
+    pub(crate) fn new(
+        consumer_id: String,
+        owner: String,
+        expects_duplicates: bool,
+        limits: LeaseLimits,
+    ) -> Self {
         Self {
             consumer_id,
             owner,
             expects_duplicates,
+            limits,
             next_id: 1,
             leases: BTreeMap::new(),
             queues: BTreeMap::new(),

@@ -8,8 +8,8 @@ use super::outcomes::KeyOutcome;
 use super::peers::ConsumerHeartbeat;
 use super::steps::Task;
 use super::{
-    Endpoint, HandlerOutcome, LeaseAction, LeaseId, LeaseTable, Notice, QueueSettings, QueueStats,
-    StepOutcome, Time,
+    Endpoint, HandlerOutcome, LeaseAction, LeaseId, LeaseLimits, LeaseTable, Notice, QueueSettings,
+    QueueStats, StepOutcome, Time,
 };
 
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(100);
@@ -35,7 +35,12 @@ impl World {
     fn new(concurrency: Option<usize>) -> Self {
         let consumer = imqueue_redis::keys::consumer_id(1);
         let mut world = Self {
-            table: LeaseTable::new(consumer, "pid:1:host:a".into(), false),
+            table: LeaseTable::new(
+                consumer,
+                "pid:1:host:a".into(),
+                false,
+                LeaseLimits::default(),
+            ),
             queue: "imq:Work".into(),
             broker: "a:1".into(),
             now: Time::ZERO,
@@ -129,21 +134,24 @@ impl World {
                 self.verdicts.extend(found.map(|_| *verdict));
                 StepOutcome::Keys(outcomes)
             }
-            Task::Renew { key, new_name } => {
-                let outcome = take(&key.name);
-                self.index
-                    .extend((outcome == KeyOutcome::Done).then(|| new_name.clone()));
-                StepOutcome::Keys(vec![outcome])
+            Task::Renew { keys, new_names } => {
+                let outcomes = Vec::from_iter(keys.iter().map(|key| take(&key.name)));
+                let renamed = new_names
+                    .iter()
+                    .zip(&outcomes)
+                    .filter(|(_, outcome)| **outcome == KeyOutcome::Done);
+                self.index.extend(renamed.map(|(name, _)| name.clone()));
+                StepOutcome::Keys(outcomes)
             }
             Task::SendHeartbeat(heartbeat) => {
                 self.own_heartbeat = Some(*heartbeat);
                 StepOutcome::Done
             }
-            Task::Audit => StepOutcome::Index(self.index.clone()),
+            Task::Audit(_) => StepOutcome::Index(self.index.clone()),
             Task::ReadHeartbeats => StepOutcome::Heartbeats(Vec::from_iter(
                 self.peer_heartbeat.map(|beat| ("peer".into(), beat)),
             )),
-            Task::TakeOver(verdict) => {
+            Task::TakeOver(_, verdict) => {
                 self.takeovers.push((self.now, *verdict));
                 self.peer_heartbeat = None;
                 StepOutcome::Index(Vec::new())
@@ -194,10 +202,10 @@ fn a_diverted_reply_holds_its_lease_for_a_minute_or_until_the_transport_ends() {
 fn a_running_lease_never_expires_for_stock_services() {
     let mut world = World::new(None);
     world.receive(PACKET);
-    for _ in 0..30 {
+    for _ in 0..90 {
         world.wait(1);
         let lease = imqueue_redis::keys::Lease::parse(&world.index[0]).unwrap();
-        assert!(lease.expiry > world.date() + 3000, "{lease}");
+        assert!(lease.expiry > world.date() + 15_000, "{lease}");
     }
 }
 
@@ -408,4 +416,102 @@ fn a_peer_is_dead_after_five_seconds_however_many_rounds_there_are() {
         world.wait(10);
         assert_eq!(world.takeovers, [(Duration::from_millis(5250), verdict)]);
     }
+}
+
+#[test]
+fn no_round_grows_with_the_leases() {
+    let mut world = World::new(None);
+    let limits = LeaseLimits::default();
+    for _ in 0..2 * limits.round_keys + 1 {
+        world.receive(b"{}");
+    }
+    world.table.abandon_handlers(false, world.now);
+    let mut rounds = Vec::new();
+    while rounds.is_empty() || world.table.needs_another_round(&world.broker) {
+        let steps = world
+            .table
+            .next_steps(&world.broker, world.date(), world.now);
+        assert!(
+            steps
+                .iter()
+                .all(|step| step.keys().len() <= limits.step_keys)
+        );
+        rounds.push(steps.iter().map(|step| step.keys().len()).sum::<usize>());
+    }
+    assert_eq!(rounds, [limits.round_keys, limits.round_keys, 1]);
+}
+
+#[test]
+fn a_takeover_that_breaks_each_round_does_not_delay_the_takeover_from_another_consumer() {
+    for harmful_heartbeat in [ConsumerHeartbeat(7), ConsumerHeartbeat::CRASHED] {
+        let mut world = World::new(None);
+        let mut taken_over_at = None;
+        while taken_over_at.is_none() && world.now < Duration::from_secs(60) {
+            world.now += Duration::from_millis(250);
+            let steps = world
+                .table
+                .next_steps(&world.broker, world.date(), world.now);
+            if steps.iter().any(|step| step.consumer == "harmful") {
+                world
+                    .table
+                    .on_round_failed(&world.broker, &steps, world.now);
+                world.now += Duration::from_secs(1);
+                continue;
+            }
+            let outcome = |step: &super::Step| match step.task {
+                Task::ReadHeartbeats => StepOutcome::Heartbeats(vec![
+                    ("harmful".into(), harmful_heartbeat),
+                    ("other".into(), ConsumerHeartbeat(7)),
+                ]),
+                _ => StepOutcome::Done,
+            };
+            taken_over_at = steps
+                .iter()
+                .any(|step| step.consumer == "other")
+                .then_some(world.now);
+            let outcomes = steps.iter().map(outcome).collect();
+            world
+                .table
+                .on_round_done(&world.broker, steps, outcomes, world.now);
+        }
+        assert!(
+            taken_over_at.is_some_and(|time| time < Duration::from_secs(12)),
+            "{taken_over_at:?}"
+        );
+    }
+}
+
+#[test]
+fn a_takeover_stops_when_its_consumer_is_back() {
+    let mut world = World::new(None);
+    let peer = imqueue_redis::keys::consumer_id(u128::MAX);
+    let page_keys = LeaseLimits::default().page_keys as u64;
+    let key = |number| {
+        format!(
+            "imq:Work:worker:{}:1790000000000",
+            imqueue_redis::keys::lease_id(&peer, number)
+        )
+    };
+    let mut pages_read_at = Vec::new();
+    for second in 0..20 {
+        world.now += Duration::from_secs(1);
+        let steps = world
+            .table
+            .next_steps(&world.broker, world.date(), world.now);
+        let mut outcome = |step: &super::Step| match step.task {
+            Task::ReadHeartbeats => {
+                StepOutcome::Heartbeats(vec![(peer.clone(), ConsumerHeartbeat(second.max(8)))])
+            }
+            Task::TakeOver(page, _) => {
+                pages_read_at.push(second);
+                StepOutcome::Index((page.from..page.from + page_keys).map(key).collect())
+            }
+            _ => StepOutcome::Done,
+        };
+        let outcomes = steps.iter().map(&mut outcome).collect();
+        world
+            .table
+            .on_round_done(&world.broker, steps, outcomes, world.now);
+    }
+    assert_eq!(pages_read_at, [6, 7, 8, 9]);
 }

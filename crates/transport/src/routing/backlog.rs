@@ -13,6 +13,9 @@
 //! poll 2:  head [ C . . B . ] tail      B has 2, so 3 were popped, and A is gone. C is the marker
 //! ```
 //!
+//! A poll searches only the two ends of a list (`poll_depth`). While the marker is in the middle of a longer list, only
+//! the length can release a message.
+//!
 //! Delayed messages wait in a sorted set, and enter the list in the order of their due dates. So delayed messages
 //! need a backlog of their own.
 
@@ -24,6 +27,9 @@ use bytes::Bytes;
 
 use super::outbox::Outbox;
 use super::{Config, Message, Time};
+
+/// The position of a packet that is not in the searched parts of a list, but may be between them.
+pub(super) const UNKNOWN_POSITION: i64 = -1;
 
 /// Whether a broker has lost its messages.
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -39,6 +45,8 @@ pub(crate) struct Poll {
     pub(crate) key: Rc<str>,
     /// The packets whose positions in the list are wanted.
     pub(crate) packets: Vec<Bytes>,
+    /// How many messages to search for these packets at the back of the list, and at its front.
+    pub(crate) depths: (u64, u64),
     /// Whether to ask when the next delayed message is due.
     pub(crate) asks_next_due: bool,
 }
@@ -46,8 +54,8 @@ pub(crate) struct Poll {
 /// The answers to a [`Poll`]. A part is missing if we did not ask for it, or if Redis refused the command.
 #[derive(Debug, Default)]
 pub(crate) struct PollResult {
-    /// For each packet of the poll: the number of pops until a consumer has the packet, or 0 if the packet is not in
-    /// the list. One script reads all positions at the same instant.
+    /// For each packet of the poll: the number of pops until a consumer has the packet, 0 if the packet is not in
+    /// the list, or [`UNKNOWN_POSITION`]. One script reads all positions at the same instant.
     pub(crate) positions: Vec<i64>,
     /// The due date of the next delayed message, or `u64::MAX` if there is none.
     pub(crate) next_due: Option<u64>,
@@ -70,6 +78,8 @@ struct Entry {
 
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
+    /// Whether the messages were put back at the front of the list.
+    is_requeued: bool,
     /// The delayed messages that are not yet in the list, in the order of the sorted set.
     delayed: VecDeque<Rc<Message>>,
     /// The messages that we have not seen leave the list, oldest first.
@@ -92,6 +102,16 @@ impl Backlog {
             poll_at: Some(poll_at),
             ..Self::default()
         }
+    }
+
+    /// A backlog for messages that were just put back at the front of the list, in this order.
+    pub(super) fn of_requeued(messages: &[Rc<Message>], now: Time) -> Self {
+        let mut backlog = Self {
+            is_requeued: true,
+            ..Self::new(now)
+        };
+        backlog.add(messages, messages.len() as u64);
+        backlog
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -147,16 +167,27 @@ impl Backlog {
             .extend(kept.map(|(message, position)| Entry { message, position }));
     }
 
-    /// Drops the messages that the outbox has forgotten.
+    /// Drops the messages that have left the outbox. A marker stays until the next poll, which still needs it.
     pub(super) fn prune(&mut self) {
         self.popped.retain(|(_, message)| message.is_kept());
         self.delayed.retain(|message| message.is_kept());
         self.entries.retain(|entry| entry.message.is_kept());
+        if self.entries.is_empty() {
+            self.marker = None;
+        }
+    }
+
+    /// All messages that this backlog keeps in memory, apart from its markers.
+    #[cfg(test)]
+    pub(super) fn messages(&self) -> impl Iterator<Item = &Rc<Message>> {
+        let listed = self.entries.iter().map(|entry| &entry.message);
+        let popped = self.popped.iter().map(|(_, message)| message);
+        listed.chain(popped).chain(&self.delayed)
     }
 
     /// Begins a poll. The poll asks for the position of the marker, and for that of the newest entry, which becomes
     /// the next marker.
-    pub(super) fn poll(&mut self, key: Rc<str>) -> Poll {
+    pub(super) fn poll(&mut self, key: Rc<str>, config: &Config) -> Poll {
         let newest = self.entries.back().filter(|_| self.polled_length > 0);
         let mut asked = Vec::from_iter(newest.and(self.marker.as_ref()).into_iter().chain(newest));
         asked.dedup_by(|next, previous| Rc::ptr_eq(&next.message, &previous.message));
@@ -170,7 +201,15 @@ impl Backlog {
         Poll {
             key,
             packets,
+            depths: self.depths(config),
             asks_next_due: !self.delayed.is_empty(),
+        }
+    }
+
+    fn depths(&self, config: &Config) -> (u64, u64) {
+        match self.is_requeued {
+            true => (0, config.requeued_poll_depth),
+            false => (config.poll_depth, config.poll_depth),
         }
     }
 
@@ -185,10 +224,15 @@ impl Backlog {
     ) -> Vec<Rc<Message>> {
         let newest = self.next_marker.take();
         // The more a poll has cost, the later comes the next.
-        let scanned = match (result.length, result.positions.first()) {
-            (Some(length), Some(position @ 1..)) => length.saturating_sub(*position as u64),
-            _ => 0,
-        };
+        let (back, front) = self.depths(config);
+        // The search for a packet that it does not find goes through both ends.
+        let scan_length =
+            |(length, position): (u64, &i64)| length.saturating_sub((*position).max(0) as u64);
+        let scanned = result
+            .length
+            .zip(result.positions.first())
+            .map_or(0, scan_length)
+            .min(back + front);
         let sent_bytes = newest.as_ref().map_or(0, |message| message.packet.len());
         let bytes = (sent_bytes + result.received_bytes) as u64;
         let cost = (scanned / config.poll_scan_rate).max(bytes / config.poll_byte_rate);
@@ -198,11 +242,20 @@ impl Backlog {
             return Vec::new();
         };
         if let Some(message) = newest
-            && let Some(first) = result.positions.first()
+            && let Some(&first) = result.positions.first()
             && let Some(&position) = result.positions.last()
         {
-            self.follow_marker(*first);
-            self.set_marker(Entry { message, position });
+            // A requeued message that has left the front was popped.
+            let lowest = if self.is_requeued {
+                0
+            } else {
+                UNKNOWN_POSITION
+            };
+            self.follow_marker(first.max(lowest), length);
+            self.set_marker(Entry {
+                message,
+                position: position.max(lowest),
+            });
         }
         // These messages have left the sorted set. The due ones have entered the list, and may have been popped
         // since.
@@ -268,8 +321,17 @@ impl Backlog {
             .rposition(|entry| Rc::ptr_eq(&entry.message, message))
     }
 
-    /// The marker now has this position. Moves the entries up to the marker by the same number of pops.
-    fn follow_marker(&mut self, position: i64) {
+    /// The marker now has this position, in a list of this length. Moves the entries up to the marker by the same
+    /// number of pops.
+    fn follow_marker(&mut self, position: i64, length: u64) {
+        if position == UNKNOWN_POSITION {
+            // Any number of messages may have been put in front of ours.
+            let unknown = length as i64;
+            return self
+                .entries
+                .iter_mut()
+                .for_each(|entry| entry.position = unknown);
+        }
         let Some(marker) = &self.marker else { return };
         let pops = marker.position - position;
         // If the marker has moved back, a drain or a consumer has put messages in front of ours. That moves all of
@@ -285,7 +347,14 @@ impl Backlog {
     }
 
     fn set_marker(&mut self, marker: Entry) {
-        if let Some(index) = self.index(&marker.message) {
+        if marker.position != UNKNOWN_POSITION
+            && let Some(index) = self.index(&marker.message)
+        {
+            // A takeover may have put thousands of messages in front of ours, while there was no marker to show that.
+            let moved_back = (marker.position - self.entries[index].position).max(0);
+            self.entries
+                .iter_mut()
+                .for_each(|entry| entry.position += moved_back);
             self.entries[index].position = marker.position;
             // Each entry is ahead of the next one.
             for index in (0..index).rev() {

@@ -91,6 +91,10 @@ pub struct Config {
     pub poll_byte_rate: u64,
     /// Polls slow down so that Redis scans at most this many messages for each ms.
     pub poll_scan_rate: u64,
+    /// A poll searches at most this many messages at each end of a queue. Redis needs about 1 ms for the default.
+    pub poll_depth: u64,
+    /// Replaces `poll_depth` for requeued messages. They are at the front, or behind the few that were requeued later.
+    pub requeued_poll_depth: u64,
     /// The most polls of one broker in one tick, so that a process with many queues causes no bursts.
     pub poll_batch: usize,
     /// The messages of a broker that stays disconnected for this time are written again. The default allows for
@@ -195,6 +199,8 @@ impl Default for Config {
             poll_interval: ms(200),
             poll_byte_rate: 2000,
             poll_scan_rate: 50,
+            poll_depth: 20_000,
+            requeued_poll_depth: 1000,
             poll_batch: 25,
             reconnect_within: ms(2000),
             search_after: ms(30_000),

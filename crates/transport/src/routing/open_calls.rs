@@ -8,6 +8,7 @@
 //! | --- | --- | --- |
 //! | Another Redis replies at its address | are sent again | are sent again |
 //! | No reply could be read from it for `resend_after` | are sent again | are sent again |
+//! | It stays unreadable, but has not left the fleet | | are sent again, `resend_after` after their move |
 //! | A drain runs on it | may have moved | |
 //! | It ends after a successful drain | are left alone | are left alone |
 //!
@@ -33,6 +34,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// without writes, so each moved request is.
 const DRAIN_REPORT_TIME: Duration = Duration::from_secs(3);
 
+/// A Redis that has vanished without a goodbye may be dead, or only cut off from this client. For this time after the
+/// router has dropped its broker, a drain may still move calls there, for all we know.
+const VANISHED_REDIS_MEMORY: Duration = Duration::from_secs(3600);
+
 /// What the keys of `imq-announcer drain` say about a Redis.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum DrainState {
@@ -50,6 +55,11 @@ pub(crate) enum DrainState {
 pub(super) struct RedisRun {
     endpoint: Arc<str>,
     unreadable_since: Option<Time>,
+    /// When the newest request was sent that this Redis has answered. A reply can wait in a socket while this process
+    /// is suspended, so the time of its arrival would prove nothing.
+    answered_at: Option<Time>,
+    /// Whether the source has said that this Redis leaves the fleet. It then gets no calls from a drain.
+    has_left: bool,
     /// Whether the calls of this Redis were already sent again in the current outage.
     is_given_up: bool,
     /// When this Redis last confirmed a request.
@@ -88,9 +98,43 @@ impl Router {
             .filter(|(other, server)| **other != redis && server.endpoint == *endpoint);
         for earlier in Vec::from_iter(earlier_runs.map(|(earlier, _)| *earlier)) {
             self.give_up(earlier, now);
+            self.resend_moved_calls(earlier, now, now);
             self.servers.remove(&earlier);
         }
-        self.servers.entry(redis).or_default().endpoint = Arc::clone(endpoint);
+        let server = self.servers.entry(redis).or_default();
+        server.endpoint = Arc::clone(endpoint);
+        server.has_left = self.brokers[index]
+            .state
+            .presence()
+            .is_some_and(Presence::has_left_fleet);
+
+        // A process that was suspended has not seen its outage. But without a connection, it has looked dead, and
+        // `cleanup` may have deleted its replies.
+        let outage_began_at = server
+            .answered_at
+            .replace(now)
+            .map(|at| at + self.config.ping_interval);
+        if outage_began_at.is_some_and(|began_at| now > began_at + self.config.resend_after) {
+            self.give_up(redis, now);
+        }
+    }
+
+    /// A broker has answered a request from this time.
+    pub(super) fn note_answer(&mut self, index: usize, sent_at: Time) {
+        if let Some(server) = self.server_of(index) {
+            server.answered_at = Some(sent_at);
+        }
+    }
+
+    /// The source has reported on a broker.
+    pub(super) fn note_presence(&mut self, index: usize, presence: Presence) {
+        if let Some(server) = self.server_of(index) {
+            server.has_left = presence.has_left_fleet();
+        }
+    }
+
+    fn server_of(&mut self, index: usize) -> Option<&mut RedisRun> {
+        self.servers.get_mut(&self.brokers[index].redis?)
     }
 
     /// Tells the router whether each reply queue of this process is read on a broker.
@@ -202,6 +246,7 @@ impl Router {
         if now >= self.next_call_check_at {
             self.next_call_check_at = now + CHECK_INTERVAL;
             self.close_calls(|request| request.has_ended(now));
+            self.prune();
             self.watch_outages(now);
             self.ask_about_drains(now);
         }
@@ -241,13 +286,33 @@ impl Router {
         }
         for redis in lost {
             self.give_up(redis, now);
-            if self
-                .brokers
-                .iter()
-                .all(|broker| broker.redis != Some(redis))
-            {
-                self.servers.remove(&redis);
-            }
+            self.resend_moved_calls(redis, now.saturating_sub(self.config.resend_after), now);
+        }
+        self.servers.retain(|redis, server| {
+            let is_old = |since| now > since + VANISHED_REDIS_MEMORY;
+            let may_matter = !server.is_given_up
+                || !(server.has_left || server.unreadable_since.is_some_and(is_old));
+            may_matter
+                || self
+                    .brokers
+                    .iter()
+                    .any(|broker| broker.redis == Some(*redis))
+        });
+    }
+
+    /// This Redis has been lost for us, but maybe not for others. So a drain may have moved calls there, or a service
+    /// may have diverted their replies there. Sends the calls again that may have moved before `moved_before`.
+    fn resend_moved_calls(&mut self, redis: RedisId, moved_before: Time, now: Time) {
+        if let Some(server) = self.servers.get(&redis)
+            && !server.has_left
+            && !server.is_emptied()
+            && self
+                .last_loss
+                .as_ref()
+                .is_none_or(|(lost_at, _)| *lost_at < moved_before)
+        {
+            self.last_loss = Some((moved_before, Arc::clone(&server.endpoint)));
+            self.resend(None, now);
         }
     }
 

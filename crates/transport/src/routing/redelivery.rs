@@ -94,8 +94,7 @@ impl Router {
         while backlogs.contains_key(&name) {
             name.number -= 1;
         }
-        let backlog = backlogs.entry(name).or_insert(Backlog::new(now));
-        backlog.add(&messages, messages.len() as u64);
+        backlogs.insert(name, Backlog::of_requeued(&messages, now));
     }
 
     pub(super) fn on_poll_result(
@@ -179,7 +178,6 @@ message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&m
         if forgotten > 0 {
             self.reported_forgotten += forgotten;
             self.actions.push(Action::OutboxOverflowed(forgotten));
-            self.unlocated.retain(|missing| missing.message.is_kept());
         }
         self.advance_search(now);
         // While no broker is connected, the fault may be in our own network. That time counts against no broker.
@@ -190,9 +188,6 @@ message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&m
 
         for index in 0..self.brokers.len() {
             let broker = &mut self.brokers[index];
-            if forgotten > 0 {
-                broker.backlogs.values_mut().for_each(Backlog::prune);
-            }
             broker.backlogs.retain(|_, backlog| !backlog.is_done());
             if broker.state.is_connected() || is_cut_off {
                 broker.connected_at = now;
@@ -206,6 +201,26 @@ message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&m
                 self.lose_backlogs(index, Loss::Suspected, "the broker stays disconnected", now);
             }
         }
+    }
+
+    /// Frees the packets that have left the outbox, for whatever reason. So the size of the outbox is the memory that
+    /// `redeliver` takes.
+    pub(super) fn prune(&mut self) {
+        self.unlocated.retain(|missing| missing.message.is_kept());
+        for broker in &mut self.brokers {
+            broker.backlogs.values_mut().for_each(Backlog::prune);
+        }
+    }
+
+    /// The messages that wait in backlogs or for a search, for the checks of the simulation.
+    #[cfg(test)]
+    pub(crate) fn remembered_messages(&self) -> impl Iterator<Item = &Rc<Message>> {
+        let backlogs = self
+            .brokers
+            .iter()
+            .flat_map(|broker| broker.backlogs.values());
+        let unlocated = self.unlocated.iter().map(|missing| &missing.message);
+        backlogs.flat_map(Backlog::messages).chain(unlocated)
     }
 
     /// Writes the messages of a hung broker to other brokers, if another broker works.
@@ -251,7 +266,7 @@ message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&m
         due.sort();
         for (_, name) in due.into_iter().take(self.config.poll_batch) {
             if let Some(backlog) = broker.backlogs.get_mut(&name) {
-                let poll = backlog.poll(Rc::clone(&name.queue));
+                let poll = backlog.poll(Rc::clone(&name.queue), &self.config);
                 let bytes = poll.packets.iter().map(bytes::Bytes::len).sum();
                 broker.begin(RequestKind::Poll(name), bytes, now);
                 self.actions.push(Action::Poll(broker.id, poll));

@@ -62,7 +62,7 @@ pub(crate) struct Router {
     pub(super) search: Search,
     /// With an outbox: the Redis servers that may have open calls.
     pub(super) servers: BTreeMap<RedisId, RedisRun>,
-    /// When a Redis was last given up without a successful drain, and its endpoint.
+    /// Until when a Redis has last counted as lost, and its endpoint. A drain may have moved calls there before that.
     pub(super) last_loss: Option<(Time, Arc<str>)>,
     pub(super) next_call_check_at: Time,
     pub(crate) actions: Vec<Action>,
@@ -104,6 +104,9 @@ impl Router {
     /// The only place where the state of a broker changes.
     pub(crate) fn transition(&mut self, id: BrokerId, input: StateInput, now: Time) {
         let Some(index) = self.index(id) else { return };
+        if let StateInput::Source(presence) = input {
+            self.note_presence(index, presence);
+        }
         let broker = &mut self.brokers[index];
         let before = broker.state;
         let state = before.next(input);
@@ -169,11 +172,12 @@ impl Router {
     pub(crate) fn on_reply(&mut self, id: BrokerId, outcome: Outcome, now: Time) {
         self.on_progress(id, now);
         let Some(index) = self.index(id) else { return };
-        let broker = &mut self.brokers[index];
-        let Some(PendingRequest { sent_at, kind, .. }) = broker.end_oldest() else {
+        let Some(PendingRequest { sent_at, kind, .. }) = self.brokers[index].end_oldest() else {
             return;
         };
         self.balancer.monitor.on_reply(sent_at, now);
+        self.note_answer(index, sent_at);
+        let broker = &mut self.brokers[index];
 
         // A full broker still replies to other commands, so only a write shows that it has room.
         let has_recovered = match outcome {

@@ -20,6 +20,13 @@ pub enum Presence {
     Banned,
 }
 
+impl Presence {
+    /// Whether all processes hear that the broker is gone. Heartbeats that stop may stop only for this process.
+    pub(super) fn has_left_fleet(self) -> bool {
+        !matches!(self, Self::Up | Self::Silent)
+    }
+}
+
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum ConnectionState {
     /// The broker has no writer. Its readers may still work.

@@ -1,13 +1,23 @@
--- Finds packets in a queue. It is a script so that no sender writes between LLEN and LPOS. A full Redis would
--- refuse MULTI.
+-- Finds packets near the ends of a queue. The middle of a long queue is not searched, since that would block Redis.
+-- This is a script so that no sender writes between LLEN and LPOS. A full Redis would refuse MULTI.
 --
--- KEYS[1]  the queue
--- ARGV     the packets
--- Returns  for each packet, after how many pops it is taken. 0 if it is not in the queue
-local length = redis.call('LLEN', KEYS[1])
+-- KEYS[1]    the queue
+-- ARGV[1]    how many messages to search at the back, where senders push. 0 leaves the back out
+-- ARGV[2]    how many messages to search at the front, where consumers pop
+-- ARGV[3..]  the packets
+-- Returns    for each packet: after how many pops it is taken, 0 if it is not in the queue, or -1 if it may be in the
+--            part that was not searched
+local queue, back, front = KEYS[1], tonumber(ARGV[1]), tonumber(ARGV[2])
+local length = redis.call('LLEN', queue)
 local positions = {}
 
-for index, packet in ipairs(ARGV) do
-  positions[index] = length - (redis.call('LPOS', KEYS[1], packet) or length)
+for argument = 3, #ARGV do
+  local packet = ARGV[argument]
+  local index = back > 0 and redis.call('LPOS', queue, packet, 'MAXLEN', back)
+
+  if not index and length > back then
+    index = redis.call('LPOS', queue, packet, 'RANK', -1, 'MAXLEN', math.min(front, length - back))
+  end
+  positions[argument - 2] = index and length - index or (length > back + front and -1 or 0)
 end
 return positions

@@ -6,10 +6,9 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::drain::drain;
-use super::history::{Disturbance, Job, Kind, Outage};
-use super::packet::Packet;
-use super::process::{BACKLOG_QUEUE, Processes, TAKEOVER_TIME};
-use super::scenario::{CLIENT, Data, Death, Fault, Host, SERVICES, Scenario, Work};
+use super::history::{Disturbance, Drain, Interruption, Job, Kind, Outage};
+use super::process::{End, Processes, TAKEOVER_TIME};
+use super::scenario::{BROKERS, CLIENT, Cut, Data, Death, Fault, Host, SERVICES, Scenario, Work};
 use super::world::World;
 use super::{ms, now, seconds};
 
@@ -31,6 +30,12 @@ const REQUEUE_TIME: Duration = ms(2500);
 /// Five crashes with their takeovers and backoffs.
 const POISON_TIME: Duration = seconds(160);
 
+/// Each sender has noticed that a broker is gone: its idle ping goes unanswered, and the broker is skipped.
+const NOTICE_TIME: Duration = ms(1500);
+
+/// Redis' setting `timeout`, after which it closes the connections of a suspended client.
+const IDLE_TIMEOUT: Duration = seconds(15);
+
 const UNSENT_TIME: Duration = ms(500);
 /// Before a power loss, the replies to pops are in transit for this time, as large messages on a slow link are.
 const TRANSIT_TIME: Duration = ms(150);
@@ -41,30 +46,14 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
     let world = &processes.world;
     world.note(format!("FAULT {fault:?}"));
     let scenario = &world.scenario;
-    let disturbance = Disturbance {
-        // The second that the broker forgets has to pass first.
-        from: now() + seconds(fault.forgets_last_second().into()),
-        until: Duration::MAX,
-        may_lose: !scenario.is_safe_against(fault),
-        may_lose_plain: matches!(fault, Fault::LoseHost(..) | Fault::FailedDrain(..)),
-        ..allowed_delays(scenario, fault)
-    };
+    let began_at = now();
     let index = world.history.borrow().disturbances.len();
-    world.history.borrow_mut().disturbances.push(disturbance);
-    if let Some((broker, is_loss)) = fault.outage() {
-        let backlog = world.broker(broker).lists_ending_with(BACKLOG_QUEUE);
-        let waiting = backlog
-            .iter()
-            .map(|packet| Packet::decode(packet).job())
-            .collect();
-        let outage = Outage {
-            broker,
-            from: now(),
-            is_loss,
-            waiting,
-        };
-        world.history.borrow_mut().outages.push(outage);
-    }
+    world
+        .history
+        .borrow_mut()
+        .disturbances
+        .push(disturbance(scenario, fault));
+    let waiting = world.backlog_jobs(fault.broker());
 
     match fault {
         Fault::Crash(host, death) => processes.newest(host).crash(death).await,
@@ -105,6 +94,17 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
             let process = processes.newest(host);
             during(duration, |is_on| process.program.set_frozen(is_on)).await;
         }
+        Fault::SuspendClient(duration) => {
+            let client = processes.newest(CLIENT);
+            client.program.set_frozen(true);
+            sleep(IDLE_TIMEOUT).await;
+            world
+                .brokers
+                .iter()
+                .for_each(|broker| broker.close_connections(&client.owner()));
+            sleep(duration - IDLE_TIMEOUT).await;
+            client.program.set_frozen(false);
+        }
         Fault::BlockEventLoop(duration) => {
             // The call that blocks is in the middle of a batch.
             for position in 0..12 {
@@ -118,13 +118,16 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
             sleep(duration).await;
         }
         Fault::ClockSkew(host, skew) => world.clock_skews[host].set(skew),
-        Fault::CutLink(host, broker, duration) => {
-            during(duration, |is_on| cut(world, host, broker, is_on)).await
+        Fault::CutLink(host, broker, directions, duration) => {
+            during(duration, |is_on| {
+                cut(world, host, broker, directions, is_on)
+            })
+            .await
         }
         Fault::CutBroker(broker, duration) => {
-            let hosts = || SERVICES.into_iter().chain([CLIENT]);
+            let hosts = || scenario.process_hosts().into_iter();
             during(duration, |is_on| {
-                hosts().for_each(|host| cut(world, host, broker, is_on))
+                hosts().for_each(|host| cut(world, host, broker, Cut::Both, is_on))
             })
             .await;
         }
@@ -170,7 +173,7 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
         Fault::RefuseClient(host, duration) => {
             world
                 .broker(host)
-                .close_connections(&format!(":host:{CLIENT}"));
+                .close_connections(&processes.newest(CLIENT).owner());
             // Without a pause, the client would not learn that its connections are closed.
             world.broker(host).refuses_connections.set(true);
             sleep(ms(30)).await;
@@ -193,7 +196,108 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
     } else {
         RECONNECT_TIME
     };
-    world.history.borrow_mut().disturbances[index].until = now() + recovery;
+    let mut history = world.history.borrow_mut();
+    let until = now() + recovery;
+    history.disturbances[index].until = until;
+
+    // What may make a message run twice.
+    let from = began_at;
+    if matches!(fault, Fault::Drain(_) | Fault::FailedDrain(..)) {
+        history.drains.push(Drain { from, until });
+    }
+    if let Some(host) = fault.only_process().filter(|host| *host != CLIENT) {
+        history.interruptions.push(Interruption {
+            host,
+            ended_pid: None,
+            from,
+            until,
+            is_crash: true,
+        });
+    }
+    // Another fault may keep a sender from seeing that a drain has succeeded.
+    let is_unseen_drain = scenario.faults_overlap && matches!(fault, Fault::Drain(_));
+    if let Some(is_loss) = fault.outage().or(is_unseen_drain.then_some(true)) {
+        for broker in BROKERS
+            .into_iter()
+            .filter(|broker| fault.broker().is_none_or(|hit| hit == *broker))
+        {
+            let (sender, waiting) = (fault.only_process(), waiting.clone());
+            history.outages.push(Outage {
+                broker,
+                sender,
+                from,
+                until,
+                is_loss,
+                waiting,
+            });
+        }
+    }
+}
+
+/// What a fault that begins now may do to messages. `Process` adds a disturbance of its own when it ends.
+fn disturbance(scenario: &Scenario, fault: Fault) -> Disturbance {
+    // The second that the broker forgets has to pass first.
+    let from = now() + seconds(fault.forgets_last_second().into());
+    let is_noticed_by_all = matches!(
+        fault,
+        Fault::CutBroker(..)
+            | Fault::FreezeBroker(..)
+            | Fault::RestartBroker(..)
+            | Fault::PowerLoss(..)
+            | Fault::LoseHost(..)
+    );
+    let is_outage = fault.outage().is_some();
+    // A plain message has no copy after its pop, or after a drain has moved it.
+    let removes_copy = |other: Fault| {
+        other != fault
+            && (!other.spares_handlers()
+                || matches!(
+                    other,
+                    Fault::Drain(_) | Fault::FailedDrain(..) | Fault::ClockSkew(..)
+                ))
+    };
+    let is_second_blow =
+        scenario.faults_overlap && fault.outage() == Some(true) && scenario.has_fault(removes_copy);
+    let delays = match scenario.faults_overlap {
+        true => delays_beside_other_faults(scenario, fault),
+        false => allowed_delays(scenario, fault),
+    };
+    Disturbance {
+        from,
+        until: Duration::MAX,
+        broker: fault.broker(),
+        // With overlaps, the broker that a client cannot read may be the only one that is left for services.
+        only_sender: fault
+            .only_process()
+            .filter(|host| *host == CLIENT && !scenario.faults_overlap),
+        noticed_at: if is_noticed_by_all && !scenario.faults_overlap {
+            from + NOTICE_TIME
+        } else {
+            Duration::MAX
+        },
+        may_lose: is_outage && !scenario.is_safe_against(fault),
+        may_lose_plain: matches!(fault, Fault::LoseHost(..) | Fault::FailedDrain(..))
+            || is_second_blow,
+        may_lose_events: is_outage || scenario.faults_overlap,
+        ..delays
+    }
+}
+
+/// While faults overlap, each may hit a message at its worst moment. But none may hold a message for as long as it
+/// lasts, unless it stops the sender itself.
+fn delays_beside_other_faults(scenario: &Scenario, fault: Fault) -> Disturbance {
+    let alone = allowed_delays(scenario, fault);
+    let worst = alone
+        .delay_of_started
+        .max(alone.delay_of_confirmed)
+        .max(RESEND_TIME + RECONNECT_TIME);
+    Disturbance {
+        delay_of_started: worst,
+        delay_of_confirmed: worst,
+        delay_in_flight: worst,
+        delay_of_new: worst,
+        ..alone
+    }
 }
 
 /// A host without power closes no connection. Its peers see only silence, until the host is back.
@@ -214,7 +318,7 @@ async fn lose_power(
         if let Some(process) = &process {
             process.program.set_frozen(true);
             // Redis goes on serving the pops that the process has sent.
-            process.note_disturbance(true, seconds(1));
+            process.note_end(End::Crash, seconds(1));
         }
         sleep(downtime).await;
         process.inspect(|process| process.program.kill());
@@ -225,7 +329,7 @@ async fn lose_power(
     service.inspect(|service| processes.start(service));
 }
 
-/// The liveness that we promise. `Process` adds a disturbance of its own when it vanishes.
+/// The liveness that we promise for a single fault.
 fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
     let none = Duration::ZERO;
     let delays = |delay_of_started, delay_in_flight, delay_of_new| Disturbance {
@@ -236,7 +340,7 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
         ..Disturbance::default()
     };
     // A call that the client cannot tell from a running one waits until its broker is back, or is given up.
-    let wait_for_broker = |duration: Duration| match scenario.redeliver {
+    let wait_for_broker = |duration: Duration| match scenario.keeps_copies() {
         true => RESEND_TIME.min(duration + RECONNECT_TIME),
         false => duration + RECONNECT_TIME,
     };
@@ -250,6 +354,11 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
         | Fault::MaxClients(..)
         | Fault::FullBroker(..) => delays(none, none, none),
         Fault::FreezeProcess(CLIENT, duration) => delays(duration, duration, none),
+        Fault::SuspendClient(duration) => delays(
+            duration + RECONNECT_TIME,
+            duration + RECONNECT_TIME,
+            RECONNECT_TIME,
+        ),
         Fault::FreezeProcess(_, duration) => {
             let wait = if scenario.safe_delivery {
                 duration.min(TAKEOVER_TIME)
@@ -262,7 +371,7 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
             }
         }
         // Services go on replying to the requests of this broker there.
-        Fault::CutLink(CLIENT, _, duration) | Fault::RefuseClient(_, duration) => {
+        Fault::CutLink(CLIENT, .., duration) | Fault::RefuseClient(_, duration) => {
             let wait = wait_for_broker(duration);
             Disturbance {
                 delay_of_confirmed: wait,
@@ -275,7 +384,7 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
             delays(wait, wait, wait)
         }
         // The same holds for a service that is the client of an inner call.
-        Fault::CutLink(_, _, duration) => Disturbance {
+        Fault::CutLink(.., duration) => Disturbance {
             is_crash: true,
             ..delays(
                 duration + RECONNECT_TIME,
@@ -314,12 +423,18 @@ async fn during(duration: Duration, switch: impl Fn(bool)) {
 }
 
 /// As TCP does, the link delivers all that it has held when it heals.
-fn cut(world: &World, host: Host, broker: Host, is_cut: bool) {
-    if is_cut {
+fn cut(world: &World, host: Host, broker: Host, directions: Cut, is_cut: bool) {
+    match (directions, is_cut) {
+        (Cut::Both, true) => turmoil::hold(host, broker),
+        (Cut::Both, false) => turmoil::release(host, broker),
+        _ => world
+            .broker(broker)
+            .one_way_cut
+            .set(is_cut.then(|| (turmoil::lookup(host), directions))),
+    }
+    if is_cut && directions != Cut::ToBroker {
         world.cuts.borrow_mut().insert((host, broker));
-        turmoil::hold(host, broker);
     } else {
         world.cuts.borrow_mut().remove(&(host, broker));
-        turmoil::release(host, broker);
     }
 }

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 use std::{env, fmt};
 
-use super::scenario::{Host, Work};
+use super::scenario::{CLIENT, Host, Work};
 use super::{Time, now};
 
 /// The index of a job in the history. Its packet has this number.
@@ -14,9 +14,9 @@ pub(super) type JobId = usize;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Kind {
-    /// An rpc call of the client. It is done when the client has the reply.
+    /// An rpc call of a client. It is done when the client has the reply.
     Call,
-    /// A call that a handler makes. Its caller may end, so only the outer call is promised an answer.
+    /// A call that a handler makes. Its caller may end, and is promised an answer only while it lives.
     InnerCall,
     /// A message without a reply. It is done when a handler has finished.
     Plain,
@@ -34,6 +34,10 @@ pub(super) struct Job {
     pub(super) bytes: usize,
     /// Whether it goes to the queue that has a backlog.
     pub(super) is_in_backlog: bool,
+    pub(super) sender: Host,
+    pub(super) sender_pid: u32,
+    /// The `callTimeout` of its sender.
+    pub(super) timeout: Option<Duration>,
     pub(super) sent_at: Time,
     pub(super) runs: Vec<Run>,
     pub(super) done_at: Option<Time>,
@@ -41,24 +45,55 @@ pub(super) struct Job {
     pub(super) replies: usize,
     /// Whether one of them says that the request is a dead letter.
     pub(super) has_error_reply: bool,
-    /// Whether its sender has got an error from the transport, as when all brokers are full or dead.
-    pub(super) is_rejected: bool,
+    /// When its sender got an error from the transport, as when all brokers are full or dead.
+    pub(super) rejected_at: Option<Time>,
 }
 
 /// A handler has begun.
 #[derive(Clone, Debug)]
 pub(super) struct Run {
     pub(super) at: Time,
+    pub(super) host: Host,
     pub(super) pid: u32,
     /// The endpoint that the message was read from.
     pub(super) broker: String,
 }
 
-/// The client has lost a broker, for a moment or for good.
+/// A consumer has ended, or could not write its heartbeats. Its leases may run again.
+#[derive(Clone, Debug)]
+pub(super) struct Interruption {
+    pub(super) host: Host,
+    /// The process that has ended. `None` if the processes of the host were frozen or cut off.
+    pub(super) ended_pid: Option<u32>,
+    pub(super) from: Time,
+    pub(super) until: Time,
+    pub(super) is_crash: bool,
+}
+
+impl Interruption {
+    /// Whether the process of this run was interrupted after its start, or at that time.
+    pub(super) fn hits(&self, run: &Run) -> bool {
+        match self.ended_pid {
+            Some(pid) => run.pid == pid,
+            None => run.host == self.host && run.at <= self.until,
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Drain {
+    pub(super) from: Time,
+    pub(super) until: Time,
+}
+
+/// Senders have lost a broker, for a moment or for good.
 #[derive(Clone, Debug)]
 pub(super) struct Outage {
     pub(super) broker: Host,
+    /// The only host that has lost the broker. `None` if all have.
+    pub(super) sender: Option<Host>,
     pub(super) from: Time,
+    pub(super) until: Time,
     /// Whether the broker has restarted, or was away for 10 s or more. Only that may repeat a call that has started.
     pub(super) is_loss: bool,
     /// The backlog that the broker had then.
@@ -73,12 +108,15 @@ impl Job {
             delay: Duration::ZERO,
             bytes: 0,
             is_in_backlog: false,
+            sender: CLIENT,
+            sender_pid: 0,
+            timeout: None,
             sent_at: now(),
             runs: Vec::new(),
             done_at: None,
             replies: 0,
             has_error_reply: false,
-            is_rejected: false,
+            rejected_at: None,
         }
     }
 }
@@ -88,6 +126,12 @@ impl Job {
 pub(super) struct Disturbance {
     pub(super) from: Time,
     pub(super) until: Time,
+    /// The broker that the fault disturbs.
+    pub(super) broker: Option<Host>,
+    /// The only host whose messages the fault may delay or lose.
+    pub(super) only_sender: Option<Host>,
+    /// From this time on, senders avoid the fault. So even a weak setting loses no message that is sent later.
+    pub(super) noticed_at: Time,
     /// For a message whose handler had started when the fault began.
     pub(super) delay_of_started: Duration,
     /// For a call that a broker had confirmed then, and that had not started.
@@ -102,6 +146,8 @@ pub(super) struct Disturbance {
     pub(super) may_lose: bool,
     /// Whether even the safest setting protects only calls. A plain message has no reply that would prove its end.
     pub(super) may_lose_plain: bool,
+    /// No setting protects an event.
+    pub(super) may_lose_events: bool,
 }
 
 pub(super) struct Line {
@@ -120,6 +166,8 @@ pub(super) struct History {
     pub(super) jobs: Vec<Job>,
     pub(super) disturbances: Vec<Disturbance>,
     pub(super) outages: Vec<Outage>,
+    pub(super) interruptions: Vec<Interruption>,
+    pub(super) drains: Vec<Drain>,
     /// The periods whose writes a broker has forgotten in a restart.
     pub(super) forgotten_periods: Vec<RangeInclusive<Time>>,
     /// The codes of all lines in the logs of the transports.
@@ -138,6 +186,8 @@ impl History {
             jobs: Vec::new(),
             disturbances: Vec::new(),
             outages: Vec::new(),
+            interruptions: Vec::new(),
+            drains: Vec::new(),
             forgotten_periods: Vec::new(),
             log_codes: BTreeSet::new(),
             lines: Vec::new(),
@@ -170,6 +220,21 @@ impl History {
                 }
             );
         }
+    }
+
+    /// Whether the process that has sent a message has ended, or is ending. Only services do.
+    pub(super) fn has_sender_ended(&self, job: &Job) -> bool {
+        self.interruptions
+            .iter()
+            .any(|end| end.ended_pid == Some(job.sender_pid) && job.kind == Kind::InnerCall)
+    }
+
+    pub(super) fn is_broker_disturbed(&self, broker: Host, period: &RangeInclusive<Time>) -> bool {
+        self.disturbances.iter().any(|fault| {
+            fault.broker == Some(broker)
+                && fault.from <= *period.end()
+                && *period.start() <= fault.until
+        })
     }
 
     pub(super) fn violate(&mut self, job: Option<JobId>, text: String) {

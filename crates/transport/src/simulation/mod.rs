@@ -1,12 +1,12 @@
-//! Runs the whole transport under faults, in virtual time: a client, two services and three brokers.
+//! Runs the whole transport under faults, in virtual time: one or two clients, two services and three brokers.
 //!
 //! A seed decides the settings, the messages and the faults, and repeats a run exactly. Each run checks both
-//! halves of the promise. *Safety*: nothing is lost, and nothing is left in Redis. *Liveness*: quick calls are
-//! answered in time, whatever happens to other calls.
+//! halves of the promise. *Safety*: nothing is lost, nothing runs twice without a reason, and nothing is left in
+//! Redis or in an outbox. *Liveness*: each call is answered in time, whatever happens to other calls.
 //!
 //! ```sh
 //! npm run test:simulation -- 1-1000       # these seeds
-//! npm run test:simulation -- 1-1000 --overlap  # faults that overlap: no call may be lost
+//! npm run test:simulation -- 1-1000 --overlap  # faults that overlap
 //! npm run test:simulation -- 417 --trace  # one seed, with each command of Redis
 //! ```
 //!
@@ -20,7 +20,8 @@
 //! | `faults.rs`, `drain.rs` | how each fault happens, and how long it may delay a call |
 //! | `process/`, `packet.rs` | stand-ins for `lib/` with rpc, and for the listener of heartbeats |
 //! | `redis/` | the model of Redis, and its comparison with a real one |
-//! | `history.rs`, `checks.rs` | what has happened, and what must hold |
+//! | `history.rs`, `checks/` | what has happened, and what must hold |
+//! | `planted.rs` | a planted bug for each check, to show that the check can fail |
 
 mod checks;
 mod drain;
@@ -28,6 +29,7 @@ mod faults;
 mod history;
 mod packet;
 mod pausable;
+mod planted;
 mod process;
 mod redis;
 mod regressions;
@@ -111,7 +113,7 @@ fn random_seeds_keep_the_promise() {
             "Call: {} rejected with an error",
             total(|report| report.rejected_calls)
         );
-        for kind in [Kind::Call, Kind::Plain, Kind::Event] {
+        for kind in [Kind::Call, Kind::InnerCall, Kind::Plain, Kind::Event] {
             let losses = reports
                 .iter()
                 .flat_map(|report| &report.losses)
@@ -133,6 +135,13 @@ fn random_seeds_keep_the_promise() {
     );
     for (seed, failure) in failed.iter().take(MAX_SHOWN_FAILURES) {
         println!("\n{failure}\nTo repeat it: npm run test:simulation -- {seed}{flag} --trace");
+    }
+    for report in reports
+        .iter()
+        .filter(|report| report.failure.is_some())
+        .skip(MAX_SHOWN_FAILURES)
+    {
+        println!("Seed {}: {}", report.seed, report.violations[0]);
     }
     let seeds = Vec::from_iter(failed.iter().map(|(seed, _)| seed));
     assert!(

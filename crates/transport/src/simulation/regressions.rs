@@ -1,9 +1,9 @@
-//! Fixed scenarios for faults that we once had. Each runs with heartbeats and with a list, and with both
-//! usual values of `safeDeliveryTtl`.
+//! Fixed scenarios for faults that we once had. Each runs with heartbeats and with a list, with both usual values of
+//! `safeDeliveryTtl`, and with the real and with small limits.
 
 use std::time::Duration;
 
-use super::scenario::{BROKERS, CLIENT, Data, Death, Fault, SERVICES, Scenario, Work};
+use super::scenario::{BROKERS, CLIENT, Cut, Data, Death, Fault, SERVICES, Scenario, Work};
 use super::{ms, run, seconds};
 
 /// `expected_log` has codes that some process has to log, and `forbidden_log` those that none may log.
@@ -14,6 +14,7 @@ struct Case {
     adjust: Option<fn(&mut Scenario)>,
     expected_log: &'static [&'static str],
     forbidden_log: &'static [&'static str],
+    dead_letters: usize,
 }
 
 impl Case {
@@ -22,6 +23,7 @@ impl Case {
             let mut scenario = Scenario {
                 has_heartbeats: seed % 2 == 0,
                 lease_ttl: if seed < 2 { seconds(300) } else { seconds(5) },
+                has_small_limits: seed % 3 == 0,
                 special_calls: self.calls.clone(),
                 faults: self.faults.clone(),
                 ..Scenario::recommended(seed)
@@ -31,6 +33,10 @@ impl Case {
             if let Some(failure) = report.failure {
                 panic!("{failure}");
             }
+            assert_eq!(
+                report.dead_letters, self.dead_letters,
+                "seed {seed}: dead letters"
+            );
             for code in self.expected_log {
                 assert!(
                     report.log_codes.contains(code),
@@ -85,6 +91,7 @@ fn a_call_that_never_ends_and_two_deploys_stop_no_service() {
         faults: rollouts(2),
         adjust: Some(|scenario| scenario.handler_timeout = seconds(30)),
         expected_log: &["handlerTimeout", "deadLetter"],
+        dead_letters: 2,
         ..Case::default()
     }
     .check();
@@ -156,6 +163,7 @@ fn a_message_that_kills_its_consumer_becomes_a_dead_letter_alone() {
             calls: calls(20, 3),
             faults,
             expected_log: &["deadLetter"],
+            dead_letters: 1,
             ..Case::default()
         }
         .check();
@@ -212,6 +220,7 @@ fn under_the_acl_of_core_the_messages_of_crashed_consumers_return() {
         adjust: Some(|scenario| (scenario.has_core_acl, scenario.redeliver) = (true, false)),
         expected_log: &["deadLetter"],
         forbidden_log: &["leaseFailed"],
+        dead_letters: 1,
     }
     .check();
 }
@@ -351,7 +360,7 @@ fn a_cut_of_less_than_10_s_repeats_no_call_that_had_started() {
     let duration = ms(9900);
     for fault in [
         Fault::CutBroker(BROKERS[0], duration),
-        Fault::CutLink(CLIENT, BROKERS[0], duration),
+        Fault::CutLink(CLIENT, BROKERS[0], Cut::Both, duration),
         Fault::RefuseClient(BROKERS[0], duration),
     ] {
         Case {
@@ -374,6 +383,83 @@ fn a_client_gives_up_a_broker_that_takes_its_requests_but_refuses_its_reader() {
         calls: calls(18, 5),
         faults,
         expected_log: &["callsResent"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_drain_strands_no_reply_on_a_broker_that_the_client_cannot_reach() {
+    let cut = Fault::CutLink(CLIENT, BROKERS[0], Cut::Both, seconds(150));
+    Case {
+        calls: calls(36, 18),
+        faults: vec![(cut, seconds(14)), (Fault::Drain(BROKERS[1]), ms(0))],
+        adjust: Some(|scenario| scenario.faults_overlap = true),
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_suspended_client_whose_replies_were_cleaned_up_sends_its_calls_again() {
+    Case {
+        calls: calls(30, 5),
+        faults: vec![(Fault::SuspendClient(seconds(100)), seconds(1))],
+        expected_log: &["cleanedUp", "callsResent"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_frozen_client_that_keeps_its_connections_repeats_no_call() {
+    Case {
+        calls: calls(18, 60),
+        faults: vec![(Fault::FreezeProcess(CLIENT, seconds(40)), seconds(1))],
+        forbidden_log: &["callsResent"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_call_that_times_out_in_a_backlog_leaves_the_memory_of_its_client() {
+    Case {
+        adjust: Some(|scenario| (scenario.backlog, scenario.call_timeout) = (30, Some(seconds(3)))),
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_crash_with_many_pages_of_leases_returns_them_all() {
+    Case {
+        calls: calls(150, 10),
+        faults: vec![(Fault::Crash(SERVICES[0], Death::Killed), seconds(1))],
+        expected_log: &["leasesReturned"],
+        forbidden_log: &["leasesStalled"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_pop_without_a_lease_that_gets_no_reply_is_logged() {
+    Case {
+        faults: vec![(Fault::SwallowReplies(BROKERS[0], ":reader:"), seconds(70))],
+        adjust: Some(|scenario| scenario.safe_delivery = false),
+        expected_log: &["popUnanswered"],
+        ..Case::default()
+    }
+    .check();
+}
+
+#[test]
+fn a_rollout_of_the_brokers_and_the_service_warns_of_no_pop() {
+    Case {
+        faults: [vec![(Fault::Drain(BROKERS[0]), seconds(3))], rollouts(1)].concat(),
+        adjust: Some(|scenario| scenario.safe_delivery = false),
+        forbidden_log: &["popUnanswered"],
         ..Case::default()
     }
     .check();

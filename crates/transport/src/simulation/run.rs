@@ -13,11 +13,12 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use super::checks::{self, QUICK_WORK, Report};
+use super::checks::{self, Report};
 use super::history::{History, Job, Kind};
+use super::planted::Bug;
 use super::process::{Process, Processes};
 use super::redis::Server;
-use super::scenario::{BROKERS, CLIENT, Fault, SERVICES, Scenario, Work, between};
+use super::scenario::{BROKERS, CLIENT, Fault, Scenario, Work, between};
 use super::world::{Program, World};
 use super::{faults, ms, now, seconds};
 use crate::system::seed_random;
@@ -30,6 +31,9 @@ const SETTLE_TIME: Duration = seconds(300);
 
 /// The handler of each call of the backlog takes this time.
 const BACKLOG_WORK: Duration = seconds(2);
+
+/// The handler of a quick call takes at most this time.
+const QUICK_WORK: Duration = ms(300);
 
 const LARGE_MESSAGE_BYTES: usize = 200_000;
 
@@ -56,7 +60,11 @@ pub(super) fn run(scenario: Scenario) -> Report {
             pending().await
         }
     };
-    for host in BROKERS.into_iter().chain(SERVICES) {
+    let other_hosts = scenario
+        .process_hosts()
+        .into_iter()
+        .filter(|host| *host != CLIENT);
+    for host in BROKERS.into_iter().chain(other_hosts) {
         let software = RefCell::new(Some(launch_loop(host)));
         sim.host(host, move || {
             software
@@ -77,9 +85,9 @@ pub(super) fn run(scenario: Scenario) -> Report {
     let world = Rc::new(World {
         brokers: BROKERS.map(server).into(),
         random: RefCell::new(Rng::with_seed(!scenario.seed)),
-        clock_skews: SERVICES
+        clock_skews: scenario
+            .process_hosts()
             .into_iter()
-            .chain([CLIENT])
             .map(|host| (host, Rc::default()))
             .collect(),
         cuts: RefCell::default(),
@@ -115,12 +123,16 @@ struct Director {
 impl Director {
     async fn direct(self: &Rc<Self>) {
         for broker in &self.world.brokers {
+            if let Some(Bug::Script(text, replacement)) = self.world.scenario.bug {
+                broker.change_scripts(text, replacement);
+            }
             self.world.launch(broker.host, broker.start());
         }
         sleep(ms(50)).await;
-        for host in SERVICES.into_iter().chain([CLIENT]) {
+        for host in self.world.scenario.process_hosts() {
             self.processes.start(host);
         }
+        spawn_local(checks::watch_memory(Rc::clone(&self.processes)));
         sleep(ms(500)).await;
         for work in &self.world.scenario.special_calls {
             // Nobody can tell the caller of a packet that cannot be decoded.
@@ -169,6 +181,14 @@ impl Director {
         self.world
             .wait_until(limit, || self.are_finished(usize::MAX) && is_quiet())
             .await;
+        // The samples of the memory are up to two seconds old.
+        sleep(seconds(2)).await;
+        self.world
+            .wait_until(limit, || self.kept_messages().is_empty())
+            .await;
+        self.kept_messages()
+            .into_iter()
+            .for_each(|problem| self.world.violate(problem));
 
         checks::check_jobs(&self.world, &self.world.dead_letters());
         self.report_leftovers(false);
@@ -210,9 +230,13 @@ impl Director {
             );
             sleep(pause).await;
             let is_burst = self.world.random.borrow_mut().u8(..40) == 0;
+            let clients = self.world.scenario.clients();
+            let client = self
+                .processes
+                .newest(clients[self.world.random.borrow_mut().usize(..clients.len())]);
             for _ in 0..if is_burst { 12 } else { 1 } {
-                if self.processes.newest(CLIENT).program.is_running() {
-                    self.processes.send(self.random_job());
+                if client.program.is_running() {
+                    client.send_job(self.random_job());
                 }
             }
         }
@@ -262,9 +286,17 @@ impl Director {
             .all(|(id, job)| {
                 let is_dead_letter = dead_letters.contains(&id);
                 job.done_at.is_some()
-                    || (is_dead_letter && job.kind != Kind::Call)
+                    || (is_dead_letter && job.kind == Kind::Plain)
                     || !checks::is_promised(&self.world.scenario, &history, job)
             })
+    }
+
+    fn kept_messages(&self) -> Vec<String> {
+        let living = self.processes.living();
+        living
+            .iter()
+            .filter_map(|process| checks::kept_messages(&self.processes, process))
+            .collect()
     }
 
     /// The keys that should be gone. The replies for a process that has ended are left to the option `cleanup`.
@@ -273,14 +305,14 @@ impl Director {
         let is_for_service = |key: &str| {
             let ended = processes
                 .iter()
-                .filter(|process| !process.program.is_alive() && process.host != CLIENT);
+                .filter(|process| !process.program.is_alive() && process.is_service());
             ended
                 .into_iter()
                 .any(|process| key.starts_with(&*process.reply_queue))
         };
         let living = processes
             .iter()
-            .filter(|process| process.program.is_alive() && process.host != CLIENT)
+            .filter(|process| process.program.is_alive() && process.is_service())
             .count();
         let mut leftovers = Vec::new();
         for broker in &self.world.brokers {

@@ -4,11 +4,19 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
+use super::planted::Bug;
 use super::{ms, seconds};
 
 pub(super) const BROKERS: [&str; 3] = ["broker0", "broker1", "broker2"];
 pub(super) const SERVICES: [&str; 2] = ["service0", "service1"];
+/// The client that faults hit.
 pub(super) const CLIENT: &str = "client";
+/// The calls of this client have to go on while the first client has a fault.
+pub(super) const SECOND_CLIENT: &str = "client2";
+
+/// The default of `maxOutboxBytes`, and a size for about five messages.
+const OUTBOX_BYTES: usize = 64_000_000;
+const SMALL_OUTBOX_BYTES: usize = 5000;
 
 pub(super) type Host = &'static str;
 
@@ -24,6 +32,11 @@ pub(super) struct Scenario {
     /// Whether core refuses a reply after `destroy()`, as it does from version 3.5.2.
     pub(super) refuses_late_replies: bool,
     pub(super) concurrency: Option<usize>,
+    pub(super) call_timeout: Option<Duration>,
+    pub(super) outbox_bytes: usize,
+    /// Whether pages, rounds and searches are so small that a few messages exceed them.
+    pub(super) has_small_limits: bool,
+    pub(super) has_second_client: bool,
     pub(super) lease_ttl: Duration,
     pub(super) handler_timeout: Duration,
     /// These calls start before the first fault. Ordinary traffic flows beside them, from the start to the end.
@@ -32,8 +45,10 @@ pub(super) struct Scenario {
     pub(super) backlog: usize,
     /// Each begins when the one before has healed, and its pause is over.
     pub(super) faults: Vec<(Fault, Duration)>,
-    /// Then the pause counts from the beginning of the fault before. Only losses are checked, and no times.
+    /// Then the pause counts from the beginning of the fault before, and each fault may delay a message for longer.
     pub(super) faults_overlap: bool,
+    /// Only for the tests of the checker.
+    pub(super) bug: Option<Bug>,
 }
 
 /// What the handler of a message does.
@@ -48,6 +63,27 @@ pub(super) enum Work {
     KillsProcess(Death),
     /// The packet cannot be decoded.
     Undecodable,
+}
+
+impl Work {
+    /// How long the handler takes by itself. `None` if it never ends.
+    pub(super) fn duration(self) -> Option<Duration> {
+        match self {
+            Self::Takes(time) | Self::Blocks(time) => Some(time),
+            Self::CallsOwnService => Some(ms(300)),
+            Self::NeverEnds | Self::KillsProcess(_) | Self::Undecodable => None,
+        }
+    }
+}
+
+/// Which directions of a link carry nothing.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) enum Cut {
+    Both,
+    /// Replies to earlier commands, and heartbeats, still arrive.
+    ToBroker,
+    /// Commands still run.
+    FromBroker,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -82,11 +118,13 @@ pub(super) enum Fault {
     /// The same, but each old process gets SIGKILL after `destroy()`, as at the end of a grace period.
     RolloutWithKill(Duration),
     FreezeProcess(Host, Duration),
+    /// The client is frozen for so long that the brokers close its connections, as on a paused virtual machine.
+    SuspendClient(Duration),
     BlockEventLoop(Duration),
     /// The date of this host is wrong by so many ms, until the run ends.
     ClockSkew(Host, i64),
     /// Between one process and one broker.
-    CutLink(Host, Host, Duration),
+    CutLink(Host, Host, Cut, Duration),
     /// Between one broker and everybody.
     CutBroker(Host, Duration),
     FreezeBroker(Host, Duration),
@@ -137,21 +175,36 @@ impl Fault {
         matches!(self, Self::Rollout(_) | Self::RolloutWithKill(_))
     }
 
-    /// If the client loses a broker: which one, and whether that counts as its loss.
-    pub(super) fn outage(self) -> Option<(Host, bool)> {
+    /// The broker that the fault disturbs.
+    pub(super) fn broker(self) -> Option<Host> {
+        self.hosts().into_iter().find(|host| BROKERS.contains(host))
+    }
+
+    /// The only process that loses a broker, or that stands still.
+    pub(super) fn only_process(self) -> Option<Host> {
         match self {
-            Self::RestartBroker(broker, ..)
-            | Self::PowerLoss(broker, ..)
-            | Self::LoseHost(_, broker, ..)
-            | Self::FailedDrain(broker, _) => Some((broker, true)),
-            Self::CutLink(CLIENT, broker, duration)
-            | Self::CutBroker(broker, duration)
-            | Self::FreezeBroker(broker, duration)
-            | Self::RefuseClient(broker, duration)
-            | Self::RefuseReplyReader(broker, duration) => Some((broker, duration >= seconds(10))),
-            Self::SwallowReplies(broker, _) | Self::ResetConnections(broker) => {
-                Some((broker, false))
+            Self::CutLink(host, ..) | Self::FreezeProcess(host, _) => Some(host),
+            Self::SuspendClient(_) | Self::RefuseClient(..) | Self::RefuseReplyReader(..) => {
+                Some(CLIENT)
             }
+            _ => None,
+        }
+    }
+
+    /// If senders lose a broker: whether that counts as its loss.
+    pub(super) fn outage(self) -> Option<bool> {
+        match self {
+            Self::RestartBroker(..)
+            | Self::PowerLoss(..)
+            | Self::LoseHost(..)
+            | Self::FailedDrain(..)
+            | Self::SuspendClient(_) => Some(true),
+            Self::CutLink(.., duration)
+            | Self::CutBroker(_, duration)
+            | Self::FreezeBroker(_, duration)
+            | Self::RefuseClient(_, duration)
+            | Self::RefuseReplyReader(_, duration) => Some(duration >= seconds(10)),
+            Self::SwallowReplies(..) | Self::ResetConnections(_) => Some(false),
             _ => None,
         }
     }
@@ -161,11 +214,12 @@ impl Fault {
         match self {
             Self::Poison(_) | Self::Rollout(_) | Self::RolloutWithKill(_) => SERVICES.into(),
             Self::BlockEventLoop(_) | Self::ClockSkew(..) => Vec::new(),
+            Self::SuspendClient(_) => vec![CLIENT],
             Self::LoseHost(service, broker, ..) => vec![service, broker],
             Self::Crash(host, _)
             | Self::CrashWithUnsentReplies(host)
             | Self::FreezeProcess(host, _)
-            | Self::CutLink(_, host, _)
+            | Self::CutLink(_, host, ..)
             | Self::CutBroker(host, _)
             | Self::FreezeBroker(host, _)
             | Self::SlowBroker(host, _)
@@ -210,7 +264,7 @@ impl Fault {
             false => between(random, seconds(3), seconds(15)),
         };
         let data = pick(random, [Data::All, Data::AllButLastSecond, Data::Nothing]);
-        match random.u8(..56) {
+        match random.u8(..59) {
             0..3 => Self::Crash(service, death),
             3..5 => Self::CrashWithUnsentReplies(service),
             5 => Self::Poison(death),
@@ -219,7 +273,7 @@ impl Fault {
             11..14 => Self::FreezeProcess(process, duration),
             14..17 => Self::BlockEventLoop(duration),
             17..19 => Self::ClockSkew(service, pick(random, [-600_000, -15_000, 15_000, 600_000])),
-            19..22 => Self::CutLink(process, broker, duration),
+            19..22 => Self::CutLink(process, broker, Cut::Both, duration),
             22..25 => Self::CutBroker(broker, duration),
             25..27 => Self::FreezeBroker(broker, duration),
             27..29 => Self::SlowBroker(broker, duration),
@@ -235,6 +289,10 @@ impl Fault {
             48 => Self::RefuseClient(broker, duration),
             49 => Self::RefuseReplyReader(broker, 2 * duration),
             50 => Self::FailedDrain(broker, between(random, ms(100), seconds(6))),
+            51 => Self::CutLink(process, broker, Cut::ToBroker, duration),
+            52 => Self::CutLink(process, broker, Cut::FromBroker, duration),
+            // Half of these last for longer than `cleanup` waits.
+            53 => Self::SuspendClient(pick(random, [seconds(20), seconds(100)])),
             _ => Self::Drain(broker),
         }
     }
@@ -251,12 +309,17 @@ impl Scenario {
             has_core_acl: false,
             refuses_late_replies: false,
             concurrency: None,
+            call_timeout: None,
+            outbox_bytes: OUTBOX_BYTES,
+            has_small_limits: false,
+            has_second_client: false,
             lease_ttl: seconds(300),
             handler_timeout: seconds(1800),
             special_calls: Vec::new(),
             backlog: 0,
             faults: Vec::new(),
             faults_overlap: false,
+            bug: None,
         }
     }
 
@@ -275,6 +338,14 @@ impl Scenario {
             has_core_acl: random.u8(..10) == 0,
             refuses_late_replies: random.bool(),
             concurrency: pick(random, [None, None, Some(20), Some(50)]),
+            call_timeout: pick(random, [None, None, Some(seconds(8)), Some(seconds(90))]),
+            outbox_bytes: if random.u8(..10) == 0 {
+                SMALL_OUTBOX_BYTES
+            } else {
+                OUTBOX_BYTES
+            },
+            has_small_limits: random.bool(),
+            has_second_client: random.u8(..4) == 0,
             lease_ttl: pick(random, [seconds(5), seconds(300)]),
             backlog: pick(random, [0, 0, 10, 30]),
             ..Self::recommended(seed)
@@ -304,6 +375,7 @@ impl Scenario {
         Self {
             redeliver: true,
             safe_delivery: true,
+            outbox_bytes: OUTBOX_BYTES,
             faults: faults.collect(),
             faults_overlap: true,
             ..Self::random(seed)
@@ -329,14 +401,33 @@ impl Scenario {
             | Fault::FreezeBroker(..)
             | Fault::RestartBroker(..)
             | Fault::PowerLoss(..)
-            | Fault::FailedDrain(..) => self.redeliver,
+            | Fault::SuspendClient(_)
+            | Fault::FailedDrain(..) => self.keeps_copies(),
             Fault::CutLink(..)
             | Fault::ResetConnections(_)
             | Fault::SwallowReplies(..)
             | Fault::LoseHost(..)
             | Fault::RefuseClient(..)
-            | Fault::RefuseReplyReader(..) => self.redeliver && self.safe_delivery,
+            | Fault::RefuseReplyReader(..) => self.keeps_copies() && self.safe_delivery,
         }
+    }
+
+    /// Whether senders have a copy of each message. An outbox that overflows promises nothing.
+    pub(super) fn keeps_copies(&self) -> bool {
+        self.redeliver && self.outbox_bytes == OUTBOX_BYTES
+    }
+
+    pub(super) fn clients(&self) -> &'static [Host] {
+        if self.has_second_client {
+            &[CLIENT, SECOND_CLIENT]
+        } else {
+            &[CLIENT]
+        }
+    }
+
+    /// The hosts of all services and clients.
+    pub(super) fn process_hosts(&self) -> Vec<Host> {
+        [&SERVICES, self.clients()].concat()
     }
 
     pub(super) fn has_fault(&self, matches: impl Fn(Fault) -> bool) -> bool {

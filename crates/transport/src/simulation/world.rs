@@ -20,6 +20,9 @@ use super::redis::Server;
 use super::scenario::{Data, Host, Scenario};
 use super::{ms, now, seconds};
 
+/// Each service runs one of its messages at a time.
+pub(super) const BACKLOG_QUEUE: &str = "imq:Backlog";
+
 pub(super) type Program = LocalBoxFuture<'static, ()>;
 
 pub(super) struct World {
@@ -29,7 +32,7 @@ pub(super) struct World {
     pub(super) brokers: Vec<Rc<Server>>,
     /// By host, in ms.
     pub(super) clock_skews: BTreeMap<Host, Rc<Cell<i64>>>,
-    /// The hosts of a process and of a broker that cannot reach each other.
+    /// The hosts of a process and of a broker whose heartbeats do not reach that process.
     pub(super) cuts: RefCell<BTreeSet<(Host, Host)>>,
     /// Those that a broker has lost with its data. No sender keeps a copy of a dead letter.
     pub(super) deleted_dead_letters: RefCell<Vec<JobId>>,
@@ -87,6 +90,18 @@ impl World {
             .flat_map(|broker| dead_letters_on(broker));
         stored
             .chain(self.deleted_dead_letters.borrow().clone())
+            .collect()
+    }
+
+    /// The calls that wait in the backlog queue of this broker, or of all brokers.
+    pub(super) fn backlog_jobs(&self, host: Option<Host>) -> Vec<JobId> {
+        let brokers = self
+            .brokers
+            .iter()
+            .filter(|broker| host.is_none_or(|host| host == broker.host));
+        let packets = brokers.flat_map(|broker| broker.lists_ending_with(BACKLOG_QUEUE));
+        packets
+            .map(|packet| Packet::decode(&packet).job())
             .collect()
     }
 

@@ -1,5 +1,6 @@
 //! What happens to the messages that a reader has taken: they go to the event loop, or back to their queue.
 
+use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -8,9 +9,10 @@ use bytes::Bytes;
 use imqueue_redis::keys::scratch_key;
 use imqueue_udp_net::Level;
 use tokio::select;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::lease_manager;
+use crate::ReceiverKind;
 use crate::broker_io::ExecuteError;
 use crate::connection::command;
 use crate::context::Context;
@@ -47,9 +49,26 @@ pub(crate) struct Deliverer {
     pub(crate) context: Rc<Context>,
     pub(crate) receiver: Rc<Receiver>,
     pub(crate) link: Rc<Link>,
+    /// Whether the event loop needs longer than [`START_TIMEOUT`] for a turn. Each read then takes one message, which
+    /// waits for up to `handlerTimeout`. Otherwise a process that computes in long slices would never start a message.
+    is_loop_slow: Cell<bool>,
 }
 
 impl Deliverer {
+    pub(crate) fn new(context: &Rc<Context>, receiver: &Rc<Receiver>, link: &Rc<Link>) -> Self {
+        Self {
+            context: Rc::clone(context),
+            receiver: Rc::clone(receiver),
+            link: Rc::clone(link),
+            is_loop_slow: Cell::new(false),
+        }
+    }
+
+    /// A read has found nothing. The next message may come hours later, so it waits only for the usual time.
+    pub(crate) fn on_queue_empty(&self) {
+        self.is_loop_slow.set(false);
+    }
+
     /// Offers messages to the event loop, oldest first, and requeues the messages that no handler starts. `slots` are
     /// the concurrency slots that were reserved for the messages.
     ///
@@ -62,9 +81,14 @@ impl Deliverer {
         let offered = &messages[..self.assign_slots(&messages, slots)];
         if offered.is_empty() {
             self.requeue(&messages).await;
-            return duplicate_count;
+            return if self.is_loop_slow.get() {
+                0
+            } else {
+                duplicate_count
+            };
         }
 
+        let offered_at = Instant::now();
         let batch = offered[0].id;
         let ids = offered.iter().map(|message| message.id).collect();
         let packets = offered
@@ -82,11 +106,14 @@ impl Deliverer {
             () = self.start_is_overdue() => None,
         };
         let started_count = offered.len() - self.context.mailbox.withdraw(batch);
+        let was_too_late = is_fast.is_none() && started_count < offered.len();
+        self.is_loop_slow
+            .update(|was_slow| was_too_late || (was_slow && offered_at.elapsed() >= START_TIMEOUT));
         self.requeue(&messages[started_count..]).await;
 
         match is_fast {
-            Some(true) => duplicate_count + started_count,
-            Some(false) => 0,
+            Some(true) if !self.is_loop_slow.get() => duplicate_count + started_count,
+            Some(_) => 0,
             // The event loop is blocked. To read on would only hold up more messages.
             None => {
                 let resumed = async {
@@ -99,11 +126,14 @@ impl Deliverer {
         }
     }
 
-    /// Resolves when the waiting messages should be requeued: the event loop has not started them within
-    /// [`START_TIMEOUT`], and a broker could take them back. Never resolves for a reply queue, which no other process
-    /// reads.
+    /// Resolves when the waiting messages should be requeued: the event loop has not started them in time, and a broker
+    /// could take them back. Never resolves for a reply queue, which no other process reads.
     async fn start_is_overdue(&self) {
-        sleep(START_TIMEOUT).await;
+        let timeout = match &self.receiver.kind {
+            ReceiverKind::Reader(options) if self.is_loop_slow.get() => options.handler_timeout,
+            _ => Duration::ZERO,
+        };
+        sleep(timeout.max(START_TIMEOUT)).await;
         while self.receiver.is_reply_queue || !self.context.is_available() {
             sleep(START_TIMEOUT).await;
         }
@@ -180,14 +210,16 @@ impl Deliverer {
 
         let copies = messages.iter().map(|message| Message {
             key: Rc::clone(queue),
-            packet: message.packet.clone(),
+            // A copy, since the packet may share a much larger buffer, which the outbox would not count.
+            packet: Bytes::copy_from_slice(&message.packet),
             ..Message::default()
         });
         match is_back {
             // The sender has seen the messages leave the queue, and discards its copies. So our outbox has to protect
             // them now.
-            Some(true) => context
+            Some(true) if redelivers => context
                 .route(|router, now| router.adopt(broker.id, copies.map(Rc::new).collect(), now)),
+            Some(true) => {}
             Some(false) => context.send(copies),
             None => {
                 let count = messages.len();

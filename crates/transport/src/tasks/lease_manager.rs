@@ -27,6 +27,13 @@ use crate::system::{random, unix_millis};
 /// is half the interval of heartbeats, so at most one heartbeat is late.
 const SWITCH_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The log warns after this many failed rounds. One or two are a usual reconnect.
+const FAILURES_FOR_WARNING: u32 = 3;
+
+/// A failure adds to the count of earlier ones if it comes within this time. Other rounds may succeed in between: a
+/// takeover that fails begins again only after five more missed heartbeats.
+const FAILURE_MEMORY: Duration = Duration::from_secs(30);
+
 /// Runs for as long as the Redis of this broker lives.
 pub(crate) async fn run(context: &Context, broker: &Broker) {
     if broker.connected(context).await {
@@ -36,6 +43,7 @@ pub(crate) async fn run(context: &Context, broker: &Broker) {
             broker,
             connection: RefCell::new(None),
             wants_connection: Notify::new(),
+            failures: Cell::new((0, Instant::now())),
             silence_limit: Cell::new(context.settings.routing.read_timeout),
         };
         join(manager.run_rounds(), manager.open_connections()).await;
@@ -64,6 +72,8 @@ struct LeaseManager<'a> {
     /// After this silence, the connection is replaced. The limit grows with the last round trip, as the timeout of
     /// TCP does.
     silence_limit: Cell<Duration>,
+    /// How many rounds have failed recently, and when the last one did.
+    failures: Cell<(u32, Instant)>,
 }
 
 impl LeaseManager<'_> {
@@ -75,28 +85,61 @@ impl LeaseManager<'_> {
             let steps = self
                 .context
                 .leases(|table, now| table.next_steps(endpoint, unix_millis(), now));
-            if steps.is_empty() {
+            let is_idle = steps.is_empty();
+            if !is_idle {
+                match self.execute_steps(&steps).await {
+                    Ok(outcomes) => {
+                        self.context.leases(|table, now| {
+                            table.on_round_done(endpoint, steps, outcomes, now)
+                        });
+                        backoff = Backoff::new();
+                    }
+                    Err(error) => {
+                        self.context
+                            .leases(|table, now| table.on_round_failed(endpoint, &steps, now));
+                        self.broker.lease_waiters.borrow_mut().extend(waiters);
+                        self.count_failure(&error);
+                        backoff.wait(self.broker, "leases", &describe(&error)).await;
+                        continue;
+                    }
+                }
+            }
+            if self
+                .context
+                .lease_table
+                .borrow()
+                .needs_another_round(endpoint)
+            {
+                self.broker.lease_waiters.borrow_mut().extend(waiters);
+            } else if is_idle {
                 drop(waiters);
                 if !self.context.lease_table.borrow().uses_redis() {
                     self.connection.take();
                 }
                 self.broker.has_lease_work.notified().await;
-            } else if let Some(outcomes) = self.execute_steps(&steps).await {
-                self.context
-                    .leases(|table, now| table.on_round_done(endpoint, steps, outcomes, now));
-                backoff = Backoff::new();
-            } else {
-                self.context
-                    .leases(|table, now| table.on_round_failed(endpoint, &steps, now));
-                self.broker.lease_waiters.borrow_mut().extend(waiters);
-                backoff
-                    .wait(
-                        self.broker,
-                        "leases",
-                        "a round of lease commands got no reply",
-                    )
-                    .await;
             }
+        }
+    }
+
+    /// Warns if rounds keep failing. A broker without a writer has its own lines in the log.
+    fn count_failure(&self, error: &io::Error) {
+        if !self.context.state(self.broker).is_connected() {
+            return;
+        }
+        let (earlier, last_at) = self.failures.get();
+        let count = 1 + if last_at.elapsed() < FAILURE_MEMORY {
+            earlier
+        } else {
+            0
+        };
+        self.failures.set((count, Instant::now()));
+        if count >= FAILURES_FOR_WARNING {
+            let problem = format!(
+                "the commands for leases keep failing ({}), so messages may return late, or run twice",
+                describe(error)
+            );
+            self.context
+                .log_about(self.broker, Level::Warn, "leasesStalled", problem);
         }
     }
 
@@ -126,21 +169,21 @@ impl LeaseManager<'_> {
         }
     }
 
-    /// Executes the steps of one round. Returns `None` if the connection has failed.
-    async fn execute_steps(&self, steps: &[Step]) -> Option<Vec<StepOutcome>> {
+    /// Executes the steps of one round. Fails if the connection does.
+    async fn execute_steps(&self, steps: &[Step]) -> io::Result<Vec<StepOutcome>> {
+        let settings = &self.context.settings;
+        if let Some(connection) = &mut *self.connection.borrow_mut() {
+            let packet_bytes = match steps.iter().any(Step::reads_packet) {
+                true => settings.max_message_bytes,
+                false => 0,
+            };
+            connection.set_max_text_bytes(packet_bytes.max(MAX_CONTROL_TEXT_BYTES));
+        }
         let fraction = || random() as f64 / u64::MAX as f64;
         let commands = steps
             .iter()
-            .map(|step| step.commands(unix_millis(), fraction));
-        let mut replies = self.execute_groups(commands.collect()).await?;
-        for (step, replies) in steps.iter().zip(&mut replies) {
-            // One at a time, since each packet may be large.
-            if let Some(read) = step.read_of_dead_letter(replies) {
-                let packet = self.read_packet(read).await?;
-                let command = step.dead_letter_command(packet.bytes());
-                *replies = self.execute_even_if_full(&[command]).await?;
-            }
-        }
+            .map(|step| step.commands(settings, unix_millis(), fraction));
+        let replies = self.execute_groups(commands.collect()).await?;
         let mut outcomes = Vec::from_iter(
             steps
                 .iter()
@@ -158,34 +201,21 @@ impl LeaseManager<'_> {
         for (index, replies) in forbidden.into_iter().zip(replies) {
             outcomes[index] = steps[index].outcome_without_scripts(&replies);
         }
-        Some(outcomes)
-    }
-
-    /// Reads the packet of a lease. On this connection, only this reply may be as large as a message.
-    async fn read_packet(&self, read: Cmd) -> Option<Reply> {
-        let set_limit = |bytes| {
-            if let Some(connection) = &mut *self.connection.borrow_mut() {
-                connection.set_max_text_bytes(bytes);
-            }
-        };
-        set_limit(self.context.settings.max_message_bytes);
-        let replies = self.execute_even_if_full(&[read]).await;
-        set_limit(MAX_CONTROL_TEXT_BYTES);
-        replies?.pop()
+        Ok(outcomes)
     }
 
     /// Runs groups of commands in one round trip, and returns the replies in the same groups.
-    async fn execute_groups(&self, groups: Vec<Vec<Cmd>>) -> Option<Vec<Vec<Reply>>> {
+    async fn execute_groups(&self, groups: Vec<Vec<Cmd>>) -> io::Result<Vec<Vec<Reply>>> {
         let sizes = Vec::from_iter(groups.iter().map(Vec::len));
         let commands = Vec::from_iter(groups.into_iter().flatten());
         let mut replies = self.execute_even_if_full(&commands).await?.into_iter();
         let group = |size| Vec::from_iter(replies.by_ref().take(size));
-        Some(sizes.into_iter().map(group).collect())
+        Ok(sizes.into_iter().map(group).collect())
     }
 
     /// Runs commands, and forces through each command that Redis refuses for lack of memory. Logs the first other
     /// error reply.
-    async fn execute_even_if_full(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
+    async fn execute_even_if_full(&self, commands: &[Cmd]) -> io::Result<Vec<Reply>> {
         let mut replies = self.execute(commands).await?;
         let refused =
             Vec::from_iter((0..replies.len()).filter(|index| replies[*index].is_out_of_memory()));
@@ -213,12 +243,12 @@ impl LeaseManager<'_> {
             self.context
                 .log_about(self.broker, Level::Warn, "leaseFailed", problem);
         }
-        Some(replies)
+        Ok(replies)
     }
 
-    async fn execute(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
+    async fn execute(&self, commands: &[Cmd]) -> io::Result<Vec<Reply>> {
         if commands.is_empty() {
-            return Some(Vec::new());
+            return Ok(Vec::new());
         }
         let sent_at = Instant::now();
         let replies = match self.connection.take() {
@@ -226,15 +256,14 @@ impl LeaseManager<'_> {
                 let log_closed = |error: &io::Error| debug!(broker = %self.broker.endpoint, role = %"leases", reason = describe(error), "connection closed");
                 self.execute_on(connection, commands)
                     .await
-                    .inspect_err(log_closed)
-                    .ok()?
+                    .inspect_err(log_closed)?
             }
             None => self.execute_on_writer(commands).await?,
         };
         let shortest_limit = self.context.settings.routing.read_timeout;
         self.silence_limit
             .set(shortest_limit.max(2 * sent_at.elapsed()));
-        Some(replies)
+        Ok(replies)
     }
 
     /// Runs commands on the connection for leases. The connection is kept only if all replies arrive.
@@ -268,14 +297,14 @@ impl LeaseManager<'_> {
 
     /// Runs commands on the writer. Gives up if the writer is slow, and the connection for leases has opened
     /// meanwhile.
-    async fn execute_on_writer(&self, commands: &[Cmd]) -> Option<Vec<Reply>> {
+    async fn execute_on_writer(&self, commands: &[Cmd]) -> io::Result<Vec<Reply>> {
         let mut execution = pin!(self.broker.execute(self.context, commands));
         while self.connection.borrow().is_none() {
             self.wants_connection.notify_one();
             if let Ok(replies) = timeout(SWITCH_INTERVAL, &mut execution).await {
-                return replies.ok();
+                return replies.map_err(|_| io::Error::other("the writer was closed"));
             }
         }
-        None
+        Err(io::Error::other("no reply on the writer"))
     }
 }

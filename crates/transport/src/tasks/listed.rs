@@ -133,14 +133,15 @@ pub(crate) async fn drop_when_empty(context: &Context, broker: &Broker) {
                 Ok(Ok(_)) => (Level::Info, "is empty"),
                 _ => (Level::Warn, "does not reply"),
             };
-            context.log_about(
-                broker,
-                level,
-                "unlisted",
-                format!("it has left the DNS, and {cause}. It is dropped"),
-            );
+            log_drop(context, broker, level, cause);
             context.route(|router, now| router.transition(broker.id, StateInput::Dead, now));
         }
         sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// Says why an unlisted broker is dropped.
+pub(crate) fn log_drop(context: &Context, broker: &Broker, level: Level, cause: &str) {
+    let line = format!("it has left the DNS, and {cause}. It is dropped");
+    context.log_about(broker, level, "unlisted", line);
 }

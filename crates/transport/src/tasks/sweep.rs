@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use imqueue_redis::keys::{ClientName, DEAD_LETTER_SUFFIX, Lease, printable};
 use imqueue_udp_net::Level;
-use redis::Cmd;
+use redis::{Cmd, ToRedisArgs};
 use tokio::time::{Instant, sleep};
 
 use crate::ReceiverKind;
@@ -39,6 +39,9 @@ const MAX_PAGES: usize = 10;
 /// Redis returns about 1,000 keys for each page. Any more are left out, to bound the memory.
 const MAX_PAGE_KEYS: usize = 5000;
 const MAX_KEY_BYTES: usize = 1024;
+
+/// The most keys in one EXISTS or DEL, so that neither blocks Redis.
+const MAX_COMMAND_KEYS: usize = 1000;
 
 /// The most keys without an owner that are watched at a time.
 const MAX_ORPHANS: usize = 50_000;
@@ -98,7 +101,9 @@ impl Sweep<'_> {
     /// Tells the lease table of each lease that has expired, or whose process has no connection.
     async fn find_suspect_leases(&mut self, prefix: &str) -> Option<()> {
         let seen_at = unix_millis();
-        let keys = self.scan(&format!("{prefix}:*:worker:*")).await?;
+        let mut keys = self.scan(&format!("{prefix}:*:worker:*")).await?;
+        // The leases of one consumer then share their rounds.
+        keys.sort();
         let may_be_abandoned = |lease: &Lease<'_>| {
             let is_own = lease.owner == Some(&self.context.settings.owner);
             let has_heartbeat = lease.consumer_and_number().is_some();
@@ -113,18 +118,17 @@ impl Sweep<'_> {
         }
         sleep(LEASE_GRACE).await;
         // CLIENT LIST is expensive, and most leases have ended by now.
-        let keys = Vec::from_iter(leases.iter().map(|(key, _)| key));
-        if self.execute(command("EXISTS", keys)).await? == Reply::Integer(0) {
+        let keys = Vec::from_iter(leases.iter().map(|(key, _)| *key));
+        if self.sum_over_keys("EXISTS", &keys).await? == 0 {
             return Some(());
         }
         let clients = self.clients(self.broker).await;
+        let owners = clients
+            .map(|clients| BTreeSet::from_iter(clients.into_iter().map(|client| client.owner)));
         let is_gone = |owner| {
-            let clients = clients.as_ref();
-            clients.is_some_and(|clients| {
-                clients
-                    .iter()
-                    .all(|client| client.owner != printable(owner))
-            })
+            owners
+                .as_ref()
+                .is_some_and(|owners| !owners.contains(&printable(owner)))
         };
         self.context.leases(|table, _| {
             for (key, lease) in leases {
@@ -171,7 +175,7 @@ impl Sweep<'_> {
         self.orphans
             .retain(|key, _| old.binary_search(key).is_err());
         if let Some(example) = old.first()
-            && let Reply::Integer(count @ 1..) = self.execute(command("DEL", &old)).await?
+            && let count @ 1.. = self.sum_over_keys("DEL", &old).await?
         {
             let line =
                 format!("cleanup has deleted {count} keys without an owner, such as {example}");
@@ -249,6 +253,15 @@ impl Sweep<'_> {
             .iter()
             .any(|client| client.owner == printable(&self.context.settings.owner))
             .then_some(clients)
+    }
+
+    /// Runs a command that counts keys, in as many parts as these keys need. Returns the sum of the counts.
+    async fn sum_over_keys(&self, name: &str, keys: &[impl ToRedisArgs]) -> Option<i64> {
+        let mut sum = 0;
+        for part in keys.chunks(MAX_COMMAND_KEYS) {
+            sum += self.execute(command(name, part)).await?.integer()?;
+        }
+        Some(sum)
     }
 
     async fn execute(&self, command: Cmd) -> Option<Reply> {

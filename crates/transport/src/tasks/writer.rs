@@ -90,6 +90,10 @@ impl Broker {
             self.is_duplicate.set(false);
             let presence = context.state(self).presence();
             match opened {
+                Err(_) if self.may_be_stranger(context) => {
+                    listed::log_drop(context, self, Level::Warn, "does not reply");
+                    return "the address has left the DNS, and must not get the login again";
+                }
                 // An unlisted Redis may still have messages. `listed.rs` gives the broker up in the end.
                 Err(error) if presence == Some(Presence::Unlisted) => {
                     self.note_error(&describe(&error))

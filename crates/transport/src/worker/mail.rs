@@ -138,5 +138,13 @@ fn stats(context: &Context) -> Stats {
         brokers: brokers.collect(),
         outbox: router.outbox_stats(),
         queues: context.leases(|table, now| table.stats(now)),
+        #[cfg(test)]
+        remembered_messages: router.remembered_messages().count(),
+        #[cfg(test)]
+        uncounted_messages: router
+            .remembered_messages()
+            .filter(|message| !message.is_kept())
+            .map(|message| (message.ticket, crate::packet::mark(&message.packet)))
+            .collect(),
     }
 }

@@ -234,6 +234,13 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
         .map(|broker| lease_manager::flush(context, broker, silence_limit));
     timeout_at(start + limit, join_all(finished)).await.ok();
     context.leases(|table, _| table.report_leftovers());
+    for broker in brokers
+        .iter()
+        .filter(|broker| broker.unleased_pops.get() > 0)
+    {
+        let problem = "a pop got no reply before the end of this process. If Redis had handed out messages, they are lost";
+        context.log_about(broker, Level::Warn, "popUnanswered", problem.to_owned());
+    }
     if let count @ 1.. = context.unsettled_events.get() {
         let line = format!("no broker has confirmed {count} events before the end of this process");
         context.log(Level::Error, "publishFailed", line, count);

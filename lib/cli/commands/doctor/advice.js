@@ -72,6 +72,7 @@ function advise(code, { listens, port }) {
             ? `Give this pod the label that the brokers select, and allow ${port}/udp in each NetworkPolicy: ${DOCS}/troubleshooting.md`
             : `For development, run ${cli('dev')} or ${cli('announce HOST:PORT')}. If brokers run, open ${port}/udp in the firewall: ${DOCS}/troubleshooting.md`,
         optionalCommand: `Calls work without these commands. What each is for: ${DOCS}/acl.md`,
+        orphanedLeases: `Start a consumer of this queue with safeDelivery, which returns them within seconds. If one runs, read its log: ${DOCS}/troubleshooting.md#leasesstalled`,
         otherName: `Correct --name. ${cli('brokers')} shows the names`,
         concurrencyLimit:
             'It is busy, not frozen. If the backlog grows, add processes or raise "concurrency". stats().queues has the age of its oldest handler',

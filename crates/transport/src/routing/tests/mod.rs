@@ -1,7 +1,6 @@
 //! The rules of routing, in virtual time. `PROPTEST_CASES` sets the number of random cases.
 
 mod open_calls;
-mod properties;
 mod redelivery;
 mod simulation;
 

@@ -293,3 +293,32 @@ fn a_message_that_is_drained_just_before_it_is_due_keeps_its_backup() {
     world.run(3000);
     assert_eq!(world.consumed(1), 100);
 }
+
+#[test]
+fn a_message_in_the_middle_of_a_long_queue_keeps_its_copy() {
+    let mut world = world(1);
+    world.brokers[0].pops = 0;
+    world.others_send(0, 30_000);
+    world.send();
+    world.others_send(0, 30_000);
+    world.run(5000);
+    assert_eq!(world.router.outbox_stats().messages, 1);
+
+    world.consume(0, 30_001);
+    world.run(5000);
+    assert_eq!(world.router.outbox_stats().messages, 0);
+}
+
+#[test]
+fn a_takeover_that_fills_the_front_of_a_queue_releases_no_waiting_message() {
+    let mut world = world(1);
+    world.brokers[0].pops = 0;
+    world.others_send(0, 1);
+    world.send_many(2, None);
+    world.run(50);
+    (0..5000).for_each(|_| world.brokers[0].list.push_front(None));
+    world.run(1000);
+    world.consume(0, 100);
+    world.run(1000);
+    assert_eq!(world.router.outbox_stats().messages, 2);
+}

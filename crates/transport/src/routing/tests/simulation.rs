@@ -349,7 +349,12 @@ impl World {
                     let index = list
                         .iter()
                         .rposition(|entry| entry.is_some_and(|message| message.packet == packet));
-                    index.map_or(0, |index| index as i64 + 1)
+                    let (back, front) = (poll.depths.0 as usize, poll.depths.1 as usize);
+                    match index.filter(|index| *index < front || index + back >= list.len()) {
+                        Some(index) => index as i64 + 1,
+                        None if list.len() > back + front => backlog::UNKNOWN_POSITION,
+                        None => 0,
+                    }
                 };
                 Outcome::Polled(PollResult {
                     positions: poll

@@ -11,12 +11,13 @@ use tokio::time::{sleep, timeout};
 
 use super::{Packet, Process, REPLY_READER};
 use crate::simulation::history::{Job, JobId, Kind, Run};
+use crate::simulation::planted::Bug;
 use crate::simulation::scenario::Work;
 use crate::simulation::{ms, now, seconds};
 use crate::{Command, Event, HandlerOutcome, Outgoing};
 
-/// Of an inner call, which a weak setting may lose. No fault may delay a call for so long.
-const CALL_TIMEOUT: Duration = seconds(90);
+/// Ends the handler whose inner call a weak setting has lost. The inner call has checks of its own.
+const CALL_TIMEOUT: Duration = seconds(200);
 
 impl Process {
     pub(super) fn on_event(self: &Rc<Self>, event: Event) {
@@ -45,7 +46,7 @@ impl Process {
                 ));
                 let jobs = self.sent_jobs.borrow();
                 for job in tickets.iter().filter_map(|ticket| jobs.get(ticket)) {
-                    self.world.history.borrow_mut().jobs[*job].is_rejected = true;
+                    self.world.history.borrow_mut().jobs[*job].rejected_at = Some(now());
                 }
             }
             Event::Lost(endpoint) => self.note(&format!("has lost {endpoint}")),
@@ -96,7 +97,11 @@ impl Process {
 
     /// As `lib/queue/reader.js` and rpc's client do.
     fn take_reply(&self, reply: &Packet) {
-        if self.world.scenario.redeliver && !self.transport().claim_reply(reply.request_id()) {
+        let scenario = &self.world.scenario;
+        if scenario.redeliver
+            && scenario.bug != Some(Bug::KeepsAnsweredCalls)
+            && !self.transport().claim_reply(reply.request_id())
+        {
             return;
         }
         self.inner_calls.borrow_mut().remove(&reply.job());
@@ -191,6 +196,7 @@ impl Process {
         let mut history = self.world.history.borrow_mut();
         history.jobs[job].runs.push(Run {
             at: now(),
+            host: self.host,
             pid: self.pid,
             broker: broker.into(),
         });

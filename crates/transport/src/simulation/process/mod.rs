@@ -11,7 +11,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc as sync_mpsc};
 use std::time::Duration;
 
 use futures_util::future::{LocalBoxFuture, join_all};
@@ -19,21 +19,20 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
-use super::history::{Disturbance, Job, JobId, Kind};
+use super::history::{Disturbance, Interruption, Job, JobId, Kind};
 use super::packet::{self, Packet};
 use super::pausable::Pausable;
-use super::scenario::{CLIENT, Death, Host};
-use super::world::World;
+use super::planted::{BUG_TIME, Bug};
+use super::scenario::{CLIENT, Death, Host, SERVICES};
+use super::world::{BACKLOG_QUEUE, World};
 use super::{Time, ms, now, seconds};
 use crate::system::CLOCK_SKEW;
 use crate::{
-    CallOptions, Command, Config, Outgoing, Publication, QueueOptions, ReceiverKind, Request,
-    Settings, Transport,
+    CallOptions, Command, Config, LeaseLimits, Outgoing, Publication, QueueOptions, ReceiverKind,
+    Request, Settings, Stats, Transport,
 };
 
 const WORK_QUEUE: &str = "imq:Work";
-/// Each service runs one of its messages at a time.
-pub(super) const BACKLOG_QUEUE: &str = "imq:Backlog";
 const CHANNEL: &str = "imq:News";
 
 /// The ids of the receivers.
@@ -58,6 +57,16 @@ const CLOSE_TIME: Duration = ms(100);
 
 /// `destroy()` has to end within this time, whatever the brokers do.
 const DESTROY_LIMIT: Duration = seconds(10);
+
+/// How a process ends.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum End {
+    /// The process returns its leases itself.
+    Orderly,
+    /// The process has stopped reading, but another consumer has to return its leases.
+    KilledAfterStop,
+    Crash,
+}
 
 /// The processes of a run.
 pub(super) struct Processes {
@@ -97,7 +106,7 @@ impl Processes {
             .collect()
     }
 
-    /// The client sends a message.
+    /// The first client sends a message.
     pub(super) fn send(&self, job: Job) -> JobId {
         self.newest(CLIENT).send_job(job)
     }
@@ -109,7 +118,9 @@ pub(super) struct Process {
     pub(super) host: Host,
     pub(super) program: Pausable,
     pub(super) reply_queue: String,
-    pid: u32,
+    pub(super) pid: u32,
+    /// The last sample of `checks/memory.rs`.
+    pub(super) stats: RefCell<Stats>,
     /// From its first moment on its host.
     transport: RefCell<Option<Rc<Transport>>>,
     /// What the director wants done inside this process.
@@ -139,6 +150,7 @@ impl Process {
             program: Pausable::default(),
             reply_queue: format!("imq:WorkClient-{pid}:client"),
             pid,
+            stats: RefCell::default(),
             transport: RefCell::default(),
             tasks,
             busy_until: Cell::default(),
@@ -173,6 +185,18 @@ impl Process {
             .expect("the process has started")
     }
 
+    /// `None` until the process has started.
+    pub(super) fn ask_for_stats(&self) -> Option<sync_mpsc::Receiver<Stats>> {
+        self.transport
+            .borrow()
+            .as_ref()
+            .map(|transport| transport.ask_for_stats())
+    }
+
+    pub(super) fn is_service(&self) -> bool {
+        SERVICES.contains(&self.host)
+    }
+
     pub(super) fn owner(&self) -> String {
         format!("pid:{}:host:{}", self.pid, self.host)
     }
@@ -182,6 +206,13 @@ impl Process {
     }
 
     pub(super) fn send_job(&self, job: Job) -> JobId {
+        let scenario = &self.world.scenario;
+        let mut job = Job {
+            sender: self.host,
+            sender_pid: self.pid,
+            timeout: scenario.call_timeout.filter(|_| job.kind == Kind::Call),
+            ..job
+        };
         let mut history = self.world.history.borrow_mut();
         let id = history.jobs.len();
         history.note(
@@ -194,6 +225,23 @@ impl Process {
                 job.bytes
             ),
         );
+        let is_now = |start| (start..start + BUG_TIME).contains(&now());
+        let copies = match scenario.bug {
+            Some(Bug::DropsInnerCalls) if job.kind == Kind::InnerCall => 0,
+            Some(Bug::Drops(start)) if is_now(start) => 0,
+            Some(Bug::Rejects(start)) if is_now(start) => {
+                job.rejected_at = Some(now());
+                0
+            }
+            Some(Bug::SendsTwice(start)) if is_now(start) => 2,
+            _ => 1,
+        };
+        (0..copies).for_each(|_| self.send_packet(id, &job));
+        history.jobs.push(job);
+        id
+    }
+
+    fn send_packet(&self, id: JobId, job: &Job) {
         let packet_id = packet::new_id();
         let is_call = matches!(job.kind, Kind::Call | Kind::InnerCall);
         let sender = &self.reply_queue["imq:".len()..];
@@ -205,32 +253,32 @@ impl Process {
                 fans_out: false,
                 settle_time: seconds(7),
             };
-            drop(self.request(Request::Publish(event)));
-        } else {
-            let queue = if job.is_in_backlog {
-                BACKLOG_QUEUE
-            } else {
-                WORK_QUEUE
-            };
-            self.send(Outgoing {
-                is_tracked: true,
-                id: Some(packet_id),
-                delay: Some(job.delay).filter(|delay| !delay.is_zero()),
-                call: is_call.then_some(CallOptions { timeout: None }),
-                ..self.outgoing(queue.into(), packet)
-            });
-            self.sent_jobs
-                .borrow_mut()
-                .insert(self.last_ticket.get(), id);
+            return drop(self.request(Request::Publish(event)));
         }
-        history.jobs.push(job);
-        id
+        let queue = if job.is_in_backlog {
+            BACKLOG_QUEUE
+        } else {
+            WORK_QUEUE
+        };
+        self.send(Outgoing {
+            is_tracked: true,
+            id: Some(packet_id),
+            delay: Some(job.delay).filter(|delay| !delay.is_zero()),
+            call: is_call.then_some(CallOptions {
+                timeout: job.timeout,
+            }),
+            ..self.outgoing(queue.into(), packet)
+        });
+        self.sent_jobs
+            .borrow_mut()
+            .insert(self.last_ticket.get(), id);
     }
 
     /// What rpc does at SIGTERM: `destroy()`, and a second later `process.exit(0)`.
     pub(super) async fn terminate(self: &Rc<Self>) {
         self.inside(async |process| {
             process.note("gets SIGTERM");
+            process.note_end(End::Orderly, CLOSE_TIME);
             let destroyed = Rc::clone(&process);
             process.spawn(async move { destroyed.destroy().await });
             sleep(SHUTDOWN_TIMEOUT).await;
@@ -242,10 +290,11 @@ impl Process {
     pub(super) async fn destroy_and_kill(self: &Rc<Self>) {
         self.inside(async |process| {
             process.note("is destroyed");
+            process.note_end(End::Orderly, CLOSE_TIME);
             process.destroy().await;
             sleep(SHUTDOWN_TIMEOUT).await;
             process.note("gets SIGKILL");
-            process.note_disturbance(false, CLOSE_TIME);
+            process.note_end(End::KilledAfterStop, CLOSE_TIME);
             process.program.kill();
         })
         .await;
@@ -270,17 +319,29 @@ impl Process {
 
     fn open(self: &Rc<Self>) {
         let scenario = &self.world.scenario;
-        let settings = Settings {
+        let mut settings = Settings {
             routing: Config {
-                outbox_bytes: scenario.redeliver.then_some(64_000_000),
+                outbox_bytes: scenario.redeliver.then_some(scenario.outbox_bytes),
                 ..Config::default()
             },
+            lease_limits: LeaseLimits::default(),
             owner: self.owner(),
             first_queue: self.reply_queue.clone(),
             max_message_bytes: 32 << 20,
-
             tls: None,
         };
+        if scenario.has_small_limits {
+            settings.routing.poll_depth = 3;
+            settings.lease_limits = LeaseLimits {
+                page_keys: 4,
+                step_keys: 3,
+                step_bytes: 200,
+                round_keys: 8,
+            };
+        }
+        if let Some(Bug::ResendsAfter(time)) = scenario.bug {
+            settings.routing.resend_after = time;
+        }
         let has_events = Arc::new(Notify::new());
         let waker = Arc::clone(&has_events);
         let transport = Transport::start(settings, Arc::new(move || waker.notify_one())).unwrap();
@@ -305,7 +366,7 @@ impl Process {
             self.reply_queue.clone(),
             reader(None),
         )));
-        if self.host != CLIENT {
+        if self.is_service() {
             drop(self.request(Request::Open(
                 WORK_READER,
                 WORK_QUEUE.into(),
@@ -406,7 +467,7 @@ impl Process {
     async fn die(self: &Rc<Self>, death: Death) {
         if !self.is_exiting.replace(true) {
             self.note(&format!("crashes: {death:?}"));
-            self.note_disturbance(true, CLOSE_TIME);
+            self.note_end(End::Crash, CLOSE_TIME);
             let processes = Rc::clone(&self.processes);
             let host = self.host;
             self.world.launch(host, async move {
@@ -426,23 +487,44 @@ impl Process {
         pending().await
     }
 
-    /// The messages that this process has now may have to wait until another consumer takes over.
-    pub(super) fn note_disturbance(&self, is_crash: bool, pops_end_after: Duration) {
-        self.world
-            .history
-            .borrow_mut()
-            .disturbances
-            .push(Disturbance {
-                from: now(),
-                until: now() + pops_end_after,
-                delay_of_started: TAKEOVER_TIME,
-                delay_of_confirmed: TAKEOVER_TIME,
-                delay_in_flight: TAKEOVER_TIME,
-                delay_of_new: Duration::ZERO,
-                is_crash,
-                may_lose: !self.world.scenario.safe_delivery,
-                may_lose_plain: false,
+    /// The messages that this process has now may run again, or may be lost without `safeDelivery`.
+    pub(super) fn note_end(&self, end: End, pops_end_after: Duration) {
+        let (from, until, is_crash) = (now(), now() + pops_end_after, end == End::Crash);
+        let delay = if end == End::Orderly {
+            SHUTDOWN_TIMEOUT
+        } else {
+            TAKEOVER_TIME
+        };
+        let mut history = self.world.history.borrow_mut();
+        history.interruptions.push(Interruption {
+            host: self.host,
+            ended_pid: Some(self.pid),
+            from,
+            until,
+            is_crash,
+        });
+        history.disturbances.push(Disturbance {
+            from,
+            until,
+            noticed_at: until,
+            delay_of_started: delay,
+            delay_of_confirmed: delay,
+            delay_in_flight: delay,
+            is_crash,
+            may_lose: !self.world.scenario.safe_delivery,
+            ..Disturbance::default()
+        });
+        let is_other_service = |other: &Rc<Self>| other.is_service() && other.pid != self.pid;
+        if is_crash && !self.processes.living().iter().any(is_other_service) {
+            // No subscriber is left until the restart.
+            history.disturbances.push(Disturbance {
+                from,
+                until: from + RESTART_DELAY + CLOSE_TIME,
+                noticed_at: Time::MAX,
+                may_lose_events: true,
+                ..Disturbance::default()
             });
+        }
     }
 
     async fn unblocked(&self) {
@@ -461,7 +543,7 @@ impl Process {
         self.last_ticket.get()
     }
 
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         format!("{}/{}", self.host, self.pid)
     }
 

@@ -211,7 +211,16 @@ fn random_command(random: &mut Rng) -> Cmd {
         5 => command("RPOP", (list, random.bool().then_some(count))),
         6 => command("LMOVE", (list, lease, end, other_end)),
         7 => command("LLEN", list),
-        8 => command("LPOS", (list, packet)),
+        8 => command(
+            "LPOS",
+            (
+                list,
+                packet,
+                random.bool().then_some(("RANK", -1)),
+                "MAXLEN",
+                count,
+            ),
+        ),
         9 => command("LRANGE", (list, small, other_small)),
         10 => LEASE_MORE.eval(("q", lease, other_lease), count),
         11 => command("DEL", (list, lease)),
@@ -238,14 +247,20 @@ fn random_command(random: &mut Rng) -> Cmd {
         20 => FORCE_REPLIES.eval((list, "q:never-written"), (packet, other_packet)),
         21 => MOVE_DUE.eval(("q:delayed", list), small),
         22 => POP_MORE.eval((list, "q:never-written"), (count, 9)),
-        23 => POSITIONS.eval(list, (packet, other_packet)),
+        23 => POSITIONS.eval(list, (random.u8(..3), count, packet, other_packet)),
         24 => relist.eval(("q:index", "q:heartbeats", lease), (packet, count)),
         25 => move_leases.eval(
             ("q:index", list, lease, other_lease),
-            (end, if random.bool() { "keep" } else { "remove" }),
+            (count, end, if random.bool() { "keep" } else { "remove" }),
         ),
-        26 => renew.eval(("q:index", lease, other_lease), count),
-        27 => retry.eval(("q:index", "q", "q:delayed", lease), (1, 0.5, 3_600_000)),
+        26 => renew.eval(
+            ("q:index", lease, other_lease, other_lease, lease),
+            (count, 1, 2),
+        ),
+        27 => retry.eval(
+            ("q:index", "q", "q:delayed", lease, other_lease),
+            (count, 1, 3_600_000, 0.5, 0.9),
+        ),
         28 => dead_letter.eval(
             (
                 "q:index",

@@ -142,11 +142,7 @@ impl Database {
                     .for_each(|moved| push(target, args[3] == "LEFT", moved.clone()));
                 element(moved)
             }
-            b"LPOS" => self
-                .list(key)?
-                .iter()
-                .position(|element| *element == args[1])
-                .map_or(Reply::Nil, count),
+            b"LPOS" => position(self.list(key)?, &args[1], &args[2..]).map_or(Reply::Nil, count),
             b"LRANGE" => texts(range(self.list(key)?, &args[1], &args[2])),
             b"ZADD" => count(add_members(self.sorted_set(key)?, &args[1..])),
             b"ZSCORE" => self
@@ -259,6 +255,20 @@ fn push(list: &mut VecDeque<Bytes>, is_left: bool, element: Bytes) {
         list.push_front(element)
     } else {
         list.push_back(element)
+    }
+}
+
+/// The options are `RANK -1`, and then `MAXLEN count`. The transport never searches a whole list.
+fn position(list: &VecDeque<Bytes>, element: &Bytes, options: &[Bytes]) -> Option<usize> {
+    let [.., name, depth] = options else {
+        panic!("LPOS has no MAXLEN");
+    };
+    let depth = number(depth) as usize;
+    assert!(name == "MAXLEN" && depth > 0, "LPOS searches a whole list");
+    let is_match = |index: &usize| list[*index] == element;
+    match options[0] == "RANK" {
+        true => (0..list.len()).rev().take(depth).find(is_match),
+        false => (0..list.len()).take(depth).find(is_match),
     }
 }
 

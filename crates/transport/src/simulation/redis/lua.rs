@@ -15,6 +15,8 @@ pub(super) struct Scripts {
     compiled: RefCell<HashMap<Bytes, Function>>,
     /// After its first write, a script may go on although Redis is full.
     has_written: Rc<Cell<bool>>,
+    /// A text to replace in each script, and its replacement.
+    pub(super) change: Cell<Option<(&'static str, &'static str)>>,
 }
 
 impl Scripts {
@@ -51,6 +53,7 @@ impl Scripts {
             lua,
             compiled: RefCell::default(),
             has_written,
+            change: Cell::new(None),
         }
     }
 
@@ -67,7 +70,11 @@ impl Scripts {
                 .unwrap();
         }
         let mut compiled = self.compiled.borrow_mut();
-        let compile = || self.lua.load(&request[1][..]).into_function().unwrap();
+        let compile = || {
+            let (text, replacement) = self.change.get().unwrap_or_default();
+            let code = String::from_utf8_lossy(&request[1]).replace(text, replacement);
+            self.lua.load(code).into_function().unwrap()
+        };
         let script = compiled.entry(request[1].clone()).or_insert_with(compile);
         self.has_written.set(false);
         match script.call(()) {

@@ -11,6 +11,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 use std::future::pending;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ use self::database::{Database, number, ok, text};
 use self::lua::Scripts;
 use super::history::History;
 use super::pausable::Pausable;
-use super::scenario::Host;
+use super::scenario::{Cut, Host};
 use super::{ms, now};
 use crate::connection::args;
 use crate::resp::{Parser, Reply};
@@ -37,6 +38,9 @@ use crate::system::random;
 /// On a slow link, each direction adds this latency, and carries this many bytes in each ms.
 const SLOW_LATENCY: Duration = ms(100);
 const SLOW_BYTES_PER_MS: usize = 1000;
+
+/// How often a connection looks whether its one-way cut has healed.
+const CUT_POLL_INTERVAL: Duration = ms(50);
 
 const MAX_COMMAND_BYTES: usize = 512 << 20;
 
@@ -61,6 +65,8 @@ pub(super) struct Server {
     pub(super) is_leaving: Cell<bool>,
     pub(super) drops_replies: Cell<bool>,
     pub(super) refuses_connections: Cell<bool>,
+    /// The host whose connections carry nothing in one direction. As TCP does, they deliver all when the cut heals.
+    pub(super) one_way_cut: Cell<Option<(IpAddr, Cut)>>,
     /// How many LPUSH commands its clients have sent.
     pub(super) pushes: Cell<usize>,
     has_core_acl: bool,
@@ -87,6 +93,7 @@ impl Server {
             is_leaving: Cell::new(false),
             drops_replies: Cell::new(false),
             refuses_connections: Cell::new(false),
+            one_way_cut: Cell::new(None),
             pushes: Cell::new(0),
             has_core_acl,
             history,
@@ -96,6 +103,11 @@ impl Server {
             clients: RefCell::default(),
             blocked: RefCell::default(),
         }
+    }
+
+    /// Plants a bug: replaces a text in each script.
+    pub(super) fn change_scripts(&self, text: &'static str, replacement: &'static str) {
+        self.scripts.change.set(Some((text, replacement)));
     }
 
     /// Its current process.
@@ -196,11 +208,14 @@ impl Server {
         let mut output = Vec::new();
         let mut blocked_until = None;
         let mut has_quit = false;
+        let peer = socket.peer_addr().ok()?.ip();
+        let is_cut = |directions| self.one_way_cut.get() == Some((peer, directions));
         loop {
             if self.clients.borrow().get(&client)?.is_ignored {
                 input.clear();
             }
             while blocked_until.is_none()
+                && !is_cut(Cut::ToBroker)
                 && let Some(request) = parser.take(&mut input).unwrap()
             {
                 let request =
@@ -217,10 +232,12 @@ impl Server {
             if !output.is_empty() && self.drops_replies.get() {
                 return None;
             }
-            if !self.clients.borrow().get(&client)?.is_muted {
+            if self.clients.borrow().get(&client)?.is_muted {
+                output.clear();
+            } else if !is_cut(Cut::FromBroker) {
                 self.write(&mut socket, &output).await?;
+                output.clear();
             }
-            output.clear();
             if has_quit {
                 return None;
             }
@@ -238,7 +255,8 @@ impl Server {
                     encode(&pushed?, &mut output);
                     blocked_until = None;
                 }
-                count = socket.read_buf(&mut input) => {
+                () = sleep(CUT_POLL_INTERVAL), if is_cut(Cut::FromBroker) || is_cut(Cut::ToBroker) => {}
+                count = socket.read_buf(&mut input), if !is_cut(Cut::ToBroker) => {
                     let count = count.ok().filter(|count| *count > 0)?;
                     if self.is_slow.get() {
                         // What else has arrived meanwhile has had the same latency.

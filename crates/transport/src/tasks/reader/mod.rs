@@ -20,12 +20,14 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use redis::Cmd;
+use imqueue_udp_net::Level;
+use redis::{Cmd, cmd};
 use tokio::select;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
+use crate::broker::Broker;
 use crate::broker_io::probe;
 use crate::connection::{Connection, command, describe};
 use crate::context::Context;
@@ -52,7 +54,7 @@ const SLOT_HOLD_TIME: Duration = Duration::from_millis(50);
 /// a slow broker would never be served.
 const LONG_SLOT_HOLD_TIME: Duration = Duration::from_secs(2);
 
-/// How long a message whose pop has lost its slots waits for a new slot. No message waits longer for the event loop.
+/// How long a message whose pop has lost its slots waits for a new slot. That is as long as for the event loop.
 const NEW_SLOT_TIMEOUT: Duration = START_TIMEOUT;
 
 /// While a reader waits for a slot, the reader sends a command this often. So `doctor` can tell a busy process from a
@@ -79,8 +81,8 @@ const REFUSED_POP_DELAY: Duration = Duration::from_secs(1);
 /// The delay before `CLIENT UNBLOCK` is sent again, if the pop has not reached Redis yet. `stop()` waits meanwhile.
 const UNBLOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// How long a connection that we have given up is still read. After a network partition, that connection may still
-/// bring a message. Without a lease, that message is the only copy.
+/// A connection that we have replaced is still read, until it has been silent for this much longer. After a network
+/// partition, that connection may still bring a message. Without a lease, that message is the only copy.
 const LAST_READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 const STOPPED: &str = "the reader was stopped";
@@ -107,6 +109,17 @@ struct ReadWatch {
     deadline: Cell<Option<Instant>>,
     /// Cancelled when another connection takes over. The pending read is then the last on this connection.
     retired: CancellationToken,
+    /// Whether a pop without a lease waits for its reply. If that reply never comes, a message may be lost.
+    has_unleased_pop: Cell<bool>,
+}
+
+/// A share in [`Broker::unleased_pops`].
+struct PendingPop(Rc<Broker>, usize);
+
+impl Drop for PendingPop {
+    fn drop(&mut self) {
+        self.0.unleased_pops.update(|pops| pops - self.1);
+    }
 }
 
 /// Reads until the connection closes or is given up, or the receiver ends. Returns the reason, for the debug log.
@@ -127,11 +140,7 @@ pub(crate) async fn read(
         BLOCK_TIME
     };
     let reader = Reader {
-        deliverer: Deliverer {
-            context: Rc::clone(context),
-            receiver: Rc::clone(receiver),
-            link: Rc::clone(link),
-        },
+        deliverer: Deliverer::new(context, receiver, link),
         watch: Rc::clone(&watch),
         connection,
         block_time,
@@ -146,21 +155,70 @@ pub(crate) async fn read(
         due_check_at: Instant::now(),
     };
     let mut reading = Box::pin(reader.run());
-    let reason = select! {
+    let (reason, has_ended) = select! {
         biased;
-        reason = &mut reading => return reason,
-        () = link.redis_lost.cancelled() => "the broker was dropped",
-        () = overdue(context, link, &watch, block_time) => "no reply, although the broker answers the writer",
-        () = unblock_when_closed(context, receiver, link, &watch, client_id) => STOPPED,
+        reason = &mut reading => (reason, true),
+        () = link.redis_lost.cancelled() => ("the broker was dropped".to_owned(), false),
+        () = overdue(context, link, &watch, block_time) => ("no reply, although the broker answers the writer".to_owned(), false),
+        () = unblock_when_closed(context, receiver, link, &watch, client_id) => (STOPPED.to_owned(), false),
     };
     // The pending read goes on in the background, since its reply may have the only copy of a message.
     watch.retired.cancel();
+    let closed_by = has_ended.then(|| reason.clone());
+    let (shared, receiver, link) = (Rc::clone(context), Rc::clone(receiver), Rc::clone(link));
     context.spawn_once(async move {
-        while timeout(LAST_READ_TIMEOUT, &mut reading).await.is_err()
-            && watch.deadline.get().is_none()
-        {}
+        let closed_by = match closed_by {
+            Some(reason) => Some(reason),
+            None => select! {
+                biased;
+                reason = &mut reading => Some(reason),
+                () = silent_for(LAST_READ_TIMEOUT, &watch) => None,
+            },
+        };
+        drop(reading);
+        if watch.has_unleased_pop.get() {
+            warn_of_lost_pop(&shared, &receiver, &link, closed_by).await;
+        }
     });
-    reason.to_owned()
+    reason
+}
+
+/// Resolves when the reply to the pending read has been overdue for this time. Bytes that arrive move its deadline.
+async fn silent_for(time: Duration, watch: &ReadWatch) {
+    loop {
+        let deadline = watch.deadline.get();
+        sleep_until(deadline.unwrap_or_else(Instant::now) + time).await;
+        if deadline.is_some() && watch.deadline.get() == deadline {
+            return;
+        }
+    }
+}
+
+/// A pop without a lease has got no reply. `closed_by` says why its connection has closed, and is `None` if the
+/// connection has stayed silent.
+///
+/// The end of a Redis closes all idle pops, and has its own lines in the log. So a closed connection counts only if
+/// its Redis lives on.
+async fn warn_of_lost_pop(
+    context: &Context,
+    receiver: &Receiver,
+    link: &Link,
+    closed_by: Option<String>,
+) {
+    if closed_by.is_some() {
+        link.broker.replied(context, &cmd("PING")).await;
+        if link.redis_lost.is_cancelled() {
+            return;
+        }
+    }
+    let problem = format!(
+        "a pop from {} got no reply ({}). If Redis had handed out messages, they are lost",
+        receiver.queue,
+        closed_by
+            .as_deref()
+            .unwrap_or("the connection has been silent for a minute")
+    );
+    context.log_about(&link.broker, Level::Warn, "popUnanswered", problem);
 }
 
 /// Resolves when the reader's connection is silent, although the broker replies on the writer.
@@ -294,6 +352,7 @@ impl Reader {
                 .clamp(1, if self.allows_scripts { MAX_COUNT } else { 2 });
         } else {
             drop(slots);
+            self.deliverer.on_queue_empty();
         }
         let refusal = result?;
         if !self.has_ended() {
@@ -465,11 +524,26 @@ impl Reader {
     ) -> io::Result<Option<String>> {
         let first = match self.has_leases {
             _ if self.has_ended() => return Ok(None),
-            false => self.pop_plain(block_time, taken).await?,
+            false => {
+                let _pending = self.count_unleased_pop();
+                self.watch.has_unleased_pop.set(true);
+                let first = self.pop_plain(block_time, taken).await?;
+                self.watch.has_unleased_pop.set(false);
+                first
+            }
             true => self.pop_leased(block_time, taken).await?,
         };
         self.connection.check_all_sent()?;
         Ok(first.error().map(Into::into))
+    }
+
+    /// Counts a pop for its broker until the result is dropped, so that the end of the transport can warn of the pop.
+    /// The client of a reply queue ends with the transport, and needs no more replies.
+    fn count_unleased_pop(&self) -> PendingPop {
+        let Deliverer { link, receiver, .. } = &self.deliverer;
+        let count = usize::from(!receiver.is_reply_queue);
+        link.broker.unleased_pops.update(|pops| pops + count);
+        PendingPop(Rc::clone(&link.broker), count)
     }
 
     fn report(&self, step: &'static str, action: &str, error: &str) {

@@ -1,0 +1,39 @@
+'use strict';
+
+// A service without `concurrency` can hold a whole backlog as leases. Each is a key of its own.
+
+const {
+    BacklogProcess,
+    QUEUE_KEY,
+    waitForHandlers,
+} = require('../../../scripts/workload/backlog.js');
+const { exit, testFleet } = require('./fleet.js');
+
+const COUNT = 100_000;
+
+testFleet(
+    'should move 100,000 leases, while their service runs and after its death',
+    async fleet => {
+        const [first, second] = await fleet.brokers(2);
+        const settings = { manager: {}, safeDelivery: true };
+        const sender = fleet.keep(new BacklogProcess({ ...settings, brokers: [first] }));
+        const worker = fleet.keep(new BacklogProcess({ ...settings, brokers: [first, second] }));
+
+        await sender.call('send', COUNT);
+        await worker.call('work', { count: COUNT, handler: 'hanging' });
+        await waitForHandlers([worker], COUNT);
+
+        const plan = await fleet.drain(first, '--dry-run');
+
+        expect(plan).toEqual(exit(0, /wait +imq:Backlog:worker:\*: \d+ running jobs/));
+        expect(await fleet.drain(first)).toEqual(exit(0, `${COUNT} messages were moved`));
+        expect(await second.call('LLEN', QUEUE_KEY)).toBe(0);
+        expect(await worker.call('stats')).toMatchObject({ repeated: 0 });
+
+        await worker.close();
+        const third = await fleet.broker();
+
+        expect(await fleet.drain(second)).toEqual(exit(0, `${COUNT} messages were moved`));
+        expect(await third.call('LLEN', QUEUE_KEY)).toBe(COUNT);
+    },
+);

@@ -1,0 +1,147 @@
+'use strict';
+
+// What a backlog costs. A client sends plain messages to one broker while no service runs, and then
+// two services work them off. A second table has a service that is killed while it holds the whole
+// backlog, and a third has handlers that wait.
+//
+//   --largest N   the largest backlog. The smaller ones are a tenth and a hundredth. Default: 1000000
+
+const ensureRedis = require('../lib/testing/ensure-redis.js');
+const { startFleet } = require('../lib/testing/index.js');
+const { BacklogProcess, QUEUE_KEY, waitForHandlers } = require('../scripts/workload/backlog.js');
+const { coreVersion } = require('../scripts/workload/imqueue.js');
+const { monotonicNow, waitFor } = require('../scripts/workload/wait.js');
+const { readCounts } = require('./options.js');
+const { printHeader, printRow } = require('./report.js');
+const { SUBJECTS } = require('./subjects.js');
+const { cpuTime } = require('./usage.js');
+
+const BOTH_OPTIONS = 'this package, with `redeliver` and `safeDelivery`';
+const COMPARED = ['core alone', 'this package', BOTH_OPTIONS];
+
+/** Redis logs each command that takes longer, in µs. */
+const SLOW_LOG = ['--slowlog-log-slower-than', '500', '--slowlog-max-len', '100000'];
+
+const format = (number, digits = 0) =>
+    number.toLocaleString('en', { maximumFractionDigits: digits, minimumFractionDigits: digits });
+
+/** Runs `measure` with a new broker, on which a living client has left `count` messages. */
+async function withBacklog(subject, count, measure) {
+    const fleet = await startFleet({ args: SLOW_LOG, brokers: 1 });
+    const [broker] = fleet.brokers;
+    const processes = [];
+    const start = () =>
+        processes[processes.push(new BacklogProcess({ ...subject, brokers: [broker] })) - 1];
+
+    try {
+        const client = start();
+
+        await client.call('send', count);
+        await waitFor(async () => (await broker.call('LLEN', QUEUE_KEY)) === count, 120_000);
+        return await measure({ broker, client, start });
+    } finally {
+        await Promise.all(processes.map(child => child.close()));
+        await fleet.stop();
+    }
+}
+
+/** The duration in ms, and the name. The duration includes any time for which Redis had no core. */
+async function slowestCommand(broker) {
+    const entries = await broker.call('SLOWLOG', 'GET', 100_000);
+    const [, , micros, [name]] = entries.toSorted((a, b) => b[2] - a[2])[0] ?? [0, 0, 0, []];
+
+    return name ? `${format(micros / 1000, 1)} (${name.toUpperCase()})` : 'below 0.5';
+}
+
+function workOff(subject, count) {
+    return withBacklog(subject, count, async ({ broker, client, start }) => {
+        const services = [start(), start()];
+
+        await Promise.all(services.map(service => service.call('stats')));
+        const [startedAt, cpuBefore] = [monotonicNow(), cpuTime([broker.pid])];
+
+        await Promise.all(services.map(one => one.call('work', { count, handler: 'uneven' })));
+        const stats = await waitForHandlers(services, count);
+
+        return [
+            format((monotonicNow() - startedAt) / 1000, 1),
+            format((cpuTime([broker.pid]) - cpuBefore) / count, 1),
+            (await client.call('stats')).peakMb,
+            Math.max(...stats.map(({ peakMb }) => peakMb)),
+            await slowestCommand(broker),
+        ];
+    });
+}
+
+function takeOver(count) {
+    return withBacklog(SUBJECTS[BOTH_OPTIONS], count, async ({ broker, start }) => {
+        const [victim, successor] = [start(), start()];
+
+        await victim.call('work', { count, handler: 'hanging' });
+        const [{ peakMb }] = await waitForHandlers([victim], count);
+
+        await victim.close();
+        const killedAt = monotonicNow();
+
+        await successor.call('work', { count, handler: 'quick' });
+        await waitForHandlers([successor], count);
+        return [
+            peakMb,
+            format((monotonicNow() - killedAt) / 1000, 1),
+            await slowestCommand(broker),
+        ];
+    });
+}
+
+function startRate(subject, count) {
+    return withBacklog(subject, count, async ({ start }) => {
+        const service = start();
+
+        await service.call('work', { count, handler: 'waiting' });
+        const [{ firstAt, lastAt }] = await waitForHandlers([service], count);
+
+        return format((1000 * count) / (lastAt - firstAt));
+    });
+}
+
+async function main() {
+    const { largest } = readCounts({ largest: 1_000_000 });
+    const [small, medium, waiting] = [100, 10, 50].map(part => Math.ceil(largest / part));
+
+    await ensureRedis();
+    console.log(`Core ${coreVersion}, Node.js ${process.version}\n`);
+    printHeader([
+        'backlog',
+        'setup',
+        'time, s',
+        'CPU of Redis for a message, µs',
+        'memory of the client, MB',
+        'memory of a service, MB',
+        'slowest command, ms',
+    ]);
+    for (const count of [small, medium, largest]) {
+        for (const name of COMPARED) {
+            printRow([format(count), name, ...(await workOff(SUBJECTS[name], count))]);
+        }
+    }
+    console.log();
+    printHeader([
+        'leases',
+        'memory of the killed service, MB',
+        'until all have run again, s',
+        'slowest command, ms',
+    ]);
+    for (const count of [small, medium]) {
+        printRow([format(count), ...(await takeOver(count))]);
+    }
+    console.log();
+    printHeader([`${format(waiting)} handlers that wait for 1 s`, 'starts a second']);
+    for (const [name, subject] of Object.entries(SUBJECTS)) {
+        printRow([name, await startRate(subject, waiting)]);
+    }
+}
+
+main().catch(error => {
+    console.error(`bench: ${error.message}`);
+    process.exit(2);
+});

@@ -1,0 +1,122 @@
+//! Moves the messages of a plan, batch by batch. The queues take turns, so that a long backlog holds up no other queue.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Instant;
+
+use super::error::DrainError;
+use super::peers::WriteOutcome;
+use super::plan::{Key, MAX_LEASE_BATCH_LEN, Move, Origin};
+use super::source::Batch;
+use super::{Drain, Result};
+use crate::log::PROGRESS;
+
+const BATCHES_PER_TURN: usize = 16;
+
+impl Drain {
+    /// Moves messages until none is left, or until `end`.
+    pub(super) async fn move_batches(&mut self, moves: Vec<Move>, end: Instant) -> Result<()> {
+        let mut queues = BTreeMap::<_, VecDeque<_>>::new();
+        for item in moves
+            .into_iter()
+            .filter(|item| item.origin == Origin::Staged || item.is_lease())
+        {
+            queues
+                .entry(item.turn().to_owned())
+                .or_default()
+                .push_back(item);
+        }
+        let mut turns = VecDeque::from_iter(queues);
+        turns.rotate_left(turns.partition_point(|(name, _)| *name <= self.last_turn));
+
+        let mut result = Ok(());
+        while let Some((queue, mut moves)) = turns.pop_front() {
+            self.last_turn.clone_from(&queue);
+            self.peers.refresh(&self.source.run_id);
+            let finished = match moves[0].is_lease() {
+                true => self.move_leases(moves.make_contiguous(), &queue).await,
+                false => self
+                    .move_from_key(&moves[0].key, &moves[0].destination)
+                    .await
+                    .map(usize::from),
+            };
+            match finished {
+                Ok(count) => drop(moves.drain(..count)),
+                // Another queue may still fit.
+                Err(error @ (DrainError::NoRoom { .. } | DrainError::KeyRefused(_))) => {
+                    result = Err(error);
+                    moves.clear();
+                }
+                Err(error) => return Err(error),
+            }
+            if !moves.is_empty() {
+                turns.push_back((queue, moves));
+            }
+            if end <= Instant::now() || self.must_stop() {
+                break;
+            }
+        }
+        result
+    }
+
+    /// Moves one batch of the leases at the start of `moves`. Returns how many moves are finished.
+    async fn move_leases(&mut self, moves: &[Move], queue: &str) -> Result<usize> {
+        let fill = self.fill();
+        let (max_len, max_bytes) = self.peers.batch_limits(fill);
+        let leases = moves.iter().take(max_len.min(MAX_LEASE_BATCH_LEN) as usize);
+        let count = leases.take_while(|item| item.is_lease()).count();
+        let taken = self.source.take_leases(&moves[..count], max_bytes).await?;
+        if taken.batch.len() > 0 {
+            // If the write fails, the leases stay staged, and the next scan finds them.
+            let outcome = self.peers.write(queue, &taken.batch, fill).await;
+            if self.is_written(outcome, queue, &taken.batch)? {
+                self.source.drop_leases(&taken.staged).await?;
+            }
+        }
+        Ok(taken.count)
+    }
+
+    /// Moves a few batches of a staged key. Returns whether the key is empty now.
+    async fn move_from_key(&mut self, key: &Key, destination: &str) -> Result<bool> {
+        let fill = self.fill();
+        let mut batch = self
+            .source
+            .read(key, 0, self.peers.batch_limits(fill))
+            .await?;
+        for left in (0..BATCHES_PER_TURN).rev() {
+            if batch.len() == 0 {
+                break;
+            }
+            // The source reads the next batch while the target writes this one.
+            let limits = if left == 0 || self.must_stop() {
+                (0, 0)
+            } else {
+                self.peers.batch_limits(fill)
+            };
+            let (outcome, next) = tokio::join!(
+                self.peers.write(destination, &batch, fill),
+                self.source.read(key, batch.len(), limits),
+            );
+            if !self.is_written(outcome, destination, &batch)? {
+                break;
+            }
+            self.source.delete(key, &batch).await?;
+            batch = next?;
+        }
+        Ok(batch.total == 0)
+    }
+
+    /// Counts a batch that a target has taken. Returns false if another target may take the batch, and fails if none can.
+    fn is_written(&self, outcome: WriteOutcome, destination: &str, batch: &Batch) -> Result<bool> {
+        match outcome {
+            WriteOutcome::Written => {
+                PROGRESS.inc(batch.len());
+                Ok(true)
+            }
+            WriteOutcome::Retry => Ok(false),
+            WriteOutcome::NoRoom if self.peers.refuses(destination) => {
+                Err(DrainError::KeyRefused(destination.to_owned()))
+            }
+            WriteOutcome::NoRoom => Err(self.no_room(batch.cost() * batch.total / batch.len())),
+        }
+    }
+}

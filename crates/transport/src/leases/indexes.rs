@@ -1,0 +1,157 @@
+//! Reads the indexes of leases, one page in each step.
+//!
+//! A *takeover* reads the index of a dead consumer, and returns its messages. An *audit* reads our own index, and
+//! compares it with the table. Each page queues the steps for its own keys, and after them the read of the next page.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::rc::Rc;
+
+use imqueue_redis::keys;
+use tracing::debug;
+
+use super::lease::{StoredKey, Verdict};
+use super::peers::ConsumerHeartbeat;
+use super::steps::{LeaseKey, Step, Task};
+use super::{Endpoint, LeaseId, LeaseLimits, LeaseTable, Time};
+
+/// A part of an index, which is sorted by the numbers of its leases.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct IndexPage {
+    /// The lowest number.
+    pub(super) from: LeaseId,
+    pub(super) max_keys: usize,
+}
+
+impl IndexPage {
+    fn first(max_keys: usize) -> Self {
+        Self { from: 1, max_keys }
+    }
+
+    /// An audit begins with a small page. Most indexes are nearly empty, and one round then audits many queues.
+    pub(super) fn first_of_audit(limits: &LeaseLimits) -> Self {
+        Self::first((limits.page_keys / 10).max(2))
+    }
+
+    /// The page after this one, which had these keys. `None` at the end of the index.
+    ///
+    /// The next page repeats the last number, since a lease can have two keys after a drain.
+    fn next(self, names: &[String], limits: &LeaseLimits) -> Option<Self> {
+        let last = names.iter().rev().find_map(|name| number_in(name))?;
+        (names.len() >= self.max_keys).then_some(Self {
+            from: last.max(self.from + 1),
+            max_keys: limits.page_keys,
+        })
+    }
+}
+
+impl LeaseTable {
+    /// Takes the heartbeats of a queue. Begins a takeover from each dead consumer, and stops the takeover from a
+    /// consumer that is back.
+    pub(super) fn judge_peers(
+        &mut self,
+        broker: &Endpoint,
+        queue: &Rc<str>,
+        mut heartbeats: Vec<(String, ConsumerHeartbeat)>,
+    ) {
+        let Some(work) = self.brokers.get_mut(broker) else {
+            return;
+        };
+        heartbeats.retain(|(consumer, _)| *consumer != self.consumer_id);
+        let peers = work.peers.entry(Rc::clone(queue)).or_default();
+        let mut dead = peers.observe(heartbeats);
+
+        work.queued
+            .retain(|step| step.queue != *queue || !peers.is_alive(&step.consumer));
+        dead.retain(|(consumer, _)| {
+            let is_under_way = |step: &Step| step.queue == *queue && step.consumer == *consumer;
+            !work.queued.iter().any(is_under_way)
+        });
+        for (consumer, last) in dead {
+            let verdict = if last.has_stopped() {
+                Verdict::Requeue
+            } else {
+                Verdict::Retry
+            };
+            debug!(%broker, %queue, consumer, ?verdict, "taking over from a dead consumer");
+            let step = Step {
+                queue: Rc::clone(queue),
+                consumer,
+                task: Task::TakeOver(IndexPage::first(self.limits.page_keys), verdict),
+            };
+            self.add_step(broker, step);
+        }
+    }
+
+    /// Returns what has to follow a page of the index of a dead consumer.
+    pub(super) fn take_over(
+        &self,
+        queue: &Rc<str>,
+        page: IndexPage,
+        verdict: Verdict,
+        names: Vec<String>,
+    ) -> Vec<Task> {
+        let next = page.next(&names, &self.limits);
+        // The oldest message of the page has to end up in front.
+        let keys = names.into_iter().rev().map(LeaseKey::foreign).collect();
+        let ends = self
+            .in_chunks(keys)
+            .map(|keys| self.end_step(queue, verdict, keys).task);
+        let last = next.map_or(Task::Unlist, |next| Task::TakeOver(next, verdict));
+        ends.chain([last]).collect()
+    }
+
+    /// Brings the table in line with a page of our own index on a broker.
+    pub(super) fn audit(
+        &mut self,
+        broker: &Endpoint,
+        queue: &Rc<str>,
+        page: IndexPage,
+        names: Vec<String>,
+        now: Time,
+    ) {
+        let next = page.next(&names, &self.limits);
+        let end = next.map_or(Bound::Unbounded, |next| Bound::Excluded(next.from));
+        let indexed = BTreeSet::from_iter(names);
+
+        // A renewal shows whether a key that has left the index is really gone.
+        let is_unindexed = |key: &StoredKey| key.broker == *broker && !indexed.contains(&key.name);
+        let in_page = self.leases.range((Bound::Included(page.from), end));
+        let unindexed = in_page
+            .filter(|(_, lease)| lease.queue == *queue && lease.keys.iter().any(is_unindexed));
+        let mut doubtful = Vec::from_iter(unindexed.map(|(id, _)| *id));
+
+        let mut unknown = Vec::new();
+        for name in indexed {
+            let Some((id, lease)) =
+                number_in(&name).and_then(|id| Some((id, self.leases.get_mut(&id)?)))
+            else {
+                unknown.push(LeaseKey::foreign(name));
+                continue;
+            };
+            if lease.key_mut(broker, &name).is_none() {
+                lease.keys.push(StoredKey {
+                    broker: Endpoint::clone(broker),
+                    name,
+                    due_at: now,
+                });
+                doubtful.push(id);
+            }
+        }
+        for id in doubtful {
+            self.schedule(id, now);
+        }
+        // Redis has restored an older state, or a pop has arrived very late. A second run is safer than a loss.
+        for keys in self.in_chunks(unknown) {
+            self.add_step(broker, self.end_step(queue, Verdict::Requeue, keys));
+        }
+        if let Some(next) = next {
+            self.add_step(broker, self.own_step(queue, Task::Audit(next)));
+        }
+    }
+}
+
+/// The number of the lease with this key.
+pub(super) fn number_in(name: &str) -> Option<LeaseId> {
+    Some(keys::Lease::parse(name)?.consumer_and_number()?.1)
+}

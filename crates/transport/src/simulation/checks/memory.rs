@@ -1,0 +1,91 @@
+//! Safety: a sender keeps no message in memory that its outbox does not count, and keeps nothing in the end.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::Stats;
+use crate::packet::Mark;
+use crate::simulation::history::{Job, Kind};
+use crate::simulation::process::{Process, Processes};
+use crate::simulation::{now, seconds};
+
+const SAMPLE_INTERVAL: Duration = seconds(1);
+
+/// A router frees such a message within 250 ms. A process that is frozen between two samples shows it twice.
+const MAX_SIGHTINGS: usize = 2;
+
+/// What the transports have said about their memory.
+#[derive(Default)]
+struct Watch {
+    question: Option<mpsc::Receiver<Stats>>,
+    /// In how many samples in a row each message was remembered, although it had left the outbox.
+    sightings: BTreeMap<(u64, Mark), usize>,
+}
+
+/// Samples each process for the whole run, and leaves the last sample in [`Process::stats`].
+pub(in crate::simulation) async fn watch_memory(processes: Rc<Processes>) {
+    let mut watches = BTreeMap::<u32, Watch>::new();
+    loop {
+        sleep(SAMPLE_INTERVAL).await;
+        for process in processes.living() {
+            let watch = watches.entry(process.pid).or_default();
+            if let Some(stats) = watch
+                .question
+                .as_ref()
+                .and_then(|answer| answer.try_recv().ok())
+            {
+                let count = |id: &(u64, Mark)| (*id, 1 + watch.sightings.get(id).unwrap_or(&0));
+                watch.sightings = stats.uncounted_messages.iter().map(count).collect();
+                if watch
+                    .sightings
+                    .values()
+                    .any(|count| *count == MAX_SIGHTINGS + 1)
+                {
+                    let problem =
+                        format!("{} keeps a packet that has left its outbox", process.name());
+                    processes.world.violate(problem);
+                }
+                process.stats.replace(stats);
+                watch.question = None;
+            }
+            if watch.question.is_none() {
+                watch.question = process.ask_for_stats();
+            }
+        }
+    }
+}
+
+/// What a process still keeps of its messages, beyond the calls that it waits for. `None` if that is nothing.
+pub(in crate::simulation) fn kept_messages(
+    processes: &Processes,
+    process: &Process,
+) -> Option<String> {
+    let is_open_call = |job: &&Job| {
+        job.sender_pid == process.pid
+            && matches!(job.kind, Kind::Call | Kind::InnerCall)
+            && job.done_at.or(job.rejected_at).is_none()
+            && job
+                .timeout
+                .is_none_or(|timeout| now() < job.sent_at + job.delay + timeout)
+    };
+    let open_calls = processes
+        .world
+        .history
+        .borrow()
+        .jobs
+        .iter()
+        .filter(is_open_call)
+        .count();
+    let stats = process.stats.borrow();
+    let (copies, remembered) = (stats.outbox.messages, stats.remembered_messages);
+    (copies > open_calls || remembered > 0).then(|| {
+        format!(
+            "{} has {copies} messages in its outbox and {remembered} in its backlogs, for {open_calls} open calls",
+            process.name()
+        )
+    })
+}

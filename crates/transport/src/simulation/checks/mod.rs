@@ -1,0 +1,159 @@
+//! What must hold after a run.
+//!
+//! If the setting promises that a fault loses nothing, there is no excuse for a lost message. Otherwise only the
+//! messages that the fault can hit are excused. `../planted.rs` shows that each check can fail.
+//!
+//! | file | what it checks |
+//! | --- | --- |
+//! | `losses.rs` | each message is done, or is a dead letter for a reason |
+//! | `repeats.rs` | each second run has a reason |
+//! | `times.rs` | each message is done in time |
+//! | `memory.rs` | senders keep no more than their outbox counts |
+
+mod losses;
+mod memory;
+mod repeats;
+mod times;
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use std::time::Duration;
+
+pub(super) use self::losses::is_promised;
+pub(super) use self::memory::{kept_messages, watch_memory};
+use super::Time;
+use super::history::{History, Job, JobId, Kind};
+use super::scenario::{Fault, Scenario, Work};
+use super::world::World;
+
+const MAX_CRASHES: usize = 5;
+
+const MAX_SHOWN_VIOLATIONS: usize = 5;
+const MAX_SHOWN_LINES: usize = 70;
+
+/// The result of a run.
+pub(super) struct Report {
+    pub(super) seed: u64,
+    pub(super) faults: usize,
+    pub(super) messages: usize,
+    pub(super) duration: Duration,
+    pub(super) digest: u64,
+    pub(super) log_codes: BTreeSet<&'static str>,
+    /// How many calls have got an error from the transport instead of a reply.
+    pub(super) rejected_calls: usize,
+    /// The kind of each message that is lost without an error, whether or not the setting allows that.
+    pub(super) losses: Vec<Kind>,
+    pub(super) dead_letters: usize,
+    pub(super) violations: Vec<String>,
+    /// The scenario, the violations, and the trace that belongs to the first of them.
+    pub(super) failure: Option<String>,
+}
+
+/// Checks each message. `dead_letters` has a job once for each of its dead letters.
+pub(super) fn check_jobs(world: &World, dead_letters: &[JobId]) {
+    let scenario = &world.scenario;
+    let mut history = world.history.borrow_mut();
+    let mut violations = Vec::new();
+    for (id, job) in history.jobs.iter().enumerate() {
+        let problems = [
+            losses::check_outcome(scenario, &history, job, dead_letters.contains(&id)),
+            repeats::check_runs(scenario, &history, id),
+            times::check_time(scenario, &history, job),
+        ];
+        let describe = |problem| format!("{:?} {id} ({:?}) {problem}", job.kind, job.work);
+        violations.extend(
+            problems
+                .into_iter()
+                .flatten()
+                .map(|problem| (Some(id), describe(problem))),
+        );
+    }
+    history.violations.extend(violations);
+
+    let is_orderly = |fault: Fault| fault.spares_handlers() || fault.is_rollout();
+    // Without `redeliver`, a fault of a broker can make a reply fail. That counts as a crash.
+    let may_count = |fault| !is_orderly(fault) || !scenario.is_safe_against(fault);
+    let crashes: usize = world
+        .brokers
+        .iter()
+        .map(|broker| broker.database.borrow().count_keys("*:crashes:*"))
+        .sum();
+    if crashes > 0
+        && !scenario.faults_overlap
+        && !scenario.has_fault(may_count)
+        && !scenario.has_timeouts()
+    {
+        history.violate(
+            None,
+            format!("{crashes} messages have a count of crashes, but nothing has crashed"),
+        );
+    }
+}
+
+fn can_finish(work: Work) -> bool {
+    !matches!(
+        work,
+        Work::NeverEnds | Work::KillsProcess(_) | Work::Undecodable
+    )
+}
+
+pub(super) fn report(world: &World, duration: Time) -> Report {
+    let history = world.history.borrow();
+    let dead_letters = world.dead_letters();
+    let is_lost = |(id, job): &(JobId, &Job)| {
+        job.done_at.is_none()
+            && job.rejected_at.is_none()
+            && job.timeout.is_none()
+            && !history.has_sender_ended(job)
+            && (job.kind == Kind::Call || !dead_letters.contains(id))
+    };
+    let is_rejected_call =
+        |job: &&Job| job.kind == Kind::Call && job.rejected_at.is_some() && job.done_at.is_none();
+    Report {
+        rejected_calls: history.jobs.iter().filter(is_rejected_call).count(),
+        losses: history
+            .jobs
+            .iter()
+            .enumerate()
+            .filter(is_lost)
+            .map(|(_, job)| job.kind)
+            .collect(),
+        dead_letters: BTreeSet::from_iter(&dead_letters).len(),
+        violations: history
+            .violations
+            .iter()
+            .map(|(_, text)| text.clone())
+            .collect(),
+        seed: world.scenario.seed,
+        faults: world.scenario.faults.len(),
+        messages: history.jobs.len(),
+        duration,
+        digest: history.digest(),
+        log_codes: history.log_codes.clone(),
+        failure: (!history.violations.is_empty())
+            .then(|| describe_failure(&world.scenario, &history)),
+    }
+}
+
+fn describe_failure(scenario: &Scenario, history: &History) -> String {
+    let violations = &history.violations;
+    let mut text = format!(
+        "Seed {} has {} violations.\n{scenario:?}\n\n",
+        scenario.seed,
+        violations.len()
+    );
+    for (_, violation) in violations.iter().take(MAX_SHOWN_VIOLATIONS) {
+        writeln!(text, "  - {violation}").unwrap();
+    }
+    text.push_str("\nThe faults, the logs, and the message of the first violation:\n");
+    let mut shown = BTreeSet::new();
+    let lines = history.lines.iter().filter(|line| match line.job {
+        // As the real logger does, this leaves out a line that repeats.
+        None => shown.insert((&line.text, line.at.as_secs() / 10)),
+        job => job == violations[0].0,
+    });
+    for line in lines.take(MAX_SHOWN_LINES) {
+        writeln!(text, "{line}").unwrap();
+    }
+    text
+}

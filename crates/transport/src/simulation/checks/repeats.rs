@@ -1,0 +1,147 @@
+//! Safety: a message runs again only for a reason that docs/guarantees.md names, and never before its time.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::MAX_CRASHES;
+use crate::simulation::history::{History, Job, JobId, Kind, Outage, Run};
+use crate::simulation::scenario::{Fault, Scenario, Work};
+use crate::simulation::{Time, ms};
+
+/// A sender may take this time to see that a message has left a backlog. Until then, the message counts as waiting.
+const POLL_TIME: Duration = ms(600);
+
+/// A lease is deleted within this time of the answer. A diverted reply holds its lease for two polls.
+const ACKNOWLEDGEMENT_TIME: Duration = ms(600);
+
+pub(super) fn check_runs(scenario: &Scenario, history: &History, id: JobId) -> Option<String> {
+    let job = &history.jobs[id];
+    let runs = job.runs.len();
+    let processes = BTreeSet::from_iter(job.runs.iter().map(|run| run.pid));
+    let has_reason = |position: usize| {
+        let mut earlier_runs = job.runs[..position].iter();
+        earlier_runs.any(|earlier| may_repeat(scenario, history, id, earlier, &job.runs[position]))
+    };
+    // Dates are rounded to whole ms.
+    let is_early = |run: &Run| run.at + ms(2) < job.sent_at + job.delay;
+    let has_skew = scenario.has_fault(|fault| matches!(fault, Fault::ClockSkew(..)));
+
+    if job.kind == Kind::Event {
+        (runs > processes.len()).then(|| "has reached a subscriber twice".into())
+    } else if matches!(job.work, Work::KillsProcess(_)) && scenario.safe_delivery {
+        // Another fault may lose the count, or add to it.
+        (runs != MAX_CRASHES && !scenario.faults_overlap)
+            .then(|| format!("has killed {runs} processes"))
+    } else if !(1..runs).all(has_reason) {
+        Some(format!("has run {runs} times"))
+    } else {
+        (job.runs.iter().any(is_early) && !has_skew)
+            .then(|| "has run before its delay was over".into())
+    }
+}
+
+/// Whether something has happened to the `earlier` run that explains the `later` one. The later run itself explains
+/// nothing: it always begins after the fault.
+fn may_repeat(
+    scenario: &Scenario,
+    history: &History,
+    id: JobId,
+    earlier: &Run,
+    later: &Run,
+) -> bool {
+    let job = &history.jobs[id];
+    let leased_until = acknowledged_at(history, job, earlier);
+    let is_interrupted = history
+        .interruptions
+        .iter()
+        .any(|end| end.hits(earlier) && end.from <= leased_until.min(later.at));
+    // A process that was frozen starts the messages that it had popped, although another consumer has taken over.
+    let has_woken_late = history
+        .interruptions
+        .iter()
+        .any(|end| end.ended_pid.is_none() && end.hits(later) && end.from <= earlier.at);
+    // Redis has restored the message, or its lease.
+    let is_forgotten = history.forgotten_periods.iter().any(|period| {
+        *period.start() <= leased_until && job.sent_at <= *period.end() && *period.end() <= later.at
+    });
+    // Without a copy, the service cannot send its reply again, and retries the request.
+    let has_lost_reply = history.disturbances.iter().any(|fault| {
+        let is_broker_fault = fault.broker.is_some() && fault.may_lose;
+        is_broker_fault && fault.from <= leased_until.min(later.at) && earlier.at <= fault.until
+    });
+    let is_retried =
+        is_interrupted || has_woken_late || has_lost_reply || may_time_out(scenario, job.work);
+
+    is_forgotten
+        || (scenario.safe_delivery && is_retried)
+        || (scenario.redeliver && may_be_resent(scenario, history, id, earlier, later))
+}
+
+/// When the lease of a run has ended at the latest. The acknowledgement waits while its broker is disturbed.
+fn acknowledged_at(history: &History, job: &Job, run: &Run) -> Time {
+    let Some(done_at) = job.done_at else {
+        return Time::MAX;
+    };
+    // Another copy may have been answered before this run has ended.
+    let ended_at = done_at.max(run.at + job.work.duration().unwrap_or_default());
+    let mut time = ended_at + ACKNOWLEDGEMENT_TIME;
+    for fault in &history.disturbances {
+        if fault
+            .broker
+            .is_some_and(|broker| run.broker.starts_with(broker))
+            && fault.from <= time
+        {
+            time = time.max(fault.until);
+        }
+    }
+    time
+}
+
+/// A handler cannot end while its event loop is blocked.
+pub(super) fn may_time_out(scenario: &Scenario, work: Work) -> bool {
+    let is_prolonged = |fault| match (fault, work) {
+        (Fault::BlockEventLoop(blocked), Work::Takes(time)) => {
+            time + blocked >= scenario.handler_timeout
+        }
+        _ => false,
+    };
+    scenario.exceeds_timeout(work) || scenario.has_fault(is_prolonged)
+}
+
+/// Whether the sender had a reason to write this message again. Only an outage of the message's own broker is one,
+/// and after a drain the loss of any broker. A short outage may repeat only a message that was still waiting.
+fn may_be_resent(
+    scenario: &Scenario,
+    history: &History,
+    id: JobId,
+    earlier: &Run,
+    later: &Run,
+) -> bool {
+    let job = &history.jobs[id];
+    let was_open_at = |time: Time| job.done_at.is_none_or(|done_at| time <= done_at + ms(50));
+    let may_have_moved = history.drains.iter().any(|drain| {
+        job.sent_at <= drain.until && drain.from <= later.at && was_open_at(drain.from)
+    });
+    let explains = |outage: &Outage| {
+        let is_its_broker = may_have_moved
+            || outage.waiting.contains(&id)
+            || [earlier, later]
+                .iter()
+                .any(|run| run.broker.starts_with(outage.broker));
+        // Without LPOS, a service that has requeued a call cannot see it leave a backlog. docs/acl.md says so.
+        let seems_waiting =
+            earlier.at + POLL_TIME > outage.from || (scenario.has_core_acl && job.is_in_backlog);
+        // A service that requeues a message becomes a second sender of that message.
+        let is_its_sender = outage
+            .sender
+            .is_none_or(|sender| sender == job.sender || job.is_in_backlog);
+        is_its_broker
+            && is_its_sender
+            && job.sent_at <= outage.until
+            && outage.from <= later.at
+            && (seems_waiting || (outage.is_loss && was_open_at(outage.from)))
+    };
+    // The sender searches for a moved message only among the delayed ones, and the message may have become due.
+    let is_missed_by_search = may_have_moved && !job.delay.is_zero();
+    is_missed_by_search || history.outages.iter().any(explains)
+}

@@ -1,0 +1,134 @@
+//! Shows that each check can fail. Each test plants one bug, and expects the checker to name it. Without the bug, the
+//! same scenario has to pass.
+//!
+//! The bugs are planted in the settings, in the stand-in for `lib/`, or in the text of a script. So the transport has
+//! no code for them.
+
+use std::time::Duration;
+
+use super::scenario::{BROKERS, CLIENT, Cut, Data, Death, Fault, Scenario, Work};
+use super::{ms, run, seconds};
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Bug {
+    /// A client gives a broker up after this time, instead of 12 s.
+    ResendsAfter(Duration),
+    /// The model of Redis replaces the first text with the second in each script.
+    Script(&'static str, &'static str),
+    /// A service never sends its own calls.
+    DropsInnerCalls,
+    /// From this time, for half a second, the client drops its messages.
+    Drops(Duration),
+    /// The same, but the client gets an error for each.
+    Rejects(Duration),
+    /// From this time, for half a second, the client sends each message twice, under two ids.
+    SendsTwice(Duration),
+    /// The client takes replies, but does not tell its transport.
+    KeepsAnsweredCalls,
+}
+
+/// How long the bugs with a time last.
+pub(super) const BUG_TIME: Duration = ms(500);
+
+fn expect_violation(scenario: Scenario, bug: Bug, text: &str) {
+    if let Some(failure) = run::run(scenario.clone()).failure {
+        panic!("the scenario fails without the bug: {failure}");
+    }
+    let report = run::run(Scenario {
+        bug: Some(bug),
+        ..scenario
+    });
+    assert!(
+        report
+            .violations
+            .iter()
+            .any(|violation| violation.contains(text)),
+        "no violation says {text:?}: {:?}",
+        report.violations
+    );
+}
+
+/// The fault begins 2.7 s after the start, while 18 calls of this length run.
+fn with_fault(fault: Fault, call_seconds: u64) -> Scenario {
+    Scenario {
+        special_calls: vec![Work::Takes(seconds(call_seconds)); 18],
+        faults: vec![(fault, seconds(5))],
+        ..Scenario::recommended(1)
+    }
+}
+
+fn with_overlaps(scenario: Scenario) -> Scenario {
+    Scenario {
+        faults_overlap: true,
+        ..scenario
+    }
+}
+
+#[test]
+fn a_running_call_that_a_short_cut_repeats() {
+    let scenario = with_fault(
+        Fault::CutLink(CLIENT, BROKERS[0], Cut::Both, seconds(8)),
+        30,
+    );
+    expect_violation(scenario, Bug::ResendsAfter(seconds(2)), "has run 2 times");
+}
+
+#[test]
+fn a_dead_letter_for_the_crashes_of_another_message() {
+    let one_count_for_all = Bug::Script("':crashes:' .. hash", "':crashes:'");
+    let scenario = with_fault(Fault::Poison(Death::Killed), 3);
+    expect_violation(scenario, one_count_for_all, "is a dead letter after");
+}
+
+#[test]
+fn a_lost_call_of_a_service_while_faults_overlap() {
+    let scenario = with_overlaps(with_fault(Fault::SlowBroker(BROKERS[0], seconds(10)), 1));
+    expect_violation(scenario, Bug::DropsInnerCalls, "InnerCall");
+}
+
+#[test]
+fn an_error_although_two_brokers_work_while_faults_overlap() {
+    let scenario = with_overlaps(with_fault(Fault::FullBroker(BROKERS[0], seconds(5)), 1));
+    expect_violation(scenario, Bug::Rejects(seconds(4)), "was rejected, although");
+}
+
+#[test]
+fn a_call_that_waits_for_the_end_of_a_long_cut_while_faults_overlap() {
+    let scenario = with_overlaps(with_fault(
+        Fault::CutLink(CLIENT, BROKERS[0], Cut::Both, seconds(60)),
+        5,
+    ));
+    expect_violation(
+        scenario,
+        Bug::ResendsAfter(seconds(600)),
+        "(Takes(5s)) has taken",
+    );
+}
+
+#[test]
+fn a_loss_in_the_default_setting_of_a_message_that_was_not_in_flight() {
+    let scenario = Scenario {
+        redeliver: false,
+        safe_delivery: false,
+        ..with_fault(
+            Fault::RestartBroker(BROKERS[0], Data::Nothing, seconds(10)),
+            1,
+        )
+    };
+    expect_violation(scenario, Bug::Drops(seconds(9)), "is lost");
+}
+
+#[test]
+fn a_quick_call_that_runs_twice_with_redeliver() {
+    let scenario = with_fault(Fault::FullBroker(BROKERS[0], seconds(5)), 1);
+    expect_violation(scenario, Bug::SendsTwice(seconds(4)), "has run 2 times");
+}
+
+#[test]
+fn an_outbox_that_is_not_empty_in_the_end() {
+    expect_violation(
+        Scenario::recommended(1),
+        Bug::KeepsAnsweredCalls,
+        "messages in its outbox",
+    );
+}
