@@ -15,9 +15,14 @@ testFleet(
     'should move 100,000 leases, while their service runs and after its death',
     async fleet => {
         const [first, second] = await fleet.brokers(2);
-        const settings = { manager: {}, safeDelivery: true };
-        const sender = fleet.keep(new BacklogProcess({ ...settings, brokers: [first] }));
-        const worker = fleet.keep(new BacklogProcess({ ...settings, brokers: [first, second] }));
+        const start = (...brokers) =>
+            new BacklogProcess({
+                brokers: brokers.map(({ port }) => ({ host: '127.0.0.1', port })),
+                manager: {},
+                safeDelivery: true,
+            });
+        const sender = fleet.keep(start(first));
+        const worker = fleet.keep(start(first, second));
 
         await sender.call('send', COUNT);
         await worker.call('work', { count: COUNT, handler: 'hanging' });

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::drain::drain;
 use super::history::{Disturbance, Drain, Interruption, Job, Kind, Outage};
-use super::process::{End, Processes, TAKEOVER_TIME};
+use super::process::{End, Processes, REQUEUE_TIME, TAKEOVER_TIME};
 use super::scenario::{BROKERS, CLIENT, Cut, Data, Death, Fault, Host, SERVICES, Scenario, Work};
 use super::world::World;
 use super::{ms, now, seconds};
@@ -23,9 +23,6 @@ const RECONNECT_TIME: Duration = seconds(4);
 
 /// A silent connection is replaced: the longest pop, `readTimeout`, and a check of its broker.
 const REPLACEMENT_TIME: Duration = seconds(8);
-
-/// A message that a blocked event loop has not started reaches another process.
-const REQUEUE_TIME: Duration = ms(2500);
 
 /// Five crashes with their takeovers and backoffs.
 const POISON_TIME: Duration = seconds(160);
@@ -53,7 +50,7 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
         .borrow_mut()
         .disturbances
         .push(disturbance(scenario, fault));
-    let waiting = world.backlog_jobs(fault.broker());
+    let waiting = world.waiting_jobs(fault.broker());
 
     match fault {
         Fault::Crash(host, death) => processes.newest(host).crash(death).await,
@@ -204,6 +201,11 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
     let from = began_at;
     if matches!(fault, Fault::Drain(_) | Fault::FailedDrain(..)) {
         history.drains.push(Drain { from, until });
+    }
+    if let Fault::FreezeProcess(..) | Fault::SuspendClient(_) = fault {
+        history
+            .freezes
+            .extend(fault.only_process().map(|host| (host, from..=until)));
     }
     if let Some(host) = fault.only_process().filter(|host| *host != CLIENT) {
         history.interruptions.push(Interruption {

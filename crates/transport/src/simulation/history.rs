@@ -96,7 +96,7 @@ pub(super) struct Outage {
     pub(super) until: Time,
     /// Whether the broker has restarted, or was away for 10 s or more. Only that may repeat a call that has started.
     pub(super) is_loss: bool,
-    /// The backlog that the broker had then.
+    /// The backlog and the delayed messages that the broker had then.
     pub(super) waiting: Vec<JobId>,
 }
 
@@ -168,6 +168,8 @@ pub(super) struct History {
     pub(super) outages: Vec<Outage>,
     pub(super) interruptions: Vec<Interruption>,
     pub(super) drains: Vec<Drain>,
+    /// The periods in which the process of a host was frozen, and so could not poll its backlogs.
+    pub(super) freezes: Vec<(Host, RangeInclusive<Time>)>,
     /// The periods whose writes a broker has forgotten in a restart.
     pub(super) forgotten_periods: Vec<RangeInclusive<Time>>,
     /// The codes of all lines in the logs of the transports.
@@ -188,6 +190,7 @@ impl History {
             outages: Vec::new(),
             interruptions: Vec::new(),
             drains: Vec::new(),
+            freezes: Vec::new(),
             forgotten_periods: Vec::new(),
             log_codes: BTreeSet::new(),
             lines: Vec::new(),
@@ -227,6 +230,18 @@ impl History {
         self.interruptions
             .iter()
             .any(|end| end.ended_pid == Some(job.sender_pid) && job.kind == Kind::InnerCall)
+    }
+
+    /// The last moment up to `time` at which the process of this host was not frozen.
+    pub(super) fn last_awake(&self, host: Host, time: Time) -> Time {
+        let freezes = self
+            .freezes
+            .iter()
+            .filter(|(frozen, period)| *frozen == host && period.contains(&time));
+        freezes
+            .map(|(_, period)| *period.start())
+            .min()
+            .unwrap_or(time)
     }
 
     pub(super) fn is_broker_disturbed(&self, broker: Host, period: &RangeInclusive<Time>) -> bool {

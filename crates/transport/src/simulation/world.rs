@@ -93,13 +93,20 @@ impl World {
             .collect()
     }
 
-    /// The calls that wait in the backlog queue of this broker, or of all brokers.
-    pub(super) fn backlog_jobs(&self, host: Option<Host>) -> Vec<JobId> {
+    /// The delayed messages and the calls in the backlog queue, of this broker or of all brokers.
+    pub(super) fn waiting_jobs(&self, host: Option<Host>) -> Vec<JobId> {
         let brokers = self
             .brokers
             .iter()
             .filter(|broker| host.is_none_or(|host| host == broker.host));
-        let packets = brokers.flat_map(|broker| broker.lists_ending_with(BACKLOG_QUEUE));
+        let packets = brokers
+            .flat_map(|broker| {
+                [
+                    broker.lists_ending_with(BACKLOG_QUEUE),
+                    broker.delayed_packets(),
+                ]
+            })
+            .flatten();
         packets
             .map(|packet| Packet::decode(&packet).job())
             .collect()

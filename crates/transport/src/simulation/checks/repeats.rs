@@ -14,6 +14,9 @@ const POLL_TIME: Duration = ms(600);
 /// A lease is deleted within this time of the answer. A diverted reply holds its lease for two polls.
 const ACKNOWLEDGEMENT_TIME: Duration = ms(600);
 
+/// A sender that misses a delayed message waits this long for a `down` of its broker.
+const DOWN_TIME: Duration = ms(2600);
+
 pub(super) fn check_runs(scenario: &Scenario, history: &History, id: JobId) -> Option<String> {
     let job = &history.jobs[id];
     let runs = job.runs.len();
@@ -129,8 +132,8 @@ fn may_be_resent(
                 .iter()
                 .any(|run| run.broker.starts_with(outage.broker));
         // Without LPOS, a service that has requeued a call cannot see it leave a backlog. docs/acl.md says so.
-        let seems_waiting =
-            earlier.at + POLL_TIME > outage.from || (scenario.has_core_acl && job.is_in_backlog);
+        let seems_waiting = earlier.at + POLL_TIME > history.last_awake(job.sender, outage.from)
+            || (scenario.has_core_acl && job.is_in_backlog);
         // A service that requeues a message becomes a second sender of that message.
         let is_its_sender = outage
             .sender
@@ -143,5 +146,11 @@ fn may_be_resent(
     };
     // The sender searches for a moved message only among the delayed ones, and the message may have become due.
     let is_missed_by_search = may_have_moved && !job.delay.is_zero();
-    is_missed_by_search || history.outages.iter().any(explains)
+    // A clock that is ahead has taken the message out of the delayed ones. If a `down` follows, that looks like a drain.
+    let looks_moved = earlier.at < job.sent_at + job.delay
+        && history
+            .drains
+            .iter()
+            .any(|drain| (earlier.at..earlier.at + DOWN_TIME).contains(&drain.from));
+    is_missed_by_search || looks_moved || history.outages.iter().any(explains)
 }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::{Packet, Process, REPLY_READER};
-use crate::simulation::history::{Job, JobId, Kind, Run};
+use super::{Packet, Process, REPLY_READER, REQUEUE_TIME};
+use crate::simulation::history::{Disturbance, Job, JobId, Kind, Run};
 use crate::simulation::planted::Bug;
 use crate::simulation::scenario::Work;
 use crate::simulation::{ms, now, seconds};
@@ -118,7 +118,7 @@ impl Process {
         }
         self.note_start(request.job(), broker);
         if let Work::Blocks(duration) = work {
-            self.blocked_until.set(now() + duration);
+            self.block(request.job(), duration);
         }
         let process = Rc::clone(self);
         self.spawn(async move {
@@ -126,6 +126,24 @@ impl Process {
             process.turn().await;
             process.finish_handler(message, &request);
         });
+    }
+
+    fn block(&self, job: JobId, duration: Duration) {
+        let (from, until) = (now(), now() + duration);
+        self.blocked_until.set(until);
+        let mut history = self.world.history.borrow_mut();
+        // The fault `BlockEventLoop` accounts only for the first run of its call.
+        if history.jobs[job].runs.len() > 1 {
+            history.disturbances.push(Disturbance {
+                from,
+                until,
+                delay_of_started: duration,
+                delay_of_confirmed: REQUEUE_TIME,
+                delay_in_flight: REQUEUE_TIME,
+                delay_of_new: REQUEUE_TIME,
+                ..Disturbance::default()
+            });
+        }
     }
 
     async fn work(self: &Rc<Self>, work: Work) {

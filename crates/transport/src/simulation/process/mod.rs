@@ -52,6 +52,9 @@ const RESTART_DELAY: Duration = ms(300);
 /// Five missed heartbeats, the second in which the first one was due, and the round trips.
 pub(super) const TAKEOVER_TIME: Duration = seconds(7);
 
+/// A message that a blocked event loop has not started reaches another process.
+pub(super) const REQUEUE_TIME: Duration = ms(2500);
+
 /// After this time, the brokers know that the connections of a dead process are closed.
 const CLOSE_TIME: Duration = ms(100);
 

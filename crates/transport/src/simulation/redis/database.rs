@@ -68,6 +68,14 @@ impl Database {
         lists.flatten().cloned().collect()
     }
 
+    pub(super) fn members(&self, is_wanted: impl Fn(&[u8]) -> bool) -> Vec<Bytes> {
+        let sets = self.keys.iter().filter_map(|(key, value)| match value {
+            Value::SortedSet(set) if is_wanted(key) => Some(set.keys()),
+            _ => None,
+        });
+        sets.flatten().cloned().collect()
+    }
+
     pub(super) fn has(&self, key: &[u8]) -> bool {
         match self.keys.get(key) {
             Some(Value::Text { expires_at, .. }) => *expires_at > self.now,

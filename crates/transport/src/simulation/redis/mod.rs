@@ -151,6 +151,12 @@ impl Server {
             .elements(|key| key.ends_with(suffix.as_bytes()))
     }
 
+    pub(super) fn delayed_packets(&self) -> Vec<Bytes> {
+        self.database
+            .borrow()
+            .members(|key| key.ends_with(b":delayed"))
+    }
+
     /// Runs a command of a program that has no simulated connection.
     pub(super) fn execute_for_tool(&self, command: &Cmd) {
         let request = Vec::from_iter(args(command).map(Bytes::copy_from_slice));
