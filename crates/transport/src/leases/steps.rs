@@ -120,11 +120,11 @@ impl BrokerWork {
         let mut steps = Vec::<Step>::new();
         let mut keys = 0;
         while keys < max_keys
-            && let Some(step) = self.queued.pop_front_if(|next| {
-                steps
-                    .first()
-                    .is_none_or(|first| first.consumer == next.consumer)
-            })
+            && let Some(next) = self.queued.front()
+            && steps
+                .first()
+                .is_none_or(|first| first.consumer == next.consumer)
+            && let Some(step) = self.queued.pop_front()
         {
             keys += match &step.task {
                 Task::Audit(page) | Task::TakeOver(page, _) => page.max_keys,

@@ -34,7 +34,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// without writes, so each moved request is.
 const DRAIN_REPORT_TIME: Duration = Duration::from_secs(3);
 
-/// A Redis that has vanished without a goodbye may be dead, or only cut off from this client. For this time after the
+/// A Redis that has vanished without a `down` may be dead, or only cut off from this client. For this time after the
 /// router has dropped its broker, a drain may still move calls there, for all we know.
 const VANISHED_REDIS_MEMORY: Duration = Duration::from_secs(3600);
 
