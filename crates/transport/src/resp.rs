@@ -71,7 +71,7 @@ impl Parser {
     }
 
     /// The memory of the unfinished reply, including the text that it has announced.
-    #[cfg(test)]
+    #[cfg(any(test, fuzzing))]
     pub(crate) fn reply_bytes(&self) -> usize {
         self.reply_bytes
     }
