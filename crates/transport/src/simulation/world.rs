@@ -93,8 +93,18 @@ impl World {
             .collect()
     }
 
-    /// The delayed messages and the calls in the backlog queue, of this broker or of all brokers.
+    /// The delayed messages and the calls in the backlog queue, of this broker or of all brokers. A call of the backlog
+    /// that is in no list, and has not started, counts too: a service without a free slot is requeuing that call.
     pub(super) fn waiting_jobs(&self, host: Option<Host>) -> Vec<JobId> {
+        let listed = self.listed_jobs(None);
+        let history = self.history.borrow();
+        let in_transit = history.jobs.iter().enumerate().filter_map(|(id, job)| {
+            (job.is_in_backlog && job.runs.is_empty() && !listed.contains(&id)).then_some(id)
+        });
+        in_transit.chain(self.listed_jobs(host)).collect()
+    }
+
+    fn listed_jobs(&self, host: Option<Host>) -> Vec<JobId> {
         let brokers = self
             .brokers
             .iter()

@@ -131,8 +131,10 @@ fn may_be_resent(
             || [earlier, later]
                 .iter()
                 .any(|run| run.broker.starts_with(outage.broker));
+        // A sender looks for a delayed message only when the message is due, but a clock that is ahead takes it earlier.
+        let missed_from = earlier.at.max(job.sent_at + job.delay);
         // Without LPOS, a service that has requeued a call cannot see it leave a backlog. docs/acl.md says so.
-        let seems_waiting = earlier.at + POLL_TIME > history.last_awake(job.sender, outage.from)
+        let seems_waiting = missed_from + POLL_TIME > history.last_awake(job.sender, outage.from)
             || (scenario.has_core_acl && job.is_in_backlog);
         // A service that requeues a message becomes a second sender of that message.
         let is_its_sender = outage
