@@ -267,12 +267,15 @@ export interface RustUDPClusterManagerOptions {
     redeliver: boolean;
 
     /**
-     * The largest message or event that is read, also after decompression: an integer from 1,000,000 to 2^29 bytes.
+     * The largest message or event that is sent or read, also without compression: an integer from 1,000,000 to 2^29 bytes.
      * It protects the memory of a service from a hostile broker and from a compression bomb.
      *
      * @remarks
-     * The log reports each larger message. With `safeDelivery`, a request or a plain message
-     * becomes a dead letter. Anything else is dropped.
+     * `send()` and `publish()` reject a larger message, with the code `ERR_MESSAGE_TOO_LARGE`. A larger
+     * rpc reply is replaced by the error `ERR_UNSENDABLE_REPLY`.
+     *
+     * A sender with a higher limit can still write such a message, and the reader then logs it. With
+     * `safeDelivery`, a request or a plain message becomes a dead letter. Anything else is dropped.
      *
      * @defaultValue 33,554,432, which is 32 MiB
      */
@@ -568,7 +571,7 @@ export interface ClusterStats {
          * lost.
          */
         cutSubscriptions: number;
-        /** The messages and events that were not read, because they had more than `maxMessageBytes` in Redis. */
+        /** The messages and events that were not sent or not read, because they had more than `maxMessageBytes`. */
         tooLarge: number;
     };
 
@@ -611,6 +614,11 @@ export interface QueueStats {
 
     /** The messages that this process has moved to the dead letters. */
     deadLetters: number;
+    /**
+     * The packets that did not run, because this process already had a packet with the same UUID and the same
+     * content. Counted only with `redeliver` or `safeDelivery`.
+     */
+    duplicates: number;
 }
 
 /**

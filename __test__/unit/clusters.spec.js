@@ -100,7 +100,7 @@ describe('a cluster', () => {
         expect(instance.servers).toEqual([aRecord(1)]);
     });
 
-    it('should be called in the asynchronous context in which the manager was made', () => {
+    it('should have listeners that see neither the context of their manager, nor that of another request', () => {
         const context = new AsyncLocalStorage();
         const contexts = [];
         const managers = ['request 1', 'request 2'].map(name =>
@@ -114,8 +114,8 @@ describe('a cluster', () => {
         context.run('request 3', () => harness.listener.wake());
 
         expect(contexts).toEqual([
-            ['request 1', 'request 1'],
-            ['request 2', 'request 2'],
+            ['request 1', undefined],
+            ['request 2', undefined],
         ]);
         return Promise.all(managers.map(one => one.destroy()));
     });

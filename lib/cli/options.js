@@ -5,6 +5,7 @@ const { readFileSync } = require('node:fs');
 const { InvalidArgumentError } = require('commander');
 
 const { checkEntries, parseEntry, readBrokerList } = require('../discovery/broker-entry.js');
+const { readVariables } = require('../transport/tls.js');
 const { readEndpoint, readFlag } = require('../util/validate.js');
 
 /** @typedef {Record<string, string | undefined>} Variables */
@@ -157,35 +158,13 @@ function readAccess({ passwordFile: file, tls, username }, env) {
     };
 }
 
-/**
- * Reads the variables for TLS of `@imqueue/core` 3.5 and newer.
- *
- * @returns {object | undefined} `undefined` to connect without TLS
- */
+/** With `--tls`, all brokers need TLS, whatever IMQ_REDIS_TLS says. */
 function readTls(/** @type {boolean | undefined} */ isAsked, /** @type {Variables} */ env) {
-    const file = (/** @type {string} */ name) => env[name] && read(env[name], name);
-    const isOn = readFlag(env.IMQ_REDIS_TLS, false);
-
-    if (isOn === undefined) {
-        throw new UsageError(`IMQ_REDIS_TLS must be 1 or 0, got "${env.IMQ_REDIS_TLS}"`);
+    try {
+        return readVariables(isAsked ? { ...env, IMQ_REDIS_TLS: '1' } : env);
+    } catch (/** @type {any} */ error) {
+        throw new UsageError(error.message);
     }
-    if (!isAsked && env.IMQ_REDIS_TLS && !isOn) {
-        return undefined;
-    }
-    const files = {
-        ca: file('IMQ_REDIS_TLS_CA_FILE'),
-        cert: file('IMQ_REDIS_TLS_CERT_FILE'),
-        key: file('IMQ_REDIS_TLS_KEY_FILE'),
-    };
-    if (!isAsked && !isOn && !Object.values(files).some(Boolean)) {
-        return undefined;
-    }
-    return {
-        ...files,
-        passphrase: env.IMQ_REDIS_TLS_KEY_PASSPHRASE,
-        rejectUnauthorized: readFlag(env.IMQ_REDIS_TLS_REJECT_UNAUTHORIZED, true) ?? true,
-        ...(env.IMQ_REDIS_TLS_SERVERNAME && { servername: env.IMQ_REDIS_TLS_SERVERNAME }),
-    };
 }
 
 function read(/** @type {string} */ file, /** @type {string} */ label) {

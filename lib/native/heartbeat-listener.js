@@ -1,10 +1,9 @@
 // @ts-check
 'use strict';
 
-const { AsyncResource } = require('node:async_hooks');
-
 const { debug } = require('../util/debug.js');
 const { Server } = require('../util/server.js');
+const { inEmptyContext } = require('../util/user-code.js');
 
 /** @typedef {Parameters<import('../../binding.js').Listener['takeEvents']>} EventHandlers */
 
@@ -33,11 +32,6 @@ class HeartbeatListener {
     #lines = [];
     #isOpen = true;
     #isKeyRemoved = false;
-    /**
-     * Callbacks run in the async context of this manager. Without this, they would run in the
-     * context of the first manager of the process.
-     */
-    #context = new AsyncResource('RustUDPClusterManager', { requireManualDestroy: true });
 
     /**
      * @param {import('./bridge.js').NativeBridge} bridge
@@ -110,7 +104,7 @@ class HeartbeatListener {
     fetchEvents() {
         return (
             this.#isOpen &&
-            this.#context.runInAsyncScope(() => {
+            inEmptyContext(() => {
                 const more = this.#native.takeEvents(MAX_CHANGES, this.#onChange, this.#onNotice);
                 // Report the removal of a key only after all changes, since some of those may be
                 // older.
@@ -190,7 +184,6 @@ class HeartbeatListener {
             this.#isOpen = false;
             this.#native.close();
             this.#bridge.remove(this);
-            this.#context.emitDestroy();
         }
     }
 

@@ -12,9 +12,11 @@
 // 1. `onSignal` checks whether other code listens for the signal, as rpc does. If so, that code
 //    owns the shutdown: it decides when to stop and destroy the queues, and when to exit. Steps 3
 //    to 5 still apply. By default, rpc destroys its queue, and exits with 0 a second later.
+//    If that code raises the signal again after its own work, as NestJS does, step 2 follows.
 // 2. Otherwise each queue runs `Queue.#shutDownAtSignal` (lib/queue/). The queue stops reading, waits
 //    up to IMQ_SHUTDOWN_TIMEOUT for its handlers, and is destroyed. Then `onSignal` exits. A queue
-//    with `handleSignals: false` is not stopped. A second signal kills the process at once.
+//    with `handleSignals: false` is not stopped. A further signal within a second is ignored, and
+//    a later one goes on to step 5 at once.
 // 3. Messages that were read, but whose handlers have not started, are requeued when their queue
 //    stops (native/dispatcher.js).
 // 4. If a handler ends before `destroy()`, or has replied, its message is acknowledged once a
@@ -37,8 +39,7 @@
 // Without `safeDelivery`, Redis has no copy of a message whose handler runs. If the process exits
 // before the handler ends, that message is lost.
 
-// Not the global function, which fake timers in a service's tests would stop.
-const { setImmediate } = require('node:timers');
+const { constants } = require('node:os');
 
 const { debug } = require('../util/debug.js');
 const { now } = require('../util/time.js');
@@ -59,9 +60,20 @@ const EXIT_TIMEOUT_MS = 1000;
 const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGABRT'];
 
 /**
+ * A signal that follows the first one within this time is the same signal. A terminal and systemd
+ * send a signal to the whole process group, and `npm start` then forwards its own.
+ */
+const REPEAT_MS = 1000;
+
+/** Ends each warning about a message that runs again because its own process did not wait for it. */
+const ENDING_ADVICE =
+    'To end a worker, call stop(), let the handlers return, and only then call destroy() or exit';
+
+/**
  * @typedef {object} ExitHooks - how one transport learns about the end of the process
- * @property {(timeoutMs: number, isError: boolean) => void} flush - sends the last messages and ends
- *     the leases. It blocks for about `timeoutMs` at most. `isError` means an exit code other than 0
+ * @property {(timeoutMs: number, isError: boolean, isSignalled: boolean) => void} flush - sends the
+ *     last messages and ends the leases. It blocks for about `timeoutMs` at most. `isError` means an
+ *     exit code other than 0, and `isSignalled` that our listener has heard a signal
  * @property {() => void} onException - is called for each uncaught exception, even if a listener
  *     will handle that exception
  */
@@ -81,11 +93,18 @@ let exitDeadline;
 let isFlushing = false;
 
 /**
- * One function for each open queue that has the option `handleSignals`.
+ * One function for each queue with the option `handleSignals` that is open, or has just sent.
  *
  * @type {Set<() => Promise<boolean>>}
  */
 const queueShutdowns = new Set();
+let isSignalled = false;
+/**
+ * When step 2 began. `undefined` until then.
+ *
+ * @type {number | undefined}
+ */
+let shutdownBeganAt;
 
 /**
  * Calls the hooks of a transport at an exit or an uncaught exception, until `remove()` of the result.
@@ -131,7 +150,7 @@ function onExit(code = process.exitCode) {
     if (!isFlushing) {
         isFlushing = true;
         for (const hooks of [...exitHooks]) {
-            hooks.flush(Math.max(exitDeadline - now(), 0), isError);
+            hooks.flush(Math.max(exitDeadline - now(), 0), isError, isSignalled);
         }
         isFlushing = false;
     }
@@ -147,40 +166,63 @@ function onExit(code = process.exitCode) {
  */
 function shutDownAtSignal(shutDown) {
     if (queueShutdowns.add(shutDown).size === 1) {
-        listenForSignals();
+        updateListeners();
     }
     return () => {
         if (queueShutdowns.delete(shutDown) && queueShutdowns.size === 0) {
-            stopListeningForSignals();
+            updateListeners();
         }
     };
 }
 
 /** Our listener has to run first: a `once` listener that has already run can no longer be counted. */
-function listenForSignals() {
-    stopListeningForSignals();
-    if (queueShutdowns.size > 0) {
-        SIGNALS.forEach(signal => process.prependListener(signal, onSignal));
+function updateListeners() {
+    for (const signal of SIGNALS) {
+        if (queueShutdowns.size === 0 && shutdownBeganAt === undefined) {
+            process.off(signal, onSignal);
+        } else if (!process.listeners(signal).includes(onSignal)) {
+            process.prependListener(signal, onSignal);
+        }
     }
 }
 
-function stopListeningForSignals() {
-    SIGNALS.forEach(signal => process.off(signal, onSignal));
+/**
+ * Removes our listener while the other listeners of a signal run. Some of them, such as that of the
+ * package `signal-exit`, act only if they are alone. Those remove themselves and raise the signal
+ * again, so our listener returns as soon as another one is removed.
+ */
+function stepAside(/** @type {NodeJS.Signals} */ signal) {
+    /** @type {import('node:events').EventEmitter} */
+    const emitter = process;
+    const onRemoved = (/** @type {unknown} */ event) =>
+        event === signal && process.listenerCount(signal) === 0 && updateListeners();
+
+    process.off(signal, onSignal);
+    // This runs before the listener with which Node.js gives an unheard signal its default action.
+    emitter.prependListener('removeListener', onRemoved);
+    process.nextTick(() => {
+        emitter.off('removeListener', onRemoved);
+        updateListeners();
+    });
 }
 
 /** Steps 1 and 2 above. */
 async function onSignal(/** @type {NodeJS.Signals} */ signal) {
-    // Some libraries also act only if they are the only listener. They must not count our listener.
-    stopListeningForSignals();
-    if (process.listenerCount(signal) > 0) {
+    isSignalled = true;
+    if (shutdownBeganAt !== undefined) {
+        if (now() - shutdownBeganAt > REPEAT_MS) {
+            process.exit(128 + constants.signals[signal]);
+        }
+    } else if (process.listeners(signal).some(listener => listener !== onSignal)) {
         debug('%s: other code listens for this signal, and has to end the process', signal);
-        setImmediate(listenForSignals);
-        return;
-    }
-    debug('%s: shutting down %d queues, and then exiting', signal, queueShutdowns.size);
-    const results = await Promise.all([...queueShutdowns].map(shutDown => shutDown()));
+        stepAside(signal);
+    } else {
+        debug('%s: shutting down %d queues, and then exiting', signal, queueShutdowns.size);
+        shutdownBeganAt = now();
+        const results = await Promise.all([...queueShutdowns].map(shutDown => shutDown()));
 
-    process.exit(results.includes(false) ? 1 : process.exitCode);
+        process.exit(results.includes(false) ? 1 : process.exitCode);
+    }
 }
 
-module.exports = { shutDownAtSignal, watchProcessEnd };
+module.exports = { ENDING_ADVICE, shutDownAtSignal, watchProcessEnd };

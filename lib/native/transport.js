@@ -1,13 +1,13 @@
 // @ts-check
 'use strict';
 
-const { AsyncResource } = require('node:async_hooks');
 // Not the global one: fake timers in a service's tests would stop it.
 const { setImmediate } = require('node:timers');
 
 const { debug } = require('../util/debug.js');
-const { callUser, oneLine } = require('../util/logger.js');
-const { watchProcessEnd } = require('./process-end.js');
+const { oneLine } = require('../util/logger.js');
+const { callUser, inEmptyContext } = require('../util/user-code.js');
+const { ENDING_ADVICE, watchProcessEnd } = require('./process-end.js');
 const { Dispatcher } = require('./dispatcher.js');
 
 /** @import { Receiver, TransportSink } from './types.js' */
@@ -33,15 +33,6 @@ const { Dispatcher } = require('./dispatcher.js');
  * @property {(code: string) => void} onNotice - the transport has a line for the log
  * @property {() => void} onUnused - the last hold is released, and the transport is about to close
  */
-
-/**
- * Handlers run in this async context. In the context of an earlier caller, they would join its
- * trace.
- */
-const ROOT_CONTEXT = new AsyncResource('RustUDPClusterManager');
-
-// The context still works after this, and Jest no longer lists it as an open handle.
-ROOT_CONTEXT.emitDestroy();
 
 /**
  * How long a closing transport waits for its brokers. The queues have flushed their messages by
@@ -94,9 +85,8 @@ class Transport {
      */
     #errorHandlers = new Map();
     #exitHook;
-    #holds = 0;
+    #holds = { lease: 0, queue: 0, request: 0 };
     #isEndOfTurnScheduled = false;
-    #openQueues = 0;
     #owner;
     /**
      * What to call if a running handler exceeds `handlerTimeout`, by the id of its message.
@@ -132,7 +122,12 @@ class Transport {
         );
         this.#dispatcher = new Dispatcher(this.native);
         this.#exitHook = watchProcessEnd({
-            flush: (timeoutMs, isError) => {
+            flush: (timeoutMs, isError, isSignalled) => {
+                if (this.#holds.lease > 0 && !isError && !isSignalled) {
+                    const line = `the process exits while handlers run, so their messages run again. ${ENDING_ADVICE}`;
+
+                    owner.logger.once('warn', 'endedTooEarly', line);
+                }
                 // This blocks while the last messages are sent and the leases end: see ../process-end.js.
                 this.native.shutDownNow(timeoutMs, isError);
                 while (this.#takeEvents()) {
@@ -147,25 +142,23 @@ class Transport {
     }
 
     get hasOpenQueues() {
-        return this.#openQueues > 0;
+        return this.#holds.queue > 0;
     }
 
     /**
      * Keeps the transport open until the returned function is called. Call that function only once.
      * If it releases the last hold, its promise resolves when the transport has closed.
      *
-     * @param {{ isQueue?: boolean }} [options] - the hold of an open queue also keeps the process
-     *     running, as the sockets of a queue do in core
+     * @param {'queue' | 'lease' | 'request'} [holder] - an open queue also keeps the process running,
+     *     as the sockets of a queue do in core. A `lease` is that of a running handler
      */
-    hold({ isQueue = false } = {}) {
-        this.#holds += 1;
-        this.#openQueues += Number(isQueue);
+    hold(holder = 'request') {
+        this.#holds[holder] += 1;
         this.#updateRef();
         return async () => {
-            this.#holds -= 1;
-            this.#openQueues -= Number(isQueue);
+            this.#holds[holder] -= 1;
             this.#updateRef();
-            if (this.#holds === 0) {
+            if (this.#holds.queue + this.#holds.lease + this.#holds.request === 0) {
                 this.#owner.onUnused();
                 await this.request(id => this.native.shutDown(id, CLOSE_TIMEOUT_MS));
                 this.#exitHook.remove();
@@ -298,7 +291,8 @@ class Transport {
 
     /** The bridge calls this. Returns whether more events are left. */
     fetchEvents() {
-        return ROOT_CONTEXT.runInAsyncScope(this.#takeEvents);
+        // The dispatcher runs each message in an immediate, which inherits from this context.
+        return inEmptyContext(this.#takeEvents);
     }
 
     /** @type {() => boolean} */
@@ -313,7 +307,7 @@ class Transport {
         // replies to a batch are written together.
         if (!this.#isEndOfTurnScheduled && this.#dispatcher.isIdle) {
             this.#isEndOfTurnScheduled = true;
-            ROOT_CONTEXT.runInAsyncScope(setImmediate, undefined, this.#endTurn);
+            setImmediate(this.#endTurn);
         }
     }
 

@@ -50,6 +50,7 @@ const METRICS = [
     perQueue('timeouts', 'timeouts_total', 'Handlers that have exceeded handlerTimeout'),
     perQueue('lostLeases', 'lost_leases_total', 'Leases that were lost while their handlers ran'),
     perQueue('deadLetters', 'dead_letters_total', 'Dead letters that this process has made'),
+    perQueue('duplicates', 'duplicates_total', 'Second copies of messages, which did not run'),
     {
         name: 'outbox_messages',
         help: 'Messages that are kept for redelivery',

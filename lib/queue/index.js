@@ -5,8 +5,10 @@ const { randomUUID } = require('node:crypto');
 
 const validate = require('../util/validate.js');
 const { debug } = require('../util/debug.js');
-const { callUser, withCode } = require('../util/logger.js');
-const { encode, isReplyQueue } = require('./packet.js');
+const { withCode } = require('../util/logger.js');
+const { callUser } = require('../util/user-code.js');
+const { errorReply } = require('./error-reply.js');
+const { checkSize, encode, isReplyQueue } = require('./packet.js');
 const { publishSettleMs, readDelay, readerSettings, shutdownTimeoutMs } = require('./settings.js');
 const { Reader } = require('./reader.js');
 const { RunningMessages } = require('./running-messages.js');
@@ -138,7 +140,8 @@ class Queue {
      * @param {any} message
      * @param {number} [delay] - in ms
      * @param {(error: Error) => void} [onError] - is called if no broker confirms the message
-     * @returns {Promise<string>} the id of the message
+     * @returns {Promise<string>} the id of the message. Rejects if the message cannot be encoded or is
+     *     too large, unless that message is an rpc reply
      */
     async send(to, message, delay, onError) {
         const id = randomUUID();
@@ -150,15 +153,9 @@ class Queue {
             delay: readDelay(delay),
             id,
             key: this.#keyOf(to),
-            packet: encode({ id, message, from: this.#imq.name }, this.#imq.options),
+            packet: this.#encode(id, to, message),
         };
 
-        // The message is still sent: its reader may have a higher limit, or may not use this package.
-        if (outgoing.packet.length > this.#pool.maxMessageBytes) {
-            const problem = `a message for ${outgoing.key} has more than "maxMessageBytes". A reader with the same limit cannot read it`;
-
-            this.#pool.logger.report('warn', 'messageTooLarge', problem, 'send', 1);
-        }
         // As in core, the first message starts a queue.
         if (this.#state === 'new') {
             this.#openAndStart();
@@ -188,6 +185,12 @@ class Queue {
         const payload = JSON.stringify(data) ?? '';
         const settleMs = publishSettleMs(this.#imq.options);
 
+        try {
+            checkSize(payload, this.#pool.maxMessageBytes);
+        } catch (error) {
+            this.#pool.failures.tooLarge += 1;
+            throw error;
+        }
         try {
             await this.#handle.request((native, requestId) =>
                 native.publish(requestId, channel, payload, fansOut, settleMs),
@@ -293,6 +296,31 @@ class Queue {
         return this.#pool.failures.messages === failedBefore;
     }
 
+    /**
+     * Makes the packet of a message. An rpc reply that cannot be sent is replaced by an error.
+     *
+     * @type {(id: string, to: string, message: unknown) => string}
+     */
+    #encode(id, to, message) {
+        const { name: from, options } = this.#imq;
+        const { failures, logger, maxMessageBytes } = this.#pool;
+
+        try {
+            return encode({ id, message, from }, options, maxMessageBytes);
+        } catch (/** @type {any} */ error) {
+            const reply = errorReply(from, to, message, error);
+
+            failures.tooLarge += Number(error?.code === 'ERR_MESSAGE_TOO_LARGE');
+            if (!reply) {
+                throw error;
+            }
+            const { message: line, method } = reply.error;
+
+            logger.report('error', 'unsendableReply', line, `${from}.${method}`, 1);
+            return encode({ id, message: reply, from }, options, maxMessageBytes);
+        }
+    }
+
     #keyOf(/** @type {string} */ name) {
         return `${this.#imq.options.prefix}:${name}`;
     }
@@ -361,6 +389,7 @@ class Queue {
             imq: this.#imq,
             isDestroyed: () => this.#state === 'destroyed',
             isReplyQueue: this.#isReplyQueue,
+            logger: this.#pool.logger,
             maxMessageBytes: this.#pool.maxMessageBytes,
             redelivers: this.#pool.redelivers,
             reportError: this.#reportError,

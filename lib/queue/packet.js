@@ -22,10 +22,37 @@ const MAX_MESSAGE_BYTES = 32 * 1024 * 1024;
  *
  * @param {Envelope} envelope
  * @param {import('../native/types.js').QueueOptions} options
+ * @param {number} [maxBytes] - the limit for the packet, and for its JSON
+ * @throws {Error} if JSON cannot hold the message, or the message is too large
  */
-function encode(envelope, { compressAbove = 0, useGzip }) {
-    const json = JSON.stringify(envelope);
+function encode(envelope, options, maxBytes = MAX_MESSAGE_BYTES) {
+    const json = checkSize(JSON.stringify(envelope), maxBytes);
+    const packet = compress(json, options);
 
+    // Compressed noise is larger than its JSON.
+    return packet === json ? json : checkSize(packet, maxBytes);
+}
+
+/**
+ * Returns a text, unless that text is too large for a reader with the same limit.
+ *
+ * @type {(text: string, maxBytes: number) => string}
+ * @throws {RangeError} with the code `ERR_MESSAGE_TOO_LARGE`
+ */
+function checkSize(text, maxBytes) {
+    // A UTF-16 unit takes at most three bytes in Redis, so most texts need no count.
+    const bytes = 3 * text.length > maxBytes ? Buffer.byteLength(text) : 0;
+
+    if (bytes > maxBytes) {
+        const problem = `the message has ${bytes} bytes, but the option "maxMessageBytes" is ${maxBytes}`;
+
+        throw Object.assign(new RangeError(problem), { code: 'ERR_MESSAGE_TOO_LARGE' });
+    }
+    return text;
+}
+
+/** @type {(json: string, options: import('../native/types.js').QueueOptions) => string} */
+function compress(json, { compressAbove = 0, useGzip }) {
     if (useGzip) {
         return zlib.gzipSync(json).toString('latin1');
     }
@@ -95,4 +122,4 @@ function isReplyQueue(/** @type {string} */ name) {
     return /-\d+:client$/.test(name);
 }
 
-module.exports = { MAX_MESSAGE_BYTES, decode, encode, isReplyQueue };
+module.exports = { MAX_MESSAGE_BYTES, checkSize, decode, encode, isReplyQueue };

@@ -48,8 +48,9 @@ function takeOver(cluster, pool, ownAccess) {
     const placeholder = /** @type {any} */ ({ host: `fleet-${id}.invalid`, id, port: 0 });
     const { imq } = /** @type {any} */ (cluster.add(placeholder)) ?? {};
     const reason = findFallbackReason(imq);
+    const { isOn: usesTls } = pool.tlsOf(imq?.options ?? {});
 
-    if (reason && (ownAccess || imq?.options?.tls)) {
+    if (reason && (ownAccess || usesTls)) {
         throw tls.fallbackError(imq?.name ?? id, reason, ownAccess);
     }
     if (reason) {

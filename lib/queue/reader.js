@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
 
-const { debug } = require('../util/debug.js');
+const { ENDING_ADVICE } = require('../native/process-end.js');
 const { decode } = require('./packet.js');
 const { isPromise } = require('../util/time.js');
 
@@ -13,6 +13,7 @@ const { isPromise } = require('../util/time.js');
  * @property {CoreQueue} imq - core's queue, which has the listeners
  * @property {() => boolean} isDestroyed - whether the queue is destroyed by now
  * @property {boolean} isReplyQueue - whether an rpc client reads its replies from the queue
+ * @property {import('../util/logger.js').ThrottledLogger} logger
  * @property {number} maxMessageBytes
  * @property {boolean} redelivers - whether the manager has the option `redeliver`
  * @property {ReportError} reportError
@@ -83,7 +84,7 @@ class Reader {
         }
         // The transport renews the lease. So it has to stay open until the handlers end, even if
         // the queue is destroyed before that.
-        const releaseTransport = this.hasLeases ? this.#transport.hold() : undefined;
+        const releaseTransport = this.hasLeases ? this.#transport.hold('lease') : undefined;
         // The transport has to know which reply answers this message, to acknowledge the lease and
         // to recognise a redelivered copy. Without leases and redelivery, nothing needs that.
         const packetId = this.hasLeases || this.#context.redelivers ? envelope.id : undefined;
@@ -98,10 +99,10 @@ class Reader {
                 this.hasLeases && pendingHandlers && isDestroyed() && !message.isAnswered;
 
             if (mayHaveLostReply) {
-                debug(
-                    'queue %s: a handler has ended after destroy() without a reply, so its message runs again',
-                    this.#context.imq.name,
-                );
+                const { imq, logger } = this.#context;
+                const line = `a handler of ${imq.name} has ended after destroy(), so its message runs again. ${ENDING_ADVICE}`;
+
+                logger.report('warn', 'endedTooEarly', line, imq.name, 1);
             }
             this.#reportEnd(id, mayHaveLostReply ? 'endedAfterDestroy' : 'finished');
             running.end(message);

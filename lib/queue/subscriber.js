@@ -2,6 +2,7 @@
 'use strict';
 
 const { isPromise } = require('../util/time.js');
+const { inEmptyContext } = require('../util/user-code.js');
 
 /** @import { Receiver, ReportError } from '../native/types.js' */
 
@@ -37,7 +38,7 @@ class Subscriber {
         for (const handler of [...this.handlers]) {
             try {
                 // Each handler gets an object of its own, since a handler may change that object.
-                const result = handler(JSON.parse(payload));
+                const result = inEmptyContext(() => handler(JSON.parse(payload)));
 
                 if (isPromise(result)) {
                     result.then(undefined, this.#onHandlerFailed);

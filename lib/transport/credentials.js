@@ -9,6 +9,7 @@ const { isDate } = require('node:util').types;
 const { debug } = require('../util/debug.js');
 const { errorText } = require('../util/logger.js');
 const { endpointOf } = require('../util/server.js');
+const { inEmptyContext } = require('../util/user-code.js');
 
 /** @import { BrokerCredentials, CredentialsProvider, CredentialsQuery } from '../../index.js' */
 /** @import { LoginOptions } from '../../binding.js' */
@@ -26,7 +27,7 @@ async function askForCredentials(provider, broker) {
 
     debug('broker %s: calling the function "credentials"', endpoint);
     try {
-        const result = readCredentials(await provider(broker));
+        const result = readCredentials(await inEmptyContext(provider, broker));
 
         if (typeof result === 'string') {
             debug('broker %s: the function "credentials" %s', endpoint, result);

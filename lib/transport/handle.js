@@ -67,20 +67,10 @@ class TransportHandle {
     /** Opens the queue, unless it is open. From now on, a signal shuts the queue down. */
     open() {
         if (!this.#open) {
-            const { imq, key, onSignal } = this.#options;
-            const transport = this.#pool.get(key, imq.options);
-            const releaseTransport = transport.hold({ isQueue: true });
-            // Each opening registers a function of its own, since the previous one may still close.
-            const ignoreSignals =
-                imq.options.handleSignals === false
-                    ? undefined
-                    : shutDownAtSignal(() => onSignal());
+            const transport = this.#pool.get(this.#options.key, this.#options.imq.options);
+            const release = this.#hold(transport, 'queue');
 
-            this.#open = {
-                openedAt: now(),
-                release: () => releaseTransport().then(ignoreSignals),
-                transport,
-            };
+            this.#open = { openedAt: now(), release, transport };
         }
         return this.#open.transport;
     }
@@ -134,9 +124,25 @@ class TransportHandle {
         );
     }
 
+    /**
+     * Holds the transport, and shuts the queue down at a signal, until the returned function is called.
+     * Without a listener, a signal would kill the process with its unsent messages.
+     *
+     * @type {(transport: Transport, holder: 'queue' | 'request') => () => Promise<void>}
+     */
+    #hold(transport, holder) {
+        const { imq, onSignal } = this.#options;
+        const releaseTransport = transport.hold(holder);
+        // Each hold registers a function of its own, since an earlier hold may still close.
+        const ignoreSignals =
+            imq.options.handleSignals === false ? undefined : shutDownAtSignal(() => onSignal());
+
+        return () => releaseTransport().then(ignoreSignals);
+    }
+
     /** Keeps the transport and the process alive for the messages of a queue that is not open. */
     async #holdUntilFlushed(/** @type {Transport} */ transport) {
-        const release = transport.hold();
+        const release = this.#hold(transport, 'request');
 
         while (this.#unflushedOperations > 0) {
             const operations = this.#unflushedOperations;

@@ -55,6 +55,8 @@ class TransportPool {
     #closedStats = { outbox: { forgotten: 0, redelivered: 0 }, queues: {} };
     #options;
     #discovery;
+    /** @type {import('./tls.js').TlsSettings | undefined} */
+    #tlsVariables;
     /**
      * By the login and the TLS options of their queues. The keys contain passwords: never log them.
      *
@@ -97,13 +99,23 @@ class TransportPool {
      * @param {QueueOptions} options
      */
     get(key, options) {
-        const login = JSON.stringify([
-            options.username,
-            options.password,
-            options.tls || undefined,
-        ]);
+        const login = JSON.stringify([options.username, options.password, this.tlsOf(options)]);
 
         return this.#transports.get(login) ?? this.#open(login, key, options);
+    }
+
+    /**
+     * The TLS settings of a queue: its option `tls`, or else the variables.
+     *
+     * @param {QueueOptions} options
+     * @returns {import('./tls.js').TlsSettings}
+     * @throws {RangeError} if a variable cannot be used
+     */
+    tlsOf({ tls: option }) {
+        if (option === undefined || option === null) {
+            return (this.#tlsVariables ??= tls.readVariables(process.env));
+        }
+        return { isOn: Boolean(option), options: typeof option === 'object' ? option : {} };
     }
 
     /** Why the started queues cannot send or read, in words. `undefined` if they can. */
@@ -183,7 +195,9 @@ class TransportPool {
     }
 
     /** @type {(login: string, firstQueue: string, options: QueueOptions) => Transport} */
-    #open(login, firstQueue, { password, tls: tlsOptions, username }) {
+    #open(login, firstQueue, queueOptions) {
+        const { password, username } = queueOptions;
+        const { isOn: usesTls, options: tlsOptions } = this.tlsOf(queueOptions);
         const {
             bridge,
             credentials,
@@ -208,10 +222,8 @@ class TransportPool {
             owner: `pid:${process.pid}:host:${hostname()}`,
             routing,
             tls:
-                tlsOptions || hasTlsUrls
-                    ? tls.nativeOptions(tlsOptions || true, text =>
-                          logger.report('error', 'tls', text),
-                      )
+                usesTls || hasTlsUrls
+                    ? tls.nativeOptions(tlsOptions, text => logger.report('error', 'tls', text))
                     : undefined,
         };
         const transport = new Transport(bridge.fork(), options, {
@@ -221,7 +233,7 @@ class TransportPool {
             accessTo: server => ({
                 asksForLogin: credentials !== undefined,
                 login: server.login ?? (credentials ? undefined : queueLogin),
-                usesTls: Boolean(tlsOptions) || server.requiresTls,
+                usesTls: usesTls || server.requiresTls,
             }),
             askForLogin: broker =>
                 askForCredentials(

@@ -2,11 +2,20 @@
 'use strict';
 
 // Translates the option `tls` of a queue, which has the TLS options of Node.js, for the transport.
+// Also reads the variables for TLS, which services and the command line must understand alike.
 
 const { createPrivateKey } = require('node:crypto');
 const { readFileSync } = require('node:fs');
 
+const { readFlag } = require('../util/validate.js');
+
 /** @typedef {import('node:tls').ConnectionOptions} NodeOptions */
+
+/**
+ * @typedef {object} TlsSettings
+ * @property {boolean} isOn - whether all brokers need TLS, and not only those with a `rediss` URL
+ * @property {NodeOptions} options
+ */
 
 /** The versions that Node.js knows, oldest first. The transport supports only the last two. */
 const VERSIONS = ['TLSv1', 'TLSv1.1', 'TLSv1.2', 'TLSv1.3'];
@@ -21,6 +30,54 @@ const SUPPORTED_OPTIONS = [
     'rejectUnauthorized',
     'servername',
 ];
+
+/**
+ * Reads IMQ_REDIS_TLS and IMQ_REDIS_TLS_*, the variables of `@imqueue/core` 3.5 and newer.
+ *
+ * @param {Record<string, string | undefined>} env
+ * @returns {TlsSettings}
+ * @throws {RangeError} that names a variable with a bad value, or with a file that cannot be read
+ */
+function readVariables(env) {
+    const flag = (/** @type {string} */ name) => {
+        const value = env[name] ? readFlag(env[name], false) : null;
+
+        if (value === undefined) {
+            throw new RangeError(`${name} must be 1 or 0, got "${env[name]}"`);
+        }
+        return value ?? undefined;
+    };
+    const file = (/** @type {string} */ name) => {
+        try {
+            return env[name] ? readFileSync(env[name], 'utf8') : undefined;
+        } catch (/** @type {any} */ error) {
+            throw new RangeError(`${name}: cannot read ${env[name]} (${error.code})`, {
+                cause: error,
+            });
+        }
+    };
+    const isOn = flag('IMQ_REDIS_TLS');
+
+    if (isOn === false) {
+        return { isOn, options: {} };
+    }
+    const files = {
+        ca: file('IMQ_REDIS_TLS_CA_FILE'),
+        cert: file('IMQ_REDIS_TLS_CERT_FILE'),
+        key: file('IMQ_REDIS_TLS_KEY_FILE'),
+    };
+    const options = Object.entries({
+        ...files,
+        passphrase: env.IMQ_REDIS_TLS_KEY_PASSPHRASE || undefined,
+        rejectUnauthorized: flag('IMQ_REDIS_TLS_REJECT_UNAUTHORIZED'),
+        servername: env.IMQ_REDIS_TLS_SERVERNAME || undefined,
+    });
+
+    return {
+        isOn: isOn ?? Object.values(files).some(text => text !== undefined),
+        options: Object.fromEntries(options.filter(([, value]) => value !== undefined)),
+    };
+}
 
 /**
  * Refuses each TLS option that the transport does not support. Ignoring such an option could give a
@@ -100,12 +157,11 @@ function fallbackError(queue, reason, ownAccess) {
  * read, `onProblem` is called, and the key is passed on unchanged. Each connection then fails with
  * an error that names the key.
  *
- * @param {true | NodeOptions} tls
+ * @param {NodeOptions} options
  * @param {(problem: string) => void} onProblem
  * @returns {import('../../binding.js').TlsOptions}
  */
-function nativeOptions(tls, onProblem) {
-    const options = tls === true ? /** @type {NodeOptions} */ ({}) : tls;
+function nativeOptions(options, onProblem) {
     const { ca, cert, key, passphrase, rejectUnauthorized, servername } = options;
     let plainKey = key && pem(key);
 
@@ -161,4 +217,4 @@ function pem(/** @type {unknown} */ value) {
     return [value].flat().map(text).join('\n');
 }
 
-module.exports = { checkOptions, fallbackError, nativeOptions };
+module.exports = { checkOptions, fallbackError, nativeOptions, readVariables };

@@ -7,6 +7,8 @@ const { channel } = require('node:diagnostics_channel');
 // Not the global ones: fake timers in tests would stop them, and in jsdom they return numbers.
 const { clearTimeout, setTimeout } = require('node:timers');
 
+const { inEmptyContext } = require('./user-code.js');
+
 /** @typedef {'info' | 'warn' | 'error'} Level */
 /** @typedef {import('../../index.js').Logger} Logger */
 /** @typedef {(level: Level, code: string, message: string) => void} Report - writes to the log */
@@ -81,9 +83,11 @@ class ThrottledLogger {
         if (this.#isDuplicate(line)) {
             return;
         }
-        notices.publish({ level, code, message: line });
+        inEmptyContext(() => notices.publish({ level, code, message: line }));
         try {
-            this.#logger[level](level === 'info' ? line : withCode(line, code));
+            inEmptyContext(() =>
+                this.#logger[level](level === 'info' ? line : withCode(line, code)),
+            );
         } catch {
             // An error of the logger must not stop the manager.
         }
@@ -207,22 +211,4 @@ function errorText(error, { stack = false } = {}) {
     }
 }
 
-/**
- * Calls a function of the service, such as a listener. If the function throws, the error becomes an
- * uncaught exception in the next tick, so that the caller can first finish its work.
- *
- * @template {unknown[]} Arguments
- * @param {(...args: Arguments) => unknown} callback
- * @param {Arguments} args
- */
-function callUser(callback, ...args) {
-    try {
-        callback(...args);
-    } catch (error) {
-        process.nextTick(() => {
-            throw error;
-        });
-    }
-}
-
-module.exports = { ThrottledLogger, callUser, errorText, oneLine, withCode };
+module.exports = { ThrottledLogger, errorText, oneLine, withCode };

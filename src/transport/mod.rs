@@ -358,6 +358,7 @@ impl Transport {
                 ("timeouts", stats.timeouts),
                 ("lostLeases", stats.lost_leases),
                 ("deadLetters", stats.dead_letters),
+                ("duplicates", stats.duplicates),
             ] {
                 each.call(("queues", queue.clone(), name, A(value as f64)).into())?;
             }

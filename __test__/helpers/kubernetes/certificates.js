@@ -13,9 +13,10 @@ const { join } = require('node:path');
  * `req -CA`, and does not depend on the system's configuration file.
  *
  * @param {string[]} addresses - IP addresses
+ * @param {{ hasOnlyCommonName?: boolean }} [options] - an old-fashioned certificate for `localhost`
  * @returns {{ authority: string, key: string, cert: string }} in PEM
  */
-function makeCertificates(addresses) {
+function makeCertificates(addresses, { hasOnlyCommonName = false } = {}) {
     const cwd = mkdtempSync(join(tmpdir(), 'imqueue-certificates-'));
     const openssl = line => execFileSync('openssl', line.split(' '), { cwd, stdio: 'pipe' });
     const names = addresses.map(address => `IP:${address}`).concat('DNS:localhost');
@@ -28,9 +29,13 @@ function makeCertificates(addresses) {
     };
 
     try {
-        writeFileSync(join(cwd, 'config'), configFor(names));
+        writeFileSync(join(cwd, 'config'), configFor(hasOnlyCommonName ? [] : names));
         make('ca', 'authority', '-signkey ca.key');
-        make('server', 'kube-apiserver', '-CA ca.crt -CAkey ca.key -CAcreateserial');
+        make(
+            'server',
+            hasOnlyCommonName ? 'localhost' : 'kube-apiserver',
+            '-CA ca.crt -CAkey ca.key -CAcreateserial',
+        );
         const [authority, key, cert] = ['ca.crt', 'server.key', 'server.crt'].map(name =>
             readFileSync(join(cwd, name), 'utf8'),
         );
@@ -57,7 +62,7 @@ subjectKeyIdentifier = hash
 [server]
 basicConstraints = critical,CA:FALSE
 authorityKeyIdentifier = keyid
-subjectAltName = ${serverNames}
+${serverNames.length > 0 ? `subjectAltName = ${serverNames}` : ''}
 `;
 }
 

@@ -66,6 +66,9 @@ exports.QUICK_SCENARIOS = [
     'a sender ends at once, by SIGTERM',
     'handlers throw and reject',
     'no handler runs in the async context of another request',
+    'guest: a reply that cannot be sent becomes an error, with both options',
+    'guest: SIGTERM lets a job end, and a hook sends and raises it again, as in NestJS',
+    'guest: only a real copy is a duplicate, with safeDelivery',
 
     // Logins, rights and TLS
     'URLs: three brokers with three passwords share the calls, and no password is shown',

@@ -43,7 +43,6 @@ function hasConnections() {
 /** What a scenario works with: a real fleet, real queues, and a count of their messages. */
 class World {
     #cleanups = [];
-    #kind;
     #login;
     #missing = new Set();
     #owned = new Set();
@@ -60,7 +59,7 @@ class World {
     constructor(fleet, kind, managerOptions, login = {}) {
         const warn = line => this.warnings.push(line);
 
-        this.#kind = kind;
+        this.kind = kind;
         this.#login = login;
         this.fleet = fleet;
         this.isControl = kind !== 'ours';
@@ -125,11 +124,11 @@ class World {
         return queue;
     }
 
-    /** A program whose body has a `queue` with our manager, which is not started, and `messages`. */
-    script(body, { manager, messages = [], name = 'Sender', options }) {
+    /** A program whose body has a `queue` that is not started, by default with our manager, and `messages`. */
+    script(body, { kind = 'ours', manager, messages = [], name = 'Sender', options }) {
         return `const { SILENT, createManager } = require(${JSON.stringify(__filename)});
             const { core } = require(${JSON.stringify(require.resolve('../../../scripts/workload/imqueue.js'))});
-            const manager = createManager('ours', { ...${JSON.stringify(manager)}, port: ${this.fleet.port} });
+            const manager = createManager('${kind}', { ...${JSON.stringify(manager)}, port: ${this.fleet.port} });
             const queue = new core.ClusteredRedisQueue('${name}', { ...${JSON.stringify({ ...this.#login, ...options })}, clusterManagers: [manager], logger: SILENT });
             const messages = ${JSON.stringify(messages)};
             (async () => { ${body} })();`;
@@ -155,7 +154,7 @@ class World {
 
     /** An rpc service in another process. */
     async serviceProcess() {
-        const child = fork(require.resolve('./service.js'), [this.#kind, this.fleet.port]);
+        const child = fork(require.resolve('./service.js'), [this.kind, this.fleet.port]);
         const exited = once(child, 'exit');
         const destroy = async () => child.kill('SIGTERM') && exited;
 

@@ -1,7 +1,7 @@
 //! The few things that the transport reads or writes inside a packet. JavaScript does the rest, in `lib/queue/packet.js`.
 //! The source is "Messages in Redis" in docs/protocol.md.
 
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, BufReader, Cursor, Read, Write};
 
 use base64ct::{Base64, Encoding};
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use crate::system::random;
 pub(crate) type Mark = u8;
 
 /// The highest mark, which all further copies keep. The mark has to be an ASCII character in a gzip header.
-const MAX_MARK: Mark = 127;
+pub(crate) const MAX_MARK: Mark = 127;
 
 const GZIP_START: &[u8] = b"\x1f";
 const ZSTD_START: &[u8] = b"Z";
@@ -45,6 +45,14 @@ pub(crate) fn id(packet: &[u8]) -> Option<uuid::Uuid> {
         .strip_prefix(br#"{"id":""#)?
         .get(..uuid::fmt::Hyphenated::LENGTH)?;
     uuid::Uuid::try_parse_ascii(id).ok()
+}
+
+/// Whether a packet in any format begins with a UUID, as each packet of core does.
+pub(crate) fn has_uuid(packet: &[u8]) -> bool {
+    let mut start = [0; r#"{"id":"""#.len() + uuid::fmt::Hyphenated::LENGTH];
+    json_of(packet).is_some_and(|mut json| json.read_exact(&mut start).is_ok())
+        && start.ends_with(b"\"")
+        && id(&start).is_some()
 }
 
 /// The part of a packet that is the same in all of its copies.
@@ -130,18 +138,23 @@ struct RpcRequest {
 
 /// The packet is parsed as a stream, so the arguments of the request are never in memory.
 fn decode_request(packet: &[u8], max_bytes: usize) -> Option<Envelope> {
-    let parse = |json: &mut dyn Read| {
-        serde_json::from_reader(BufReader::new(json.take(max_bytes as u64))).ok()
-    };
-    let text = str::from_utf8(packet).ok()?;
+    if !packet.starts_with(GZIP_START) && !packet.starts_with(ZSTD_START) {
+        return serde_json::from_slice(packet).ok();
+    }
+    serde_json::from_reader(BufReader::new(json_of(packet)?.take(max_bytes as u64))).ok()
+}
+
+/// The JSON of a packet in any format, which is expanded only as far as it is read.
+fn json_of(packet: &[u8]) -> Option<Box<dyn Read + '_>> {
+    let text = || str::from_utf8(packet).ok();
     if packet.starts_with(GZIP_START) {
-        let bytes = Vec::from_iter(text.chars().map(|character| character as u8));
-        parse(&mut GzDecoder::new(&*bytes))
+        let bytes = Vec::from_iter(text()?.chars().map(|character| character as u8));
+        Some(Box::new(GzDecoder::new(Cursor::new(bytes))))
     } else if packet.starts_with(ZSTD_START) {
-        let frame = Base64::decode_vec(text[ZSTD_START.len()..].trim_end()).ok()?;
-        parse(&mut StreamingDecoder::new(&*frame).ok()?)
+        let frame = Base64::decode_vec(text()?[ZSTD_START.len()..].trim_end()).ok()?;
+        Some(Box::new(StreamingDecoder::new(Cursor::new(frame)).ok()?))
     } else {
-        serde_json::from_str(text).ok()
+        Some(Box::new(packet))
     }
 }
 
@@ -204,6 +217,29 @@ mod tests {
                 );
                 copy = with_next_mark(&copy);
             }
+        }
+    }
+
+    #[test]
+    fn only_a_whole_uuid_at_the_start_counts_as_one() {
+        let uuid = "0b9e7c52-3f41-4d6a-9c1e-5a7d2e8f4b60";
+        for (id, is_uuid) in [
+            (uuid, true),
+            (&format!("{uuid}-1"), false),
+            (&"x".repeat(36), false),
+            ("7", false),
+        ] {
+            for packet in encodings(&format!(r#"{{"id":"{id}","message":1}}"#)) {
+                assert_eq!(has_uuid(&with_next_mark(&packet)), is_uuid, "{id}");
+            }
+        }
+        for packet in [
+            "",
+            "\x1f",
+            "Z",
+            &format!(r#"{{"message":{{"id":"{uuid}"}}}}"#),
+        ] {
+            assert!(!has_uuid(packet.as_bytes()));
         }
     }
 

@@ -22,8 +22,8 @@ const { withTimeout } = require('../../util/time.js');
  */
 
 /**
- * @typedef {{ username?: string, password?: string, tls?: object }} Access - the login and TLS
- *     settings for all brokers. `tls` is for `tls.connect()`
+ * @typedef {{ username?: string, password?: string, tls?: import('../../transport/tls.js').TlsSettings }}
+ *     Access - the login and the TLS settings for all brokers
  */
 
 const TIMEOUT_MS = 2000;
@@ -134,7 +134,7 @@ class Connection {
             lazyConnect: true,
             port,
             retryStrategy: null,
-            tls: tls || usesTls ? { servername, ...tls } : undefined,
+            tls: tls?.isOn || usesTls ? { servername, ...tls?.options } : undefined,
         });
         this.client.on('error', error => (this.#error ??= error));
         this.client.on('connect', () => guardParser(this.client.stream));

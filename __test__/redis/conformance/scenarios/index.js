@@ -36,6 +36,7 @@ exports.SCENARIOS = {
     ...require('./failover.js'),
     ...require('./slow-links.js'),
     ...require('./processes.js'),
+    ...require('./guest.js'),
     ...require('./tls.js'),
     ...require('./other-cores.js'),
 };

@@ -1,40 +1,21 @@
 //! Recognises a second copy of a message. Copies come from `redeliver`, and from leases that were returned
 //! while their handler still ran.
+//!
+//! A *copy* has the same UUID and the same content as the first packet. Any other packet is a message of its own, as
+//! is the packet that a cron job pushes each night with the id "nightly".
 
 use std::collections::HashMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
+
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::LeaseId;
-use crate::packet::{Mark, without_mark};
+use crate::packet::{self, Mark};
 use crate::recent::RecentMap;
 
-/// Core begins a plain packet with `{"id":"UUID"`.
-const ID_FIELD: &[u8] = br#"{"id":""#;
-const ID_END: usize = ID_FIELD.len() + 36;
-
-/// A hash that is the same for all copies of a message in one queue.
+/// A hash that is the same for all copies of a message in one queue. With 64 bits, a busy fleet would one day drop a
+/// message by chance. A `u128` would make each entry of a map larger, by its alignment.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub(super) struct Fingerprint(u64, u64);
-
-impl Fingerprint {
-    /// Returns `None` for a packet without an id. Two such packets may be equal, and still be two messages.
-    pub(super) fn of(queue: &str, packet: &[u8]) -> Option<Self> {
-        let is_compressed = !packet.starts_with(b"{");
-        let identity = if packet.starts_with(ID_FIELD) && packet.get(ID_END) == Some(&b'"') {
-            &packet[..ID_END]
-        } else if is_compressed || packet.windows(5).any(|text| text == br#""id":"#) {
-            without_mark(packet)
-        } else {
-            return None;
-        };
-        let mut hasher = DefaultHasher::new();
-        (queue, identity).hash(&mut hasher);
-        let first_half = hasher.finish();
-        // With 64 bits, a busy fleet would one day drop a message by chance.
-        hasher.write_u8(0);
-        Some(Self(first_half, hasher.finish()))
-    }
-}
 
 /// What this process did with the first copy of a message.
 #[derive(Debug, Eq, PartialEq)]
@@ -54,6 +35,15 @@ pub(super) struct Duplicates {
 }
 
 impl Duplicates {
+    /// Returns `None` for a packet that can be no copy of an earlier one, although the two may be equal.
+    pub(super) fn fingerprint(&self, queue: &str, packet: &[u8]) -> Option<Fingerprint> {
+        let hash = xxh3_128_with_seed(packet::without_mark(packet), xxh3_64(queue.as_bytes()));
+        let message = Fingerprint((hash >> 64) as u64, hash as u64);
+        let is_known = self.in_progress.contains_key(&message) || self.done.get(&message).is_some();
+        // The id is read only when an equal packet has come before, since a compressed packet has to be expanded.
+        (!is_known || packet::has_uuid(packet)).then_some(message)
+    }
+
     /// Looks for the first copy of a message. If there is none, this lease becomes the first copy.
     ///
     /// A higher mark means that the client has sent the request again after that reply, which may thus be lost.

@@ -32,6 +32,7 @@ pub struct QueueStats {
     pub timeouts: u64,
     pub lost_leases: u64,
     pub dead_letters: u64,
+    pub duplicates: u64,
 }
 
 /// The table keeps a queue after its last reader, while the queue has leases or a counter that is not 0.

@@ -176,12 +176,15 @@ impl LeaseTable {
         let id = reserved.unwrap_or_else(|| self.insert(Lease::new(queue, Vec::new())));
         let may_be_duplicate = self.expects_duplicates || reserved.is_some();
         let fingerprint = may_be_duplicate
-            .then(|| Fingerprint::of(queue, packet))
+            .then(|| self.duplicates.fingerprint(queue, packet))
             .flatten();
         let mark = packet::mark(packet);
         let first_copy = fingerprint.map_or(FirstCopy::None, |message| {
             self.judge_copy(message, mark, broker, id)
         });
+        if first_copy != FirstCopy::None {
+            self.count(queue, |counters| &mut counters.duplicates);
+        }
 
         let lease = self.leases.get_mut(&id)?;
         if reserved.is_some() {

@@ -77,7 +77,10 @@ impl Receiver {
             let opened = broker.connect(context, &self.queue, role, &first);
             let mut opened = self.unless_ended(link, opened).await?;
             if let Ok((connection, _)) = &mut opened {
-                connection.set_max_text_bytes(context.settings.max_message_bytes);
+                // A request of the largest size grows by its mark when it is sent again.
+                connection.set_max_text_bytes(
+                    context.settings.max_message_bytes + usize::from(crate::packet::MAX_MARK),
+                );
             }
             let opened_at = Instant::now();
             link.ready.cancel();

@@ -95,9 +95,9 @@ function advise(code, { listens, port }) {
         stalledConsumer: `Read the log of this ${isPod ? 'pod' : 'process'}, and restart it. It is frozen, or its event loop is blocked`,
         stockCommand: `${stock} Then allow these commands: ${DOCS}/acl.md`,
         timeout: `Check whether Redis hangs, or ${firewall} drops the connection`,
-        tls: 'Check IMQ_REDIS_TLS_CA_FILE and IMQ_REDIS_TLS_SERVERNAME',
-        tlsMissing: `Set IMQ_REDIS_TLS=1 here, and the option "tls" in your services${orUrl('rediss://HOST:PORT')}`,
-        tlsNeedless: `Set IMQ_REDIS_TLS=0 here, and remove the option "tls" from your services${listens ? '' : '. Do not list it as rediss://'}`,
+        tls: `Name the certificate authority in NODE_EXTRA_CA_CERTS, here and in your services. For another cause, or without such a file, see ${managed}#certificates`,
+        tlsMissing: `Set IMQ_REDIS_TLS=1 here and in your services${orUrl('rediss://HOST:PORT')}`,
+        tlsNeedless: `Set IMQ_REDIS_TLS=0 here and in your services, and remove their option "tls"${listens ? '' : '. Do not list it as rediss://'}`,
         tooFewBrokers: listens
             ? `Test a missing one by "npx --no imqueue-udp-cluster doctor HOST:PORT --port ${port}". ${log}`
             : 'Check the list and DNS. Two addresses of one Redis count once',

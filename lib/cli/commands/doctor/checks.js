@@ -11,6 +11,7 @@ const { readEndpoint } = require('../../../util/validate.js');
 const { Connection } = require('../../fleet/connection.js');
 const { error, warning } = require('../../fleet/problems.js');
 const { list, plural } = require('../../format.js');
+const { checkHandshake } = require('./handshake.js');
 const {
     delayedMessage,
     event,
@@ -124,12 +125,21 @@ async function* checkBrokers(/** @type {Facts} */ facts) {
             );
         }
     }
+    const usesTls = (/** @type {ObservedBroker} */ { endpoint }) =>
+        Boolean(settings.access.tls?.isOn || endpoint.usesTls);
     const problems = snapshot.problems.flatMap(problem => {
         const broker = observer.fleet.brokers.get(String(problem.subject));
-        const usesTls = Boolean(settings.access.tls || broker?.endpoint.usesTls);
-        return broker ? [explainTls(problem, broker, usesTls)] : [];
+        return broker ? [explainTls(problem, broker, usesTls(broker))] : [];
     });
     yield* snapshot.brokers.length > 0 ? await Promise.all(problems) : ['no broker was found'];
+
+    const hasProblem = (/** @type {ObservedBroker} */ { address }) =>
+        snapshot.problems.some(({ level, subject }) => level === 'error' && subject === address);
+    const handshakes = [...observer.fleet.brokers.values()]
+        .filter(broker => usesTls(broker) && !hasProblem(broker))
+        .map(broker => checkHandshake(broker, settings.access));
+
+    yield* (await Promise.all(handshakes)).flat();
 }
 
 /**
@@ -143,7 +153,7 @@ async function explainTls(problem, { address, endpoint }, usesTls) {
         return problem;
     }
     const withoutLogin = { ...endpoint, login: undefined, usesTls: false };
-    const otherWay = usesTls ? {} : { tls: { rejectUnauthorized: false } };
+    const otherWay = usesTls ? {} : { tls: { isOn: true, options: { rejectUnauthorized: false } } };
 
     try {
         (await Connection.open(withoutLogin, otherWay)).close();

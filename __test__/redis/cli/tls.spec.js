@@ -1,0 +1,96 @@
+'use strict';
+
+// `doctor` must not be content while a service cannot connect, nor the other way round.
+
+const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+
+const { freeTcpPort } = require('../../../lib/testing/ports.js');
+const { runCli, withFleet } = require('../../helpers/cli.js');
+const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
+const { runNode } = require('../../helpers/run-node.js');
+
+const directory = mkdtempSync(join(tmpdir(), 'imqueue-tls-'));
+
+/** Sends a message to itself, and exits with 0 if that message arrives. */
+const SERVICE = `
+    const { RustUDPClusterManager } = require(${JSON.stringify(require.resolve('../../../index.js'))});
+    const { core } = require(${JSON.stringify(require.resolve('../../../scripts/workload/imqueue.js'))});
+    const manager = new RustUDPClusterManager({ brokers: [process.env.REDIS_CLUSTER] });
+    const queue = new core.ClusteredRedisQueue('Work', { clusterManagers: [manager] });
+
+    require('node:diagnostics_channel').subscribe('imqueue-udp-cluster:notice', ({ code }) => code === 'connectionFailed' && process.exit(1));
+    queue.on('message', () => process.exit()).send('Work', {});`;
+
+afterAll(() => rmSync(directory, { recursive: true }));
+
+/** Starts a Redis with TLS. Returns its address, and the file of its authority. */
+async function startBroker(fleet, options) {
+    const port = String(await freeTcpPort());
+    const { authority, cert, key } = makeCertificates([], options);
+    const file = (name, text) => {
+        writeFileSync(join(directory, port + name), text);
+        return join(directory, port + name);
+    };
+    const files = ['--tls-cert-file', file('cert', cert), '--tls-key-file', file('key', key)];
+
+    await fleet.add({
+        announce: false,
+        args: ['--tls-port', port, '--tls-auth-clients', 'no', ...files],
+    });
+    return { address: `localhost:${port}`, ca: file('ca', authority) };
+}
+
+const WORKS = undefined;
+
+it.concurrent.each(
+    [
+        ['an unknown authority', () => ({}), /NODE_EXTRA_CA_CERTS/],
+        ['NODE_EXTRA_CA_CERTS', ca => ({ NODE_EXTRA_CA_CERTS: ca }), WORKS],
+        ['IMQ_REDIS_TLS_CA_FILE', ca => ({ IMQ_REDIS_TLS_CA_FILE: ca }), WORKS],
+        [
+            'IMQ_REDIS_TLS_CA_FILE and redis://',
+            ca => ({ IMQ_REDIS_TLS_CA_FILE: ca }),
+            WORKS,
+            { scheme: 'redis' },
+        ],
+        [
+            'IMQ_REDIS_TLS_REJECT_UNAUTHORIZED',
+            () => ({ IMQ_REDIS_TLS_REJECT_UNAUTHORIZED: '0' }),
+            WORKS,
+        ],
+        [
+            'NODE_TLS_REJECT_UNAUTHORIZED',
+            () => ({ IMQ_REDIS_TLS: '1', NODE_TLS_REJECT_UNAUTHORIZED: '0' }),
+            WORKS,
+        ],
+        [
+            'a wrong name',
+            ca => ({ IMQ_REDIS_TLS_SERVERNAME: 'other', NODE_EXTRA_CA_CERTS: ca }),
+            /altnames/,
+        ],
+        [
+            'only a common name',
+            ca => ({ NODE_EXTRA_CA_CERTS: ca }),
+            /but a service .*no subject alternative name/,
+            { hasOnlyCommonName: true },
+        ],
+    ].map(([name, variables, problem, options = {}]) => ({ name, options, problem, variables })),
+)(
+    'should judge TLS as a service does, with $name',
+    ({ options: { scheme = 'rediss', ...options }, problem, variables }) =>
+        withFleet({ brokers: 0 }, async ({ fleet }) => {
+            const { address, ca } = await startBroker(fleet, options);
+            const env = { ...variables(ca), REDIS_CLUSTER: `${scheme}://${address}` };
+            const doctor = await runCli(['doctor'], { env });
+            const service = await runNode(['--eval', SERVICE], { env, timeout: 30_000 });
+
+            expect(doctor).toMatchObject({
+                code: problem ? 1 : 0,
+                stdout: expect.stringMatching(problem ?? /No errors/),
+            });
+            expect(service).toMatchObject({ code: doctor.code });
+        }),
+    60_000,
+);

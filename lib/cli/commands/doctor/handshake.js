@@ -1,0 +1,64 @@
+// @ts-check
+'use strict';
+
+// The commands connect with the TLS of Node.js, but services connect with that of the addon, which
+// is stricter. For example, the addon refuses a certificate that has only a common name. So
+// `doctor` also connects once as a service does.
+
+const { NativeBridge } = require('../../../native/bridge.js');
+const { loadBinding } = require('../../../native/load.js');
+const { MAX_MESSAGE_BYTES } = require('../../../queue/packet.js');
+const { TransportPool } = require('../../../transport/pool.js');
+const { errorText } = require('../../../util/logger.js');
+const { Server } = require('../../../util/server.js');
+const { error } = require('../../fleet/problems.js');
+
+/**
+ * @param {import('../../fleet/broker.js').ObservedBroker} broker - a broker that needs TLS
+ * @param {import('../../fleet/connection.js').Access} access
+ * @returns {Promise<(import('../../fleet/types.js').Problem | string)[]>} empty if a service can
+ *     connect. A string says why that could not be checked
+ */
+async function checkHandshake({ address, endpoint }, { password, tls, username }) {
+    const { host, login, port, primaryAddress = host, serverName = host } = endpoint;
+    const server = Object.assign(new Server('', '', primaryAddress, port, 0), {
+        login,
+        serverName,
+    });
+    const discovery = { all: () => [server], get: () => server, listenerOf() {} };
+    /** @type {string[]} */
+    const failures = [];
+    const logger = {
+        flush() {},
+        /** @type {import('../../../util/logger.js').Report} */
+        report(level, code, line) {
+            if (code === 'connectionFailed') {
+                failures.push(line);
+            }
+        },
+    };
+
+    try {
+        const pool = new TransportPool(/** @type {any} */ (discovery), {
+            bridge: new NativeBridge(loadBinding),
+            hasTlsUrls: true,
+            logger: /** @type {any} */ (logger),
+            maxMessageBytes: MAX_MESSAGE_BYTES,
+            onCircuit() {},
+            onFailed() {},
+            routing: {},
+        });
+        const options = /** @type {any} */ ({ password, tls: tls?.options ?? true, username });
+        const transport = pool.get('imq:doctor', options);
+
+        await transport.heldRequest(requestId => transport.native.connect(requestId));
+    } catch (cause) {
+        return [`the TLS of services was not tried: ${errorText(cause)}`];
+    }
+    return failures
+        .slice(0, 1)
+        .map(line => line.replace(`${server.endpoint}: `, ''))
+        .map(reason => error('tls', `works for this command, but a service ${reason}`, address));
+}
+
+exports.checkHandshake = checkHandshake;

@@ -1,0 +1,36 @@
+// @ts-check
+'use strict';
+
+// If the reply of an rpc service cannot be sent, its caller must not wait for ever. The caller gets
+// an error instead. crates/transport/src/packet.rs makes a similar reply for a dead letter.
+
+const { errorText, oneLine } = require('../util/logger.js');
+
+/**
+ * The reply to send in place of a message that cannot be encoded.
+ *
+ * @param {string} service - the name of the sending queue
+ * @param {string} to - the name of the receiving queue
+ * @param {any} message
+ * @param {unknown} cause - what the encoding has thrown
+ * @returns `undefined` if the message is no rpc reply
+ */
+function errorReply(service, to, message, cause) {
+    const { from, method } = message?.request ?? {};
+
+    if (from !== to || typeof method !== 'string' || typeof message.to !== 'string') {
+        return undefined;
+    }
+    const name = oneLine(method);
+    const text = `the reply of ${service}.${name}() cannot be sent: ${errorText(cause)}`;
+
+    // The fields of rpc's own errors. The arguments are left out, since they may be the cause.
+    return {
+        to: message.to,
+        data: null,
+        error: { code: 'ERR_UNSENDABLE_REPLY', message: text, stack: '', method: name, args: '' },
+        request: { from, method: name, args: [] },
+    };
+}
+
+exports.errorReply = errorReply;
