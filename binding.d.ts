@@ -229,6 +229,8 @@ export interface ReadOptions {
   concurrency?: number
   /** After this time, a handler loses its slot and its lease. */
   handlerTimeout: number
+  /** Whether each read also asks for the length of the queue. */
+  watchesLength: boolean
   /** The pattern of the keys to clean up. It is set only with `cleanup`. */
   cleanupFilter?: string
   /** The time between two searches for abandoned leases and keys. */

@@ -326,6 +326,20 @@ export interface RustUDPClusterManagerOptions {
     handlerTimeout?: number;
 
     /**
+     * Whether a service drops an rpc request whose caller has given up, instead of running it. The
+     * service then recovers from an overload or an outage within seconds. A skipped call gets no reply.
+     *
+     * @remarks
+     * Only a request from a client with this package and a `callTimeout` is skipped, and never a delayed one.
+     * While the service stays overloaded, the limit is half of that timeout. A service with async handlers
+     * also needs {@link concurrency}. docs/overload.md has the rule and its limits.
+     * Together with {@link discoveryOnly}, this option throws a `RangeError`.
+     *
+     * @defaultValue false
+     */
+    skipLateCalls: boolean;
+
+    /**
      * The timings with which brokers are chosen and given up. An unknown name throws a
      * `RangeError`, and so does this option together with {@link discoveryOnly}.
      */
@@ -591,6 +605,22 @@ export interface ClusterStats {
 
 /** What this process does with the messages of one queue. docs/leases.md explains leases and retries. */
 export interface QueueStats {
+    /** The messages whose handlers have returned or thrown. */
+    handled: number;
+
+    /** The calls that did not run because of the option `skipLateCalls`. */
+    skipped: number;
+
+    /** The sum of the times that the handlers of the `handled` messages took, in ms. */
+    handlerMs: number;
+
+    /**
+     * The sum of the times for which the `handled` messages had waited for their start, in ms. Only a
+     * call with a `callTimeout` has the date for that, and each other message counts as 0. If the
+     * clocks of client and service differ, the sum is wrong by up to that difference for each call.
+     */
+    waitMs: number;
+
     /** The messages whose handlers run now, without those that have exceeded `handlerTimeout`. */
     running: number;
 
@@ -614,6 +644,7 @@ export interface QueueStats {
 
     /** The messages that this process has moved to the dead letters. */
     deadLetters: number;
+
     /**
      * The packets that did not run, because this process already had a packet with the same UUID and the same
      * content. Counted only with `redeliver` or `safeDelivery`.

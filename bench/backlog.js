@@ -13,7 +13,7 @@ const { coreVersion } = require('../scripts/workload/imqueue.js');
 const { monotonicNow, waitFor } = require('../scripts/workload/wait.js');
 const { readCounts } = require('./options.js');
 const { printHeader, printRow } = require('./report.js');
-const { SUBJECTS } = require('./subjects.js');
+const { SUBJECTS } = require('../scripts/workload/queue-options.js');
 const { cpuTime } = require('./usage.js');
 
 const BOTH_OPTIONS = 'this package, with `redeliver` and `safeDelivery`';

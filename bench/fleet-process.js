@@ -3,7 +3,7 @@
 // Runs some of the managers of fleet.js, and answers its commands.
 
 const { Calculator, CalculatorClient } = require('../scripts/workload/calculator.js');
-const { queueOptions } = require('./subjects.js');
+const { queueOptions } = require('../scripts/workload/queue-options.js');
 
 /** So many services have different names. The other managers are their replicas. */
 const SERVICE_NAMES = 10;

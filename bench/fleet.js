@@ -20,7 +20,7 @@ const { waitForReaders } = require('../scripts/workload/index.js');
 const { monotonicNow, sleep } = require('../scripts/workload/wait.js');
 const { readCounts } = require('./options.js');
 const { printHeader, printRow } = require('./report.js');
-const { SUBJECTS } = require('./subjects.js');
+const { SUBJECTS } = require('../scripts/workload/queue-options.js');
 const { countCommands, cpuTime } = require('./usage.js');
 
 const DEFAULTS = { brokers: 20, clients: 3, managers: 100, processes: 1, seconds: 20 };

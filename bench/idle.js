@@ -9,7 +9,7 @@ const { Calculator, CalculatorClient } = require('../scripts/workload/calculator
 const { coreVersion } = require('../scripts/workload/imqueue.js');
 const { sleep } = require('../scripts/workload/wait.js');
 const { printHeader, printRow } = require('./report.js');
-const { SUBJECTS, queueOptions } = require('./subjects.js');
+const { SUBJECTS, queueOptions } = require('../scripts/workload/queue-options.js');
 const { countCommands } = require('./usage.js');
 
 const WARM_UP_MS = 6000;

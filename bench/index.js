@@ -14,6 +14,7 @@ const BENCHMARKS = {
     failover: 'calls that are lost or late while a broker is bad',
     throughput: 'messages a second by the number of brokers',
     backlog: 'time, memory and the slowest command of Redis, for up to a million messages',
+    overload: 'calls that are answered in time through a surge and after an outage',
     idle: 'the commands that an idle service and client send to Redis',
     fleet: 'what a large idle fleet costs its brokers and services',
     drain: 'how long a drain takes for a million messages',

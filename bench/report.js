@@ -7,6 +7,7 @@ const CHART = join(__dirname, '..', 'docs', 'gain');
 
 /** Grey for the control; then blue and green of the palette of Okabe and Ito. */
 const SERIES = { core: '#999999', 'this package': '#0072b2', 'with redeliver': '#009e73' };
+const COLORS = Object.values(SERIES);
 const [PANEL_WIDTH, LABEL_WIDTH, BAR_WIDTH, BAR_HEIGHT, TOP] = [450, 180, 155, 16, 58];
 const ROW_HEIGHT = 4 * BAR_HEIGHT;
 
@@ -23,7 +24,7 @@ function printHeader(cells) {
 const text = (x, y, content, style = '') => `<text x="${x}" y="${y}" ${style}>${content}</text>`;
 
 const bar = (x, y, width, index, label) =>
-    `<rect x="${x}" y="${y}" width="${width}" height="${BAR_HEIGHT - 2}" fill="${Object.values(SERIES)[index]}"/>` +
+    `<rect x="${x}" y="${y}" width="${width}" height="${BAR_HEIGHT - 2}" fill="${COLORS[index]}"/>` +
     text(x + width + 5, y + BAR_HEIGHT - 4, label);
 
 function drawPanel({ note, rows, showsRatios, title }, column) {
@@ -89,4 +90,4 @@ function judge(what, ratio, { max = Infinity, min = -Infinity }) {
     process.exitCode ||= Number(!holds);
 }
 
-module.exports = { judge, printHeader, printRow, updateChart };
+module.exports = { COLORS, judge, printHeader, printRow, text, updateChart };

@@ -299,6 +299,7 @@ class ClusterManager extends EventEmitter {
             maxOutboxBytes,
             redeliver,
             routing,
+            skipLateCalls,
         } = this.#settings;
         /** @param {(target: ClusterSync | TransportPool) => void} notify */
         const notifyAll = notify => {
@@ -325,6 +326,7 @@ class ClusterManager extends EventEmitter {
             onFailed: this.#failures.add,
             outboxBytes: redeliver ? maxOutboxBytes : undefined,
             routing,
+            skipLateCalls,
         });
 
         debug(

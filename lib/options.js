@@ -41,6 +41,7 @@ const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS = {
     maxOutboxBytes: 64_000_000,
     passive: false,
     redeliver: false,
+    skipLateCalls: false,
     relay: true,
 };
 
@@ -116,6 +117,7 @@ const MANAGER_CHECKS = {
     relay: validate.boolean,
     routing: validate.objectOf(ROUTING_CHECKS),
     signatures: checkSignatures,
+    skipLateCalls: validate.boolean,
 };
 
 const checkHost = validate.primitive(
@@ -167,6 +169,7 @@ function readManagerOptions(given) {
         'handlerTimeout',
         'redeliver',
         'routing',
+        'skipLateCalls',
     ])) {
         if (options[name] && options.discoveryOnly) {
             throw new RangeError(
@@ -206,6 +209,7 @@ function readManagerOptions(given) {
             redeliver: options.redeliver,
             relay: options.relay,
             routing: readRouting(options),
+            skipLateCalls: options.skipLateCalls,
             passive: options.passive,
             // The grace period for a late heartbeat. With `null`, a broker never lapses.
             correction: options.useAliveCheck ? options.aliveTimeoutCorrection : null,

@@ -7,7 +7,10 @@ const { join } = require('node:path');
 const { chromium } = require('playwright-core');
 
 const grafana = require('../../deploy/grafana/fleet.json');
+const { RustUDPClusterManager } = require('../../index.js');
+const { serveProbes } = require('../../lib/probes/index.js');
 const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { core } = require('../../scripts/workload/imqueue.js');
 const { startWorkload } = require('../../scripts/workload/index.js');
 const { waitFor } = require('../../scripts/workload/wait.js');
 const { withFleet } = require('../helpers/cli.js');
@@ -18,6 +21,8 @@ jest.setTimeout(60_000);
 
 const ALERTS = join(__dirname, '../../deploy/helm/imqueue-fleet/files/alerts.yaml');
 
+const OVERLOAD_PAGE = join(__dirname, '../../docs/overload.md');
+
 const needs = name => skipIf(noProgram(name), it);
 
 /** Runs a test on `serve`, beside a healthy service. */
@@ -27,6 +32,19 @@ const serving = test => () =>
         await workload.setRate(50);
         await test({ ...world, ...(await world.serve()) });
     });
+
+/** Adds a process of the service, in this process. Returns the address of its metrics. */
+async function startServiceWithProbes(fleet, keep) {
+    const logger = { error() {}, info() {}, log() {}, warn() {} };
+    const manager = new RustUDPClusterManager({ logger, port: fleet.port });
+    const options = { clusterManagers: [manager], handleSignals: false, logger };
+    const queue = new core.ClusteredRedisQueue('Calculator', options).on('message', () => {});
+    const server = serveProbes(manager).listen(await freeTcpPort(), '127.0.0.1');
+
+    keep({ close: () => Promise.all([queue.destroy(), manager.destroy(), server.close()]) });
+    await queue.start();
+    return `127.0.0.1:${server.address().port}`;
+}
 
 needs('chromium')(
     'the page should show problems without scrolling',
@@ -109,14 +127,15 @@ needs('promtool')('each alert should fire for the bad fleet only', () => {
 
 needs('prometheus')(
     'Prometheus should have data for each panel and alert',
-    serving(async ({ address, keep, url }) => {
+    serving(async ({ address, fleet, keep, url }) => {
         const directory = mkdtempSync(join(tmpdir(), 'imqueue-prometheus-'));
         const config = join(directory, 'config');
         const web = `127.0.0.1:${await freeTcpPort()}`;
+        const service = await startServiceWithProbes(fleet, keep);
         const job = {
             job_name: 'imqueue',
             scrape_interval: '1s',
-            static_configs: [{ targets: [address] }],
+            static_configs: [{ targets: [address, service] }],
         };
 
         writeFileSync(config, JSON.stringify({ scrape_configs: [job] }));
@@ -132,6 +151,9 @@ needs('prometheus')(
         const panels = grafana.panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
         for (const expression of [
             ...panels,
+            /query: (sum.*)/
+                .exec(readFileSync(OVERLOAD_PAGE, 'utf8'))[1]
+                .replaceAll('Orders', 'Calculator'),
             ...readFileSync(ALERTS, 'utf8').match(/imqueue_\w+/g),
         ]) {
             // A fixed range is empty if Prometheus scrapes seldom.

@@ -20,6 +20,7 @@ describe('options of RustUDPClusterManager', () => {
             relay: [null, 'yes', 1],
             discoveryOnly: ['yes'],
             redeliver: [1],
+            skipLateCalls: ['true'],
             brokers: ['redis:6379', [6379], null],
             concurrency: ['10', null],
             handlerTimeout: ['1000', null],

@@ -7,6 +7,7 @@ const { setImmediate } = require('node:timers');
 const { now } = require('../util/time.js');
 
 /** @import { Receiver } from './types.js' */
+/** @import { Source } from '../queue/late-calls.js' */
 
 /**
  * If all handlers of a batch were started within this time, this process keeps up, and the next
@@ -22,7 +23,7 @@ const BATCH_TIMEOUT_MS = 50;
 /**
  * @typedef {object} Batch - messages that the transport has read from one broker
  * @property {number} id
- * @property {string} endpoint - `host:port` of that broker
+ * @property {Source} source
  * @property {string[]} packets - oldest first
  * @property {Receiver | undefined} reader - `undefined` if the reader has closed
  * @property {number} startedCount - how many of the packets were given to the reader
@@ -49,9 +50,9 @@ class Dispatcher {
         return this.#batches.size === 0;
     }
 
-    /** @type {(reader: Receiver | undefined, id: number, endpoint: string, packets: string[]) => void} */
-    add(reader, id, endpoint, packets) {
-        const batch = { endpoint, id, packets, reader, startedAt: undefined, startedCount: 0 };
+    /** @type {(reader: Receiver | undefined, id: number, source: Source, packets: string[]) => void} */
+    add(reader, id, source, packets) {
+        const batch = { id, packets, reader, source, startedAt: undefined, startedCount: 0 };
 
         this.#batches.add(batch);
         // One more than there are messages: the last immediate ends the batch.
@@ -68,7 +69,7 @@ class Dispatcher {
         if (!this.#batches.has(batch)) {
             return;
         }
-        const { endpoint, id, packets, reader } = batch;
+        const { id, packets, reader, source } = batch;
         const time = now();
         const elapsed = time - (batch.startedAt ??= time);
         const isComplete = batch.startedCount === packets.length;
@@ -80,7 +81,7 @@ class Dispatcher {
             this.#batches.delete(batch);
             this.#native.dispatched(id, isComplete && elapsed < FAST_BATCH_MS);
         } else {
-            reader?.receive(packets[batch.startedCount++], endpoint, messageId);
+            reader?.receive(packets[batch.startedCount++], source, messageId);
         }
     };
 }

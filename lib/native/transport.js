@@ -6,6 +6,7 @@ const { setImmediate } = require('node:timers');
 
 const { debug } = require('../util/debug.js');
 const { oneLine } = require('../util/logger.js');
+const { now } = require('../util/time.js');
 const { callUser, inEmptyContext } = require('../util/user-code.js');
 const { ENDING_ADVICE, watchProcessEnd } = require('./process-end.js');
 const { Dispatcher } = require('./dispatcher.js');
@@ -54,6 +55,9 @@ const ERROR_PREFIXES = {
  * explains the values.
  */
 const HANDLER_OUTCOMES = { finished: 0, endedAfterDestroy: 1, undecodable: 2 };
+
+/** An event has waited in no queue. */
+const NO_SOURCE = { emptyAt: Infinity, endpoint: '' };
 
 let lastTicket = 0;
 
@@ -347,9 +351,13 @@ class Transport {
 
     /** Takes the events of the native transport. @type {TransportSink} */
     #sink = {
-        onMessages: (receiver, batch, endpoint, packets) =>
-            this.#dispatcher.add(this.#receivers.get(receiver), batch, endpoint, packets),
-        onPublished: (receiver, payload) => this.#receivers.get(receiver)?.receive(payload, '', 0),
+        onMessages: (receiver, batch, endpoint, packets, sinceEmptyMs) => {
+            const source = { emptyAt: now() - sinceEmptyMs, endpoint };
+
+            this.#dispatcher.add(this.#receivers.get(receiver), batch, source, packets);
+        },
+        onPublished: (receiver, payload) =>
+            this.#receivers.get(receiver)?.receive(payload, NO_SOURCE, 0),
         onTimedOut: message => {
             this.#timeoutHandlers.get(message)?.();
             this.#timeoutHandlers.delete(message);

@@ -1,10 +1,17 @@
 // The types that the files of lib/ share with each other and with the addon.
 
 import type { CircuitCause, SendError } from '../../index.js';
+import type { Source } from '../queue/late-calls.js';
 
 /** Gets the events of a native transport. `crates/transport/src/api.rs` explains each of them. */
 export interface TransportSink {
-    onMessages(receiver: number, batch: number, endpoint: string, packets: string[]): void;
+    onMessages(
+        receiver: number,
+        batch: number,
+        endpoint: string,
+        packets: string[],
+        sinceEmptyMs: number,
+    ): void;
     onTimedOut(message: number): void;
     onPublished(receiver: number, payload: string): void;
     onAccepted(ticket: number): void;
@@ -40,8 +47,8 @@ export interface TransportSink {
 /** The reader or the subscriber of a queue, as a transport sees it. No method may throw. */
 export interface Receiver {
     id: number;
-    /** Takes a message or an event. Only a message has the endpoint of its broker, and an id. */
-    receive(packet: string, endpoint: string, id: number): void;
+    /** Takes a message or an event. Only a message has a real source, and an id. */
+    receive(packet: string, source: Source, id: number): void;
     /** Whether a reader takes a message now. */
     wantsMore?(): boolean;
     /** Takes an error of the transport that concerns this receiver, such as a refused read. */

@@ -35,6 +35,20 @@ const METRICS = [
     perBroker('unknown', 'unconfirmed_total', 'Messages that failed with ERR_OUTCOME_UNKNOWN'),
     perBroker('redelivered', 'redelivered_total', 'Messages of this broker that were sent again'),
     perBroker('circuitOpens', 'circuit_opens_total', 'How often the circuit breaker has opened'),
+    perQueue('handled', 'handled_total', 'Messages whose handlers have ended'),
+    perQueue('skipped', 'skipped_total', 'Calls that skipLateCalls has not run'),
+    perQueue(
+        'handlerMs',
+        'handler_seconds_total',
+        'The time that the handled messages took',
+        0.001,
+    ),
+    perQueue(
+        'waitMs',
+        'wait_seconds_total',
+        'The time for which the handled calls with a callTimeout had waited',
+        0.001,
+    ),
     perQueue('running', 'running_handlers', 'Handlers that run now'),
     perQueue(
         'oldestRunningMs',

@@ -147,13 +147,23 @@ class Queue {
         const id = randomUUID();
         // If the message is an rpc reply, the lease of its request lasts until the reply is confirmed.
         const request = this.#running.requestOf(message);
+        const callTimeout = this.#callTimeoutOf(message);
+        const delayMs = readDelay(delay);
+        /** @type {import('./packet.js').Envelope} */
+        const envelope = { id, message, from: this.#imq.name };
+
+        // A delayed call has no deadline: its caller may end long before, and still wants the work.
+        if (callTimeout && delayMs <= 0) {
+            envelope.sentAt = Date.now();
+            envelope.timeout = callTimeout;
+        }
         const outgoing = {
             answers: request?.id,
-            callTimeout: this.#callTimeoutOf(message),
-            delay: readDelay(delay),
+            callTimeout,
+            delay: delayMs,
             id,
             key: this.#keyOf(to),
-            packet: this.#encode(id, to, message),
+            packet: this.#encode(envelope, to),
         };
 
         // As in core, the first message starts a queue.
@@ -299,14 +309,15 @@ class Queue {
     /**
      * Makes the packet of a message. An rpc reply that cannot be sent is replaced by an error.
      *
-     * @type {(id: string, to: string, message: unknown) => string}
+     * @type {(envelope: import('./packet.js').Envelope, to: string) => string}
      */
-    #encode(id, to, message) {
-        const { name: from, options } = this.#imq;
+    #encode(envelope, to) {
+        const { from, id, message } = envelope;
+        const { options } = this.#imq;
         const { failures, logger, maxMessageBytes } = this.#pool;
 
         try {
-            return encode({ id, message, from }, options, maxMessageBytes);
+            return encode(envelope, options, maxMessageBytes);
         } catch (/** @type {any} */ error) {
             const reply = errorReply(from, to, message, error);
 
@@ -379,11 +390,18 @@ class Queue {
             this.#reader.receiver.isClosed = true;
             this.#trackClosing(transport.closeReceiver(this.#reader.receiver));
             this.#reader = undefined;
+            this.#pool.workSums.release(this.#imq.name);
         }
     }
 
     #openReader(/** @type {Transport} */ transport) {
-        const settings = readerSettings(this.#imq.options, this.#pool);
+        const { concurrency, handlerTimeout, workSums } = this.#pool;
+        const skipLateCalls = this.#pool.skipLateCalls && !this.#isReplyQueue;
+        const settings = readerSettings(this.#imq.options, {
+            concurrency,
+            handlerTimeout,
+            skipLateCalls,
+        });
         const receiver = new Reader(++lastId, transport, {
             hasConcurrencyLimit: settings.concurrency !== undefined,
             imq: this.#imq,
@@ -394,6 +412,8 @@ class Queue {
             redelivers: this.#pool.redelivers,
             reportError: this.#reportError,
             running: this.#running,
+            skipLateCalls,
+            sums: this.#isReplyQueue ? undefined : workSums.acquire(this.#imq.name),
         });
 
         debug('queue %s: starts reading, with %j', this.#key, settings);

@@ -15,7 +15,14 @@ const { loadBinding } = require('../native/load.js');
  */
 const MAX_MESSAGE_BYTES = 32 * 1024 * 1024;
 
-/** @typedef {{ id: string, message: unknown, from: string }} Envelope */
+/**
+ * @typedef {object} Envelope
+ * @property {string} id
+ * @property {unknown} message
+ * @property {string} from - the name of the sending queue
+ * @property {number} [sentAt] - in ms since 1970. Only an rpc request with a deadline has this field
+ * @property {number} [timeout] - the `callTimeout` of that request, in ms
+ */
 
 /**
  * Makes the packet of a message, compressed if the options of the queue ask for that.

@@ -2,8 +2,9 @@
 'use strict';
 
 const { ENDING_ADVICE } = require('../native/process-end.js');
+const { LateCalls, timeInQueue } = require('./late-calls.js');
 const { decode } = require('./packet.js');
-const { isPromise } = require('../util/time.js');
+const { isPromise, now } = require('../util/time.js');
 
 /** @import { Receiver, CoreQueue, ReportError } from '../native/types.js' */
 
@@ -18,6 +19,8 @@ const { isPromise } = require('../util/time.js');
  * @property {boolean} redelivers - whether the manager has the option `redeliver`
  * @property {ReportError} reportError
  * @property {import('./running-messages.js').RunningMessages} running
+ * @property {boolean} skipLateCalls
+ * @property {import('../transport/work-sums.js').Sums} [sums] - for `stats()`. A reply queue has none
  */
 
 /**
@@ -28,8 +31,8 @@ const { isPromise } = require('../util/time.js');
  * about the lease of the message (`LeaseTable::on_handler_ended` in
  * crates/transport/src/leases/handlers.rs):
  *
- * - `finished`: the handlers have returned or thrown. The message is acknowledged. If a handler has
- *   sent a reply, a broker has to confirm that reply first.
+ * - `finished`: the handlers have returned or thrown, or the call was skipped. The message is acknowledged.
+ *   If a handler has sent a reply, a broker has to confirm that reply first.
  * - `endedAfterDestroy`: the handlers have ended after `destroy()`, without a reply. The message
  *   is requeued, or is retried if the process has had an uncaught exception meanwhile.
  * - `undecodable`: no handler was called. The message becomes a dead letter.
@@ -40,6 +43,7 @@ const { isPromise } = require('../util/time.js');
  */
 class Reader {
     #context;
+    #lateCalls = new LateCalls();
     #transport;
     /** Set by the queue when it stops reading. The dispatcher then starts no more handlers. */
     isClosed = false;
@@ -70,15 +74,21 @@ class Reader {
      *
      * @type {Receiver['receive']}
      */
-    receive(packet, endpoint, id) {
-        const { isDestroyed, running } = this.#context;
-        const envelope = this.#decode(packet, endpoint);
+    receive(packet, source, id) {
+        const { isDestroyed, running, sums } = this.#context;
+        const envelope = this.#decode(packet, source.endpoint);
 
         if (!envelope) {
             this.#reportEnd(id, 'undecodable');
             return;
         }
-        if (this.#isSecondReply(envelope.message)) {
+        const startedAt = now();
+        const waitedMs = timeInQueue(envelope.sentAt, Date.now(), startedAt - source.emptyAt);
+
+        if (
+            this.#isSecondReply(envelope.message) ||
+            this.#skips(envelope, waitedMs, source, startedAt)
+        ) {
             this.#reportEnd(id, 'finished');
             return;
         }
@@ -104,6 +114,11 @@ class Reader {
 
                 logger.report('warn', 'endedTooEarly', line, imq.name, 1);
             }
+            if (sums) {
+                sums.handled += 1;
+                sums.handlerMs += now() - startedAt;
+                sums.waitMs += waitedMs;
+            }
             this.#reportEnd(id, mayHaveLostReply ? 'endedAfterDestroy' : 'finished');
             running.end(message);
         };
@@ -117,6 +132,26 @@ class Reader {
         } else {
             end();
         }
+    }
+
+    /**
+     * Applies the option `skipLateCalls`, and counts and logs a skipped call.
+     *
+     * @type {(envelope: import('./packet.js').Envelope, waitedMs: number,
+     *     source: import('./late-calls.js').Source, time: number) => boolean}
+     */
+    #skips({ message, timeout }, waitedMs, source, time) {
+        const { imq, logger, skipLateCalls, sums } = this.#context;
+        const isCall = skipLateCalls && typeof (/** @type {any} */ (message)?.method) === 'string';
+
+        if (!sums || !isCall || !this.#lateCalls.isLate(timeout, waitedMs, source, time)) {
+            return false;
+        }
+        const line = `${imq.name} is behind, and has skipped a call that had waited for ${Math.round(waitedMs)} ms, with a timeout of ${timeout} ms`;
+
+        sums.skipped += 1;
+        logger.report('warn', 'lateCallsSkipped', line, imq.name, 1);
+        return true;
     }
 
     /**

@@ -36,10 +36,10 @@ const DEFAULT_HANDLER_TIMEOUT_MS = 30 * 60_000;
  * How the transport reads a queue.
  *
  * @param {QueueOptions} options
- * @param {{ concurrency?: number, handlerTimeout?: number }} managerOptions
+ * @param {{ concurrency?: number, handlerTimeout?: number, skipLateCalls: boolean }} managerOptions
  * @returns {import('../../binding.js').ReadOptions}
  */
-function readerSettings(options, { concurrency, handlerTimeout }) {
+function readerSettings(options, { concurrency, handlerTimeout, skipLateCalls }) {
     const leaseTtl = toMs(options.safeDeliveryTtl, DEFAULT_LEASE_TTL_MS);
     const sweepInterval = toMs(options.watcherCheckDelay, 0) || DEFAULT_SWEEP_INTERVAL_MS;
 
@@ -50,6 +50,7 @@ function readerSettings(options, { concurrency, handlerTimeout }) {
         leaseTtl: options.safeDelivery ? leaseTtl : undefined,
         prefix: String(options.prefix),
         sweepInterval: Math.max(sweepInterval, MIN_SWEEP_INTERVAL_MS),
+        watchesLength: skipLateCalls,
     };
 }
 

@@ -8,6 +8,7 @@ const { debug } = require('../util/debug.js');
 const { oneLine } = require('../util/logger.js');
 const { Transport } = require('../native/transport.js');
 const tls = require('./tls.js');
+const { WorkSums } = require('./work-sums.js');
 
 /** @import { QueueOptions } from '../native/types.js' */
 /** @import { ClusterStats, RemovalReason } from '../../index.js' */
@@ -25,10 +26,22 @@ const tls = require('./tls.js');
  * @property {number} maxMessageBytes
  * @property {number} [outboxBytes] - the limit of the outbox. `undefined` without the option `redeliver`
  * @property {Record<string, number>} routing - the timings that are set
+ * @property {boolean} [skipLateCalls]
  */
 
 /** The reason why a transport is not ready can quote texts of brokers, and is cut to this length. */
 const MAX_REASON_LENGTH = 1000;
+
+/** The counts of a queue that has ended, and that no transport reports any longer. */
+const IDLE_QUEUE = {
+    deadLetters: 0,
+    duplicates: 0,
+    lostLeases: 0,
+    oldestRunningMs: 0,
+    retries: 0,
+    running: 0,
+    timeouts: 0,
+};
 
 /**
  * What the transport is told about a broker that has left the fleet, for each reason. A `banned`
@@ -72,6 +85,7 @@ class TransportPool {
      * @type {Set<object>}
      */
     startedQueues = new Set();
+    workSums = new WorkSums();
 
     /**
      * @param {import('../discovery/index.js').Discovery} discovery
@@ -85,6 +99,7 @@ class TransportPool {
         this.logger = options.logger;
         this.maxMessageBytes = options.maxMessageBytes;
         this.redelivers = options.outboxBytes !== undefined;
+        this.skipLateCalls = Boolean(options.skipLateCalls);
     }
 
     get hasBrokers() {
@@ -191,6 +206,11 @@ class TransportPool {
         const stats = { brokers: {}, outbox: { bytes: 0, messages: 0, ...outbox }, queues };
 
         this.#transports.forEach(transport => addStats(transport, stats));
+        for (const name of new Set([...Object.keys(queues), ...this.workSums.names])) {
+            const counts = ownEntry(queues, name);
+
+            Object.assign(counts, { ...IDLE_QUEUE, ...counts, ...this.workSums.of(name) });
+        }
         return { ...stats, failures: { ...this.failures } };
     }
 

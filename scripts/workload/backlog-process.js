@@ -9,6 +9,7 @@ const { setImmediate } = require('node:timers/promises');
 os.hostname = () => 'orders-service-'.padEnd(63, 'x');
 
 const { RustUDPClusterManager } = require('../../index.js');
+const { serveCommands } = require('./command-process.js');
 const { core } = require('./imqueue.js');
 const { sleep } = require('./wait.js');
 
@@ -81,7 +82,4 @@ const COMMANDS = {
     }),
 };
 
-process.on('disconnect', () => process.exit());
-process.on('message', async ({ argument, command }) => {
-    process.send({ result: await COMMANDS[command](argument) });
-});
+serveCommands(COMMANDS);

@@ -3,10 +3,7 @@
 // Large backlogs of plain messages, for `bench -- backlog` and for the tests at real size. Each
 // sender and each worker is a process of its own, with a host name as long as that of a pod.
 
-const { fork } = require('node:child_process');
-const { once } = require('node:events');
-const { join } = require('node:path');
-
+const { CommandProcess } = require('./command-process.js');
 const { sleep } = require('./wait.js');
 
 const QUEUE_KEY = 'imq:Backlog';
@@ -19,35 +16,13 @@ const QUEUE_KEY = 'imq:Backlog';
  */
 
 /** Runs backlog-process.js, which documents its commands. */
-class BacklogProcess {
-    #child;
-    #exited;
-
+class BacklogProcess extends CommandProcess {
     constructor(/** @type {BacklogSettings} */ { brokers, ...settings }) {
         const places = brokers.map(({ host, port }) => ({ host, port }));
 
-        this.#child = fork(join(__dirname, 'backlog-process.js'), [
+        super(require.resolve('./backlog-process.js'), [
             JSON.stringify({ ...settings, brokers: places }),
         ]);
-        this.#exited = once(this.#child, 'exit');
-    }
-
-    /** Runs one command at a time. Rejects if the process has exited. */
-    async call(command, argument) {
-        const failed = this.#exited.then(([code, signal]) => {
-            throw new Error(`a process has exited (${signal ?? code}) during "${command}"`);
-        });
-
-        this.#child.send({ argument, command }, () => {});
-        const [{ result }] = await Promise.race([once(this.#child, 'message'), failed]);
-
-        return result;
-    }
-
-    /** Kills the process, as a memory limit would. */
-    async close() {
-        this.#child.kill('SIGKILL');
-        await this.#exited;
     }
 }
 

@@ -20,7 +20,10 @@ pub(super) fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> 
             batch,
             endpoint,
             packets,
+            since_empty,
         } => {
+            let since_empty_ms =
+                since_empty.map_or(f64::INFINITY, |time| 1000.0 * time.as_secs_f64());
             let packets = packets
                 .iter()
                 .map(|packet| text(packet))
@@ -28,7 +31,7 @@ pub(super) fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> 
             call(
                 sink,
                 "onMessages",
-                (receiver, batch as i64, &*endpoint, packets),
+                (receiver, batch as i64, &*endpoint, packets, since_empty_ms),
             )
         }
         Event::TimedOut(message) => call(sink, "onTimedOut", (message as i64,)),

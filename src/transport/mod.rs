@@ -221,6 +221,7 @@ impl Transport {
             lease_ttl: options.lease_ttl.map(duration),
             concurrency: options.concurrency.map(|limit| limit as usize),
             handler_timeout: duration(options.handler_timeout),
+            watches_length: options.watches_length,
             cleanup_filter: options.cleanup_filter,
             sweep_interval: duration(options.sweep_interval),
         };

@@ -63,6 +63,8 @@ pub struct ReadOptions {
     pub concurrency: Option<u32>,
     /// After this time, a handler loses its slot and its lease.
     pub handler_timeout: f64,
+    /// Whether each read also asks for the length of the queue.
+    pub watches_length: bool,
     /// The pattern of the keys to clean up. It is set only with `cleanup`.
     pub cleanup_filter: Option<String>,
     /// The time between two searches for abandoned leases and keys.

@@ -4,8 +4,9 @@ const { once } = require('node:events');
 const { request } = require('node:http');
 const { gzipSync } = require('node:zlib');
 
+const { BacklogProcess } = require('../../../scripts/workload/backlog.js');
 const { waitFor } = require('../../../scripts/workload/wait.js');
-const { foreignElements, keys } = require('../../fixtures/keys.json');
+const { foreignElements, keys, packets } = require('../../fixtures/keys.json');
 const { withFleet } = require('../../helpers/cli.js');
 
 const id = '0b9e7c52-3f41-4d6a-9c1e-5a7d2e8f4b60';
@@ -27,6 +28,7 @@ scenario(
         await b.call('LPUSH', 'imqueue-broker:drain:1:imq:Orders:dead-letters', MESSAGE);
         await b.call('LPUSH', 'zipped:Orders', `${gzipSync(MESSAGE).toString('binary')}\0 `);
         await Promise.all(foreignElements.map((it, index) => b.call('LPUSH', `chat:${index}`, it)));
+        await b.call('LPUSH', 'dated:Orders', packets[1]);
         await b.call('LPUSH', 'imq:OrdersClient-api-0', REPLY);
         await b.call('LPUSH', 'bull:mail:wait', '{"id":"1"}');
         await b.call('ZADD', 'imq:Orders:delayed', Date.now() + 3_600_000, MESSAGE);
@@ -36,6 +38,7 @@ scenario(
         expect(await get('/queues.json?queue=Mail&queue=None')).toEqual({ Mail: 1, None: 0 });
         await waitFor(async () => !(await get('/queues.json')).error);
         expect(await get('/queues.json')).toEqual({
+            'dated:Orders': 1,
             'imq-job:Mail': 1,
             'imq:mail:client': 1,
             'imq:mail:worker:eu:2': 1,
@@ -76,6 +79,39 @@ scenario(
         expect(await get('/queues.json?queue=Q7')).toEqual({ Q7: 3 });
         await Promise.all([a.call('FLUSHALL'), b.call('FLUSHALL')]);
         await waitFor(async () => Object.keys(await get('/queues.json')).length === 0);
+    },
+);
+
+scenario(
+    'should give an autoscaler 0 only while no message waits, runs or is left by a killed pod',
+    async ({ brokers, keep, serve }) => {
+        const [manager, count] = [{ redeliver: true }, 2500];
+        const start = () => keep(new BacklogProcess({ brokers, manager, safeDelivery: true }));
+        const [{ get }, pod, successor, sender] = [await serve(), start(), start(), start()];
+        const work = async () => (await get('/queues.json?queue=Backlog')).Backlog;
+        const hasIndex = async () => (await brokers[0].call('KEYS', '*:lease-index:*')).length;
+
+        // No scan gets through so many keys in time.
+        await repeat(brokers[0], 200_000, '"set", i, ""');
+        await pod.call('work', { count, handler: 'hanging' });
+        await waitFor(hasIndex);
+        expect(await work()).toBe(0);
+
+        await sender.call('send', count);
+        await waitFor(async () => (await pod.call('stats')).started === count, 30_000);
+        await waitFor(async () => (await work()) === count);
+        await pod.close();
+        expect(await work()).toBe(count);
+
+        await successor.call('work', { count, handler: 'quick' });
+        await waitFor(async () => (await work()) === 0, 30_000);
+        await waitFor(async () => (await successor.call('stats')).started === count);
+        await successor.close();
+
+        await brokers[1].call('ZADD', 'imq:Backlog:delayed', Date.now() + 3_600_000, MESSAGE);
+        expect(await work()).toBe(0);
+        await brokers[1].call('ZADD', 'imq:Backlog:delayed', Date.now() - 1, MESSAGE);
+        expect(await work()).toBe(1);
     },
 );
 

@@ -46,6 +46,9 @@ pub struct QueueOptions {
     pub concurrency: Option<usize>,
     /// A handler that runs longer loses its slot, and its lease is retried.
     pub handler_timeout: Duration,
+    /// Whether each read also asks for the length of the queue. `since_empty` of [`Event::Messages`] is then exact.
+    /// Otherwise only a read that finds nothing shows that the queue is empty.
+    pub watches_length: bool,
     /// `None` without `cleanup`. Otherwise the pattern of the keys to clean up, without the prefix.
     pub cleanup_filter: Option<String>,
     /// The time between two searches for abandoned leases and keys.
@@ -251,6 +254,9 @@ pub enum Event {
         endpoint: Arc<str>,
         /// The encoded messages, oldest first.
         packets: Vec<Bytes>,
+        /// How long ago the queue was last seen empty on that broker, before these messages arrived. So no message
+        /// has waited there for longer. `None` if the queue was never seen empty.
+        since_empty: Option<Duration>,
     },
     /// The handler of the message with this id has exceeded `handlerTimeout`. A late end or reply still counts.
     TimedOut(u64),

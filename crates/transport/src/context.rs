@@ -24,7 +24,7 @@ use crate::connection::describe;
 use crate::leases::{LeaseAction, LeaseId, LeaseTable};
 use crate::login::CredentialsProvider;
 use crate::mailbox::Mailbox;
-use crate::receiver::Receiver;
+use crate::receiver::{Link, Receiver};
 use crate::routing::{Action, BrokerId, ConnectionState, Health, Message, Router, Time};
 use crate::system::random;
 use crate::{BrokerAddress, Event, Settings};
@@ -230,7 +230,7 @@ impl Context {
     pub(crate) fn offer(
         &self,
         receiver: u32,
-        broker: &Broker,
+        link: &Link,
         ids: Vec<LeaseId>,
         packets: Vec<Bytes>,
     ) -> impl Future<Output = bool> + use<> {
@@ -241,8 +241,9 @@ impl Context {
         self.emit(Event::Messages {
             receiver,
             batch,
-            endpoint: Arc::clone(&broker.endpoint),
+            endpoint: Arc::clone(&link.broker.endpoint),
             packets,
+            since_empty: link.empty_at.get().map(|time| time.elapsed()),
         });
         async { answer.await.unwrap_or(false) }
     }

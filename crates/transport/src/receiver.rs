@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use tokio::select;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::ReceiverKind;
@@ -22,6 +23,8 @@ pub(crate) struct Receiver {
     /// Cancelled when the user closes the receiver.
     pub(crate) closed: CancellationToken,
     pub(crate) links: RefCell<Vec<Rc<Link>>>,
+    /// The latest [`Link::empty_at`] of any broker.
+    pub(crate) empty_at: Cell<Option<Instant>>,
 }
 
 /// Connects one receiver with one run of one Redis. A link outlives its connections, which `tasks/link.rs` reopens.
@@ -31,6 +34,9 @@ pub(crate) struct Link {
     pub(crate) redis_lost: CancellationToken,
     /// Whether a reader has a connection, and Redis has not refused the last pop.
     pub(crate) is_reading: Cell<bool>,
+    /// When a reader has last seen its queue empty on this broker. A new link begins with the time of the other
+    /// brokers, so that a service that keeps up does not seem to be behind on a broker that has just joined.
+    pub(crate) empty_at: Cell<Option<Instant>>,
     /// Cancelled when the first attempt to connect has succeeded or failed.
     pub(crate) ready: CancellationToken,
     /// Cancelled when the task of this link has ended.

@@ -94,8 +94,13 @@ function mayHoldStrayReplies(/** @type {string} */ key) {
  */
 function parsePacket(/** @type {string} */ value) {
     try {
-        const { from, id, message, ...others } = /** @type {any} */ (decode(value));
-        const hasFields = typeof from === 'string' && message !== undefined;
+        const { from, id, message, sentAt, timeout, ...others } = /** @type {any} */ (
+            decode(value)
+        );
+        const hasFields =
+            typeof from === 'string' &&
+            message !== undefined &&
+            [sentAt, timeout].every(field => typeof (field ?? 0) === 'number');
 
         if (!hasFields || !ID.test(id) || Object.keys(others).length > 0) {
             return 'foreign';

@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
 
-// Finds *orphaned* leases: those that no living consumer holds. Their messages wait until another
+// Counts leases for an autoscaler, and finds *orphaned* leases: those that no living consumer holds. Their messages wait until another
 // consumer of the queue takes over.
 //
 // The name of the process in a lease does not tell whether its holder lives, since a restarted
@@ -24,6 +24,9 @@ const { now } = require('../../util/time.js');
 
 /** Bounds the memory, and the commands of a poll. */
 const MAX_HOLDERS = 1000;
+
+/** How many keys of each index `countLeases` looks up. */
+const CHECKED_KEYS = 1000;
 
 /** Consumers write a heartbeat every second, so a shorter silence means nothing. */
 const HEARTBEAT_GAP_MS = 2500;
@@ -129,4 +132,31 @@ class LeaseWatch {
     }
 }
 
-module.exports = { LeaseHolders, LeaseWatch };
+/**
+ * Counts the leases that our consumers hold of a queue on one broker, whether those consumers live
+ * or not. The count comes from their indexes, so its cost does not depend on the size of the broker.
+ *
+ * An index also has the keys of pops that still wait, or that have found nothing. Those are among
+ * its newest keys, so only the newest are checked. An idle consumer then counts as 0.
+ *
+ * @param {import('./connection.js').Connection} connection
+ * @param {string} queue - the key of the queue
+ * @returns {Promise<number>} rejects if Redis refuses a command
+ */
+async function countLeases({ execute }, queue) {
+    const countOf = async (/** @type {string} */ consumer) => {
+        const index = `${queue}:lease-index:${consumer}`;
+        const [size, newest] = await Promise.all([
+            execute('ZCARD', index),
+            execute('ZRANGE', index, -CHECKED_KEYS, -1),
+        ]);
+        const unchecked = Math.max(0, size - CHECKED_KEYS);
+
+        return unchecked + (newest.length > 0 ? await execute('EXISTS', ...newest) : 0);
+    };
+    const consumers = await execute('ZRANGE', `${queue}:lease-heartbeats`, 0, -1);
+
+    return (await Promise.all(consumers.map(countOf))).reduce((sum, count) => sum + count, 0);
+}
+
+module.exports = { LeaseHolders, LeaseWatch, countLeases };

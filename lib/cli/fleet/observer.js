@@ -157,12 +157,12 @@ class Observer extends EventEmitter {
     }
 
     /**
-     * Asks all brokers now how many messages of a queue wait or are due. Needs no scan.
+     * Asks all brokers now how many messages of a queue wait, are due or are leased. Needs no scan.
      *
      * @param {string} name
      * @returns {Promise<number>} rejects, and says why, if a part of the sum is unknown
      */
-    async backlog(name) {
+    async countWork(name) {
         const keys = this.keysOf(name);
 
         // The first poll of a broker tells whether its address is only a second address of a known
@@ -178,15 +178,12 @@ class Observer extends EventEmitter {
         if (live.length === 0 || !this.fleet.isDiscovered(now())) {
             throw new Error(this.fleet.awaited);
         }
-        const counts = live.map(async ([{ address }, { poller }]) => {
-            const byKey = await poller.count(keys).catch(error => {
+        const counts = live.map(([{ address }, { poller }]) =>
+            poller.countWork(keys).catch(error => {
                 throw new Error(`${address} ${error.message}`);
-            });
-            return [...byKey.values()];
-        });
-        return (await Promise.all(counts))
-            .flat()
-            .reduce((sum, { due, waiting }) => sum + waiting + due, 0);
+            }),
+        );
+        return (await Promise.all(counts)).reduce((sum, count) => sum + count);
     }
 
     /** Starts a manager, and follows its removals. */

@@ -14,7 +14,7 @@ const {
     parseConnectionName,
     parseKey,
 } = require('./keys.js');
-const { LeaseWatch } = require('./leases.js');
+const { LeaseWatch, countLeases } = require('./leases.js');
 const { Scanner } = require('./scanner.js');
 
 /** @typedef {import('./types.js').Counts} Counts */
@@ -137,8 +137,11 @@ class BrokerPoller {
         }
     }
 
-    /** Counts these queues now. Rejects if the first queue cannot be counted. */
-    async count(/** @type {string[]} */ queues) {
+    /**
+     * Counts the messages of these queues that wait, are due or are leased, as one sum. Rejects if
+     * the first queue cannot be counted.
+     */
+    async countWork(/** @type {string[]} */ queues) {
         const connection = this.#session?.connection;
         const { found } = this.#last;
 
@@ -149,7 +152,12 @@ class BrokerPoller {
         if (!counts.has(queues[0])) {
             throw new Error(`forbids the key ${queues[0]}`);
         }
-        return counts;
+        const parts = [...counts].map(
+            async ([queue, { due, waiting }]) =>
+                due + waiting + (await countLeases(connection, queue)),
+        );
+
+        return (await Promise.all(parts)).reduce((sum, part) => sum + part);
     }
 
     close() {

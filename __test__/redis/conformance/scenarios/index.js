@@ -37,6 +37,7 @@ exports.SCENARIOS = {
     ...require('./slow-links.js'),
     ...require('./processes.js'),
     ...require('./guest.js'),
+    ...require('./late-calls.js'),
     ...require('./tls.js'),
     ...require('./other-cores.js'),
 };

@@ -71,6 +71,10 @@ fn is_envelope(json: impl Read) -> bool {
         _message: IgnoredAny,
         #[serde(rename = "from")]
         _from: String,
+        #[serde(rename = "sentAt")]
+        _sent_at: Option<f64>,
+        #[serde(rename = "timeout")]
+        _timeout: Option<f64>,
     }
     serde_json::from_reader(BufReader::new(json))
         .is_ok_and(|envelope: Envelope| envelope.id.parse::<Hyphenated>().is_ok())
@@ -118,6 +122,13 @@ mod tests {
             if let Some(Layout::Lease(lease)) = expected {
                 assert_eq!(lease.to_string(), text("key"));
             }
+        }
+    }
+
+    #[test]
+    fn knows_packets_with_and_without_a_deadline() {
+        for packet in examples("packets") {
+            assert!(is_message(packet.as_str().unwrap().as_bytes()), "{packet}");
         }
     }
 

@@ -69,12 +69,26 @@ impl Deliverer {
         self.is_loop_slow.set(false);
     }
 
+    /// The queue was empty on this broker at that time.
+    pub(crate) fn note_empty(&self, time: Instant) {
+        self.link.empty_at.set(Some(time));
+        self.receiver
+            .empty_at
+            .update(|latest| latest.max(Some(time)));
+    }
+
     /// Offers messages to the event loop, oldest first, and requeues the messages that no handler starts. `slots` are
-    /// the concurrency slots that were reserved for the messages.
+    /// the concurrency slots that were reserved for the messages. `emptied_at` is the time of their pop, if that pop
+    /// has left the queue empty.
     ///
     /// Returns when the event loop is ready for more. The result sizes the next batch: the number of messages that
     /// were dealt with if the handlers were fast, and otherwise 0.
-    pub(crate) async fn deliver(&self, taken: Vec<Taken>, slots: Vec<Slot>) -> usize {
+    pub(crate) async fn deliver(
+        &self,
+        taken: Vec<Taken>,
+        slots: Vec<Slot>,
+        emptied_at: Option<Instant>,
+    ) -> usize {
         let read_count = taken.len();
         let messages = self.without_duplicates(taken);
         let duplicate_count = read_count - messages.len();
@@ -95,11 +109,10 @@ impl Deliverer {
             .iter()
             .map(|message| message.packet.clone())
             .collect();
-        let mut answer =
-            pin!(
-                self.context
-                    .offer(self.receiver.id, &self.link.broker, ids, packets)
-            );
+        let mut answer = pin!(
+            self.context
+                .offer(self.receiver.id, &self.link, ids, packets)
+        );
         let is_fast = select! {
             biased;
             is_fast = answer.as_mut() => Some(is_fast),
@@ -109,6 +122,10 @@ impl Deliverer {
         let was_too_late = is_fast.is_none() && started_count < offered.len();
         self.is_loop_slow
             .update(|was_slow| was_too_late || (was_slow && offered_at.elapsed() >= START_TIMEOUT));
+        // Not before the offer, since these messages may have waited for long. Requeued ones go on waiting.
+        if let Some(time) = emptied_at.filter(|_| started_count == messages.len()) {
+            self.note_empty(time);
+        }
         self.requeue(&messages[started_count..]).await;
 
         match is_fast {

@@ -26,6 +26,7 @@ impl Receiver {
             broker: Rc::clone(broker),
             redis_lost: broker.redis_lost.borrow().clone(),
             is_reading: Cell::new(false),
+            empty_at: self.empty_at.clone(),
             ready: CancellationToken::new(),
             done: CancellationToken::new(),
         });

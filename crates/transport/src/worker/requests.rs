@@ -1,6 +1,6 @@
 //! Serves the [`Request`]s, which are the commands whose end the user waits for.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -160,6 +160,7 @@ fn new_receiver(context: &Context, id: u32, queue: Rc<str>, kind: ReceiverKind) 
         limiter: None,
         closed: CancellationToken::new(),
         links: RefCell::default(),
+        empty_at: Cell::new(None),
     };
     if let ReceiverKind::Reader(options) = &receiver.kind {
         let name = receiver.queue.strip_prefix(&format!("{}:", options.prefix));

@@ -68,6 +68,15 @@ groups:
           summary: "The backlog of {{ $labels.queue }} has grown for 10 minutes."
           runbook_url: "docs/troubleshooting.md#imqueuequeuegrowing"
 
+      # This metric comes from the services themselves, not from `serve`.
+      - alert: ImqueueCallsSkipped
+        expr: sum by (namespace, queue) (rate(imqueue_manager_queue_skipped_total[5m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.queue }} is overloaded, and skips calls whose callers have given up."
+          runbook_url: "docs/troubleshooting.md#imqueuecallsskipped"
+
       # The rules above are silent about what `serve` cannot see.
       - alert: ImqueueMonitoringIncomplete
         expr: >-

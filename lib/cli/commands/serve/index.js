@@ -108,15 +108,16 @@ function createRoutes(/** @type {Observer} */ observer) {
             const registry = collectMetrics(observer.snapshot);
             return { type: registry.contentType, body: await registry.metrics() };
         },
-        '/queues.json': query => started.then(() => backlogs(observer, query)),
+        '/queues.json': query => started.then(() => workByQueue(observer, query)),
     };
 }
 
 /**
- * Answers `/queues.json`. Rejects if a number is unknown, because an autoscaler would take 0 for an
- * empty queue.
+ * Answers `/queues.json` with the messages that wait or run. A service that keeps up has an empty
+ * queue, and must not be scaled in for that. Rejects if a number is unknown, because an autoscaler
+ * would take 0 for an idle queue.
  */
-async function backlogs(/** @type {Observer} */ observer, /** @type {URLSearchParams} */ query) {
+async function workByQueue(/** @type {Observer} */ observer, /** @type {URLSearchParams} */ query) {
     const { queues, unknown } = observer.snapshot;
 
     if ([...query].some(([key, value]) => key !== 'queue' || value === '')) {
@@ -125,12 +126,11 @@ async function backlogs(/** @type {Observer} */ observer, /** @type {URLSearchPa
     if (query.size === 0 && unknown.length > 0) {
         throw new Error(unknown[0]);
     }
-    const entries =
-        query.size === 0
-            ? queues.map(({ name, waiting, due }) => [name, Number(waiting) + Number(due)])
-            : await Promise.all(
-                  query.getAll('queue').map(async name => [name, await observer.backlog(name)]),
-              );
+    const names = query.size === 0 ? queues.map(({ name }) => name) : query.getAll('queue');
+    const entries = await Promise.all(
+        names.map(async name => [name, await observer.countWork(name)]),
+    );
+
     return json(Object.fromEntries(entries));
 }
 

@@ -27,6 +27,7 @@ impl Process {
                 batch,
                 endpoint,
                 packets,
+                ..
             } => self.spawn(Rc::clone(self).dispatch(receiver, batch, endpoint, packets)),
             Event::Published(_, payload) => {
                 let job = Packet::decode(&payload).job();

@@ -360,6 +360,7 @@ impl Process {
                 lease_ttl: scenario.safe_delivery.then_some(scenario.lease_ttl),
                 concurrency,
                 handler_timeout: scenario.handler_timeout,
+                watches_length: scenario.seed.is_multiple_of(3),
                 cleanup_filter: Some("*:client".into()),
                 sweep_interval: seconds(5),
             })

@@ -9,6 +9,8 @@
 //! block. So the messages beyond the limit stay in Redis, and a reader on an empty broker holds no slot that a busy
 //! broker needs.
 //!
+//! The reader also notes when its queue was last empty. The option `skipLateCalls` needs that time.
+//!
 //! This file decides when to read, and how much. `pops.rs` has the commands.
 
 mod pops;
@@ -145,12 +147,14 @@ pub(crate) async fn read(
         connection,
         block_time,
         has_leases: options.lease_ttl.is_some(),
+        watches_length: options.watches_length,
         can_unblock: client_id.is_some(),
         allows_rpop: true,
         allows_scripts: true,
         slot_hold_time: SLOT_HOLD_TIME,
         count: 1,
         has_found: false,
+        length_before_pop: None,
         next_due: u64::MAX,
         due_check_at: Instant::now(),
     };
@@ -276,6 +280,7 @@ struct Reader {
     block_time: Duration,
     /// Whether the queue has `safeDelivery`.
     has_leases: bool,
+    watches_length: bool,
     /// This field and the next two say what the ACL allows. Each becomes false when Redis refuses the command.
     can_unblock: bool,
     allows_rpop: bool,
@@ -286,6 +291,8 @@ struct Reader {
     count: usize,
     /// Whether the last read has found a message.
     has_found: bool,
+    /// With `watches_length`: the length of the queue when the pending pop reached Redis.
+    length_before_pop: Option<usize>,
     /// When the next delayed message is due, in ms since 1970.
     next_due: u64,
     due_check_at: Instant,
@@ -330,6 +337,15 @@ impl Reader {
         let mut taken = Vec::new();
         let result = self.pop_with(&mut slots, &mut taken).await;
 
+        let popped_at = Instant::now();
+        let length = self.length_before_pop.take();
+        let emptied_at = length
+            .is_some_and(|length| length <= taken.len())
+            .then_some(popped_at);
+        // A pop that blocks on an empty queue gets its messages as they arrive.
+        if length == Some(0) || (taken.is_empty() && matches!(result, Ok(None))) {
+            self.deliverer.note_empty(popped_at);
+        }
         self.count = 1;
         self.has_found = !taken.is_empty();
         self.slot_hold_time = SLOT_HOLD_TIME;
@@ -346,7 +362,7 @@ impl Reader {
                     Err(_) => self.slot_hold_time = LONG_SLOT_HOLD_TIME,
                 }
             }
-            let fast_count = self.deliverer.deliver(taken, slots).await;
+            let fast_count = self.deliverer.deliver(taken, slots, emptied_at).await;
             self.count = (2 * fast_count)
                 .min(MAX_BATCH_BYTES / largest)
                 .clamp(1, if self.allows_scripts { MAX_COUNT } else { 2 });

@@ -38,6 +38,7 @@ impl Reader {
     ) -> io::Result<Reply> {
         let queue = Rc::clone(&self.deliverer.receiver.queue);
         let more = self.count - 1;
+        self.ask_for_length();
         self.connection.send(&match block_time {
             Duration::ZERO if self.allows_rpop => command("RPOP", &*queue),
             _ => command(
@@ -59,6 +60,7 @@ impl Reader {
             packet,
             lease: None,
         };
+        self.read_length(block_time).await?;
         let first = self.reply(block_time).await?;
         taken.extend(
             self.packet_in(first.items().get(1).unwrap_or(&first))
@@ -153,8 +155,10 @@ impl Reader {
             further_keys => Some(LEASE_MORE.eval((&*queue, further_keys), MAX_BATCH_BYTES)),
         };
 
+        self.ask_for_length();
         let commands = registration.iter().chain([&first_pop]).chain(&further_pops);
         commands.for_each(|command| self.connection.send(command));
+        self.read_length(block_time).await?;
         self.skip_replies(&registration, block_time).await?;
         replies.push(self.reply(block_time).await?);
         if further_pops.is_some() {
@@ -183,6 +187,23 @@ impl Reader {
             if replies[0] == Reply::Nil {
                 sleep(block_time.min(FULL_REDIS_POLL_INTERVAL)).await;
             }
+        }
+        Ok(())
+    }
+
+    /// The question goes in the same round trip as the pop. The reply to a blocking pop does not say whether the pop
+    /// had to wait.
+    fn ask_for_length(&mut self) {
+        if self.watches_length {
+            let queue = &*self.deliverer.receiver.queue;
+            self.connection.send(&command("LLEN", queue));
+        }
+    }
+
+    async fn read_length(&mut self, block_time: Duration) -> io::Result<()> {
+        if self.watches_length {
+            let length = self.reply(block_time).await?.integer();
+            self.length_before_pop = length.and_then(|length| length.try_into().ok());
         }
         Ok(())
     }

@@ -1,8 +1,8 @@
 'use strict';
 
-// The setups that idle.js, fleet.js and backlog.js compare. All have a fixed list of brokers.
+// The setups that the benchmarks compare. All have a fixed list of brokers.
 
-const { RustUDPClusterManager } = require('../index.js');
+const { RustUDPClusterManager } = require('../../index.js');
 
 const logger = { log() {}, info() {}, warn() {}, error() {} };
 

@@ -1,0 +1,102 @@
+'use strict';
+
+// A process of the service, or the client. overload.js starts this process.
+
+const { createHash } = require('node:crypto');
+
+const { Calculator, CalculatorClient } = require('./calculator.js');
+const { serveCommands } = require('./command-process.js');
+const { queueOptions } = require('./queue-options.js');
+const { sleep } = require('./wait.js');
+
+/** As in the examples of the framework. */
+const CALL_TIMEOUT_MS = 5000;
+
+const [role, json] = process.argv.slice(2);
+const { brokers, poolSize, tries, workMs, ...subject } = JSON.parse(json);
+
+/** Looks like a random number between 0 and 1, but is the same in each run. */
+const chance = name => (createHash('sha1').update(name).digest().readUInt32BE() + 0.5) / 2 ** 32;
+
+/** Returns a function that holds a connection of a pool for some time. Its callers wait in turn. */
+function createPool() {
+    const freeAt = Array(poolSize).fill(0);
+
+    return ms => {
+        const first = freeAt.indexOf(Math.min(...freeAt));
+
+        freeAt[first] = Math.max(freeAt[first], performance.now()) + ms;
+        return sleep(freeAt[first] - performance.now());
+    };
+}
+
+function serviceCommands() {
+    const usePool = createPool();
+    const beforeCall = ({ args: [number] }) => usePool(workMs * (0.5 + chance(`work ${number}`)));
+
+    return {
+        async start() {
+            await new Calculator({ ...queueOptions(subject, brokers), beforeCall }).start();
+        },
+    };
+}
+
+function clientCommands() {
+    const options = { ...queueOptions(subject, brokers), callTimeout: CALL_TIMEOUT_MS };
+    const client = new CalculatorClient(options);
+    /** Times are in seconds since the first call. `lastTimedOut` is the start of that try. */
+    const record = { answeredAt: [], calls: 0, failed: 0, lastTimedOut: 0 };
+    let startedAt;
+    const clock = () => (performance.now() - startedAt) / 1000;
+
+    // rpc 1.x has no timeout of its own.
+    const isAnswered = number =>
+        Promise.race([
+            client.double(number).then(
+                result => result === 2 * number,
+                () => false,
+            ),
+            sleep(CALL_TIMEOUT_MS, false),
+        ]);
+
+    async function call(number) {
+        for (let attempt = 1; attempt <= tries; attempt += 1) {
+            const sentAt = clock();
+
+            if (await isAnswered(number)) {
+                record.answeredAt.push(clock());
+                return;
+            }
+            record.lastTimedOut = Math.max(record.lastTimedOut, sentAt);
+            // Up to 1 s before the second try, and up to 2 s before the third.
+            await sleep(1000 * attempt * chance(`pause ${number} ${attempt}`));
+        }
+        record.failed += 1;
+    }
+
+    return {
+        async start() {
+            await client.start();
+        },
+
+        /** Makes calls at the `rate` of each phase, for its `seconds`. Resolves when all have ended. */
+        async makeCalls(phases) {
+            const calls = [];
+            let phaseStart = 0;
+
+            startedAt = performance.now();
+            for (const { rate, seconds } of phases) {
+                for (let at = phaseStart; at < phaseStart + seconds;) {
+                    await sleep(Math.max(0, 1000 * (at - clock())));
+                    calls.push(call(calls.length));
+                    at -= Math.log(chance(`gap ${calls.length}`)) / rate;
+                }
+                phaseStart += seconds;
+            }
+            await Promise.all(calls);
+            return { ...record, calls: calls.length };
+        },
+    };
+}
+
+serveCommands(role === 'service' ? serviceCommands() : clientCommands());
