@@ -6,7 +6,8 @@ const { version } = require('../../package.json');
 const { eventually } = require('./cluster.js');
 const { REGISTRY } = require('./fleet.js');
 
-const FILE = '/app/__test__/kubernetes/pod.js';
+const FOLDER = '/app/__test__/kubernetes';
+const FILE = `${FOLDER}/pod.js`;
 
 /** The Deployments `service` and `client`. They get only the patch that the chart prints. */
 class Workload {
@@ -102,7 +103,8 @@ function report(counts) {
     process.stdout.write(`${expect.getState().currentTestName}: ${JSON.stringify(counts)}\n`);
 }
 
-function deployment(name, replicas, command) {
+/** Pods of the image `example`, with this file of the ConfigMap `program` in FOLDER. */
+function deployment(name, replicas, command, file = 'pod.js') {
     const labels = { app: name };
     const container = {
         name: 'my-service',
@@ -110,7 +112,7 @@ function deployment(name, replicas, command) {
         command,
         resources: { requests: { cpu: '10m' } },
         securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } },
-        volumeMounts: [{ name: 'program', mountPath: FILE, subPath: 'pod.js' }],
+        volumeMounts: [{ name: 'program', mountPath: `${FOLDER}/${file}`, subPath: file }],
     };
     const pod = {
         containers: [container],
@@ -133,4 +135,4 @@ function deployment(name, replicas, command) {
     };
 }
 
-module.exports = { Workload, report };
+module.exports = { FOLDER, Workload, deployment, report };

@@ -87,7 +87,10 @@ function clientCommands() {
             startedAt = performance.now();
             for (const { rate, seconds } of phases) {
                 for (let at = phaseStart; at < phaseStart + seconds;) {
-                    await sleep(Math.max(0, 1000 * (at - clock())));
+                    // On a busy machine, each needless sleep would stretch the surge.
+                    if (at > clock()) {
+                        await sleep(1000 * (at - clock()));
+                    }
                     calls.push(call(calls.length));
                     at -= Math.log(chance(`gap ${calls.length}`)) / rate;
                 }

@@ -74,7 +74,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.queue }} is overloaded, and skips calls whose callers have given up."
+          summary: "{{ $labels.queue }} is overloaded, and discards calls that have waited too long."
           runbook_url: "docs/troubleshooting.md#imqueuecallsskipped"
 
       # The rules above are silent about what `serve` cannot see.

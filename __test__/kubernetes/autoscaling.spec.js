@@ -1,0 +1,109 @@
+'use strict';
+
+// The recipe "Autoscaling" of docs/overload.md, with the real autoscaler of Kubernetes and the real
+// dashboard. Only KEDA is replaced: see metrics-adapter-pod.js. The tests build on each other.
+//
+// A call takes 0.5 s, so 40 calls a second keep 20 handlers busy. At 7 for each pod, that makes
+// 3 pods. Calls come at random times, and the highest recent reading counts, so it is often 4.
+
+const { sleep } = require('../../scripts/workload/wait.js');
+const { useNamespace } = require('./cluster.js');
+const { Fleet } = require('./fleet.js');
+const { Orders } = require('./orders.js');
+const { report } = require('./workload.js');
+
+jest.setTimeout(900_000);
+
+/** How long the load must be low before a pod leaves. The default of 300 would make this slow. */
+const STABILIZATION_SECONDS = 60;
+
+/** What KEDA makes of the ScaledObject in the docs. */
+const AUTOSCALER = {
+    apiVersion: 'autoscaling/v2',
+    kind: 'HorizontalPodAutoscaler',
+    metadata: { name: 'orders' },
+    spec: {
+        scaleTargetRef: { apiVersion: 'apps/v1', kind: 'Deployment', name: 'orders' },
+        minReplicas: 2,
+        maxReplicas: 10,
+        metrics: [
+            {
+                type: 'External',
+                external: {
+                    metric: { name: 'work' },
+                    target: { type: 'AverageValue', averageValue: '7' },
+                },
+            },
+        ],
+        behavior: { scaleDown: { stabilizationWindowSeconds: STABILIZATION_SECONDS } },
+    },
+};
+
+const namespace = useNamespace();
+const fleet = new Fleet(namespace, 'fleet');
+const orders = new Orders(fleet);
+
+beforeAll(async () => {
+    await fleet.install('dashboard.enabled=true');
+    await orders.deploy(5);
+    await Promise.all([orders.deployMetricsAdapter(), orders.startClient()]);
+    await namespace.create(AUTOSCALER);
+});
+
+afterAll(() => orders.close());
+
+/** Reports the calls that end in this time, and the number of pods by the second of each change. */
+async function observe({ rate, seconds }) {
+    const [start, firstCall] = [Date.now(), orders.calls.length];
+    const replicasAt = {};
+
+    orders.setRate(rate);
+    for (let second = 0; second < seconds; second = Math.round((Date.now() - start) / 1000)) {
+        const replicas = await orders.replicas();
+
+        if (replicas !== Object.values(replicasAt).at(-1)) {
+            replicasAt[second] = replicas;
+        }
+        await sleep(3000);
+    }
+    const calls = orders.calls.slice(firstCall);
+    const answered = calls.filter(({ pod }) => pod);
+    const failed = calls.length - answered.length;
+    const slowestMs = Math.max(...answered.map(({ ms }) => ms));
+    const callsByPod = {};
+
+    for (const { pod } of answered) {
+        callsByPod[pod] = (callsByPod[pod] ?? 0) + 1;
+    }
+    report({ rate, seconds, calls: calls.length, failed, slowestMs, replicasAt, callsByPod });
+    // A client that has stopped would have no failures either.
+    expect(calls.length).toBeGreaterThan(0.8 * rate * seconds);
+    return { callsByPod, failed, replicas: Object.values(replicasAt) };
+}
+
+it('removes spare pods under a constant load, but keeps enough, and no call fails', async () => {
+    const { failed, replicas } = await observe({ rate: 40, seconds: 3 * STABILIZATION_SECONDS });
+
+    expect(failed).toBe(0);
+    expect(replicas[0]).toBe(5);
+    // Hardly a message waits. If only those counted, the minimum of 2 pods would be left.
+    expect([3, 4]).toContain(Math.min(...replicas));
+});
+
+it('adds pods when the load doubles, and they take their share', async () => {
+    const oldPods = await orders.pods();
+
+    // Until the new pods run, calls above the capacity may fail. They are only reported.
+    await observe({ rate: 80, seconds: 60 });
+
+    const podsBefore = await orders.pods();
+    const { callsByPod, failed, replicas } = await observe({ rate: 80, seconds: 60 });
+    // The backlog may have brought more pods than the load needs. Those leave again.
+    const pods = (await orders.pods()).filter(pod => podsBefore.includes(pod));
+    const counts = pods.map(pod => callsByPod[pod] ?? 0);
+
+    expect(failed).toBe(0);
+    expect(Math.min(...replicas)).toBeGreaterThanOrEqual(5);
+    expect(oldPods).not.toEqual(expect.arrayContaining(pods));
+    expect(Math.min(...counts)).toBeGreaterThan(Math.max(...counts) / 2);
+});
