@@ -84,8 +84,6 @@ export declare class Transport {
   claimReply(requestId: string): boolean
   /** This turn of the event loop sends nothing more. */
   endTurn(): void
-  /** Whether a message would be written now. */
-  isAvailable(): boolean
   /** Says why the transport is not ready. Null if the transport is ready. */
   notReadyReason(): string | null
   /** Claims the next message of a batch, and returns its id. Null if the rest of the batch has been requeued. */

@@ -229,6 +229,7 @@ async function compare({ bad = '1', list, only = '' }) {
             rows: Object.fromEntries(
                 Object.entries(CHARTED).map(([name, label]) => [label, lostBy[name]]),
             ),
+            series: ['core', 'this package', 'with redeliver'],
             title: 'Calls lost if one broker of three ...',
         });
     }

@@ -6,9 +6,9 @@ const { join } = require('node:path');
 const CHART = join(__dirname, '..', 'docs', 'gain');
 
 /** Grey for the control; then blue and green of the palette of Okabe and Ito. */
-const SERIES = { core: '#999999', 'this package': '#0072b2', 'with redeliver': '#009e73' };
-const COLORS = Object.values(SERIES);
+const COLORS = ['#999999', '#0072b2', '#009e73'];
 const [PANEL_WIDTH, LABEL_WIDTH, BAR_WIDTH, BAR_HEIGHT, TOP] = [450, 180, 155, 16, 58];
+const LEGEND_OFFSETS = [100, 170, 290];
 const ROW_HEIGHT = 4 * BAR_HEIGHT;
 
 /** Prints a row of a Markdown table. */
@@ -27,7 +27,7 @@ const bar = (x, y, width, index, label) =>
     `<rect x="${x}" y="${y}" width="${width}" height="${BAR_HEIGHT - 2}" fill="${COLORS[index]}"/>` +
     text(x + width + 5, y + BAR_HEIGHT - 4, label);
 
-function drawPanel({ note, rows, showsRatios, title }, column) {
+function drawPanel({ note, rows, series, showsRatios, title }, column, bottom) {
     const left = column * PANEL_WIDTH;
     const max = Math.max(1, ...Object.values(rows).flat());
     const drawRow = ([label, values], row) => {
@@ -50,6 +50,9 @@ function drawPanel({ note, rows, showsRatios, title }, column) {
         text(left + 16, 24, title, 'font-size="15" font-weight="bold"'),
         text(left + 16, 42, note, 'fill="#555555"'),
         ...Object.entries(rows).flatMap(drawRow),
+        ...series.map((label, index) =>
+            bar(left + LEGEND_OFFSETS[index], bottom, 14, index, label),
+        ),
     ];
 }
 
@@ -57,8 +60,8 @@ function drawPanel({ note, rows, showsRatios, title }, column) {
  * Replaces one panel of the README's chart, docs/gain.svg. docs/gain.json keeps the other one.
  *
  * @param {'calls' | 'failover'} name
- * @param {{ title: string, note: string, rows: Record<string, number[]>, showsRatios?: boolean }} panel - each row has
- *     a value for each series. `showsRatios` adds how each value compares with that of core
+ * @param {{ title: string, note: string, rows: Record<string, number[]>, series: string[], showsRatios?: boolean }} panel - each row has
+ *     a value for each of the three `series`. `showsRatios` adds how each value compares with that of core
  */
 function updateChart(name, panel) {
     const data = { ...JSON.parse(readFileSync(`${CHART}.json`, 'utf8')), [name]: panel };
@@ -68,10 +71,7 @@ function updateChart(name, panel) {
     const lines = [
         `<svg xmlns="http://www.w3.org/2000/svg" width="${panels.length * PANEL_WIDTH}" height="${bottom + 26}" font-family="sans-serif" font-size="13">`,
         '<rect width="100%" height="100%" fill="white"/>',
-        ...panels.flatMap(drawPanel),
-        ...Object.keys(SERIES).map((label, index) =>
-            bar(220 + index * 140, bottom, 14, index, label),
-        ),
+        ...panels.flatMap((one, column) => drawPanel(one, column, bottom)),
         '</svg>\n',
     ];
 

@@ -78,6 +78,9 @@ const ENDING_ADVICE =
  *     will handle that exception
  */
 
+/** The types of `process` lack the events that each emitter has. @type {import('node:events').EventEmitter} */
+const emitter = process;
+
 /**
  * One entry for each open transport.
  *
@@ -93,7 +96,8 @@ let exitDeadline;
 let isFlushing = false;
 
 /**
- * One function for each queue with the option `handleSignals` that is open, or has just sent.
+ * One function for each queue with the option `handleSignals` that is open, has just sent, or still
+ * has running handlers.
  *
  * @type {Set<() => Promise<boolean>>}
  */
@@ -177,33 +181,36 @@ function shutDownAtSignal(shutDown) {
 
 /** Our listener has to run first: a `once` listener that has already run can no longer be counted. */
 function updateListeners() {
-    for (const signal of SIGNALS) {
-        if (queueShutdowns.size === 0 && shutdownBeganAt === undefined) {
-            process.off(signal, onSignal);
-        } else if (!process.listeners(signal).includes(onSignal)) {
-            process.prependListener(signal, onSignal);
-        }
+    if (queueShutdowns.size === 0 && shutdownBeganAt === undefined) {
+        emitter.off('removeListener', onListenerRemoved);
+        SIGNALS.forEach(signal => process.off(signal, onSignal));
+    } else {
+        const missing = SIGNALS.filter(signal => !process.listeners(signal).includes(onSignal));
+
+        missing.forEach(signal => process.prependListener(signal, onSignal));
     }
 }
 
 /**
  * Removes our listener while the other listeners of a signal run. Some of them, such as that of the
- * package `signal-exit`, act only if they are alone. Those remove themselves and raise the signal
- * again, so our listener returns as soon as another one is removed.
+ * package `signal-exit`, act only if they are alone.
+ *
+ * Other code removes its listener, or all listeners, and raises the signal again. So from now on, our
+ * listener returns as soon as a signal has none.
  */
 function stepAside(/** @type {NodeJS.Signals} */ signal) {
-    /** @type {import('node:events').EventEmitter} */
-    const emitter = process;
-    const onRemoved = (/** @type {unknown} */ event) =>
-        event === signal && process.listenerCount(signal) === 0 && updateListeners();
-
     process.off(signal, onSignal);
     // This runs before the listener with which Node.js gives an unheard signal its default action.
-    emitter.prependListener('removeListener', onRemoved);
-    process.nextTick(() => {
-        emitter.off('removeListener', onRemoved);
+    emitter
+        .off('removeListener', onListenerRemoved)
+        .prependListener('removeListener', onListenerRemoved);
+    process.nextTick(updateListeners);
+}
+
+function onListenerRemoved(/** @type {any} */ event) {
+    if (SIGNALS.includes(event) && process.listenerCount(event) === 0) {
         updateListeners();
-    });
+    }
 }
 
 /** Steps 1 and 2 above. */

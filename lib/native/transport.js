@@ -110,6 +110,8 @@ class Transport {
      * @type {Map<string, { presence: string, server: Server }>}
      */
     brokers = new Map();
+    /** Whether a message would be written now. Core asks before each message, so this is no native call. */
+    isAvailable = false;
 
     /**
      * @param {import('./bridge.js').NativeBridge} bridge - a bridge only for this transport, so that
@@ -356,6 +358,15 @@ class Transport {
 
             this.#dispatcher.add(this.#receivers.get(receiver), batch, source, packets);
         },
+        onReplies: (receiver, endpoint, packets) => {
+            const reader = this.#receivers.get(receiver);
+
+            // Each immediate has an async context of its own.
+            for (const packet of packets) {
+                setImmediate(() => reader?.receiveReply?.(packet, endpoint));
+            }
+        },
+        onAvailable: isAvailable => (this.isAvailable = isAvailable),
         onPublished: (receiver, payload) =>
             this.#receivers.get(receiver)?.receive(payload, NO_SOURCE, 0),
         onTimedOut: message => {

@@ -12,6 +12,8 @@ export interface TransportSink {
         packets: string[],
         sinceEmptyMs: number,
     ): void;
+    onReplies(receiver: number, endpoint: string, packets: string[]): void;
+    onAvailable(isAvailable: boolean): void;
     onTimedOut(message: number): void;
     onPublished(receiver: number, payload: string): void;
     onAccepted(ticket: number): void;
@@ -49,6 +51,8 @@ export interface Receiver {
     id: number;
     /** Takes a message or an event. Only a message has a real source, and an id. */
     receive(packet: string, source: Source, id: number): void;
+    /** Takes a reply to an rpc client, from the broker with this endpoint. */
+    receiveReply?(packet: string, endpoint: string): void;
     /** Whether a reader takes a message now. */
     wantsMore?(): boolean;
     /** Takes an error of the transport that concerns this receiver, such as a refused read. */

@@ -73,6 +73,7 @@ class Queue {
             key: this.#key,
             onSignal: () => this.#shutDownAtSignal(),
             senderId: this.#id,
+            whenIdle: () => this.#running.whenIdle(),
         });
         this.#watchListeners();
     }
@@ -406,7 +407,6 @@ class Queue {
             hasConcurrencyLimit: settings.concurrency !== undefined,
             imq: this.#imq,
             isDestroyed: () => this.#state === 'destroyed',
-            isReplyQueue: this.#isReplyQueue,
             logger: this.#pool.logger,
             maxMessageBytes: this.#pool.maxMessageBytes,
             redelivers: this.#pool.redelivers,

@@ -13,7 +13,6 @@ const { isPromise, now } = require('../util/time.js');
  * @property {boolean} hasConcurrencyLimit - whether the manager has the option `concurrency`
  * @property {CoreQueue} imq - core's queue, which has the listeners
  * @property {() => boolean} isDestroyed - whether the queue is destroyed by now
- * @property {boolean} isReplyQueue - whether an rpc client reads its replies from the queue
  * @property {import('../util/logger.js').ThrottledLogger} logger
  * @property {number} maxMessageBytes
  * @property {boolean} redelivers - whether the manager has the option `redeliver`
@@ -76,7 +75,7 @@ class Reader {
      */
     receive(packet, source, id) {
         const { isDestroyed, running, sums } = this.#context;
-        const envelope = this.#decode(packet, source.endpoint);
+        const envelope = this.#decode(packet, source.endpoint, this.hasLeases);
 
         if (!envelope) {
             this.#reportEnd(id, 'undecodable');
@@ -85,10 +84,7 @@ class Reader {
         const startedAt = now();
         const waitedMs = timeInQueue(envelope.sentAt, Date.now(), startedAt - source.emptyAt);
 
-        if (
-            this.#isSecondReply(envelope.message) ||
-            this.#skips(envelope, waitedMs, source, startedAt)
-        ) {
+        if (this.#skips(envelope, waitedMs, source, startedAt)) {
             this.#reportEnd(id, 'finished');
             return;
         }
@@ -135,6 +131,24 @@ class Reader {
     }
 
     /**
+     * Gives a reply to an rpc client. A reply has no lease, so the transport does not hear of its end.
+     *
+     * With `redeliver`, a request can run twice, and the client must get only the first reply.
+     * `claimReply` also tells the transport that the request no longer has to be kept.
+     *
+     * @type {NonNullable<Receiver['receiveReply']>}
+     */
+    receiveReply(packet, endpoint) {
+        const envelope = this.#decode(packet, endpoint, false);
+        const request = /** @type {any} */ (envelope?.message)?.to;
+        const needsClaim = this.#context.redelivers && typeof request === 'string';
+
+        if (envelope && (!needsClaim || this.#transport.native.claimReply(request))) {
+            this.#callListeners(envelope)?.catch(error => this.#onHandlerFailed(error));
+        }
+    }
+
+    /**
      * Applies the option `skipLateCalls`, and counts and logs a skipped call.
      *
      * @type {(envelope: import('./packet.js').Envelope, waitedMs: number,
@@ -154,17 +168,6 @@ class Reader {
         return true;
     }
 
-    /**
-     * With `redeliver`, a request can run twice, and the client must get only the first reply.
-     * `claimReply` also tells the transport that the request no longer has to be kept.
-     */
-    #isSecondReply(/** @type {any} */ message) {
-        const { isReplyQueue, redelivers } = this.#context;
-        const isReply = redelivers && isReplyQueue && typeof message?.to === 'string';
-
-        return isReply && !this.#transport.native.claimReply(message.to);
-    }
-
     /** @type {(id: number, outcome: import('../native/transport.js').HandlerOutcome) => void} */
     #reportEnd(id, outcome) {
         this.#transport.handlerEnded(
@@ -174,11 +177,12 @@ class Reader {
         );
     }
 
-    #decode(/** @type {string} */ packet, /** @type {string} */ endpoint) {
+    /** @type {(packet: string, endpoint: string, isLeased: boolean) => import('./packet.js').Envelope | undefined} */
+    #decode(packet, endpoint, isLeased) {
         try {
             return decode(packet, this.#context.maxMessageBytes);
         } catch (error) {
-            const consequence = this.hasLeases ? '' : ', and is dropped';
+            const consequence = isLeased ? '' : ', and is dropped';
 
             this.#context.reportError(error, 'OnMessage', {
                 code: 'decodeFailed',

@@ -37,6 +37,8 @@ class RunningMessages {
      * @type {Set<RunningMessage>}
      */
     #timedOut = new Set();
+    /** The callers of `whenIdle`. @type {(() => void)[]} */
+    #waiting = [];
     /** How many messages are being handled, without those that have timed out. */
     count = 0;
 
@@ -46,6 +48,15 @@ class RunningMessages {
             this.#byPacketId.set(message.packetId, message);
         }
         this.count += 1;
+    }
+
+    /** Resolves when `count` is 0. @returns {Promise<void>} */
+    async whenIdle() {
+        if (this.count > 0) {
+            await new Promise(resolve => {
+                this.#waiting.push(() => resolve(undefined));
+            });
+        }
     }
 
     /** The running message that an outgoing message answers. `undefined` if there is none. */
@@ -77,6 +88,9 @@ class RunningMessages {
             message.isReleased = true;
             message.releaseTransport?.();
             this.count -= 1;
+            if (this.count === 0 && this.#waiting.length > 0) {
+                this.#waiting.splice(0).forEach(wake => wake());
+            }
         }
     }
 

@@ -24,6 +24,7 @@ const LINGER_MS = 1000;
  * @property {string} key - the key of the queue in Redis
  * @property {number} senderId - tells the messages of this queue from those of other queues
  * @property {() => Promise<boolean>} onSignal - shuts the queue down: see process-end.js
+ * @property {() => Promise<void>} whenIdle - resolves when no handler of the queue runs
  */
 
 /**
@@ -59,9 +60,9 @@ class TransportHandle {
     /** Whether a broker takes writes now, or a first connection to a broker can be expected. */
     get isAvailable() {
         const open = this.#open;
-        const isConnecting = !open || now() - open.openedAt < CONNECT_GRACE_MS;
+        const isConnecting = () => !open || now() - open.openedAt < CONNECT_GRACE_MS;
 
-        return open?.transport.native.isAvailable() || (isConnecting && this.#pool.hasBrokers);
+        return open?.transport.isAvailable || (isConnecting() && this.#pool.hasBrokers);
     }
 
     /** Opens the queue, unless it is open. From now on, a signal shuts the queue down. */
@@ -126,18 +127,22 @@ class TransportHandle {
 
     /**
      * Holds the transport, and shuts the queue down at a signal, until the returned function is called.
-     * Without a listener, a signal would kill the process with its unsent messages.
+     * Without a listener, a signal would kill the process with its unsent messages. The same holds for
+     * handlers that outlive `destroy()`, as when rpc shuts down and a second signal follows.
      *
      * @type {(transport: Transport, holder: 'queue' | 'request') => () => Promise<void>}
      */
     #hold(transport, holder) {
-        const { imq, onSignal } = this.#options;
+        const { imq, onSignal, whenIdle } = this.#options;
         const releaseTransport = transport.hold(holder);
         // Each hold registers a function of its own, since an earlier hold may still close.
         const ignoreSignals =
             imq.options.handleSignals === false ? undefined : shutDownAtSignal(() => onSignal());
 
-        return () => releaseTransport().then(ignoreSignals);
+        return async () => {
+            await releaseTransport();
+            whenIdle().then(ignoreSignals);
+        };
     }
 
     /** Keeps the transport and the process alive for the messages of a queue that is not open. */

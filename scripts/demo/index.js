@@ -18,7 +18,7 @@ async function compareSpeed() {
     console.log('Calls a second of an rpc service, with three brokers and 256 calls in flight:');
     for (const [name, manager] of [['@imqueue/core alone'], ['with this package', {}]]) {
         const fleet = await startFleet({ brokers: 3 });
-        const echo = await startEcho(fleet, manager);
+        const echo = await startEcho(fleet.brokers, { manager });
 
         // The first run warms up the JIT.
         await echo.run({ inFlight: 256, ms: 1000 });

@@ -4,10 +4,12 @@
 
 const { fork } = require('node:child_process');
 const { once } = require('node:events');
+const { basename } = require('node:path');
 
 class CommandProcess {
     #child;
     #exited;
+    #file;
 
     /**
      * @param {string} file - a script that calls `serveCommands`
@@ -16,19 +18,25 @@ class CommandProcess {
     constructor(file, args) {
         this.#child = fork(file, args);
         this.#exited = once(this.#child, 'exit');
+        this.#file = file;
         this.pid = this.#child.pid;
     }
 
     /** Resolves with the result of a command. Rejects if the process has exited. */
     async call(command, argument) {
-        const failed = this.#exited.then(([code, signal]) => {
-            throw new Error(`a process has exited (${signal ?? code}) during "${command}"`);
-        });
-
         this.#child.send({ argument, command }, () => {});
-        const [{ result }] = await Promise.race([once(this.#child, 'message'), failed]);
+        const [{ result }] = await this.unlessExited(once(this.#child, 'message'));
 
         return result;
+    }
+
+    /** Waits for a promise. Rejects if the process exits first. */
+    unlessExited(promise) {
+        const failed = this.#exited.then(([code, signal]) => {
+            throw new Error(`${basename(this.#file)} has exited (${signal ?? code})`);
+        });
+
+        return Promise.race([promise, failed]);
     }
 
     /** Kills the process, as a memory limit would. */

@@ -2,50 +2,75 @@
 
 // The service or the client of echo.js.
 
-const { RustUDPClusterManager } = require('../../index.js');
+const { serveCommands } = require('./command-process.js');
 const { IMQClient, IMQService, expose } = require('./imqueue.js').rpc;
 const { median } = require('./median.js');
+const { createNatsManager } = require('./nats.js');
+const { queueOptions } = require('./queue-options.js');
 const { sleep } = require('./wait.js');
 
 const [role, json] = process.argv.slice(2);
-const { cluster, manager, queue } = JSON.parse(json);
-const logger = { log() {}, info() {}, warn() {}, error() {} };
-const options = cluster
-    ? { ...queue, cluster, logger }
-    : { ...queue, clusterManagers: [new RustUDPClusterManager({ ...manager, logger })], logger };
+const { brokers, manager, nats, queue } = JSON.parse(json);
 
 class Echo extends IMQService {
     /**
-     * @param {string} text
-     * @returns {string}
+     * @param {any[]} records
+     * @returns {any[]}
      */
-    echo(text) {
-        return text;
+    echo(records) {
+        return records;
     }
 }
 
 // What TypeScript makes of `@expose()`. Only rpc 1.x reads the metadata.
-Reflect.defineMetadata?.('design:paramtypes', [String], Echo.prototype, 'echo');
-Reflect.defineMetadata?.('design:returntype', String, Echo.prototype, 'echo');
+Reflect.defineMetadata?.('design:paramtypes', [Array], Echo.prototype, 'echo');
+Reflect.defineMetadata?.('design:returntype', Array, Echo.prototype, 'echo');
 expose()(Echo.prototype, 'echo', Object.getOwnPropertyDescriptor(Echo.prototype, 'echo'));
 
 class EchoClient extends IMQClient {}
 
-const party = role === 'service' ? new Echo(options) : new EchoClient(options);
+let party;
 
-async function run({ bytes = 200, inFlight, ms, rate }) {
-    const [text, times, start] = ['x'.repeat(bytes), [], performance.now()];
-    const elapsed = () => performance.now() - start;
+async function start() {
+    const { logger, ...viaRedis } = queueOptions({ manager }, brokers);
+    const transport = nats ? { clusterManagers: [await createNatsManager(nats)] } : viaRedis;
+    const options = { ...transport, ...queue, logger };
+
+    party = role === 'service' ? new Echo(options) : new EchoClient(options);
+    await party.start();
+}
+
+/** Rows, as a database returns them. For their size, they cost JSON much more than one long string does. */
+function makeRecords(bytes) {
+    const order = number => ({
+        id: 5_000_000 + number,
+        customer: `buyer-${number}@example.com`,
+        status: number % 3 === 0 ? 'shipped' : 'pending',
+        total: 19.5 + number,
+        isGift: number % 5 === 0,
+        items: ['SKU-10482', 'SKU-77310'],
+        placedAt: '2026-11-30T08:15:00.000Z',
+        city: 'Rotterdam',
+        currency: 'EUR',
+    });
+    const length = Math.max(1, Math.round(bytes / JSON.stringify(order(0)).length));
+
+    return Array.from({ length }, (_, number) => order(number));
+}
+
+async function run({ bytes = 200, count = Infinity, inFlight, ms = Infinity, rate }) {
+    const [records, times, startedAt] = [makeRecords(bytes), [], performance.now()];
+    const elapsed = () => performance.now() - startedAt;
     const call = async () => {
         const at = performance.now();
 
-        if ((await party.remoteCall(text, 'echo')) !== text) {
+        if ((await party.remoteCall(records, 'echo')).at(-1).id !== records.at(-1).id) {
             throw new Error('a wrong reply');
         }
         times.push(performance.now() - at);
     };
     const closedLoop = async () => {
-        while (elapsed() < ms) {
+        while (elapsed() < ms && times.length < count) {
             await call();
         }
     };
@@ -55,12 +80,10 @@ async function run({ bytes = 200, inFlight, ms, rate }) {
         while (calls.length < (elapsed() * rate) / 1000) {
             calls.push(call());
         }
-        await sleep(1);
+        await sleep(Math.max(1, (1000 * calls.length) / rate - elapsed()));
     }
     await Promise.all(calls);
     return { calls: times.length, latency: median(times), rate: (1000 * times.length) / elapsed() };
 }
 
-process.on('disconnect', () => process.exit());
-process.on('message', async load => process.send(await run(load)));
-party.start().then(() => process.send('started'));
+serveCommands({ run, start });

@@ -2,52 +2,43 @@
 
 // An rpc service that returns its argument, and a client that calls it, each in a child process.
 
-const { fork } = require('node:child_process');
-const { once } = require('node:events');
-
+const { CommandProcess } = require('./command-process.js');
 const { waitForReaders } = require('./index.js');
 
 /**
- * @param {object} fleet - of `startFleet`, without other readers
- * @param {object} [manager] - options of our manager. Without them, core alone uses a fixed list
- * @param {object} [queue] - more options of the service and the client
+ * @typedef {object} EchoSubject
+ * @property {object} [manager] - options of our manager. Without them, core alone uses a fixed list
+ * @property {object} [queue] - more options of the service and the client
+ * @property {string} [nats] - the address of a NATS server, which then carries the calls
  */
-async function startEcho(fleet, manager, queue) {
-    const settings = manager
-        ? { manager: { ...manager, port: fleet.port } }
-        : { cluster: fleet.brokers.map(({ host, port }) => ({ host, port })) };
-    const children = ['service', 'client'].map(role =>
-        fork(require.resolve('./echo-process.js'), [role, JSON.stringify({ ...settings, queue })]),
+
+/**
+ * @param {{ host: string, port: number }[]} brokers - of `startFleet`, without other readers
+ * @param {EchoSubject} subject
+ */
+async function startEcho(brokers, subject) {
+    const places = brokers.map(({ host, port }) => ({ host, port }));
+    const settings = JSON.stringify({ ...subject, brokers: places });
+    const parties = ['service', 'client'].map(
+        role => new CommandProcess(require.resolve('./echo-process.js'), [role, settings]),
     );
-    const exits = children.map(child => once(child, 'exit'));
-    const reply = async child => {
-        const failed = Promise.race(exits).then(() =>
-            Promise.reject(new Error('an echo process has exited')),
-        );
+    const [service, client] = parties;
 
-        return (await Promise.race([once(child, 'message'), failed]))[0];
-    };
-
-    await Promise.all(children.map(reply));
-    await Promise.all(fleet.brokers.map(broker => waitForReaders(broker)));
+    await Promise.all(parties.map(party => party.call('start')));
+    await Promise.all(brokers.map(broker => waitForReaders(broker)));
     return {
-        pids: children.map(child => child.pid),
+        pids: parties.map(party => party.pid),
 
         /**
-         * Makes calls for `ms`: either `inFlight` at a time, or `rate` a second.
+         * Makes calls for `ms`: either `inFlight` at a time, or `rate` a second. The argument is a
+         * list of records, whose JSON has about so many `bytes`.
          *
-         * @param {{ bytes?: number, inFlight?: number, ms: number, rate?: number }} load
+         * @param {{ bytes?: number, count?: number, inFlight?: number, ms?: number, rate?: number }} load - with
+         *     `inFlight`, a `count` of calls may replace `ms`
          * @returns {Promise<{ calls: number, latency: number, rate: number }>} with the median in ms, and calls a second
          */
-        run(load) {
-            children[1].send(load);
-            return reply(children[1]);
-        },
-
-        async close() {
-            children.forEach(child => child.kill('SIGKILL'));
-            await Promise.all(exits);
-        },
+        run: load => service.unlessExited(client.call('run', load)),
+        close: () => Promise.all(parties.map(party => party.close())),
     };
 }
 

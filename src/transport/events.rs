@@ -6,11 +6,18 @@ use napi::{Env, JsString, Result};
 
 pub(super) fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> {
     let text = |bytes: &[u8]| -> Result<JsString<'_>> {
+        // V8 copies Latin-1 as it is, but has to decode UTF-8. ASCII is both.
+        if bytes.is_ascii() {
+            return env.create_string_latin1(bytes);
+        }
         // The strict check of UTF-8 is much faster than the lossy conversion, so the strict check comes first.
         match str::from_utf8(bytes) {
             Ok(text) => env.create_string(text),
             Err(_) => env.create_string(String::from_utf8_lossy(bytes)),
         }
+    };
+    let texts = |packets: &[_]| {
+        Result::<Vec<_>>::from_iter(packets.iter().map(|packet| text(AsRef::as_ref(packet))))
     };
     let numbers =
         |tickets: Vec<u64>| Vec::from_iter(tickets.into_iter().map(|ticket| ticket as i64));
@@ -24,16 +31,19 @@ pub(super) fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> 
         } => {
             let since_empty_ms =
                 since_empty.map_or(f64::INFINITY, |time| 1000.0 * time.as_secs_f64());
-            let packets = packets
-                .iter()
-                .map(|packet| text(packet))
-                .collect::<Result<Vec<_>>>()?;
+            let packets = texts(&packets)?;
             call(
                 sink,
                 "onMessages",
                 (receiver, batch as i64, &*endpoint, packets, since_empty_ms),
             )
         }
+        Event::Replies {
+            receiver,
+            endpoint,
+            packets,
+        } => call(sink, "onReplies", (receiver, &*endpoint, texts(&packets)?)),
+        Event::Available(is_available) => call(sink, "onAvailable", (is_available,)),
         Event::TimedOut(message) => call(sink, "onTimedOut", (message as i64,)),
         Event::Published(receiver, payload) => {
             call(sink, "onPublished", (receiver, text(&payload)?))

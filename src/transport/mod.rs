@@ -153,14 +153,6 @@ impl Transport {
         self.native.with(transport::Transport::end_turn);
     }
 
-    /// Whether a message would be written now.
-    #[napi(catch_unwind)]
-    pub fn is_available(&self) -> bool {
-        self.native
-            .with(transport::Transport::is_available)
-            .unwrap_or_default()
-    }
-
     /// Says why the transport is not ready. Null if the transport is ready.
     #[napi(catch_unwind)]
     pub fn not_ready_reason(&self) -> Option<String> {

@@ -258,6 +258,17 @@ pub enum Event {
         /// has waited there for longer. `None` if the queue was never seen empty.
         since_empty: Option<Duration>,
     },
+    /// A batch was read from the reply queue of an rpc client. Replies need no claim and no answer.
+    Replies {
+        /// The id of the reader.
+        receiver: u32,
+        /// The broker, as `host:port`.
+        endpoint: Arc<str>,
+        /// The encoded replies, oldest first.
+        packets: Vec<Bytes>,
+    },
+    /// Whether a message would be written now. That is false until the first such event.
+    Available(bool),
     /// The handler of the message with this id has exceeded `handlerTimeout`. A late end or reply still counts.
     TimedOut(u64),
     /// The subscriber with this id got an event.

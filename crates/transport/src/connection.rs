@@ -2,6 +2,7 @@
 //! from silence, and an unsent command from one that Redis may have run. A connection is never reopened, so no
 //! command is repeated behind the owner's back.
 
+use std::fmt::Write;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::mem::{self, MaybeUninit};
@@ -11,7 +12,7 @@ use std::rc::Rc;
 use std::task::{self, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BytesMut};
 use futures_util::future::select_ok;
 use imqueue_redis::keys::{ClientName, scratch_key};
 use imqueue_redis::{Stream, describe_tls_error};
@@ -33,6 +34,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// The limit for TLS and the login together. These take several round trips, and Redis may be busy.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What RESP adds to an argument: a sign, a length, and two line ends.
+const MAX_FRAMING_BYTES: usize = 16;
 
 /// The most bytes in one read from a socket.
 const CHUNK_BYTES: usize = 128 * 1024;
@@ -234,12 +238,22 @@ impl Connection {
 
     /// Buffers a command. The buffer is written to the socket only while somebody waits for a reply.
     pub(crate) fn send(&mut self, command: &Cmd) {
-        let packed = Bytes::from(command.get_packed_command());
+        self.send_args(&Vec::from_iter(args(command)));
+    }
+
+    /// Like [`send`](Self::send), for a name and its arguments. A [`Cmd`] would copy each packet once more.
+    pub(crate) fn send_args(&mut self, args: &[&[u8]]) {
         self.commands_sent += 1;
-        if self.output.is_empty() {
-            self.output = packed.into();
-        } else {
-            self.output.extend_from_slice(&packed);
+        let bytes = args
+            .iter()
+            .map(|arg| arg.len() + MAX_FRAMING_BYTES)
+            .sum::<usize>();
+        self.output.reserve(bytes + MAX_FRAMING_BYTES);
+        write!(self.output, "*{}\r\n", args.len()).ok();
+        for arg in args {
+            write!(self.output, "${}\r\n", arg.len()).ok();
+            self.output.extend_from_slice(arg);
+            self.output.extend_from_slice(b"\r\n");
         }
     }
 

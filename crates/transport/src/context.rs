@@ -365,9 +365,10 @@ impl Context {
 
     /// Copies the router's view into the mailbox, where `send()` reads it without a lock.
     pub(crate) fn update_availability(&self) {
-        self.mailbox
-            .is_available
-            .store(self.is_available(), Relaxed);
+        let is_available = self.is_available();
+        if self.mailbox.is_available.swap(is_available, Relaxed) != is_available {
+            self.emit(Event::Available(is_available));
+        }
         self.mailbox
             .has_connected
             .store(self.router.borrow().has_connected, Relaxed);

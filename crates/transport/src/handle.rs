@@ -48,7 +48,7 @@ impl Transport {
     /// so each further wait would be added to the timeout.
     pub fn send(&self, message: Outgoing) -> bool {
         let unsent = self.0.unsent_bytes.fetch_add(message.packet.len(), Relaxed);
-        let is_blocked = unsent > MAX_UNSENT_BYTES || !self.is_available();
+        let is_blocked = unsent > MAX_UNSENT_BYTES || !self.0.is_available.load(Relaxed);
         let has_timeout = message.call.is_some_and(|call| call.timeout.is_some());
         let is_awaited = is_blocked && !(has_timeout && self.0.has_connected.load(Relaxed));
         self.0.post(
@@ -90,11 +90,6 @@ impl Transport {
     /// Ends a *turn* of the user's event loop. The messages of one turn are written together, in batches.
     pub fn end_turn(&self) {
         self.0.end_turn();
-    }
-
-    /// Whether a message would be written now.
-    pub fn is_available(&self) -> bool {
-        self.0.is_available.load(Relaxed)
     }
 
     /// Returns the next events, oldest first, and whether more are left. The waker is not called again for the events

@@ -63,6 +63,7 @@ struct ToEventLoop {
     events: VecDeque<Event>,
     confirmed: Vec<u64>,
     published_bytes: usize,
+    reply_bytes: usize,
 }
 
 /// What the two threads share.
@@ -155,6 +156,7 @@ impl Mailbox {
     pub(crate) fn emit(&self, event: Event) {
         let mut to_event_loop = lock(&self.to_event_loop);
         to_event_loop.published_bytes += published_bytes(&event);
+        to_event_loop.reply_bytes += reply_bytes(&event);
         to_event_loop.events.push_back(event);
         drop(to_event_loop);
         (self.waker)();
@@ -169,6 +171,7 @@ impl Mailbox {
         let count = to_event_loop.events.len().min(MAX_EVENTS_IN_TURN);
         events.extend(to_event_loop.events.drain(..count));
         to_event_loop.published_bytes -= events.iter().map(published_bytes).sum::<usize>();
+        to_event_loop.reply_bytes -= events.iter().map(reply_bytes).sum::<usize>();
         let has_more = !to_event_loop.events.is_empty();
         if !has_more {
             to_event_loop.events.shrink_to(MAX_EVENTS_IN_TURN);
@@ -195,6 +198,11 @@ impl Mailbox {
     /// The size of the published events that the user has not taken yet, in bytes.
     pub(crate) fn published_bytes(&self) -> usize {
         lock(&self.to_event_loop).published_bytes
+    }
+
+    /// The size of the replies to rpc clients that the user has not taken yet, in bytes.
+    pub(crate) fn reply_bytes(&self) -> usize {
+        lock(&self.to_event_loop).reply_bytes
     }
 
     /// From now on, the event loop may start these messages.
@@ -231,6 +239,16 @@ impl Mailbox {
 fn published_bytes(event: &Event) -> usize {
     match event {
         Event::Published(_, payload) => size_of::<Event>() + payload.len(),
+        _ => 0,
+    }
+}
+
+fn reply_bytes(event: &Event) -> usize {
+    match event {
+        Event::Replies { packets, .. } => packets
+            .iter()
+            .map(|packet| size_of::<Event>() + packet.len())
+            .sum(),
         _ => 0,
     }
 }

@@ -9,7 +9,7 @@ const { subscribe } = require('node:diagnostics_channel');
 const { once } = require('node:events');
 const { gzipSync } = require('node:zlib');
 
-const { core } = require('../../../../scripts/workload/imqueue.js');
+const imqueue = require('../../../../scripts/workload/imqueue.js');
 const { SAFE, crashCounts, leases, scenario, times } = require('./lease-helpers.js');
 
 const MB = 1_000_000;
@@ -126,6 +126,8 @@ const KILL = `process.kill(process.pid, 'SIGTERM');`;
 const HOSTS = {
     'a hook sends and raises it again, as in NestJS': `process.on('SIGTERM', async function hook() {
         ${SEND_ALL} process.off('SIGTERM', hook); ${KILL} });`,
+    'a hook removes all listeners and raises it again': `process.on('SIGTERM', async () => {
+        await new Promise(setImmediate); ${SEND_ALL} process.removeAllListeners('SIGTERM'); ${KILL} });`,
     'a listener raises it again at once': `process.once('SIGTERM', () => {
         messages.forEach(one => queue.send('Last', one)); ${KILL} });`,
     'signal-exit is loaded': `require('signal-exit').onExit(() => void messages.forEach(one => queue.send('Last', one)));`,
@@ -161,6 +163,32 @@ for (const [name, host] of Object.entries(HOSTS)) {
         },
     };
 }
+
+exports['guest: a second SIGTERM lets a job end that has outlived destroy(), as under rpc 3'] = {
+    beforeCore: '3.5.2',
+    brokers: 1,
+    control: false,
+    env: { IMQ_SHUTDOWN_TIMEOUT: '10000' },
+    async run(world, broker) {
+        await world.queue({ name: 'Last' });
+        await world.push(broker, 1);
+        const child = world.process(
+            `const destroyed = new Promise(resolve => process.once('SIGTERM', () => resolve(queue.destroy())));
+            queue.on('message', async job => {
+                ${KILL}
+                await destroyed;
+                await new Promise(setImmediate);
+                ${KILL}
+                await require('node:timers/promises').setTimeout(400);
+                await queue.send('Last', job);
+            });
+            await queue.start();`,
+            { name: 'Work' },
+        );
+
+        world.check('an orderly exit', (await once(child, 'exit'))[0] === 0);
+    },
+};
 
 exports['guest: SIGTERM comes while a destroyed queue has unsent messages'] = {
     beforeCore: '3.5.2',
@@ -198,7 +226,7 @@ exports['guest: enterWith() in the handler of an event reaches no other handler'
     async run(world, broker) {
         const storage = new AsyncLocalStorage();
         const subscriber = await world.queue({ name: 'Subscriber' });
-        const worker = world.own(new core.ClusteredRedisQueue('Work', world.options));
+        const worker = world.own(new imqueue.core.ClusteredRedisQueue('Work', world.options));
 
         worker.on('message', message => storage.getStore() === undefined && world.receive(message));
         await worker.start();
@@ -265,7 +293,7 @@ for (const [name, manager] of [
             const gzip = json => gzipSync(json).toString('latin1');
             const packet = (id, message) => JSON.stringify({ id, message, from: 'cron' });
             const queue = world.own(
-                new core.ClusteredRedisQueue('Work', { ...world.options, ...SAFE }),
+                new imqueue.core.ClusteredRedisQueue('Work', { ...world.options, ...SAFE }),
             );
             const packets = [
                 ...times(5, () => packet('nightly', 'report')),

@@ -131,7 +131,7 @@ exports['from 3.5.2: a busy worker is destroyed, with safeDelivery'] = {
             }
         }
         // Those that have replied just before.
-        world.allowedDuplicates = 5 * 2 * 32;
+        world.allowedDuplicates = 5 * 2 * 64;
     },
 };
 

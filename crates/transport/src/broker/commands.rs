@@ -4,7 +4,6 @@ use std::rc::Rc;
 
 use imqueue_broker::drain::{DRAINED_KEY, LEAVING_KEY};
 use imqueue_redis::keys::{delayed_key, scratch_key};
-use redis::cmd;
 
 use super::{Broker, Purpose};
 use crate::connection::command;
@@ -19,12 +18,9 @@ impl Broker {
     pub(crate) fn write(&self, messages: &[Rc<Message>]) {
         let first = &messages[0];
         let Some(delay) = &first.delay else {
-            let mut push = cmd("LPUSH");
-            push.arg(&*first.key);
-            for message in messages {
-                push.arg(&message.packet[..]);
-            }
-            return self.request(&[push], Purpose::Write);
+            let mut push = vec![b"LPUSH", first.key.as_bytes()];
+            push.extend(messages.iter().map(|message| &message.packet[..]));
+            return self.request_with(1, Purpose::Write, |connection| connection.send_args(&push));
         };
         // The SET is only for stock services, which wait for that key to expire. Our readers find the message without
         // the key.

@@ -143,14 +143,20 @@ impl Broker {
 
     /// Sends a request on the writer. The router must already have this request in its list.
     pub(crate) fn request(&self, commands: &[Cmd], purpose: Purpose) {
+        let send = |connection: &mut Connection| {
+            commands.iter().for_each(|command| connection.send(command))
+        };
+        self.request_with(commands.len(), purpose, send);
+    }
+
+    /// Like [`request`](Self::request), for a function that sends so many commands.
+    fn request_with(&self, commands: usize, purpose: Purpose, send: impl FnOnce(&mut Connection)) {
         if let Some(writer) = &mut *self.writer.borrow_mut() {
             let start = writer.connection.queued();
-            commands
-                .iter()
-                .for_each(|command| writer.connection.send(command));
+            send(&mut writer.connection);
             let span = start..writer.connection.queued();
             writer.pending.push_back(Pending {
-                commands: commands.len(),
+                commands,
                 span,
                 purpose,
             });

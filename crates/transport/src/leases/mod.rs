@@ -21,7 +21,8 @@
 //! error. Each rule acts on one message, and no rule pauses a queue.
 //!
 //! A message without `safeDelivery` goes through the same states, but has no key in Redis. So `concurrency`,
-//! `handlerTimeout`, duplicates and `stats()` have the same owner in each setting.
+//! `handlerTimeout`, duplicates and `stats()` have the same owner in each setting. The replies to an rpc client are
+//! the exception: the table knows only the key of their batch (`tasks/reader/replies.rs`).
 //!
 //! The [`LeaseTable`] does no I/O, and gets the time as an argument. `tasks/lease_manager.rs` does its work in Redis.
 //!

@@ -14,13 +14,18 @@ local room, outcomes = tonumber(ARGV[1]), {}
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 for position = 3, #KEYS do
   local lease = KEYS[position]
-  local packet = redis.call('LMOVE', lease, list, 'LEFT', ARGV[2])
+  local outcome = 0
 
+  -- The lease of a reply queue holds a whole batch, with the newest reply on the left. No batch is this long.
+  for _ = 1, 1000 do
+    local packet = redis.call('LMOVE', lease, list, 'LEFT', ARGV[2])
+    if not packet then break end
+    outcome, room = 1, room - #packet
+  end
   if ARGV[3] == 'remove' then
     redis.call('ZADD', index, 'XX', 0, lease)
   end
-  outcomes[#outcomes + 1] = packet and 1 or 0
-  room = room - #(packet or '')
+  outcomes[#outcomes + 1] = outcome
   if room <= 0 then break end
 end
 -- Removes what was given this score above. That stands in for ZREM, which core's ACL lacks.

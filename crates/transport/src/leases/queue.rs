@@ -90,6 +90,11 @@ impl ConcurrencyLimiter {
         Self { limit, slots }
     }
 
+    /// Whether more than half of the slots are free.
+    pub(crate) fn is_mostly_free(&self) -> bool {
+        2 * self.slots.available_permits() > self.limit
+    }
+
     pub(crate) async fn acquire(&self) -> Slot {
         let slot = Arc::clone(&self.slots).acquire_owned().await;
         slot.expect("nobody closes the semaphore")

@@ -209,6 +209,13 @@ impl LeaseTable {
             .is_some_and(|work| work.is_behind || !work.urgent_heartbeats.is_empty())
     }
 
+    /// Whether a takeover, an audit or a sweep waits for the next round.
+    pub(crate) fn has_queued_steps(&self, broker: &Endpoint) -> bool {
+        self.brokers
+            .get(broker)
+            .is_some_and(|work| !work.queued.is_empty())
+    }
+
     /// Makes all keys of a lease due, so that the next round renews the keys or executes the verdict.
     pub(super) fn schedule(&mut self, id: LeaseId, now: Time) {
         if let Some(lease) = self.leases.get_mut(&id) {
@@ -414,10 +421,9 @@ impl LeaseTable {
             || keys::is_reply_queue(queue),
             |settings| settings.is_reply_queue,
         );
-        // Nobody would read the dead letters of an rpc client.
+        // A reply crashes nobody.
         let verdict = match verdict {
             Verdict::Retry if is_reply_queue => Verdict::Requeue,
-            Verdict::DeadLetter if is_reply_queue => Verdict::Acknowledge,
             verdict => verdict,
         };
         let handler_timeout = settings.map(|settings| settings.handler_timeout);

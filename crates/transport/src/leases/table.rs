@@ -139,8 +139,8 @@ impl LeaseTable {
         Reservation { lease, key }
     }
 
-    /// The pop has found no message.
-    pub(crate) fn on_pop_empty(&mut self, id: LeaseId, now: Time) {
+    /// A reserved key holds no message: its pop has found none, or the reader of a reply queue has deleted the key.
+    pub(crate) fn on_key_empty(&mut self, id: LeaseId, now: Time) {
         if let Some(lease) = self.leases.get_mut(&id)
             && !self.queues.get(&lease.queue).is_some_and(Queue::has_index)
         {
@@ -148,6 +148,11 @@ impl LeaseTable {
             lease.keys.clear();
         }
         self.end(id, Verdict::Acknowledge, "the queue was empty", now);
+    }
+
+    /// The replies in this key have arrived, but the reader has not deleted the key.
+    pub(crate) fn on_replies_arrived(&mut self, id: LeaseId, now: Time) {
+        self.end(id, Verdict::Acknowledge, "the replies have arrived", now);
     }
 
     /// The connection was closed or given up before the reply to the pop had come.

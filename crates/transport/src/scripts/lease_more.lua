@@ -1,7 +1,7 @@
 -- The same as `pop_more.lua`, but each message moves into a lease.
 --
 -- KEYS[1]    the queue
--- KEYS[2..]  the empty keys of the leases
+-- KEYS[2..]  the empty keys of the leases. A reply queue gives the same key for each message
 -- ARGV[1]    the limit of bytes
 -- Returns    the packets, oldest first. They fill the first keys
 --

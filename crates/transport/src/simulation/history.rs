@@ -170,6 +170,8 @@ pub(super) struct History {
     pub(super) drains: Vec<Drain>,
     /// The periods in which the process of a host was frozen, and so could not poll its backlogs.
     pub(super) freezes: Vec<(Host, RangeInclusive<Time>)>,
+    /// When the last call that blocks an event loop ends.
+    pub(super) blocked_until: Time,
     /// The periods whose writes a broker has forgotten in a restart.
     pub(super) forgotten_periods: Vec<RangeInclusive<Time>>,
     /// The codes of all lines in the logs of the transports.
@@ -191,6 +193,7 @@ impl History {
             interruptions: Vec::new(),
             drains: Vec::new(),
             freezes: Vec::new(),
+            blocked_until: Time::ZERO,
             forgotten_periods: Vec::new(),
             log_codes: BTreeSet::new(),
             lines: Vec::new(),

@@ -30,22 +30,26 @@ pub(super) enum Bug {
 /// How long the bugs with a time last.
 pub(super) const BUG_TIME: Duration = ms(500);
 
+/// Whether a bug shows can depend on chance, such as on what a pop held when its connection broke.
+const SEEDS: u64 = 6;
+
 fn expect_violation(scenario: Scenario, bug: Bug, text: &str) {
-    if let Some(failure) = run::run(scenario.clone()).failure {
-        panic!("the scenario fails without the bug: {failure}");
+    let mut violations = Vec::new();
+    for seed in 1..=SEEDS {
+        let scenario = Scenario {
+            seed,
+            ..scenario.clone()
+        };
+        if let Some(failure) = run::run(scenario.clone()).failure {
+            panic!("the scenario fails without the bug: {failure}");
+        }
+        let bug = Some(bug);
+        violations.extend(run::run(Scenario { bug, ..scenario }).violations);
+        if violations.iter().any(|violation| violation.contains(text)) {
+            return;
+        }
     }
-    let report = run::run(Scenario {
-        bug: Some(bug),
-        ..scenario
-    });
-    assert!(
-        report
-            .violations
-            .iter()
-            .any(|violation| violation.contains(text)),
-        "no violation says {text:?}: {:?}",
-        report.violations
-    );
+    panic!("no violation says {text:?}: {violations:?}");
 }
 
 /// The fault begins 2.7 s after the start, while 18 calls of this length run.
@@ -122,6 +126,16 @@ fn a_loss_in_the_default_setting_of_a_message_that_was_not_in_flight() {
 fn a_quick_call_that_runs_twice_with_redeliver() {
     let scenario = with_fault(Fault::FullBroker(BROKERS[0], seconds(5)), 1);
     expect_violation(scenario, Bug::SendsTwice(seconds(4)), "has run 2 times");
+}
+
+#[test]
+fn a_reply_that_is_lost_with_the_connection_of_its_pop() {
+    let deletes_replies = Bug::Script(
+        "local outcome = 0\n",
+        "local outcome = 0 if list:find(':client$') then redis.call('DEL', lease) end\n",
+    );
+    let scenario = with_fault(Fault::SwallowReplies(BROKERS[0], ":client:reader:"), 1);
+    expect_violation(scenario, deletes_replies, "is never answered");
 }
 
 #[test]

@@ -38,6 +38,15 @@ pub(crate) struct Taken {
     pub(crate) lease: Option<LeaseId>,
 }
 
+impl Taken {
+    pub(crate) fn unleased(packet: Bytes) -> Self {
+        Self {
+            packet,
+            lease: None,
+        }
+    }
+}
+
 /// A message that the lease table has accepted: it is no duplicate.
 struct Accepted {
     id: LeaseId,
@@ -144,14 +153,14 @@ impl Deliverer {
     }
 
     /// Resolves when the waiting messages should be requeued: the event loop has not started them in time, and a broker
-    /// could take them back. Never resolves for a reply queue, which no other process reads.
+    /// could take them back.
     async fn start_is_overdue(&self) {
         let timeout = match &self.receiver.kind {
             ReceiverKind::Reader(options) if self.is_loop_slow.get() => options.handler_timeout,
             _ => Duration::ZERO,
         };
         sleep(timeout.max(START_TIMEOUT)).await;
-        while self.receiver.is_reply_queue || !self.context.is_available() {
+        while !self.context.is_available() {
             sleep(START_TIMEOUT).await;
         }
     }

@@ -27,6 +27,10 @@ use crate::system::{random, unix_millis};
 /// is half the interval of heartbeats, so at most one heartbeat is late.
 const SWITCH_INTERVAL: Duration = Duration::from_millis(500);
 
+/// After a round, acknowledgements wait this long for each other, so that the next round has many. If the process
+/// crashes meanwhile, that much more finished work runs again.
+const ROUND_PAUSE: Duration = Duration::from_millis(20);
+
 /// The log warns after this many failed rounds. One or two are a usual reconnect.
 const FAILURES_FOR_WARNING: u32 = 3;
 
@@ -117,7 +121,18 @@ impl LeaseManager<'_> {
                     self.connection.take();
                 }
                 self.broker.has_lease_work.notified().await;
+            } else if waiters.is_empty()
+                && !self.context.lease_table.borrow().has_queued_steps(endpoint)
+            {
+                timeout(ROUND_PAUSE, self.somebody_waits()).await.ok();
             }
+        }
+    }
+
+    /// Resolves when somebody has called [`flush`].
+    async fn somebody_waits(&self) {
+        while self.broker.lease_waiters.borrow().is_empty() {
+            self.broker.has_lease_work.notified().await;
         }
     }
 

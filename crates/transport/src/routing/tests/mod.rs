@@ -51,10 +51,10 @@ fn a_stall_of_this_process_counts_against_no_broker() {
 }
 
 #[test]
-fn a_turn_is_spread_in_batches_of_32() {
+fn a_turn_is_spread_in_batches_of_64() {
     let mut world = World::new(3, None);
-    world.send_many(70, None);
-    assert_eq!(world.run(5), [32, 32, 6]);
+    world.send_many(134, None);
+    assert_eq!(world.run(5), [64, 64, 6]);
 }
 
 #[test]

@@ -14,6 +14,9 @@ const POLL_TIME: Duration = ms(600);
 /// A lease is deleted within this time of the answer. A diverted reply holds its lease for two polls.
 const ACKNOWLEDGEMENT_TIME: Duration = ms(600);
 
+/// A diverted reply that a full outbox has forgotten holds its lease for a minute.
+const FORGOTTEN_REPLY_TIME: Duration = ms(61_000);
+
 /// A sender that misses a delayed message waits this long for a `down` of its broker.
 const DOWN_TIME: Duration = ms(2600);
 
@@ -53,7 +56,7 @@ fn may_repeat(
     later: &Run,
 ) -> bool {
     let job = &history.jobs[id];
-    let leased_until = acknowledged_at(history, job, earlier);
+    let leased_until = acknowledged_at(scenario, history, job, earlier);
     let is_interrupted = history
         .interruptions
         .iter()
@@ -81,7 +84,7 @@ fn may_repeat(
 }
 
 /// When the lease of a run has ended at the latest. The acknowledgement waits while its broker is disturbed.
-fn acknowledged_at(history: &History, job: &Job, run: &Run) -> Time {
+fn acknowledged_at(scenario: &Scenario, history: &History, job: &Job, run: &Run) -> Time {
     let Some(done_at) = job.done_at else {
         return Time::MAX;
     };
@@ -95,6 +98,9 @@ fn acknowledged_at(history: &History, job: &Job, run: &Run) -> Time {
             && fault.from <= time
         {
             time = time.max(fault.until);
+            if scenario.redeliver && !scenario.keeps_copies() && ended_at <= fault.until {
+                time = time.max(ended_at + FORGOTTEN_REPLY_TIME);
+            }
         }
     }
     time

@@ -85,6 +85,12 @@ fn delay_by(fault: &Disturbance, job: &Job) -> Duration {
         fault.delay_of_started.max(fault.delay_of_confirmed) + fault.delay_of_new
     } else if has_started {
         fault.delay_of_started
+    } else if job.kind == Kind::InnerCall && job.sent_at <= fault.from + ms(50) {
+        // The caller is a running handler. If its event loop blocks, the reply has to wait.
+        fault
+            .delay_of_started
+            .max(fault.delay_of_confirmed)
+            .max(fault.delay_in_flight)
     } else if is_call && job.sent_at <= fault.from + ms(50) {
         fault.delay_of_confirmed.max(fault.delay_in_flight)
     } else if job.sent_at <= fault.from + IN_FLIGHT_TIME {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::{Packet, Process, REPLY_READER, REQUEUE_TIME};
+use super::{Packet, Process, REQUEUE_TIME};
 use crate::simulation::history::{Disturbance, Job, JobId, Kind, Run};
 use crate::simulation::planted::Bug;
 use crate::simulation::scenario::Work;
@@ -23,12 +23,20 @@ impl Process {
     pub(super) fn on_event(self: &Rc<Self>, event: Event) {
         match event {
             Event::Messages {
-                receiver,
                 batch,
                 endpoint,
                 packets,
                 ..
-            } => self.spawn(Rc::clone(self).dispatch(receiver, batch, endpoint, packets)),
+            } => self.spawn(Rc::clone(self).dispatch(batch, endpoint, packets)),
+            Event::Replies { packets, .. } => {
+                let process = Rc::clone(self);
+                self.spawn(async move {
+                    for packet in packets {
+                        process.turn().await;
+                        process.take_reply(&Packet::decode(&packet));
+                    }
+                });
+            }
             Event::Published(_, payload) => {
                 let job = Packet::decode(&payload).job();
                 self.note_start(job, "");
@@ -60,18 +68,16 @@ impl Process {
                 }
             }
             Event::CredentialsWanted(..) => unreachable!("no simulated broker has a login"),
-            Event::TimedOut(_) | Event::Accepted(_) | Event::Confirmed(_) | Event::Circuit(..) => {}
+            Event::Available(_)
+            | Event::TimedOut(_)
+            | Event::Accepted(_)
+            | Event::Confirmed(_)
+            | Event::Circuit(..) => {}
         }
     }
 
     /// As `lib/native/dispatcher.js` does.
-    async fn dispatch(
-        self: Rc<Self>,
-        receiver: u32,
-        batch: u64,
-        broker: Arc<str>,
-        packets: Vec<Bytes>,
-    ) {
+    async fn dispatch(self: Rc<Self>, batch: u64, broker: Arc<str>, packets: Vec<Bytes>) {
         self.turn().await;
         let began_at = now();
         for packet in packets {
@@ -82,13 +88,7 @@ impl Process {
             else {
                 break;
             };
-            let packet = Packet::decode(&packet);
-            if receiver == REPLY_READER {
-                self.take_reply(&packet);
-                self.end_handler(message, HandlerOutcome::Finished);
-            } else {
-                self.start_handler(message, packet, &broker);
-            }
+            self.start_handler(message, Packet::decode(&packet), &broker);
             self.turn().await;
         }
         let is_fast = now() == began_at;
@@ -133,15 +133,18 @@ impl Process {
         let (from, until) = (now(), now() + duration);
         self.blocked_until.set(until);
         let mut history = self.world.history.borrow_mut();
+        // While the other service is blocked too, nobody can take a call.
+        let wait = REQUEUE_TIME + history.blocked_until.min(until).saturating_sub(from);
+        history.blocked_until = history.blocked_until.max(until);
         // The fault `BlockEventLoop` accounts only for the first run of its call.
         if history.jobs[job].runs.len() > 1 {
             history.disturbances.push(Disturbance {
                 from,
                 until,
                 delay_of_started: duration,
-                delay_of_confirmed: REQUEUE_TIME,
-                delay_in_flight: REQUEUE_TIME,
-                delay_of_new: REQUEUE_TIME,
+                delay_of_confirmed: wait,
+                delay_in_flight: wait,
+                delay_of_new: wait,
                 ..Disturbance::default()
             });
         }

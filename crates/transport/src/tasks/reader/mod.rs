@@ -7,13 +7,15 @@
 //!
 //! With `concurrency`, a reader that has just found messages first waits for free slots, and its next pop does not
 //! block. So the messages beyond the limit stay in Redis, and a reader on an empty broker holds no slot that a busy
-//! broker needs.
+//! broker needs. A reader that asks for one message while most slots are free leaves that step out.
 //!
 //! The reader also notes when its queue was last empty. The option `skipLateCalls` needs that time.
 //!
-//! This file decides when to read, and how much. `pops.rs` has the commands.
+//! This file decides when to read, and how much. `pops.rs` has the commands, and `replies.rs` the shorter way of the
+//! replies to an rpc client.
 
 mod pops;
+mod replies;
 
 use std::cell::Cell;
 use std::future::{pending, poll_fn};
@@ -29,6 +31,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
+use self::replies::ArrivedBatch;
 use crate::broker::Broker;
 use crate::broker_io::probe;
 use crate::connection::{Connection, command, describe};
@@ -42,9 +45,12 @@ use crate::tasks::delivery::{Deliverer, START_TIMEOUT, Taken};
 use crate::{Event, ReceiverKind, delay};
 
 /// The most messages in one batch.
-const MAX_COUNT: usize = 32;
+const MAX_COUNT: usize = 64;
 /// A batch ends with the message that exceeds this size. Its first message does not count.
 const MAX_BATCH_BYTES: usize = 128_000;
+/// While messages come one by one, only one read in so many asks for a second message. That question costs a command,
+/// and with `safeDelivery` a lease.
+const LONE_READS_PER_PROBE: usize = 8;
 /// How long the pop of a large batch may block. The size was learned from the last burst, and the next burst may
 /// consist of slow messages.
 const BURST_TIMEOUT: Duration = Duration::from_millis(50);
@@ -153,7 +159,9 @@ pub(crate) async fn read(
         allows_scripts: true,
         slot_hold_time: SLOT_HOLD_TIME,
         count: 1,
+        lone_reads: 0,
         has_found: false,
+        arrived_batch: None,
         length_before_pop: None,
         next_due: u64::MAX,
         due_check_at: Instant::now(),
@@ -289,8 +297,12 @@ struct Reader {
     slot_hold_time: Duration,
     /// The most messages that the next read takes.
     count: usize,
+    /// How many batches in a row have had a single message.
+    lone_reads: usize,
     /// Whether the last read has found a message.
     has_found: bool,
+    /// On a reply queue with `safeDelivery`: the key that the next read has to delete.
+    arrived_batch: Option<ArrivedBatch>,
     /// With `watches_length`: the length of the queue when the pending pop reached Redis.
     length_before_pop: Option<usize>,
     /// When the next delayed message is due, in ms since 1970.
@@ -322,12 +334,10 @@ impl Reader {
 
     /// Pops one batch, delivers the batch, and adapts the size of the next one.
     async fn read_batch(&mut self) -> Result<(), ReaderEnd> {
-        let limiter = self
-            .deliverer
-            .receiver
-            .limiter
-            .clone()
-            .filter(|_| self.has_found);
+        let may_lack_slots =
+            |limiter: &ConcurrencyLimiter| self.count > 1 || !limiter.is_mostly_free();
+        let limiter = self.deliverer.receiver.limiter.clone();
+        let limiter = limiter.filter(|limiter| self.has_found && may_lack_slots(limiter));
         let mut slots = Vec::new();
         if let Some(limiter) = &limiter {
             slots.push(self.wait_for_slot(limiter).await?);
@@ -362,10 +372,15 @@ impl Reader {
                     Err(_) => self.slot_hold_time = LONG_SLOT_HOLD_TIME,
                 }
             }
-            let fast_count = self.deliverer.deliver(taken, slots, emptied_at).await;
-            self.count = (2 * fast_count)
-                .min(MAX_BATCH_BYTES / largest)
-                .clamp(1, if self.allows_scripts { MAX_COUNT } else { 2 });
+            let count = taken.len();
+            self.lone_reads = if count == 1 { self.lone_reads + 1 } else { 0 };
+            let fast_count = if self.deliverer.receiver.is_reply_queue {
+                self.deliver_replies(taken).await;
+                count
+            } else {
+                self.deliverer.deliver(taken, slots, emptied_at).await
+            };
+            self.count = self.next_count(fast_count, largest);
         } else {
             drop(slots);
             self.deliverer.on_queue_empty();
@@ -378,6 +393,16 @@ impl Reader {
             Some(error) => self.on_refused_pop(&error).await,
             None => Ok(()),
         }
+    }
+
+    /// The size of the next batch, after one in which the event loop has dealt quickly with `fast_count` messages.
+    fn next_count(&self, fast_count: usize, largest_bytes: usize) -> usize {
+        if self.lone_reads > 1 && !self.lone_reads.is_multiple_of(LONE_READS_PER_PROBE) {
+            return 1;
+        }
+        (2 * fast_count)
+            .min(MAX_BATCH_BYTES / largest_bytes)
+            .clamp(1, if self.allows_scripts { MAX_COUNT } else { 2 })
     }
 
     /// Reports the refusal, and waits before the next pop. If Redis is no primary, the reader ends instead.
@@ -546,6 +571,9 @@ impl Reader {
                 let first = self.pop_plain(block_time, taken).await?;
                 self.watch.has_unleased_pop.set(false);
                 first
+            }
+            true if self.deliverer.receiver.is_reply_queue => {
+                self.pop_replies_into_key(block_time, taken).await?
             }
             true => self.pop_leased(block_time, taken).await?,
         };

@@ -56,15 +56,11 @@ impl Reader {
                 .send(&POP_MORE.eval(keys, (more, MAX_BATCH_BYTES)));
         }
 
-        let unleased = |packet| Taken {
-            packet,
-            lease: None,
-        };
         self.read_length(block_time).await?;
         let first = self.reply(block_time).await?;
         taken.extend(
             self.packet_in(first.items().get(1).unwrap_or(&first))
-                .map(unleased),
+                .map(Taken::unleased),
         );
         self.allows_rpop &= !(block_time.is_zero() && first.is_forbidden());
         if uses_rpop || uses_script {
@@ -74,7 +70,7 @@ impl Reader {
                 .iter()
                 .take(more)
                 .filter_map(|reply| self.packet_in(reply));
-            taken.extend(packets.map(unleased));
+            taken.extend(packets.map(Taken::unleased));
             if uses_rpop {
                 self.allows_rpop &= !rest.is_forbidden();
             } else if first.error().is_none() {
@@ -99,12 +95,15 @@ impl Reader {
             Vec::from_iter((0..self.count).map(|_| table.reserve(&queue, broker, last_date, now)))
         });
 
+        let keys = Vec::from_iter(reservations.iter().map(|reservation| &*reservation.key));
+        let numbers = reservations.iter().map(|reservation| reservation.lease);
+        let leases = Vec::from_iter(numbers.zip(keys.iter().copied()));
+        let registration =
+            register_leases(&queue, context.lease_table.borrow().consumer_id(), &leases);
         let mut replies = Vec::new();
-        let watch = Rc::clone(&self.watch);
-        // Unlike a plain pop, this pop need not wait on a connection that we have given up, because Redis keeps the
-        // messages.
-        let moved = self.move_into(&reservations, block_time, &mut replies);
-        let result = watch.retired.run_until_cancelled(moved).await;
+        let result = self
+            .move_into(&registration, &keys, block_time, &mut replies)
+            .await;
 
         let mut packets =
             Vec::from_iter(replies.iter().map(|reply| self.packet_in(reply))).into_iter();
@@ -115,32 +114,41 @@ impl Reader {
                         packet,
                         lease: Some(lease),
                     }),
-                    Some(None) => table.on_pop_empty(lease, now),
+                    Some(None) => table.on_key_empty(lease, now),
                     None => table.on_pop_unanswered(lease, now),
                 }
             }
         });
-        result.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;
+        result?;
         Ok(replies.swap_remove(0))
     }
 
-    /// Pops a message into each key. `replies` gets one reply for each key, as far as they arrive.
-    async fn move_into(
+    /// Runs `preparations`, and pops a message into each key. `replies` gets one reply for each key, as far as they
+    /// arrive. Returns whether Redis has accepted the preparations.
+    ///
+    /// Unlike a plain pop, this pop does not wait on a connection that we have given up, because Redis keeps the
+    /// messages.
+    pub(super) async fn move_into(
         &mut self,
-        reservations: &[Reservation],
+        preparations: &[Cmd],
+        keys: &[&str],
         block_time: Duration,
         replies: &mut Vec<Reply>,
-    ) -> io::Result<()> {
+    ) -> io::Result<bool> {
+        let watch = Rc::clone(&self.watch);
+        let moved = self.run_moves(preparations, keys, block_time, replies);
+        let result = watch.retired.run_until_cancelled(moved).await;
+        result.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
+    }
+
+    async fn run_moves(
+        &mut self,
+        preparations: &[Cmd],
+        keys: &[&str],
+        block_time: Duration,
+        replies: &mut Vec<Reply>,
+    ) -> io::Result<bool> {
         let queue = Rc::clone(&self.deliverer.receiver.queue);
-        let keys = Vec::from_iter(reservations.iter().map(|reservation| &*reservation.key));
-        let registration = if self.deliverer.receiver.is_reply_queue {
-            Vec::new()
-        } else {
-            let table = self.deliverer.context.lease_table.borrow();
-            let numbers = reservations.iter().map(|reservation| reservation.lease);
-            let leases = Vec::from_iter(numbers.zip(keys.iter().copied()));
-            register_leases(&queue, table.consumer_id(), &leases)
-        };
         let pop = |key: &str| command("LMOVE", (&*queue, key, "RIGHT", "LEFT"));
         let first_pop = match block_time {
             Duration::ZERO => pop(keys[0]),
@@ -156,10 +164,10 @@ impl Reader {
         };
 
         self.ask_for_length();
-        let commands = registration.iter().chain([&first_pop]).chain(&further_pops);
+        let commands = preparations.iter().chain([&first_pop]).chain(&further_pops);
         commands.for_each(|command| self.connection.send(command));
         self.read_length(block_time).await?;
-        self.skip_replies(&registration, block_time).await?;
+        let is_prepared = self.are_accepted(preparations, block_time).await?;
         replies.push(self.reply(block_time).await?);
         if further_pops.is_some() {
             match self.reply(Duration::ZERO).await? {
@@ -176,10 +184,10 @@ impl Reader {
         if replies[0].is_out_of_memory() && !replies.iter().any(has_message) {
             replies.clear();
             let pops = Vec::from_iter(keys.iter().take(MAX_POPS_IF_FULL).map(|key| pop(key)));
-            for command in registration.iter().chain(&pops) {
+            for command in preparations.iter().chain(&pops) {
                 self.connection.send(&even_if_full(&queue, command));
             }
-            self.skip_replies(&registration, block_time).await?;
+            self.are_accepted(preparations, block_time).await?;
             for _ in &pops {
                 replies.push(self.reply(block_time).await?);
             }
@@ -188,7 +196,7 @@ impl Reader {
                 sleep(block_time.min(FULL_REDIS_POLL_INTERVAL)).await;
             }
         }
-        Ok(())
+        Ok(is_prepared)
     }
 
     /// The question goes in the same round trip as the pop. The reply to a blocking pop does not say whether the pop
@@ -208,16 +216,18 @@ impl Reader {
         Ok(())
     }
 
-    async fn skip_replies(&mut self, commands: &[Cmd], block_time: Duration) -> io::Result<()> {
+    /// Reads the replies to these commands. Returns whether none is an error.
+    async fn are_accepted(&mut self, commands: &[Cmd], block_time: Duration) -> io::Result<bool> {
+        let mut has_error = false;
         for _ in commands {
-            self.reply(block_time).await?;
+            has_error |= self.reply(block_time).await?.error().is_some();
         }
-        Ok(())
+        Ok(!has_error)
     }
 
     /// Returns the packet in the reply to a pop. A message that is too large counts as an empty packet, which cannot
     /// be decoded.
-    fn packet_in(&self, reply: &Reply) -> Option<Bytes> {
+    pub(super) fn packet_in(&self, reply: &Reply) -> Option<Bytes> {
         let Reply::TooLarge(bytes) = reply else {
             return reply.bytes().cloned();
         };
@@ -238,7 +248,7 @@ impl Reader {
     fn check_script(&mut self, reply: &Reply) {
         if reply.is_forbidden() {
             self.allows_scripts = false;
-            let consequence = "each read takes at most two messages, instead of 32";
+            let consequence = "each read takes at most two messages, instead of 64";
             self.deliverer.context.warn_of_forbidden(
                 &self.deliverer.link.broker,
                 "EVAL, LMOVE or DEL",

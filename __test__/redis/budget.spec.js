@@ -1,0 +1,37 @@
+'use strict';
+
+// Guards the speed of a call by counting what the call asks of Redis. A test of time would depend on
+// the machine. If a change needs a larger budget, compare `npm run bench -- calls` before and after.
+
+const { startEcho } = require('../../scripts/workload/echo.js');
+const { countRequests } = require('../../scripts/workload/requests.js');
+const { withFleet } = require('../helpers/cli.js');
+
+jest.setTimeout(120_000);
+
+const DEFAULT = { manager: {} };
+const BOTH_OPTIONS = { manager: { redeliver: true }, queue: { safeDelivery: true } };
+const RECOMMENDED = {
+    manager: { concurrency: 100, redeliver: true, skipLateCalls: true },
+    queue: { callTimeout: 90_000, safeDelivery: true },
+};
+
+// The budgets leave room for a slow machine, on which fewer acknowledgements share a round trip.
+it.each([
+    ['a lone call', 1, DEFAULT, { commands: 5, roundTrips: 4.3 }],
+    ['a lone call with both options', 1, BOTH_OPTIONS, { commands: 10.5, roundTrips: 5.2 }],
+    ['a lone call with all that we recommend', 1, RECOMMENDED, { commands: 12.2, roundTrips: 5.4 }],
+    ['a call among many', 256, DEFAULT, { commands: 3, roundTrips: 0.5 }],
+    ['a call among many with both options', 256, BOTH_OPTIONS, { commands: 4.4, roundTrips: 0.5 }],
+])('%s should stay within its budget', (_, inFlight, subject, budget) =>
+    withFleet({ brokers: 3 }, async ({ brokers, keep }) => {
+        const echo = keep(await startEcho(brokers, subject));
+        const before = await countRequests(brokers);
+        const { calls } = await echo.run({ count: inFlight === 1 ? 2000 : 20_000, inFlight });
+        const after = await countRequests(brokers);
+        const perCall = figure => (after[figure] - before[figure]) / calls;
+
+        expect(perCall('commands')).toBeLessThanOrEqual(budget.commands);
+        expect(perCall('roundTrips')).toBeLessThanOrEqual(budget.roundTrips);
+    }),
+);

@@ -1,0 +1,115 @@
+//! Reads the replies to an rpc client.
+//!
+//! A reply is no job. Only one process reads a reply queue, and no other process could take a reply over. So replies go
+//! straight to the event loop: they get no entry in the lease table, need no claim, and nobody reports their end.
+//!
+//! With `safeDelivery`, a reply must still survive a connection that breaks during its pop. So a pop moves its whole
+//! batch into one key, and the next read deletes that key. The lease table has to act only if a read fails.
+
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::sleep;
+
+use super::Reader;
+use crate::Event;
+use crate::connection::command;
+use crate::context::Context;
+use crate::leases::Reservation;
+use crate::resp::Reply;
+use crate::routing::Message;
+use crate::system::unix_millis;
+use crate::tasks::delivery::Taken;
+
+/// While the event loop has not taken this many bytes of replies, further replies wait in Redis.
+const MAX_UNTAKEN_BYTES: usize = 4_000_000;
+
+/// The key of a batch of replies that has arrived. If the value is dropped before a read has deleted the key, the lease
+/// table deletes the key.
+pub(super) struct ArrivedBatch {
+    context: Rc<Context>,
+    reservation: Reservation,
+}
+
+impl Drop for ArrivedBatch {
+    fn drop(&mut self) {
+        let lease = self.reservation.lease;
+        self.context
+            .leases(|table, now| table.on_replies_arrived(lease, now));
+    }
+}
+
+impl Reader {
+    /// Deletes the key of the last batch, and pops the next batch into a new key. Returns the reply to the first pop.
+    ///
+    /// If the connection fails, `taken` stays empty, and the lease table requeues whatever the new key holds.
+    pub(super) async fn pop_replies_into_key(
+        &mut self,
+        block_time: Duration,
+        taken: &mut Vec<Taken>,
+    ) -> io::Result<Reply> {
+        let context = Rc::clone(&self.deliverer.context);
+        let last_date = unix_millis() + block_time.as_millis() as u64;
+        let reservation = context.leases(|table, now| {
+            let broker = &self.deliverer.link.broker.endpoint;
+            table.reserve(&self.deliverer.receiver.queue, broker, last_date, now)
+        });
+        let last_batch = self.arrived_batch.take();
+        let deletion = last_batch
+            .as_ref()
+            .map(|batch| command("DEL", &batch.reservation.key));
+
+        let keys = vec![&*reservation.key; self.count];
+        let mut replies = Vec::new();
+        let moved = self.move_into(deletion.as_slice(), &keys, block_time, &mut replies);
+        let is_deleted = moved.await.inspect_err(|_| {
+            context.leases(|table, now| table.on_pop_unanswered(reservation.lease, now))
+        })?;
+
+        let packets = replies.iter().filter_map(|reply| self.packet_in(reply));
+        taken.extend(packets.map(Taken::unleased));
+        context.leases(|table, now| {
+            if let Some(batch) = last_batch.as_ref().filter(|_| is_deleted) {
+                table.on_key_empty(batch.reservation.lease, now);
+            }
+            if taken.is_empty() {
+                table.on_key_empty(reservation.lease, now);
+            }
+        });
+        if !taken.is_empty() {
+            self.arrived_batch = Some(ArrivedBatch {
+                context,
+                reservation,
+            });
+        }
+        Ok(replies.swap_remove(0))
+    }
+
+    /// Hands replies to the event loop. Returns when there is room for more.
+    pub(super) async fn deliver_replies(&mut self, taken: Vec<Taken>) {
+        let context = Rc::clone(&self.deliverer.context);
+        let receiver = Rc::clone(&self.deliverer.receiver);
+        let packets = taken.into_iter().map(|reply| reply.packet);
+        // A client that has stopped may start again, so its replies go back to their queue.
+        if receiver.closed.is_cancelled() {
+            return context.send(packets.map(|packet| Message {
+                key: Rc::clone(&receiver.queue),
+                packet: Bytes::copy_from_slice(&packet),
+                ..Message::default()
+            }));
+        }
+        context.emit(Event::Replies {
+            receiver: receiver.id,
+            endpoint: Arc::clone(&self.deliverer.link.broker.endpoint),
+            packets: packets.collect(),
+        });
+        while context.mailbox.reply_bytes() > MAX_UNTAKEN_BYTES && !self.has_ended() {
+            // The next read may be far off.
+            self.arrived_batch = None;
+            sleep(context.settings.routing.tick_interval).await;
+        }
+    }
+}

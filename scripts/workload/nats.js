@@ -1,0 +1,52 @@
+'use strict';
+
+// Carries the messages of rpc over NATS, as a yardstick for `bench -- calls`. NATS pushes each message
+// to a subscriber, and stores none. So this shows how fast rpc can be if its transport promises nothing.
+
+const { randomUUID } = require('node:crypto');
+
+const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { ServerProcess } = require('../../lib/testing/server-process.js');
+
+/** Starts the `nats-server` of the PATH. Rejects if there is none. */
+async function startNatsServer() {
+    const port = await freeTcpPort();
+    const server = new ServerProcess('nats-server', ['--addr', '127.0.0.1', '--port', `${port}`]);
+
+    await server.waitForLog('Server is ready');
+    return { address: `127.0.0.1:${port}`, pid: server.pid, stop: () => server.kill() };
+}
+
+/** Makes a cluster manager for core. Like ours, the manager adds one server, and replaces its methods. */
+async function createNatsManager(address) {
+    const connection = await require('@nats-io/transport-node').connect({ servers: address });
+
+    function carry(imq) {
+        const callback = (error, delivery) => {
+            const { from, id, message } = delivery.json();
+
+            imq.emit('message', message, id, from);
+        };
+
+        Object.defineProperty(imq, 'available', { value: true });
+        imq.start = async () => {
+            connection.subscribe(imq.name, { callback, queue: imq.name });
+            await connection.flush();
+        };
+        imq.send = async (to, message) => {
+            const id = randomUUID();
+
+            connection.publish(to, JSON.stringify({ id, message, from: imq.name }));
+            return id;
+        };
+    }
+
+    return {
+        init(cluster) {
+            carry(cluster.add({ host: 'nats.invalid', id: 'nats', port: 0 }).imq);
+            return cluster;
+        },
+    };
+}
+
+module.exports = { createNatsManager, startNatsServer };
