@@ -67,7 +67,7 @@ function updateChart(results) {
         lines: Object.fromEntries(
             outcomes.slice(0, 3).map(([subject, { answered }]) => [subject, answered]),
         ),
-        title: `Calls answered in time, each second: ${name}`,
+        title: `Answers in time, each second: ${name}`,
     }));
 
     writeFileSync(CHART, drawLineCharts(panels));

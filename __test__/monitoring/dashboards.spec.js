@@ -159,7 +159,7 @@ needs('prometheus')(
             // A fixed range is empty if Prometheus scrapes seldom.
             expect(expression).not.toMatch(/\[\d/);
             const query = expression
-                .replace('$__rate_interval', '4s')
+                .replaceAll('$__rate_interval', '4s')
                 .replaceAll('$job', 'imqueue')
                 .replaceAll('$namespace', '');
             const ask = () => fetch(`http://${web}/api/v1/query?${new URLSearchParams({ query })}`);
