@@ -6,10 +6,10 @@
 const { readFileSync } = require('node:fs');
 const { createInterface } = require('node:readline');
 
-const { IMQDelay } = require('@imqueue/rpc');
 const { UDPClusterManager } = require('imqueue-udp-cluster');
 
 const { Calculator, CalculatorClient } = require('../../scripts/workload/calculator.js');
+const { IMQDelay } = require('../../scripts/workload/imqueue.js').rpc;
 const { waitFor } = require('../../scripts/workload/wait.js');
 
 const DELAY_MS = 8000;
