@@ -59,7 +59,7 @@ needs('chromium')(
         );
         await page.goto(url);
         await page.getByText('No problems found').waitFor();
-        await page.getByRole('row', { name: /^Calculator 1 .* 1 · 1 · 1/ }).waitFor();
+        await page.getByRole('row', { name: /^Calculator 1 .* #1: 1 #2: 1 #3: 1/ }).waitFor();
         await page.getByText('A busy queue shows 0 waiting messages').waitFor();
         await page.getByRole('columnheader', { name: 'Batches/s' }).waitFor();
         await page.locator('#rate .u-over').hover();
@@ -72,7 +72,7 @@ needs('chromium')(
             0,
         );
         await brokers[0].call('LPUSH', 'imq:Calculator:dead-letters', 1, 2, 3);
-        await page.getByRole('row', { name: /^Calculator 1 .* 3 1 · 1 · 1/ }).waitFor();
+        await page.getByRole('row', { name: /^Calculator 1 .* 3 #1: 1 #2: 1 #3: 1/ }).waitFor();
         await brokers[0].call('CONFIG', 'SET', 'maxmemory', '1');
         for (const [width, height] of [
             [1280, 720],
@@ -105,6 +105,11 @@ needs('chromium')(
         await page.goto(url);
         await page.locator('#queues tr', { hasText: name }).getByText('at least 121').waitFor();
         await page.locator('#brokers').getByText('refuses connections').waitFor();
+        const row = await page.locator('#brokers tr', { hasText: brokers[0].address }).innerText();
+        await page
+            .locator('#queues')
+            .getByText(`${row.match(/#\d/)}: 121`)
+            .waitFor();
         for (const width of [1280, 1000, 360]) {
             await page.setViewportSize({ width, height: 720 });
             const overflows = await page

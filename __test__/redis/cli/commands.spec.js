@@ -112,7 +112,7 @@ scenario(
         ]);
         expect(queues.stdout).toMatch(/^Orders\uFFFD{3}\[2J +0 +2 /m);
         expect(doctor.stdout).toMatch(
-            /core: skipped.*✓ delayed messages.*first: Orders.*no consumer/s,
+            /✓ delayed messages.*core: skipped.*first: Orders.*no consumer/s,
         );
         expect([brokers.code, queues.code, doctor.code]).toEqual([0, 0, 1]);
         expect(await redis.keys('*')).toHaveLength(1);
@@ -126,6 +126,14 @@ scenario('doctor should name a page that exists, from any folder', 0, async ({ r
     const [page] = stdout.match(/(?<=: )[^:]*troubleshooting\.md/);
 
     expect(existsSync(resolve(tmpdir(), page))).toBe(true);
+});
+
+scenario('doctor should say once why it has skipped several checks', 0, async ({ run }) => {
+    const { stdout } = await run(['doctor', '127.0.0.1:1']);
+
+    expect(stdout.match(/^.*skipped: 127.0.0.1:1 refuses.*$/gm)).toEqual([
+        expect.stringMatching(/messages, delayed messages, events, .*settings/),
+    ]);
 });
 
 scenario('dev should print its brokers as a list that --brokers takes', 0, async ({ serve }) => {

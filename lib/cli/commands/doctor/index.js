@@ -29,6 +29,7 @@ exports.run = async (/** @type {Settings} */ settings) => {
         console.log(JSON.stringify({ ok, first, findings, skipped, passed }));
     } else {
         results.forEach(result => print(result, settings));
+        printSkipped(results);
         console.log(
             `\n${ok ? conclude(results) : mark('error', `Fix this first: ${sentence(first)}`)}`,
         );
@@ -66,7 +67,7 @@ async function collectFacts(/** @type {Settings} */ settings) {
 }
 
 /** @type {(result: Result, settings: Settings) => void} */
-function print({ check, findings, passed, skipped }, settings) {
+function print({ check, findings, passed }, settings) {
     if (passed) {
         console.log(mark('passed', `${check}: ${passed}`));
     }
@@ -81,7 +82,19 @@ function print({ check, findings, passed, skipped }, settings) {
         console.log(mark(first.level, `${check}: ${sentence(first)}${also} [${code}]`));
         console.log(`    ${advise(code, settings)}`);
     }
-    if (skipped.length > 0) {
-        console.log(mark('skipped', `${check}: skipped: ${list(skipped)}`));
+}
+
+/** One fault keeps many checks from running, so the checks with the same reasons share a line. */
+function printSkipped(/** @type {Result[]} */ results) {
+    /** @type {Map<string, string[]>} */
+    const checksByReasons = new Map();
+
+    for (const { check, skipped } of results.filter(result => result.skipped.length > 0)) {
+        const reasons = list(skipped);
+
+        checksByReasons.set(reasons, [...(checksByReasons.get(reasons) ?? []), check]);
     }
+    checksByReasons.forEach((checks, reasons) =>
+        console.log(mark('skipped', `${checks.join(', ')}: skipped: ${reasons}`)),
+    );
 }

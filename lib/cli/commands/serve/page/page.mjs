@@ -107,6 +107,22 @@ function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queue
     const levels = new Map(problems.toReversed().map(({ subject, level }) => [subject, level]));
     const usable = brokers.filter(({ isUsable }) => isUsable).length;
     const summary = `${usable} of ${brokers.length} take messages`;
+    const labels = new Map(brokers.map(({ address }, index) => [address, `#${index + 1}`]));
+    /** @type {(queue: Dashboard['queues'][0], field: 'consumers' | 'waiting') => Child} */
+    const byBroker = (queue, field) =>
+        element(
+            'div',
+            '',
+            ...queue.brokers.flatMap(broker => [
+                element(
+                    'span',
+                    'share',
+                    element('small', '', `${labels.get(broker.address)}: `),
+                    number(broker[field]),
+                ),
+                ' ',
+            ]),
+        );
     const queueRows = queues.map(queue => ({
         level: levels.get(queue.name),
         cells: {
@@ -117,16 +133,19 @@ function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queue
             Overdue: total(queue, 'overdue'),
             Leased: total(queue, 'leased'),
             'Dead letters': total(queue, 'dead'),
-            'Consumers by broker': queue.brokers
-                .map(broker => number(broker.consumers))
-                .join(' · '),
-            'Waiting by broker': queue.brokers.map(broker => number(broker.waiting)).join(' · '),
+            'Consumers by broker': byBroker(queue, 'consumers'),
+            'Waiting by broker': byBroker(queue, 'waiting'),
         },
     }));
     const brokerRows = brokers.map(broker => ({
         level: levels.get(broker.address),
         cells: {
-            Broker: broker.address,
+            Broker: element(
+                'div',
+                '',
+                element('small', '', `${labels.get(broker.address)} `),
+                element('span', '', broker.address),
+            ),
             State: broker.fault ? `${broker.state}: ${broker.fault.message}` : broker.state,
             Memory: memory(broker),
             'Batches/s': number(broker.rate),
