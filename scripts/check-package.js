@@ -85,14 +85,13 @@ function tarballHasTheRightFiles() {
 
 function pack(directory) {
     const destination = fs.mkdtempSync(join(scratch, 'tarball-'));
-    const [{ filename }] = JSON.parse(
-        run(
-            'npm',
-            ['pack', '--json', '--ignore-scripts', '--pack-destination', destination],
-            directory,
-        ),
+
+    run(
+        'npm',
+        ['pack', '--silent', '--ignore-scripts', '--pack-destination', destination],
+        directory,
     );
-    return join(destination, filename);
+    return join(destination, fs.readdirSync(destination)[0]);
 }
 
 /** Runs a program to its end and returns its output; throws when it fails. */

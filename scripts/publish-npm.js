@@ -1,81 +1,146 @@
 'use strict';
 
-// Publishes one npm package for each platform, and then the main package, which depends on them:
+// Publishes one npm package for each platform, and then the main package, which depends on them.
 //
-//     node scripts/publish-npm.js --check                      # only tests the access to npm
-//     node scripts/publish-npm.js FOLDER_WITH_THE_NODE_FILES
+//     node scripts/publish-npm.js --reserve          # once, at a terminal: creates the packages
+//     node scripts/publish-npm.js --check            # tests whether npm lets this job publish them
+//     node scripts/publish-npm.js --dry-run FOLDER   # packs them, and publishes nothing
+//     node scripts/publish-npm.js FOLDER             # FOLDER has the .node files of all platforms
 //
-// CONTRIBUTING.md explains the variables NPM_SCOPE and NPM_TOKEN. REPOSITORY_URL is the address of the
-// repository. The script skips what is already published, so it can run again. It does not change the checkout.
+// The release workflow has no token. It uses *trusted publishing*: npm accepts the identity that
+// GitHub gives to the job. That works only for a package that exists, hence `--reserve`.
+//
+// REPOSITORY_URL is the address of the repository. CONTRIBUTING.md explains NPM_SCOPE. The script
+// skips what is already published, so it can run again. It does not change the checkout.
 
 const assert = require('node:assert/strict');
-const { execFileSync } = require('node:child_process');
+const { spawnSync } = require('node:child_process');
 const fs = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
+const { parseArgs } = require('node:util');
 
 const manifest = require('../package.json');
 
-const { NPM_SCOPE: scope, NPM_TOKEN: token, REPOSITORY_URL: url } = process.env;
+const { GITHUB_SHA: gitHead, NPM_SCOPE: scope, REPOSITORY_URL: url } = process.env;
 const { version } = manifest;
-const gitHead = process.env.GITHUB_SHA;
 const root = join(__dirname, '..');
+
+/** The version of the empty package that reserves a name. */
+const RESERVATION = '0.0.0';
+const PUBLISH = ['publish', '--ignore-scripts', '--access', 'public'];
 
 /** Windows comes first: npm often refuses its name as spam, unless it has a scope. */
 const PLATFORMS = fs.readdirSync(join(root, 'npm')).sort().toReversed();
 
 const plainName = platform => `${manifest.name}-${platform}`;
 const publicName = platform => (scope ? `${scope}/${plainName(platform)}` : plainName(platform));
-
-assert.ok(url, 'REPOSITORY_URL is not set');
-assert.match(scope || '@none', /^@[\w.-]+$/, `NPM_SCOPE must be like @owner, got "${scope}"`);
+const NAMES = [...PLATFORMS.map(publicName), manifest.name];
 
 const staging = fs.mkdtempSync(join(tmpdir(), 'imqueue-publish-'));
 
 try {
-    // Stage all first: with a binary missing, nothing is published.
-    const isCheck = process.argv[2] === '--check';
-    const packages = isCheck ? [] : [...PLATFORMS.map(stagePlatform), stageMain()];
-
-    checkAccess([...PLATFORMS.map(publicName), manifest.name]);
-    if (!isCheck && !view(manifest.name)) {
-        publish(stageReservation());
-    }
-    packages.forEach(publish);
+    main();
+} catch (error) {
+    console.error(`publish-npm: ${error.message}`);
+    process.exitCode = 1;
 } finally {
     fs.rmSync(staging, { force: true, recursive: true });
 }
 
-/** With a token, each name must be free or ours. Without one, each package must exist. */
-function checkAccess(names) {
-    const user = token && run('npm', 'whoami');
+function main() {
+    const flag = { type: 'boolean' };
+    const options = { check: flag, 'dry-run': flag, reserve: flag };
+    const { positionals, values } = parseArgs({ allowPositionals: true, options });
+    const [folder] = positionals;
 
-    for (const name of names) {
-        const published = view(name);
+    assert.ok(Object.keys(values).length <= 1, 'give only one of --reserve, --check and --dry-run');
+    assert.match(
+        url ?? '',
+        /^https:\/\/[^/]+\/[\w.-]+\/[\w.-]+(?<!\.git)$/,
+        `REPOSITORY_URL must be like https://github.com/OWNER/NAME, got "${url ?? ''}"`,
+    );
+    assert.match(scope || '@none', /^@[\w.-]+$/, `NPM_SCOPE must be like @owner, got "${scope}"`);
 
-        assert.ok(user || published, `set NPM_TOKEN: trusted publishing cannot create ${name}`);
-        // Not each registry names the owners. npm prints one as `name <email>`.
-        if (user && published?.maintainers) {
-            const owners = published.maintainers.map(owner => owner.name ?? owner.split(' ')[0]);
-            assert.ok(owners.includes(user), `${name} belongs to ${owners}, not to ${user}`);
+    if (values.reserve) {
+        reserve();
+    } else if (values.check) {
+        NAMES.forEach(checkAccess);
+    } else {
+        assert.ok(folder, 'name the folder with the .node files, or give --reserve or --check');
+        // With a binary or a right missing, nothing is published.
+        const packages = [...PLATFORMS.map(name => stagePlatform(name, folder)), stageMain()];
+
+        if (values['dry-run']) {
+            packages.forEach(({ directory }) => console.log(`packed ${pack(directory)}`));
+        } else {
+            NAMES.forEach(checkAccess);
+            packages.forEach(publish);
         }
     }
 }
 
-/** npm may also refuse the main name. An empty version shows that first, and keeps others from taking the name. */
-function stageReservation() {
-    return writeManifest(fs.mkdtempSync(join(staging, 'empty-')), {
-        name: manifest.name,
-        version: '0.0.0',
-    });
+/** Publishes an empty version under each free name, with the login of the maintainer. */
+function reserve() {
+    const user = npm(['whoami']).stdout.trim();
+    const existing = new Map(NAMES.map(name => [name, view(name)]));
+
+    for (const [name, published] of existing) {
+        // Not each registry names the owners. npm prints one as `name <email>`.
+        const owners = [published?.maintainers ?? user]
+            .flat()
+            .map(owner => owner.name ?? owner.split(' ')[0]);
+
+        assert.ok(owners.includes(user), `${name} belongs to ${owners}, not to ${user}`);
+    }
+    for (const [name, published] of existing) {
+        if (!published) {
+            // npm needs the terminal, to ask for the second factor.
+            npm([...PUBLISH, stageReservation(name)], { stdio: 'inherit' });
+        }
+        console.log(`reserved ${name}`);
+    }
+    console.log('\nNow let the release workflow publish these packages:\n');
+    NAMES.forEach(name => console.log(trustCommand(name)));
 }
 
-function stagePlatform(platform) {
+function trustCommand(name) {
+    const repository = new URL(url).pathname.slice(1);
+
+    return `npm trust github ${name} --repo ${repository} --file release.yml --allow-publish --yes`;
+}
+
+/**
+ * A dry run logs in as a real run does, but only warns if that fails. `--force` lets it go on
+ * although the version exists.
+ */
+function checkAccess(name) {
+    assert.ok(
+        view(name),
+        `${name} does not exist, and trusted publishing cannot create it. Check NPM_SCOPE, and run at a terminal: node scripts/publish-npm.js --reserve`,
+    );
+    const dryRun = ['--dry-run', '--force', '--loglevel', 'warn'];
+    const { stderr } = npm([...PUBLISH, ...dryRun, stageReservation(name)]);
+
+    assert.ok(
+        !stderr.includes('requires you to be logged in'),
+        `npm does not let this job publish ${name}. Run at a terminal: ${trustCommand(name)}`,
+    );
+}
+
+function stageReservation(name) {
+    const description = `Reserved for ${manifest.name}. This version is empty`;
+    const fields = { description, name, version: RESERVATION };
+
+    return writeManifest(fs.mkdtempSync(join(staging, 'empty-')), fields).directory;
+}
+
+function stagePlatform(platform, binaries) {
     const directory = join(staging, platform);
 
     fs.cpSync(join(root, 'npm', platform), directory, { recursive: true });
     const own = require(join(directory, 'package.json'));
-    fs.copyFileSync(join(process.argv[2], own.main), join(directory, own.main));
+    fs.copyFileSync(join(binaries, own.main), join(directory, own.main));
     fs.copyFileSync(join(root, 'LICENSE'), join(directory, 'LICENSE'));
     return writeManifest(directory, { ...own, name: publicName(platform) });
 }
@@ -87,19 +152,14 @@ function stageMain() {
         scope ? `npm:${publicName(platform)}@${version}` : version,
     ]);
 
-    run(
-        'tar',
-        '--exclude=*.node',
-        '-xzf',
-        run('npm', 'pack', '--silent', '--ignore-scripts', root),
-    );
+    run('tar', ['--exclude=*.node', '-xzf', pack(root)]);
     return writeManifest(join(staging, 'package'), {
         ...manifest,
         optionalDependencies: Object.fromEntries(dependencies),
     });
 }
 
-/** npm needs the repository for provenance, and `doctor` links to the homepage. */
+/** Trusted publishing needs the repository, and `doctor` links to the homepage. */
 function writeManifest(directory, fields) {
     const links = { homepage: url, repository: { type: 'git', url: `git+${url}.git` } };
 
@@ -107,39 +167,65 @@ function writeManifest(directory, fields) {
         join(directory, 'package.json'),
         JSON.stringify({ ...fields, ...links, gitHead }, null, 2),
     );
-    return { directory, ...fields };
+    return { directory, name: fields.name };
 }
 
-function publish({ directory, ...own }) {
-    const spec = `${own.name}@${own.version}`;
+function publish({ directory, name }) {
+    const spec = `${name}@${version}`;
     const published = view(spec);
-    const tag = own.version.includes('-') ? 'next' : 'latest';
 
-    if (published?.version === own.version) {
+    if (published?.version === version) {
         assert.ok(
             published.gitHead === gitHead,
             `${spec} is from another commit: raise the version`,
         );
         console.log(`skipped ${spec}`);
     } else {
-        run('npm', 'publish', directory, '--ignore-scripts', '--access', 'public', '--tag', tag);
+        npm([...PUBLISH, '--tag', distTag(name), directory]);
         console.log(`published ${spec}`);
     }
+}
+
+/**
+ * A prerelease gets `next`, so that users keep the stable version. While there is none, it gets
+ * `latest`, or else `npm add` would install the empty reservation.
+ */
+function distTag(name) {
+    const latest = view(name)?.version ?? RESERVATION;
+    const hasStable = latest !== RESERVATION && !latest.includes('-');
+
+    return version.includes('-') && hasStable ? 'next' : 'latest';
 }
 
 /** The manifest of a published package, or `undefined` if there is no such package or version. */
 function view(spec) {
     try {
-        // A package without the tag `latest` gives no output.
-        return JSON.parse(run('npm', 'view', '--json', spec) || '{}');
+        // A package without the tag `latest` gives no output. npm 12 prints an array.
+        const json = npm(['view', '--json', '--prefer-online', spec]).stdout.trim();
+
+        return [JSON.parse(json || '{}')].flat()[0] ?? {};
     } catch (error) {
-        if (!error.stdout?.includes('E404')) {
+        if (!error.message.includes('E404')) {
             throw error;
         }
         return undefined;
     }
 }
 
-function run(command, ...args) {
-    return execFileSync(command, args, { cwd: staging, encoding: 'utf8', stdio: 'pipe' }).trim();
+/** Returns the name of the tarball, which is in `staging`. */
+function pack(directory) {
+    return npm(['pack', '--silent', '--ignore-scripts', directory]).stdout.trim();
+}
+
+function npm(args, options) {
+    return run('npm', args, options);
+}
+
+/** Runs a program in `staging`. Throws with its output if it fails. */
+function run(command, args, options) {
+    const result = spawnSync(command, args, { cwd: staging, encoding: 'utf8', ...options });
+    const output = result.error?.message ?? result.output.join('');
+
+    assert.ok(result.status === 0, `${command} ${args.join(' ')} has failed\n${output}`);
+    return result;
 }

@@ -106,8 +106,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        os: [ubuntu-24.04, ubuntu-24.04-arm]
-        node: [20, 22, 24, 26]
+        # The oldest and the newest Node.js. The job `gate` has 22, and core-3.yml has 24.
+        include:
+          - { os: ubuntu-24.04, node: 20 }
+          - { os: ubuntu-24.04-arm, node: 26 }
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
@@ -127,10 +129,9 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
-      - uses: EmbarkStudios/cargo-deny-action@91bf2b620e09e18d6eb78b92e7861937469acedb # v2.0.17
-        with:
-          arguments: --workspace
-          command: check advisories
+      # Not the action of cargo-deny, which is reported to fail beside a rust-toolchain.toml.
+      - run: cargo install --locked cargo-deny@^0.19
+      - run: cargo deny --workspace --locked check advisories
 
   musl:
     name: Alpine
@@ -150,13 +151,9 @@ jobs:
       - run: npm run test:portable
 
   macos:
-    name: ${{ matrix.os }}
-    runs-on: ${{ matrix.os }}
+    name: macOS
+    runs-on: macos-15
     timeout-minutes: 60
-    strategy:
-      fail-fast: false
-      matrix:
-        os: [macos-15, macos-15-intel]
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0

@@ -9,6 +9,8 @@ on:
   schedule:
     - cron: '47 3 * * 1'
   workflow_dispatch:
+  # A release waits for this workflow.
+  workflow_call:
 
 permissions:
   contents: read

@@ -1,137 +1,151 @@
 'use strict';
 
-// Rehearses the npm part of the release workflow against Verdaccio, a local registry.
+// Rehearses the npm part of "Releases" in CONTRIBUTING.md, against a local registry.
 
-const { copyFileSync, existsSync, readdirSync } = require('node:fs');
-const { join } = require('node:path');
+const { copyFileSync, cpSync, existsSync, readdirSync } = require('node:fs');
+const { delimiter, dirname, join } = require('node:path');
 
-const { name, version } = require('../../package.json');
-const { freeTcpPort } = require('../../lib/testing/ports.js');
-const { ServerProcess } = require('../../lib/testing/server-process.js');
+const { files, name } = require('../../package.json');
 const { Project, ROOT } = require('./project.js');
+const { Registry } = require('./registry.js');
 
 const PLATFORMS = readdirSync(join(ROOT, 'npm'));
+const BINARIES = PLATFORMS.map(platform => `${name}.${platform}.node`);
 const REPOSITORY_URL = 'https://example.com/owner/repository';
 
-jest.setTimeout(600_000);
+/** What the scripts of a release read. */
+const CHECKOUT = [
+    ...files.filter(file => file !== '*.node'),
+    ...['package.json', 'package-lock.json', 'README.md', 'LICENSE', 'npm', 'scripts'],
+    ...['Cargo.toml', 'Cargo.lock', 'fuzz/Cargo.lock', 'deploy/helm'],
+];
 
-describe('a release', () => {
-    let publisher, user, verdaccio;
+/** npm 12 needs a newer Node.js than this package does. */
+const NODE = `node-${process.platform}-${process.arch}@22.24.0`;
 
-    const script = (file, ...args) => publisher.run('node', join(ROOT, 'scripts', file), ...args);
-    const check = () => script('publish-npm.js', '--check');
-    const publish = async () => (await script('publish-npm.js', '.')).match(/^\w+/gm);
+jest.setTimeout(900_000);
 
-    beforeAll(() => {
-        [publisher, user] = [new Project(), new Project()];
+describe.each(['npm@11.21.3', 'npm@12.2.3'])('a release with %s', npm => {
+    /** `maintainer` has a login. `job` has only the identity that GitHub gives to a workflow. */
+    let checkout, job, maintainer, registry, user;
+
+    const script = (who, file, ...args) =>
+        who.run('node', join(checkout.directory, 'scripts', file), ...args);
+    const reserve = () => script(maintainer, 'publish-npm.js', '--reserve');
+    const check = () => script(job, 'publish-npm.js', '--check');
+    const publish = async (...flags) =>
+        (await script(job, 'publish-npm.js', ...flags, '.')).match(/^\w+/gm);
+    const setVersion = version => script(maintainer, 'version.js', version);
+    const distTags = async () => (await user.run('npm', 'dist-tag', 'ls', name)).split('\n').sort();
+    const forAll = word => Array(PLATFORMS.length + 1).fill(word);
+
+    beforeAll(async () => {
+        [checkout, job, maintainer, user] = Array.from({ length: 4 }, () => new Project());
+        registry = new Registry();
+        CHECKOUT.forEach(file =>
+            cpSync(join(ROOT, file), join(checkout.directory, file), { recursive: true }),
+        );
+        await user.run('npm', 'pkg', 'set', 'overrides.@imqueue/core=2.0.26');
+        await user.run('npm', 'install', '@imqueue/rpc@1.17.0');
+        await registry.start();
+
+        const programs = [await job.installTool(NODE, 'node'), await job.installTool(npm, 'npm')];
+
+        for (const project of [job, maintainer, user]) {
+            registry.connect(project, project === maintainer && registry.token);
+            project.env.PATH = [...programs.map(dirname), project.env.PATH].join(delimiter);
+            Object.assign(project.env, { NPM_SCOPE: '@owner', REPOSITORY_URL });
+        }
+        Object.assign(job.env, {
+            GITHUB_ACTIONS: 'true',
+            GITHUB_SHA: 'first',
+            NPM_ID_TOKEN: 'owner/repository release.yml',
+        });
     });
 
     afterAll(async () => {
-        await verdaccio?.kill();
-        publisher.remove();
-        user.remove();
+        await registry.stop();
+        [checkout, job, maintainer, user].forEach(project => project.remove());
     });
 
-    async function startRegistry() {
-        const listen = `127.0.0.1:${await freeTcpPort()}`;
-        const config = {
-            auth: { htpasswd: { file: 'htpasswd' } },
-            listen,
-            packages: {
-                // As npm often does.
-                [`${name}-win32-*`]: { access: '$all', publish: 'nobody' },
-                [`${name}*`]: { access: '$all', publish: 'owner', unpublish: 'owner' },
-                '@{owner,stranger}/*': { access: '$all', publish: 'owner' },
-                '**': { access: '$all', proxy: 'upstream' },
-            },
-            storage: 'storage',
-            uplinks: { upstream: { url: await user.run('npm', 'config', 'get', 'registry') } },
-        };
-        const program = await publisher.installTool('verdaccio@6.8.0', 'verdaccio');
-
-        publisher.write('config.yaml', JSON.stringify(config));
-        verdaccio = new ServerProcess(program, ['-c', join(publisher.directory, 'config.yaml')]);
-        await verdaccio.waitForLog(listen, 60_000);
-
-        // Replaces the settings of the developer, so that no real token is in reach.
-        publisher.write('npmrc', `//${listen}/:_authToken=\${NPM_TOKEN}\n`);
-        for (const { env } of [publisher, user]) {
-            env.npm_config_cache = join(publisher.directory, 'cache');
-            env.npm_config_prefer_offline = 'false';
-            env.npm_config_registry = `http://${listen}/`;
-            env.npm_config_userconfig = join(publisher.directory, 'npmrc');
-            env.NPM_TOKEN = '';
-        }
+    async function expectWorkingInstall(version) {
+        await user.run('npm', 'install', `${name}@latest`);
+        expect(await user.run('npx', '--no', '--', name, '--version')).toBe(version);
+        // farmhash was compiled for the Node.js of this repository.
+        expect(await user.callService(process.execPath)).toBe('42');
     }
 
-    /** Makes a new user of the registry the publisher. */
-    async function logIn(account) {
-        const url = `${publisher.env.npm_config_registry}-/user/org.couchdb.user:${account}`;
-        const response = await fetch(url, {
-            body: JSON.stringify({ name: account, password: 'password' }),
-            headers: { 'content-type': 'application/json' },
-            method: 'PUT',
-        });
+    // Each test goes on where the one before has ended.
 
-        publisher.env.NPM_TOKEN = (await response.json()).token;
-    }
+    it('should pack all packages in a rehearsal, before any name is reserved', async () => {
+        const built = BINARIES.filter(binary => existsSync(join(ROOT, binary)));
 
-    it('should need a tag that matches package.json', async () => {
-        await script('check-release.js', `v${version}`);
-        await expect(script('check-release.js', 'v0.0.0')).rejects.toThrow('the tag is v0.0.0');
-    });
-
-    it('should resume after a failure, and give a user a working service', async () => {
-        await user.run('npm', 'pkg', 'set', 'overrides.@imqueue/core=2.0.26');
-        await user.run('npm', 'install', '@imqueue/rpc@1.17.0');
-        await startRegistry();
-
-        Object.assign(publisher.env, { GITHUB_SHA: 'first', NPM_SCOPE: '', REPOSITORY_URL });
-        await expect(check()).rejects.toThrow('set NPM_TOKEN');
-        publisher.env.NPM_TOKEN = 'expired';
-        await expect(check()).rejects.toThrow('npm whoami');
-        await logIn('owner');
-
-        const taken = {
-            name: `@stranger/${name}-win32-x64-msvc`,
-            maintainers: [{ name: 'stranger' }],
-            version,
-        };
-        publisher.write('package.json', JSON.stringify({ ...taken, files: [] }));
-        await publisher.run('npm', 'publish');
-        publisher.env.NPM_SCOPE = '@stranger';
-        await expect(check()).rejects.toThrow('belongs to stranger, not to owner');
-        publisher.env.NPM_SCOPE = '';
-
-        const binaries = PLATFORMS.map(platform => `${name}.${platform}.node`);
-        const built = binaries.filter(binary => existsSync(join(ROOT, binary)));
-        built.forEach(it => copyFileSync(join(ROOT, it), join(publisher.directory, it)));
-        await expect(publish()).rejects.toThrow(/ENOENT.*\.node/);
+        expect(`npm@${await job.run('npm', '--version')}`).toBe(npm);
+        built.forEach(binary => copyFileSync(join(ROOT, binary), join(job.directory, binary)));
+        await expect(publish('--dry-run')).rejects.toThrow(/ENOENT.*\.node/);
 
         // If npm installs one of these, the service fails.
-        binaries.filter(it => !built.includes(it)).forEach(it => publisher.write(it, 'foreign'));
-        await expect(publish()).rejects.toThrow(/403.*win32/);
-        await expect(user.run('npm', 'view', `${name}-darwin-arm64`)).rejects.toThrow('E404');
-        expect(await user.run('npm', 'view', name, 'version')).toBe('0.0.0');
+        BINARIES.filter(it => !built.includes(it)).forEach(it => job.write(it, 'foreign'));
+        expect(await publish('--dry-run')).toEqual(forAll('packed'));
+        await expect(check()).rejects.toThrow('publish-npm.js --reserve');
+    });
 
-        publisher.env.NPM_SCOPE = '@owner';
-        expect(await publish()).toEqual([...PLATFORMS.map(() => 'published'), 'published']);
+    it('should reserve nothing if a name is taken or refused', async () => {
+        const taken = `@stranger/${name}-darwin-arm64`;
+        const manifest = { files: [], maintainers: [{ name: 'stranger' }], version: '1.0.0' };
+
+        maintainer.write('package.json', JSON.stringify({ ...manifest, name: taken }));
+        await maintainer.run('npm', 'publish');
+        maintainer.env.NPM_SCOPE = '@stranger';
+        await expect(reserve()).rejects.toThrow(`${taken} belongs to stranger, not to owner`);
+
+        maintainer.env.NPM_SCOPE = '';
+        await expect(reserve()).rejects.toThrow(/403.*win32/);
+        await expect(user.run('npm', 'view', `${name}-darwin-arm64`)).rejects.toThrow('E404');
+        maintainer.env.NPM_SCOPE = '@owner';
+    });
+
+    it('should publish nothing until each package trusts the workflow', async () => {
+        const commands = (await reserve()).match(/^npm trust .*/gm);
+        const last = commands.pop();
+
+        for (const command of commands) {
+            await maintainer.run(...command.split(' '));
+        }
+        await expect(publish()).rejects.toThrow(last);
+        expect(await user.run('npm', 'view', `@owner/${name}-darwin-x64`, 'version')).toBe('0.0.0');
+        await maintainer.run(...last.split(' '));
+    });
+
+    it('should give a user a working prerelease, and not the empty reservation', async () => {
+        await setVersion('0.1.0-rc.1');
+        expect(await publish()).toEqual(forAll('published'));
+        await expectWorkingInstall('0.1.0-rc.1');
+    });
+
+    it('should finish a half-done release, but only from the same commit', async () => {
+        await setVersion('0.1.0');
+        expect(await publish()).toEqual(forAll('published'));
 
         // As if the first run had failed at the last package.
-        await publisher.run('npm', 'unpublish', '--force', `${name}@${version}`);
-        publisher.env.GITHUB_SHA = 'second';
+        await maintainer.run('npm', 'unpublish', '--force', `${name}@0.1.0`);
+        job.env.GITHUB_SHA = 'second';
         await expect(publish()).rejects.toThrow('is from another commit');
-        publisher.env.GITHUB_SHA = 'first';
+        job.env.GITHUB_SHA = 'first';
         expect(await publish()).toEqual([...PLATFORMS.map(() => 'skipped'), 'published']);
 
-        await user.run('npm', 'install', name);
-        expect(await user.callService('node')).toBe('42');
-        expect(await user.run('npx', '--no', name, 'doctor', '--help')).toContain('--expect');
+        await expectWorkingInstall('0.1.0');
+        expect(await user.run('npx', '--no', name, 'help')).toContain('doctor');
         expect(await user.run('npm', 'view', name, 'homepage')).toBe(REPOSITORY_URL);
-
         const esm = `
             import { RustUDPClusterManager } from '${name}';
             import { startFleet } from '${name}/testing';`;
         await user.run('node', '--input-type=module', '-e', esm);
+    });
+
+    it('should keep a later prerelease away from the users of a stable version', async () => {
+        await setVersion('0.2.0-rc.1');
+        await publish();
+        expect(await distTags()).toEqual(['latest: 0.1.0', 'next: 0.2.0-rc.1']);
     });
 });

@@ -1,6 +1,6 @@
 # All images, built in the root of a checkout. The targets are announcer, cli, redis and example:
 #
-#     docker build -f deploy/docker/Dockerfile --target announcer -t imq-announcer:0.1.0 .
+#     docker build -f deploy/docker/Dockerfile --target announcer -t imq-announcer .
 #
 # All stages use Debian 12, so they have the same glibc.
 

@@ -2,6 +2,7 @@
 
 const { connect } = require('node:net');
 
+const { version } = require('../../../package.json');
 const { waitFor } = require('../../../scripts/workload/wait.js');
 const { Sidecar } = require('../../helpers/sidecar.js');
 const { HERE, createFixture } = require('./fixture.js');
@@ -27,7 +28,7 @@ describe('what a sidecar answers', () => {
         const before = await sidecar.metric(sent);
         expect(before).toBeGreaterThan(0);
         expect(await sidecar.metric('announcing')).toBe(1);
-        expect(await sidecar.metric('info{version="0.1.0",command="unicast"}')).toBe(1);
+        expect(await sidecar.metric(`info{version="${version}",command="unicast"}`)).toBe(1);
 
         redis.signal('SIGKILL');
         const down = await fixture.recorder.down();

@@ -1,0 +1,79 @@
+'use strict';
+
+// Keeps the version equal in all files that have one:
+//
+//     node scripts/version.js 0.1.0-rc.1        # sets it everywhere
+//     node scripts/version.js --check [TAG]     # prints it, and fails if a file or the tag differs
+
+const fs = require('node:fs');
+const { join } = require('node:path');
+
+const root = join(__dirname, '..');
+
+/** SemVer without a `+build`, which the tag of an image cannot have. */
+const NUMBER = '(?:0|[1-9]\\d*)';
+const LABEL = `(?:${NUMBER}|\\d*[A-Za-z][\\dA-Za-z]*)`;
+const VALID = new RegExp(`^${NUMBER}\\.${NUMBER}\\.${NUMBER}(?:-${LABEL}(?:\\.${LABEL})*)?$`);
+
+const IN_MANIFEST = /(?<=^ {2}"version": ")[^"]+/gm;
+const IN_CARGO_LOCK = /(?<=^name = "imqueue-(?!udp-fuzz)[\w-]+"\r?\nversion = ")[^"]+/gm;
+
+/** Each file, with a pattern that matches exactly its versions. */
+const PLACES = {
+    'package.json': IN_MANIFEST,
+    'package-lock.json': /(?<="name": "imqueue-udp-cluster",\s+"version": ")[^"]+/g,
+    'binding.js': /(?<=bindingPackageVersion !== '|version mismatch, expected )\d[\w.-]+/g,
+    'Cargo.toml': /(?<=^version = ")[^"]+/gm,
+    'Cargo.lock': IN_CARGO_LOCK,
+    'fuzz/Cargo.lock': IN_CARGO_LOCK,
+    'deploy/helm/imqueue-fleet/Chart.yaml': /(?<=^(?:version|appVersion): )\S+/gm,
+    ...Object.fromEntries(
+        fs.readdirSync(join(root, 'npm')).map(name => [`npm/${name}/package.json`, IN_MANIFEST]),
+    ),
+};
+
+const read = file => fs.readFileSync(join(root, file), 'utf8');
+
+function set(version) {
+    if (!VALID.test(version)) {
+        throw new Error(`expected a version such as 1.2.3 or 1.2.3-rc.1, got "${version}"`);
+    }
+    for (const [file, pattern] of Object.entries(PLACES)) {
+        fs.writeFileSync(join(root, file), read(file).replace(pattern, version));
+    }
+    if (!version.includes('-')) {
+        const heading = `## [${version}] - ${new Date().toISOString().slice(0, 10)}`;
+        const changelog = read('CHANGELOG.md').replace(/^## \[Unreleased\]/m, heading);
+
+        fs.writeFileSync(join(root, 'CHANGELOG.md'), changelog);
+    }
+}
+
+/** Returns the version of package.json, if all other places have it too. */
+function check(tag) {
+    const { version } = JSON.parse(read('package.json'));
+
+    for (const [file, pattern] of Object.entries(PLACES)) {
+        const other = (read(file).match(pattern) ?? ['no version']).find(it => it !== version);
+
+        if (other) {
+            throw new Error(`${file} has ${other}, but package.json has ${version}`);
+        }
+    }
+    if (tag && tag !== `v${version}`) {
+        throw new Error(`the tag is ${tag}, but package.json has ${version}`);
+    }
+    return version;
+}
+
+try {
+    const [argument = '', tag] = process.argv.slice(2);
+
+    if (argument !== '--check') {
+        set(argument);
+    }
+    console.log(check(tag));
+} catch (error) {
+    console.error(`version: ${error.message}`);
+    process.exitCode = 1;
+}
