@@ -16,8 +16,7 @@ const { once } = require('node:events');
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
 const { coreVersion } = require('../scripts/workload/imqueue.js');
-const { waitForReaders } = require('../scripts/workload/index.js');
-const { monotonicNow, sleep } = require('../scripts/workload/wait.js');
+const { monotonicNow, sleep, waitFor } = require('../scripts/workload/wait.js');
 const { readCounts } = require('./options.js');
 const { printHeader, printRow } = require('./report.js');
 const { SUBJECTS } = require('../scripts/workload/queue-options.js');
@@ -93,6 +92,23 @@ async function countConnections(broker) {
     return Number(/connected_clients:(\d+)/.exec(info)[1]) - 1;
 }
 
+/**
+ * Resolves when so many connections have been seen in a pop. An idle reader also looks for delayed
+ * messages, so hundreds of readers are rarely all in a pop at the same moment.
+ */
+function waitForReaders(broker, count) {
+    const seen = new Set();
+
+    return waitFor(async () => {
+        const clients = await broker.call('CLIENT', 'LIST');
+
+        clients
+            .match(/^id=\d+(?=.*:reader:.* cmd=(b?rpop|b?lmove))/gm)
+            ?.forEach(id => seen.add(id));
+        return seen.size >= count;
+    }, READERS_TIMEOUT_MS);
+}
+
 /** The cells of one row. */
 async function measure(subject, sizes) {
     const fleet = await startFleet({ brokers: sizes.brokers, interval: 1 });
@@ -103,7 +119,7 @@ async function measure(subject, sizes) {
     const startedAt = monotonicNow();
 
     await Promise.all(children.map(child => child.ask('start')));
-    await Promise.all(brokers.map(broker => waitForReaders(broker, queues, READERS_TIMEOUT_MS)));
+    await Promise.all(brokers.map(broker => waitForReaders(broker, queues)));
     const startMs = monotonicNow() - startedAt;
 
     // The work that follows a start is not the cost of an idle fleet.

@@ -57,7 +57,8 @@ function drawPanel({ note, rows, series, showsRatios, title }, column, bottom) {
 }
 
 /**
- * Replaces one panel of the README's chart, docs/gain.svg. docs/gain.json keeps the other one.
+ * Replaces one panel of the README's chart, docs/gain.svg. docs/gain.json keeps the other one,
+ * and their order.
  *
  * @param {'calls' | 'failover'} name
  * @param {{ title: string, note: string, rows: Record<string, number[]>, series: string[], showsRatios?: boolean }} panel - each row has

@@ -5,8 +5,9 @@
 const { RustUDPClusterManager } = require('imqueue-udp-cluster');
 const { CalculatorClient } = require('./calculator.js');
 
+const manager = new RustUDPClusterManager();
 const client = new CalculatorClient({
-    clusterManagers: [new RustUDPClusterManager()],
+    clusterManagers: [manager],
     password: process.env.REDIS_PASSWORD,
 });
 
@@ -18,4 +19,10 @@ async function call() {
     }
 }
 
-client.start().then(() => setInterval(call, 1000));
+async function main() {
+    await client.start();
+    await manager.ready();
+    setInterval(call, 1000);
+}
+
+main();

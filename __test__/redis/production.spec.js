@@ -1,0 +1,140 @@
+'use strict';
+
+// Runs the service and the client of docs/production.md, unchanged, in the folder of a user.
+
+const { spawn } = require('node:child_process');
+const { once } = require('node:events');
+const fs = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join, resolve } = require('node:path');
+const { createInterface } = require('node:readline');
+
+const { startFleet } = require('../../lib/testing/index.js');
+const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { reapOnExit } = require('../../lib/testing/reaper.js');
+const { monotonicNow, waitFor } = require('../../scripts/workload/wait.js');
+
+const ROOT = join(__dirname, '..', '..');
+const EXAMPLE = join(ROOT, 'examples', 'production');
+
+const CALL_INTERVAL_MS = 50;
+const HANDLER_MS = 1500;
+
+/** The page has 20 s, for slower handlers. Up to rpc 3.7, each exit takes this whole time. */
+const SHUTDOWN_TIMEOUT_MS = 4000;
+
+jest.setTimeout(90_000);
+
+it.each(['service.js', 'client.js'])('the page should show the code of %s', file => {
+    const code = fs.readFileSync(join(EXAMPLE, file), 'utf8').replace("'use strict';\n\n", '');
+
+    expect(fs.readFileSync(join(ROOT, 'docs', 'production.md'), 'utf8')).toContain(code);
+});
+
+describe('the setup for production', () => {
+    let answerTimes, children, directory, fleet, runs, sentAt, services, timer;
+
+    function start(file, env) {
+        const child = spawn(process.execPath, [join(directory, file)], {
+            env: {
+                ...process.env,
+                REDIS_CLUSTER: fleet.brokers.map(({ address }) => address).join(),
+                IMQ_SHUTDOWN_TIMEOUT: SHUTDOWN_TIMEOUT_MS,
+                ...env,
+            },
+            stdio: ['pipe', 'pipe', 'ignore'],
+        });
+
+        child.exited = once(child, 'close').finally(reapOnExit({ pid: child.pid }));
+        child.lines = createInterface({ input: child.stdout });
+        children.push(child);
+        return child;
+    }
+
+    /** Resolves when the process is ready, and has started a handler. */
+    async function startService() {
+        const port = await freeTcpPort();
+        const service = start('service.js', { PROBES_PORT: port });
+        const probe = () => fetch(`http://127.0.0.1:${port}/ready`).catch(() => undefined);
+        let isWorking = false;
+
+        service.lines.on('line', line => {
+            if (line.startsWith('placing ')) {
+                isWorking = true;
+                runs.push(line);
+            }
+        });
+        await waitFor(async () => (await probe())?.ok && isWorking, 30_000);
+        return service;
+    }
+
+    /** Stops the calls. Resolves with the longest wait for an answer in ms, once none is missing. */
+    async function finish() {
+        clearInterval(timer);
+        await waitFor(() => answerTimes.size === sentAt.length, 40_000);
+        return Math.max(...answerTimes.values());
+    }
+
+    beforeEach(async () => {
+        const imqueue = resolve(process.env.IMQ_CORE_DIR || ROOT, 'node_modules', '@imqueue');
+
+        [answerTimes, children, runs, sentAt] = [new Map(), [], [], []];
+        directory = fs.mkdtempSync(join(tmpdir(), 'imqueue-production-'));
+        fs.cpSync(EXAMPLE, directory, { recursive: true });
+        fs.mkdirSync(join(directory, 'node_modules'));
+        fs.symlinkSync(imqueue, join(directory, 'node_modules', '@imqueue'));
+        fs.symlinkSync(ROOT, join(directory, 'node_modules', 'imqueue-udp-cluster'));
+        fleet = await startFleet({ brokers: 2 });
+
+        const client = start('client.js');
+
+        client.lines.on('line', line => {
+            const [, id] = /^placed (\d+)$/.exec(line) ?? [];
+
+            if (id) {
+                answerTimes.set(id, monotonicNow() - sentAt[id]);
+            }
+        });
+        timer = setInterval(() => {
+            client.stdin.write(`${sentAt.length}\n`);
+            sentAt.push(monotonicNow());
+        }, CALL_INTERVAL_MS);
+        services = await Promise.all([startService(), startService()]);
+
+        // The calls until now have also waited for the processes to start.
+        const early = sentAt.length;
+
+        await waitFor(() => sentAt.slice(0, early).every((_, id) => answerTimes.has(String(id))));
+        answerTimes.forEach((_, id) => answerTimes.set(id, 0));
+    });
+
+    afterEach(async () => {
+        clearInterval(timer);
+        children.forEach(child => child.kill('SIGKILL'));
+        await Promise.all(children.map(child => child.exited));
+        await fleet.stop();
+        fs.rmSync(directory, { recursive: true });
+    });
+
+    it('should answer each call of a rolling deploy in time, and run it once', async () => {
+        for (const old of services) {
+            await startService();
+            old.kill('SIGTERM');
+            expect(await old.exited).toEqual([0, null]);
+        }
+
+        expect(await finish()).toBeLessThan(HANDLER_MS + 3000);
+        expect(runs).toHaveLength(sentAt.length);
+    });
+
+    it('should answer each call if a host dies with a broker and a service', async () => {
+        services[0].kill('SIGKILL');
+        await fleet.brokers[0].kill();
+        const before = sentAt.length;
+
+        await waitFor(() => sentAt.length > before + 20);
+        expect(await finish()).toBeLessThan(30_000);
+        // Otherwise the host had no running call, and the test would prove nothing.
+        expect(runs.length).toBeGreaterThan(sentAt.length);
+    });
+});

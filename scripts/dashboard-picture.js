@@ -1,0 +1,75 @@
+'use strict';
+
+// Draws docs/fleet.png: the real dashboard, while one broker of three fills up under load.
+//
+//     npm run build && node scripts/dashboard-picture.js
+//
+// It needs `chromium` on the PATH.
+
+const { execFileSync } = require('node:child_process');
+const { join } = require('node:path');
+const { chromium } = require('playwright-core');
+
+const ensureRedis = require('../lib/testing/ensure-redis.js');
+const { startFleet } = require('../lib/testing/index.js');
+const { freeTcpPort } = require('../lib/testing/ports.js');
+const { ServerProcess } = require('../lib/testing/server-process.js');
+const { startWorkload } = require('./workload/index.js');
+const { sleep } = require('./workload/wait.js');
+
+const ROOT = join(__dirname, '..');
+const PICTURE = join(ROOT, 'docs', 'fleet.png');
+const WIDTH = 1000;
+
+/** The charts show this time before the fault, and again after it. */
+const PHASE_MS = 12_000;
+
+/** Lets messages for a service that does not run pile up, on each broker that takes them. */
+function sendMails({ brokers }) {
+    const send = broker => broker.call('LPUSH', 'imq:Mailer', '{}').catch(() => {});
+
+    return setInterval(() => brokers.forEach(send), 500);
+}
+
+async function main() {
+    const executablePath = execFileSync('which', ['chromium'], { encoding: 'utf8' }).trim();
+
+    ensureRedis();
+    const fleet = await startFleet({ args: ['--maxmemory', '64mb'], brokers: 3 });
+    const workload = await startWorkload({
+        manager: { port: fleet.port, redeliver: true },
+        name: 'Orders',
+        queue: { safeDelivery: true },
+        services: 2,
+        workMs: 100,
+    });
+
+    await workload.setRate(200);
+    const address = `127.0.0.1:${await freeTcpPort()}`;
+    const args = ['serve', '--port', String(fleet.port), '--http', address];
+    const serve = new ServerProcess(process.execPath, [join(ROOT, 'lib/cli/index.js'), ...args]);
+    const mails = sendMails(fleet);
+
+    await serve.waitForLog(address);
+    await sleep(PHASE_MS);
+    await fleet.brokers[1].call('SETRANGE', 'ballast', 64 * 2 ** 20, '.');
+    await sleep(PHASE_MS);
+
+    const browser = await chromium.launch({ executablePath });
+    const page = await browser.newPage({ viewport: { height: 1200, width: WIDTH } });
+
+    await page.goto(`http://${address}`);
+    await page.locator('#problems').getByText('is full').waitFor();
+    const { y } = await page.locator('section', { hasText: 'Last events' }).boundingBox();
+
+    await page.screenshot({ clip: { height: y, width: WIDTH, x: 0, y: 0 }, path: PICTURE });
+    clearInterval(mails);
+    await Promise.all([browser.close(), serve.stop(), workload.close()]);
+    await fleet.stop();
+    console.log(`Picture: ${PICTURE}`);
+}
+
+main().catch(error => {
+    console.error(`dashboard-picture: ${error.message}`);
+    process.exit(1);
+});
