@@ -5,7 +5,7 @@
 const { copyFileSync, cpSync, existsSync, readdirSync } = require('node:fs');
 const { delimiter, dirname, join } = require('node:path');
 
-const { files, name } = require('../../package.json');
+const { files, name, version: builtVersion } = require('../../package.json');
 const { Project, ROOT } = require('./project.js');
 const { Registry } = require('./registry.js');
 
@@ -19,6 +19,10 @@ const CHECKOUT = [
     ...['package.json', 'package-lock.json', 'README.md', 'LICENSE', 'npm', 'scripts'],
     ...['Cargo.toml', 'Cargo.lock', 'fuzz/Cargo.lock', 'deploy/helm'],
 ];
+
+/** One of the two is the version of this checkout, which the binary has compiled in. */
+const [STABLE] = builtVersion.split('-');
+const PRERELEASE = builtVersion === STABLE ? `${STABLE}-rc.1` : builtVersion;
 
 /** npm 12 needs a newer Node.js than this package does. */
 const NODE = `node-${process.platform}-${process.arch}@22.24.0`;
@@ -68,11 +72,16 @@ describe.each(['npm@11.21.3', 'npm@12.2.3'])('a release with %s', npm => {
         [checkout, job, maintainer, user].forEach(project => project.remove());
     });
 
-    async function expectWorkingInstall(version) {
+    async function expectInstall(version) {
         await user.run('npm', 'install', `${name}@latest`);
         expect(await user.run('npx', '--no', '--', name, '--version')).toBe(version);
         // farmhash was compiled for the Node.js of this repository.
-        expect(await user.callService(process.execPath)).toBe('42');
+        const answer = await user.callService(process.execPath).catch(error => error.message);
+
+        // For the other version, the refusal shows that the package of this platform was loaded.
+        expect(answer).toMatch(
+            version === builtVersion ? /^42$/ : `found a native binary of version ${builtVersion}`,
+        );
     }
 
     // Each test goes on where the one before has ended.
@@ -117,24 +126,24 @@ describe.each(['npm@11.21.3', 'npm@12.2.3'])('a release with %s', npm => {
         await maintainer.run(...last.split(' '));
     });
 
-    it('should give a user a working prerelease, and not the empty reservation', async () => {
-        await setVersion('0.1.0-rc.1');
+    it('should give a user the prerelease, and not the empty reservation', async () => {
+        await setVersion(PRERELEASE);
         expect(await publish()).toEqual(forAll('published'));
-        await expectWorkingInstall('0.1.0-rc.1');
+        await expectInstall(PRERELEASE);
     });
 
     it('should finish a half-done release, but only from the same commit', async () => {
-        await setVersion('0.1.0');
+        await setVersion(STABLE);
         expect(await publish()).toEqual(forAll('published'));
 
         // As if the first run had failed at the last package.
-        await maintainer.run('npm', 'unpublish', '--force', `${name}@0.1.0`);
+        await maintainer.run('npm', 'unpublish', '--force', `${name}@${STABLE}`);
         job.env.GITHUB_SHA = 'second';
         await expect(publish()).rejects.toThrow('is from another commit');
         job.env.GITHUB_SHA = 'first';
         expect(await publish()).toEqual([...PLATFORMS.map(() => 'skipped'), 'published']);
 
-        await expectWorkingInstall('0.1.0');
+        await expectInstall(STABLE);
         expect(await user.run('npx', '--no', name, 'help')).toContain('doctor');
         expect(await user.run('npm', 'view', name, 'homepage')).toBe(REPOSITORY_URL);
         const esm = `
@@ -144,8 +153,8 @@ describe.each(['npm@11.21.3', 'npm@12.2.3'])('a release with %s', npm => {
     });
 
     it('should keep a later prerelease away from the users of a stable version', async () => {
-        await setVersion('0.2.0-rc.1');
+        await setVersion('999.0.0-rc.1');
         await publish();
-        expect(await distTags()).toEqual(['latest: 0.1.0', 'next: 0.2.0-rc.1']);
+        expect(await distTags()).toEqual([`latest: ${STABLE}`, 'next: 999.0.0-rc.1']);
     });
 });
