@@ -94,7 +94,9 @@ describe.each(['npm@11.21.3', 'npm@12.2.3'])('a release with %s', npm => {
         await expect(publish('--dry-run')).rejects.toThrow(/ENOENT.*\.node/);
 
         // If npm installs one of these, the service fails.
-        BINARIES.filter(it => !built.includes(it)).forEach(it => job.write(it, 'foreign'));
+        BINARIES.filter(binary => !built.includes(binary)).forEach(binary =>
+            job.write(binary, 'foreign'),
+        );
         expect(await publish('--dry-run')).toEqual(forAll('packed'));
         await expect(check()).rejects.toThrow('publish-npm.js --reserve');
     });

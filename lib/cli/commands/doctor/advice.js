@@ -64,7 +64,7 @@ function advise(code, { listens, port }) {
         memoryHigh: memory,
         missedBroker: `Give each consumer the manager, with the same port, name and keys. Check that ${firewall} does not cut it off`,
         missingCommand: `This server does not have the command. Use Redis 6.2 or newer, without rename-command for it: ${managed}#oldest-version`,
-        noConsumer: `Start the service that reads this queue${isPod ? ' (kubectl get pods)' : ''}. If it runs, look for [connectionFailed] in its log, and run doctor beside it`,
+        noConsumer: `Start the service that reads this queue${isPod ? ' (kubectl get pods)' : ''}. If that service runs, look for [connectionFailed] in its log, and run doctor beside the service`,
         noRedis: 'Announce the port of Redis instead',
         noReplicas: 'Start its replicas, or lower min-replicas-to-write',
         notAnnounced: isPod ? log : `${log}. If it has none, run ${cli('announce HOST:PORT')}`,
