@@ -5,7 +5,7 @@ use imqueue_redis::keys::{
 };
 use redis::Cmd;
 
-use super::indexes::number_in;
+use super::index_page::number_in;
 use super::lease::Verdict;
 use super::outcomes::{KeyOutcome, StepOutcome};
 use super::peers::ConsumerHeartbeat;

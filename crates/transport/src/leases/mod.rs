@@ -35,7 +35,7 @@
 //! | `timeouts.rs` | what the passing of time does to a lease |
 //! | `steps.rs`, `outcomes.rs` | what has to be done on a broker, and what its answers mean |
 //! | `commands.rs`, `*.lua` | those steps as commands of Redis |
-//! | `indexes.rs` | takeovers and audits, which read an index page by page |
+//! | `indexes.rs`, `index_page.rs` | takeovers and audits, which read an index page by page |
 //! | `limits.rs` | how large a page, a step and a round may be |
 //! | `peers.rs` | which other consumers are dead |
 //! | `duplicates.rs` | which messages this process has seen |
@@ -45,6 +45,7 @@
 mod commands;
 mod duplicates;
 mod handlers;
+mod index_page;
 mod indexes;
 mod lease;
 mod limits;

@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use imqueue_redis::keys;
 
-use super::indexes::IndexPage;
+use super::index_page::IndexPage;
 use super::lease::{LeaseState, Verdict};
 use super::peers::{ConsumerHeartbeat, Peers};
 use super::queue::Queue;
