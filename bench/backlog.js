@@ -40,7 +40,7 @@ async function withBacklog(subject, count, measure) {
         await waitFor(async () => (await broker.call('LLEN', QUEUE_KEY)) === count, 120_000);
         return await measure({ broker, client, start });
     } finally {
-        await Promise.all(processes.map(child => child.close()));
+        await Promise.all(processes.map(child => child.kill()));
         await fleet.stop();
     }
 }
@@ -80,7 +80,7 @@ function takeOver(count) {
         await victim.call('work', { count, handler: 'hanging' });
         const [{ peakMb }] = await waitForHandlers([victim], count);
 
-        await victim.close();
+        await victim.kill();
         const killedAt = monotonicNow();
 
         await successor.call('work', { count, handler: 'quick' });

@@ -3,6 +3,7 @@
 // Runs some of the managers of fleet.js, and answers its commands.
 
 const { Calculator, CalculatorClient } = require('../scripts/workload/calculator.js');
+const { serveCommands } = require('../scripts/workload/command-process.js');
 const { queueOptions } = require('../scripts/workload/queue-options.js');
 
 /** So many services have different names. The other managers are their replicas. */
@@ -26,11 +27,12 @@ function startManager(number) {
 }
 
 const COMMANDS = {
+    ping() {},
+
     async start() {
         for (const number of managers) {
             await startManager(number);
         }
-        return 'started';
     },
 
     /** CPU time in µs, and memory in bytes. */
@@ -43,6 +45,4 @@ const COMMANDS = {
 
 // Each service and client of rpc listens for signals.
 process.setMaxListeners(0);
-process.on('disconnect', () => process.exit());
-process.on('message', async command => process.send(await COMMANDS[command]()));
-process.send('loaded');
+serveCommands(COMMANDS);

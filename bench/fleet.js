@@ -10,11 +10,9 @@
 //                   it needs fewer connections than in a real fleet, unless each manager has a process
 //   --seconds N     how long to measure. Default: 20
 
-const { fork } = require('node:child_process');
-const { once } = require('node:events');
-
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
+const { CommandProcess } = require('../scripts/workload/command-process.js');
 const { coreVersion } = require('../scripts/workload/imqueue.js');
 const { monotonicNow, sleep, waitFor } = require('../scripts/workload/wait.js');
 const { readCounts } = require('./options.js');
@@ -38,25 +36,10 @@ const format = (number, digits = 0) =>
 
 /** Resolves when fleet-process.js has loaded its modules. */
 async function startProcess(settings) {
-    const child = fork(require.resolve('./fleet-process.js'), [JSON.stringify(settings)]);
-    const exited = once(child, 'exit');
-    const reply = async () => {
-        const failed = exited.then(() => Promise.reject(new Error('a service process has exited')));
+    const child = new CommandProcess(require.resolve('./fleet-process.js'), settings);
 
-        return (await Promise.race([once(child, 'message'), failed]))[0];
-    };
-
-    await reply();
-    return {
-        ask(command) {
-            child.send(command, () => {});
-            return reply();
-        },
-        async kill() {
-            child.kill('SIGKILL');
-            await exited;
-        },
-    };
+    await child.call('ping');
+    return child;
 }
 
 /** Deals the managers out to the processes. */
@@ -75,7 +58,7 @@ function startProcesses(subject, fleet, { clients, managers, processes }) {
 
 /** The CPU time so far in µs, and the memory in bytes. Each is a sum. */
 async function readUsage(brokers, children) {
-    const services = await Promise.all(children.map(child => child.ask('usage')));
+    const services = await Promise.all(children.map(child => child.call('usage')));
 
     return {
         at: monotonicNow(),
@@ -118,7 +101,7 @@ async function measure(subject, sizes) {
     const measuredMs = 1000 * sizes.seconds;
     const startedAt = monotonicNow();
 
-    await Promise.all(children.map(child => child.ask('start')));
+    await Promise.all(children.map(child => child.call('start')));
     await Promise.all(brokers.map(broker => waitForReaders(broker, queues)));
     const startMs = monotonicNow() - startedAt;
 

@@ -3,6 +3,7 @@
 // A queue that sends messages to itself, in a closed loop. throughput.js starts it.
 
 const { RustUDPClusterManager } = require('../index.js');
+const { serveCommands } = require('../scripts/workload/command-process.js');
 const { core } = require('../scripts/workload/imqueue.js');
 const { monotonicNow, sleep } = require('../scripts/workload/wait.js');
 
@@ -27,8 +28,7 @@ async function messagesPerSecond(inFlight) {
 
 // Core 2.x adds signal handlers for each broker.
 process.setMaxListeners(0);
-process.on('disconnect', () => process.exit());
-process.on('message', async inFlight => process.send(await messagesPerSecond(inFlight)));
+serveCommands({ messagesPerSecond });
 // Each message that arrives is followed by the next.
 queue.on('message', () => {
     received += 1;

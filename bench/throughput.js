@@ -4,11 +4,9 @@
 // Node.js. The control is `discoveryOnly`: core's own round-robin. It needs root, for control groups.
 // Exits with 1 if a target is missed.
 
-const { fork } = require('node:child_process');
-const { once } = require('node:events');
-
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
+const { CommandProcess } = require('../scripts/workload/command-process.js');
 const { limitCpu } = require('../scripts/workload/cpu-quota.js');
 const { coreVersion } = require('../scripts/workload/imqueue.js');
 const { waitForReaders } = require('../scripts/workload/index.js');
@@ -33,27 +31,10 @@ const SUBJECTS = {
     'with redeliver': { redeliver: true },
 };
 
-/** Starts throughput-process.js. */
-function startProcess(fleet, options) {
-    const child = fork(require.resolve('./throughput-process.js'), [
-        JSON.stringify({ ...options, port: fleet.port }),
-    ]);
-    const exited = once(child, 'exit');
-
-    return {
-        async run(inFlight) {
-            child.send(inFlight);
-            const failed = exited.then(() => Promise.reject(new Error('a sender has exited')));
-
-            return (await Promise.race([once(child, 'message'), failed]))[0];
-        },
-        kill: () => child.kill('SIGKILL') && exited,
-    };
-}
-
 async function messagesPerSecond(shares, options) {
     const fleet = await startFleet({ brokers: shares.length, interval: 1 });
-    const child = startProcess(fleet, options);
+    const settings = { ...options, port: fleet.port };
+    const child = new CommandProcess(require.resolve('./throughput-process.js'), settings);
 
     await Promise.all(fleet.brokers.map(broker => waitForReaders(broker, 1)));
     const limits = fleet.brokers.map((broker, index) => limitCpu(broker.pid, shares[index]));
@@ -62,7 +43,7 @@ async function messagesPerSecond(shares, options) {
         if (limits[0].how === 'signals') {
             throw new Error('cannot make a control group. Run it as root');
         }
-        return await child.run(IN_FLIGHT * shares.length);
+        return await child.call('messagesPerSecond', IN_FLIGHT * shares.length);
     } finally {
         limits.forEach(limit => limit.release());
         await child.kill();

@@ -2,7 +2,7 @@
 
 const { waitFor } = require('../../scripts/workload/wait.js');
 const { counterReaches } = require('../helpers/events.js');
-const { Program } = require('../helpers/program.js');
+const { startFixture } = require('../helpers/start-fixture.js');
 const { onLinux } = require('../helpers/skip-if.js');
 const { Sender, announceToHost, freePort } = require('../helpers/udp.js');
 
@@ -26,9 +26,9 @@ onLinux('elsewhere the option has no effect', describe)('a passive manager', () 
     });
 
     async function listen(options, script = 'listen-process.js') {
-        const program = Program.start(script, { port, ...options });
+        const program = startFixture(script, { port, ...options });
         programs.push(program);
-        await program.line(({ event }) => event === 'listening');
+        await program.waitForEvent(({ event }) => event === 'listening');
         return program;
     }
 
@@ -38,7 +38,7 @@ onLinux('elsewhere the option has no effect', describe)('a passive manager', () 
     async function announce(program, id, send = unicast) {
         await waitFor(async () => {
             await send(id);
-            const { servers } = await program.request('servers');
+            const { servers } = await program.call('servers');
             return servers.some(server => server.id === id);
         });
     }
@@ -56,7 +56,7 @@ onLinux('elsewhere the option has no effect', describe)('a passive manager', () 
         await counterReaches(service, 'relayed', 1);
         passive.signal('SIGSTOP');
 
-        const before = (await service.request('servers')).stats;
+        const before = (await service.call('servers')).stats;
         const senders = Array.from({ length: SENDERS }, () => new Sender(port));
         await Promise.all(senders.map(it => it.send('imq-broker\ta\tup\ta:6379\t60')));
         senders.forEach(it => it.close());
@@ -75,7 +75,7 @@ onLinux('elsewhere the option has no effect', describe)('a passive manager', () 
             const ups = senders.map((it, id) => it.send(`imq-broker\t${id}\tup\tb${id}:6379\t60`));
             await Promise.all(ups);
             senders.forEach(it => it.close());
-            await service.some(SENDERS, ({ event }) => event === 'add');
+            await service.waitForEvents(SENDERS, ({ event }) => event === 'add');
         },
     );
 });

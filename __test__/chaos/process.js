@@ -6,8 +6,7 @@
 const { RustUDPClusterManager } = require('../../index.js');
 const { Calculator, CalculatorClient } = require('../../scripts/workload/calculator.js');
 const { core, rpc } = require('../../scripts/workload/imqueue.js');
-const { sleep } = require('../../scripts/workload/wait.js');
-const { print } = require('../helpers/ipc.js');
+const { monotonicNow, sleep } = require('../../scripts/workload/wait.js');
 const { createRandom } = require('./random.js');
 
 const CALL_INTERVAL_MS = 20;
@@ -21,6 +20,11 @@ const { concurrency, name, redeliver, role, safeDelivery, seed } = JSON.parse(pr
 const log = (...parts) => print('log', { text: parts.join(' ').slice(0, 300) });
 const logger = { error: log, info: log, log, warn: log };
 const timers = {};
+
+/** Logs an event as JSON. cluster.js records all output, including panics, in the history. */
+function print(event, details) {
+    process.stdout.write(`${JSON.stringify({ event, at: monotonicNow(), ...details })}\n`);
+}
 
 function startService(options) {
     let running = 0;

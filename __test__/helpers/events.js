@@ -2,7 +2,7 @@
 
 const { sleep } = require('../../scripts/workload/wait.js');
 
-// Reads the events that listen-process.js, announce-process.js and similar programs print.
+// Reads the events that listen-process.js, announce-process.js and similar programs emit.
 
 const isEvent =
     wanted =>
@@ -14,19 +14,19 @@ const isAnnounced = isEvent('announced');
 const isRemove = isEvent('remove');
 
 /** How many brokers a listener has added, and how many it has removed. */
-function outcome({ lines }) {
-    return { adds: lines.filter(isAdd).length, removes: lines.filter(isRemove).length };
+function outcome({ events }) {
+    return { adds: events.filter(isAdd).length, removes: events.filter(isRemove).length };
 }
 
 /** The ids of the brokers that a listener knows. */
 async function fleetOf(program) {
-    const { servers } = await program.request('servers');
+    const { servers } = await program.call('servers');
     return servers.map(({ id }) => id).sort();
 }
 
 /** Resolves once a counter of a listener has reached `count`. */
 async function counterReaches(program, name, count) {
-    while ((await program.request('servers')).stats[name] < count) {
+    while ((await program.call('servers')).stats[name] < count) {
         await sleep(20);
     }
 }
@@ -35,7 +35,7 @@ async function counterReaches(program, name, count) {
 async function hearMore(programs) {
     await Promise.all(
         programs.map(async program => {
-            const { stats } = await program.request('servers');
+            const { stats } = await program.call('servers');
             await counterReaches(program, 'ups', stats.ups + 5);
         }),
     );

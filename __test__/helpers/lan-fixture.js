@@ -56,12 +56,11 @@ function createFixture(hosts, usual) {
             });
             // It removes its files when it ends.
             keep({ close: () => api.end() });
-            const { env } = await api.line(({ event }) => event === 'listening');
-            const call = async (...args) => (await api.request(JSON.stringify(args))).value;
+            const { env } = await api.waitForEvent(({ event }) => event === 'listening');
             for (const pod of pods) {
-                await call('setPod', `pod-${pod}`, { ip: prefix + pod });
+                await api.call('setPod', { ip: prefix + pod, name: `pod-${pod}` });
             }
-            return { env, within: await call('inPod', []) };
+            return { env, within: await api.call('inPod', []) };
         },
 
         /** Starts a service on the first host, and its client on the second. */

@@ -3,7 +3,7 @@
 const { execFileSync } = require('node:child_process');
 const { existsSync, readdirSync } = require('node:fs');
 
-const { Program } = require('./program.js');
+const { startFixture } = require('./start-fixture.js');
 const { noNamespaces, skipIf } = require('./skip-if.js');
 
 const NAMESPACES = '/run/netns';
@@ -126,11 +126,11 @@ class Lan {
      * @param {number} host - its number, from 1
      * @param {string} script - file name
      * @param {object} [options] - what the script gets as its only argument
-     * @param {object} [how] - as `Program.start` takes it
-     * @returns {Program}
+     * @param {object} [how] - as `startFixture` takes it
+     * @returns {CommandProcess}
      */
     run(host, script, options, how) {
-        const program = Program.start(script, options, { ...how, within: this.within(host) });
+        const program = startFixture(script, options, { ...how, within: this.within(host) });
         this.#programs.add(program);
         return program;
     }
@@ -142,7 +142,7 @@ class Lan {
     async listen(hosts, options, { script = 'listen-process.js', ...how } = {}) {
         const programs = hosts.map(host => this.run(host, script, options, how));
         await Promise.all(
-            programs.map(program => program.line(({ event }) => event === 'listening')),
+            programs.map(program => program.waitForEvent(({ event }) => event === 'listening')),
         );
         return programs;
     }

@@ -1,6 +1,6 @@
 'use strict';
 
-const { Program } = require('./program.js');
+const { startFixture } = require('./start-fixture.js');
 
 /** Records what is announced on a port: each datagram with its fields and its time. */
 class UdpRecorder {
@@ -12,12 +12,12 @@ class UdpRecorder {
      * @param {number} port
      * @param {object} [options]
      * @param {string} [options.address] - records only what is sent to this address
-     * @param {(script: string, options: object) => Program} [options.run] - starts the script,
-     *     for example on another host
+     * @param {(script: string, options: object) => CommandProcess} [options.run] - starts the
+     *     script, for example on another host
      */
-    static async open(port, { address, run = (...args) => Program.start(...args) } = {}) {
+    static async open(port, { address, run = startFixture } = {}) {
         const program = run('record-process.js', { address, port });
-        await program.line(({ event }) => event === 'listening');
+        await program.waitForEvent(({ event }) => event === 'listening');
         return new UdpRecorder(program);
     }
 
@@ -27,22 +27,26 @@ class UdpRecorder {
 
     /** All datagrams so far. */
     get heard() {
-        return this.#program.lines.filter(isDatagram).map(read);
+        return this.#program.events.filter(isDatagram).map(read);
     }
 
     /** Resolves with the first `up` after `since`, which is a time of `monotonicNow`. */
     async up(where = {}, since = 0, deadline) {
-        return read(await this.#program.line(isWanted('up', where, since), deadline));
+        return read(await this.#program.waitForEvent(isWanted('up', where, since), deadline));
     }
 
     /** Resolves with the first `down` after `since`, without waiting for the others. */
     async firstDown(where = {}, since = 0, deadline) {
-        return read(await this.#program.line(isWanted('down', where, since), deadline));
+        return read(await this.#program.waitForEvent(isWanted('down', where, since), deadline));
     }
 
     /** Resolves with the first `down` after `since`, once all three have come. */
     async down(where = {}, since = 0, deadline) {
-        const [first] = await this.#program.some(3, isWanted('down', where, since), deadline);
+        const [first] = await this.#program.waitForEvents(
+            3,
+            isWanted('down', where, since),
+            deadline,
+        );
         return read(first);
     }
 
@@ -62,11 +66,11 @@ function read({ at, source, text }) {
 
 function isWanted(type, where, since) {
     const wanted = Object.entries({ ...where, type });
-    return line => {
-        if (!isDatagram(line) || line.at <= since) {
+    return event => {
+        if (!isDatagram(event) || event.at <= since) {
             return false;
         }
-        const heard = read(line);
+        const heard = read(event);
         return wanted.every(([key, value]) => heard[key] === value);
     };
 }

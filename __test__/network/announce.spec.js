@@ -12,8 +12,8 @@ describeHosts('announce on a network', () => {
             within: lan.within(1),
         });
         try {
-            await neighbour.line(({ event }) => event === 'add');
-            const { servers } = await neighbour.request('servers');
+            await neighbour.waitForEvent(({ event }) => event === 'add');
+            const { servers } = await neighbour.call('servers');
             expect(servers.map(({ port }) => port)).toEqual([5]);
         } finally {
             await command.close();

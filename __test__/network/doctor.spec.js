@@ -40,7 +40,9 @@ describeHosts('doctor on another host than the broker', () => {
     }
     const dropUdp = port => drop(`udp dport ${port}`);
     const hold = port =>
-        lan.run(1, 'idle-socket-process.js', { port }).line(({ event }) => event === 'bound');
+        lan
+            .run(1, 'idle-socket-process.js', { port })
+            .waitForEvent(({ event }) => event === 'bound');
 
     it.concurrent.each([
         ['nothingHeard', /announce HOST:PORT.*firewall/, { make: dropUdp }],
@@ -68,7 +70,7 @@ describeHosts('doctor on another host than the broker', () => {
         });
         brokers.push(broker);
         const heartbeat = { destinations: [`10.77.0.255:${port}`], host, port: broker.port };
-        await lan.run(2, 'announce-process.js', heartbeat).line(isAnnounced);
+        await lan.run(2, 'announce-process.js', heartbeat).waitForEvent(isAnnounced);
         await make?.(port, broker);
 
         const how = { env: { KUBERNETES_SERVICE_HOST: '', ...env }, within: lan.within(1) };

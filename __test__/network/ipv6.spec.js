@@ -82,12 +82,12 @@ describeHosts('hosts with IPv6', () => {
         };
 
         announce('broadcast', '10.77.0.255', 600);
-        await Promise.all(ours.map(program => program.line(isAdd)));
-        expect((await ours[0].request('servers')).stats.datagrams).toBe(1);
+        await Promise.all(ours.map(program => program.waitForEvent(isAdd)));
+        expect((await ours[0].call('servers')).stats.datagrams).toBe(1);
 
         announce('ipv4', '10.77.0.1', 0.1);
         announce('ipv6', '[fd77::1]', 0.1);
-        await Promise.all([core, ...ours].map(program => program.some(3, isAdd)));
+        await Promise.all([core, ...ours].map(program => program.waitForEvents(3, isAdd)));
         await hearMore(ours);
         expect([core, ...ours].map(outcome)).toEqual(Array(3).fill({ adds: 3, removes: 0 }));
     });

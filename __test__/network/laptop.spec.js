@@ -22,7 +22,7 @@ const FIREWALL = `table ip laptop {
 
 describeHosts('a host without broadcast on loopback', () => {
     const fixture = createFixture(1);
-    const added = listener => listener.line(({ event }) => event === 'add');
+    const added = listener => listener.waitForEvent(({ event }) => event === 'add');
     const escaped = () => Number(/packets (\d+)/.exec(run('nft', 'list counters'))[1]);
 
     function run(...command) {
@@ -78,7 +78,7 @@ describeHosts('a host without broadcast on loopback', () => {
     });
 
     it('should send to any other multicast group on the network', async () => {
-        await announce('239.255.63.2').line(({ event }) => event === 'announced');
+        await announce('239.255.63.2').waitForEvent(({ event }) => event === 'announced');
         expect(escaped()).toBeGreaterThan(0);
     });
 });

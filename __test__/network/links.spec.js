@@ -23,7 +23,7 @@ describeHosts("a host's link to the others", () => {
     it(`should lose no broker when both links go down and up ${FLAPS} times`, async () => {
         const programs = await lan.listen([1, 2, 3], LONG_TIMEOUT);
         const announcer = lan.run(ANNOUNCING, 'announce-process.js', BROKER);
-        await Promise.all(programs.map(program => program.line(isAdd)));
+        await Promise.all(programs.map(program => program.waitForEvent(isAdd)));
 
         for (let flap = 0; flap < FLAPS; flap += 1) {
             for (const host of [ANNOUNCING, LISTENING]) {
@@ -38,9 +38,9 @@ describeHosts("a host's link to the others", () => {
 
         // All of them hear `down`, too.
         expect(await announcer.end()).toBe(0);
-        const removes = await Promise.all(programs.map(program => program.line(isRemove)));
+        const removes = await Promise.all(programs.map(program => program.waitForEvent(isRemove)));
         expect(removes.map(({ type }) => type)).toEqual(Array(3).fill('down'));
-        const answers = await Promise.all(programs.map(program => program.request('servers')));
+        const answers = await Promise.all(programs.map(program => program.call('servers')));
         expect(answers.map(({ stats }) => stats.receiveErrors)).toEqual([0, 0, 0]);
     });
 
@@ -52,7 +52,7 @@ describeHosts("a host's link to the others", () => {
             ])
         ).flat();
         const announcer = lan.run(ANNOUNCING, 'announce-process.js', BROKER);
-        await Promise.all(programs.map(program => program.line(isAdd)));
+        await Promise.all(programs.map(program => program.waitForEvent(isAdd)));
 
         for (const host of [ANNOUNCING, LISTENING]) {
             lan.unplug(host, 0);
@@ -63,6 +63,6 @@ describeHosts("a host's link to the others", () => {
         }
         expect(programs.map(outcome)).toEqual(Array(4).fill({ adds: 1, removes: 0 }));
         expect(await announcer.end()).toBe(0);
-        await Promise.all(programs.map(program => program.line(isRemove)));
+        await Promise.all(programs.map(program => program.waitForEvent(isRemove)));
     });
 });

@@ -46,8 +46,8 @@ describeHosts(`a network that loses 30 %, doubles and reorders (seed ${SEED})`, 
         // The first three get broadcasts. The others get unicasts, and relay them to each other.
         const programs = await lan.listen([3, 3, 3, 4, 4, 4, 4], LISTENER);
         const announcer = lan.run(1, 'announce-process.js', BROKER);
-        await announcer.line(isAnnounced);
-        await Promise.all(programs.map(program => program.some(BROKERS, isAdd)));
+        await announcer.waitForEvent(isAnnounced);
+        await Promise.all(programs.map(program => program.waitForEvents(BROKERS, isAdd)));
         const everybody = await fleetOf(programs[0]);
 
         for (let second = 0; second < SECONDS; second += 1) {
@@ -55,7 +55,7 @@ describeHosts(`a network that loses 30 %, doubles and reorders (seed ${SEED})`, 
             expect(await Promise.all(programs.map(fleetOf))).toEqual(Array(7).fill(everybody));
         }
         expect(programs.map(outcome)).toEqual(Array(7).fill({ adds: BROKERS, removes: 0 }));
-        const counts = await network.request('counts');
+        const counts = await network.call('counts');
         expect(counts.heard).toBeGreaterThan(BROKERS * SECONDS * 10);
         expect(counts.lost / counts.sent).toBeGreaterThan(0.25);
         expect(counts.lost / counts.sent).toBeLessThan(0.35);
@@ -64,7 +64,7 @@ describeHosts(`a network that loses 30 %, doubles and reorders (seed ${SEED})`, 
 
         // Some `down` datagrams are lost, too, and some heartbeats come after them.
         expect(await announcer.end()).toBe(0);
-        await Promise.all(programs.map(program => program.some(BROKERS, isRemove)));
+        await Promise.all(programs.map(program => program.waitForEvents(BROKERS, isRemove)));
         // A sleep to prove that no broker is added again.
         await sleep(2 * NETWORK.lateByMs);
         expect(programs.map(outcome)).toEqual(Array(7).fill({ adds: BROKERS, removes: BROKERS }));

@@ -39,8 +39,10 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
                 lan,
                 pods.map((_, pod) => `10.77.0.${2 + pod}`),
             );
-            await announcer.line(isAnnounced);
-            await Promise.all(programs.flat().map(program => program.some(BROKERS, isAdd)));
+            await announcer.waitForEvent(isAnnounced);
+            await Promise.all(
+                programs.flat().map(program => program.waitForEvents(BROKERS, isAdd)),
+            );
         });
 
         afterAll(() => lan?.close());
@@ -69,11 +71,11 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
         it('should lose no broker when core starts, and when it ends', async () => {
             const [program] = await start(lan, [2], 'ours', LONG_TIMEOUT);
             announce(lan, ['10.77.0.2']);
-            await program.some(BROKERS, isAdd);
+            await program.waitForEvents(BROKERS, isAdd);
 
             // The system gives all unicasts to core, until our manager notices core.
             const [core] = await start(lan, [2], 'core', LONG_TIMEOUT);
-            await core.some(BROKERS, isAdd);
+            await core.waitForEvents(BROKERS, isAdd);
             await sleep(LONG_PAUSE_MS);
             await core.end();
             await sleep(LONG_PAUSE_MS);
@@ -85,7 +87,7 @@ describeHosts('processes with the manager of @imqueue/core on the same port', ()
         it('should lose no broker when the host gets another address', async () => {
             const programs = await startPod(lan, 2, ['ours', 'core'], LONG_TIMEOUT);
             announce(lan, ['10.77.0.2', '10.77.0.99']);
-            await Promise.all(programs.map(program => program.some(BROKERS, isAdd)));
+            await Promise.all(programs.map(program => program.waitForEvents(BROKERS, isAdd)));
 
             lan.readdress(2, 0, 99);
             await sleep(LONG_PAUSE_MS);

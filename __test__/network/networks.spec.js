@@ -20,12 +20,11 @@ describeHosts('hosts with several networks, or with a network that comes later',
         const programs = await lan.listen([2, 3]);
 
         const announcer = lan.run(1, 'announce-process.js', BROKER);
-        expect(await Promise.all(programs.map(program => program.line(isAdd)))).toMatchObject([
-            from('10.77.0.1'),
-            from('10.77.1.1'),
-        ]);
+        expect(
+            await Promise.all(programs.map(program => program.waitForEvent(isAdd))),
+        ).toMatchObject([from('10.77.0.1'), from('10.77.1.1')]);
         expect(await announcer.end()).toBe(0);
-        await Promise.all(programs.map(program => program.line(isRemove)));
+        await Promise.all(programs.map(program => program.waitForEvent(isRemove)));
         expect(programs.map(outcome)).toEqual(Array(2).fill({ adds: 1, removes: 1 }));
     });
 
@@ -46,13 +45,13 @@ describeHosts('hosts with several networks, or with a network that comes later',
             lan.run(1, 'announce-process.js', { ...BROKER, id: 'on-0' }),
             lan.run(3, 'announce-process.js', { ...BROKER, id: 'on-1', host: '10.77.1.3' }),
         ];
-        await programs[3].some(2, isAdd);
+        await programs[3].waitForEvents(2, isAdd);
         await Promise.all(announcers.map(announcer => announcer.end()));
-        await programs[3].some(2, isRemove);
+        await programs[3].waitForEvents(2, isRemove);
         // All datagrams arrived at each listener, which ignored those of other networks.
         await Promise.all(programs.map(program => counterReaches(program, 'datagrams', 4)));
-        const heard = programs.map(({ lines }) =>
-            lines
+        const heard = programs.map(({ events }) =>
+            events
                 .filter(isAdd)
                 .map(({ id }) => id)
                 .sort(),
@@ -67,13 +66,13 @@ describeHosts('hosts with several networks, or with a network that comes later',
             await Promise.all([lan.listen([2], { address: '10.77.0.255' }), lan.listen([2])])
         ).flat();
         const announcer = lan.run(1, 'announce-process.js', BROKER);
-        await announcer.line(isAnnounced);
+        await announcer.waitForEvent(isAnnounced);
 
         lan.plug(2, 0);
-        await Promise.all([directed, everywhere].map(program => program.line(isAdd)));
+        await Promise.all([directed, everywhere].map(program => program.waitForEvent(isAdd)));
         // Once a listener knows the interface, it misses nothing.
         expect(await announcer.end()).toBe(0);
-        await Promise.all([directed, everywhere].map(program => program.line(isRemove)));
+        await Promise.all([directed, everywhere].map(program => program.waitForEvent(isRemove)));
     });
 
     it('should announce through an interface that appears after the start', async () => {
@@ -83,17 +82,17 @@ describeHosts('hosts with several networks, or with a network that comes later',
         const [near, far] = await lan.listen([1, 2]);
         const announcer = lan.run(1, 'announce-process.js', BROKER);
         // Without a network, it announces only on its own host.
-        expect(await near.line(isAdd)).toMatchObject(from('127.0.0.1'));
+        expect(await near.waitForEvent(isAdd)).toMatchObject(from('127.0.0.1'));
 
         lan.plug(1, 0);
         const plugged = performance.now();
-        expect(await far.line(isAdd)).toMatchObject(from('10.77.0.1'));
+        expect(await far.waitForEvent(isAdd)).toMatchObject(from('10.77.0.1'));
         // The announcer lists the interfaces twice a second. The system may report this one a
         // second late.
         expect(performance.now() - plugged).toBeLessThan(3000);
         lan.plug(1, 1);
         expect(await announcer.end()).toBe(0);
-        await Promise.all([near, far].map(program => program.line(isRemove)));
+        await Promise.all([near, far].map(program => program.waitForEvent(isRemove)));
         expect([near, far].map(outcome)).toEqual(Array(2).fill({ adds: 1, removes: 1 }));
     });
 });

@@ -14,14 +14,16 @@ describeHosts('sidecars on several hosts', () => {
         const sidecars = await Promise.all(
             [1, 2, 3].map(host => fixture.sidecar(host, ['broadcast'])),
         );
-        await Promise.all(listeners.map(listener => listener.some(3, isAdd)));
+        await Promise.all(listeners.map(listener => listener.waitForEvents(3, isAdd)));
 
         const killed = brokers[0].signal('SIGKILL');
-        const removes = await Promise.all(listeners.map(listener => listener.line(isRemove)));
+        const removes = await Promise.all(
+            listeners.map(listener => listener.waitForEvent(isRemove)),
+        );
         removes.forEach(({ at }) => expect(at - killed).toBeLessThan(400));
         brokers[1].signal('SIGTERM');
         sidecars[2].signal('SIGTERM');
-        await Promise.all(listeners.map(listener => listener.some(3, isRemove)));
+        await Promise.all(listeners.map(listener => listener.waitForEvents(3, isRemove)));
         expect(listeners.map(outcome)).toEqual(Array(6).fill({ adds: 3, removes: 3 }));
     });
 

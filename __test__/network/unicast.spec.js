@@ -24,13 +24,13 @@ describeHosts('four processes of a pod that brokers announce to by unicast', () 
     it('should each hear only a part without the relay', async () => {
         const programs = await lan.listen(PROCESSES, { relay: false });
         const announcer = lan.run(1, 'announce-process.js', OURS);
-        await announcer.line(isAnnounced);
+        await announcer.waitForEvent(isAnnounced);
 
         let datagrams = [0];
         // The system gives each datagram to one of the four processes.
         while (sum(datagrams) < 100) {
             await sleep(100);
-            const answers = await Promise.all(programs.map(program => program.request('servers')));
+            const answers = await Promise.all(programs.map(program => program.call('servers')));
             datagrams = answers.map(({ stats }) => stats.datagrams);
         }
         expect(Math.max(...datagrams)).toBeLessThan(0.6 * sum(datagrams));
@@ -44,35 +44,35 @@ describeHosts('four processes of a pod that brokers announce to by unicast', () 
         const announcers = [OURS, { ...OURS, id: 'leaves', host: '10.77.0.4' }].map(options =>
             lan.run(1, 'announce-process.js', options),
         );
-        await Promise.all(programs.map(program => program.some(10, isAdd)));
+        await Promise.all(programs.map(program => program.waitForEvents(10, isAdd)));
 
         const [stopped, ...others] = programs;
         stopped.signal('SIGSTOP');
         // Meanwhile the system buffers heartbeats for it that no other process hears.
         await sleep(2000);
         await announcers[1].end();
-        await Promise.all(others.map(program => program.some(5, isRemove)));
+        await Promise.all(others.map(program => program.waitForEvents(5, isRemove)));
         // Sleeps to prove that nothing else changes, now and after it goes on.
         await sleep(2000);
         stopped.signal('SIGCONT');
-        await stopped.some(5, isRemove);
+        await stopped.waitForEvents(5, isRemove);
         await sleep(2000);
         expect(programs.map(outcome)).toEqual(Array(4).fill({ adds: 10, removes: 5 }));
 
         await announcers[0].end();
-        await Promise.all(programs.map(program => program.some(10, isRemove)));
+        await Promise.all(programs.map(program => program.waitForEvents(10, isRemove)));
     });
 
     it('should all hear a `down` that only one of them gets', async () => {
         const programs = await lan.listen(PROCESSES);
         const announcer = lan.run(1, 'announce-process.js', OURS);
-        await Promise.all(programs.map(program => program.some(5, isAdd)));
+        await Promise.all(programs.map(program => program.waitForEvents(5, isAdd)));
 
         expect(await announcer.end()).toBe(0);
         // The deadlines are five seconds away.
-        await Promise.all(programs.map(program => program.some(5, isRemove, 4000)));
-        for (const { lines } of programs) {
-            expect(lines.filter(isRemove).map(({ type }) => type)).toEqual(Array(5).fill('down'));
+        await Promise.all(programs.map(program => program.waitForEvents(5, isRemove, 4000)));
+        for (const { events } of programs) {
+            expect(events.filter(isRemove).map(({ type }) => type)).toEqual(Array(5).fill('down'));
         }
     });
 });

@@ -12,7 +12,12 @@ jest.setTimeout(300_000);
 /** Runs a test with one broker, on which a living sender has left `count` messages. */
 function withBacklog(count, settings, test) {
     return withFleet({ brokers: 1 }, async world => {
-        const start = () => world.keep(new BacklogProcess({ ...settings, brokers: world.brokers }));
+        const start = () => {
+            const child = new BacklogProcess({ ...settings, brokers: world.brokers });
+
+            world.keep({ close: () => child.kill() });
+            return child;
+        };
         const startWorker = async handler => {
             const worker = start();
 
@@ -54,7 +59,7 @@ it('should run 100,000 leases of a killed service again, and name them meanwhile
         // The renewals so far have shared their scripts.
         expect((await commandStats(broker, 'eval')).calls).toBeLessThan(count / 2);
 
-        await victim.close();
+        await victim.kill();
         expect((await doctor()).find(orphaned)).toMatchObject({
             level: 'error',
             message: expect.stringMatching(

@@ -6,7 +6,7 @@ const { execFile } = require('node:child_process');
 const { promisify } = require('node:util');
 
 const { waitFor } = require('../../scripts/workload/wait.js');
-const { Program } = require('../helpers/program.js');
+const { startFixture } = require('../helpers/start-fixture.js');
 const { ROOT } = require('../helpers/run-node.js');
 const { onLinux } = require('../helpers/skip-if.js');
 const {
@@ -42,31 +42,44 @@ const FLOODS = {
 // With time for cargo to build the program that floods.
 jest.setTimeout(SECONDS * 1000 + 180_000);
 
+/** Selects the same crates as `npm test`, so that cargo can reuse that build. Returns the path. */
+async function buildFloodProgram() {
+    const packages = ['membership', 'udp-net', 'transport'].map(
+        name => `--package=imqueue-${name}`,
+    );
+    const args = ['build', '--locked', '--example=flood', '--message-format=json', ...packages];
+    const { stdout } = await promisify(execFile)('cargo', args, { cwd: ROOT });
+
+    return /"executable":"(.*?)"/.exec(stdout)[1];
+}
+
 onLinux('only Linux tells what it dropped', describe)('a flood', () => {
     let announcers;
+    let floodProgram;
     let idle;
     let listener;
     let neighbour;
     let port;
 
     beforeAll(async () => {
+        floodProgram = await buildFloodProgram();
         port = await freePort();
         // Without another socket on the port, the manager relays no unicasts.
         neighbour = await new Receiver().bind(port, LOOPBACK_GROUP);
-        listener = Program.start('flooded-process.js', {
+        listener = startFixture('flooded-process.js', {
             aliveTimeoutCorrection: 2000,
             port,
             real: REAL,
         });
         const destinations = [`${LOOPBACK_BROADCAST}:${port}`];
-        announcers = Program.start('announce-process.js', { ...REAL, destinations });
+        announcers = startFixture('announce-process.js', { ...REAL, destinations });
         await waitForRecovery();
         // A warm-up, so that the heap has its size.
         for (const kind of Object.keys(FLOODS)) {
             await flood(kind, LOOPBACK_BROADCAST, 0.3);
         }
         await waitForRecovery();
-        idle = await listener.request('reset');
+        idle = await listener.call('reset');
     });
 
     afterAll(async () => {
@@ -75,27 +88,26 @@ onLinux('only Linux tells what it dropped', describe)('a flood', () => {
     });
 
     const waitForRecovery = () =>
-        waitFor(async () => (await listener.request('check')).hasOnlyReal, 30_000);
+        waitFor(async () => (await listener.call('check')).hasOnlyReal, 30_000);
 
     /** Resolves with the number of datagrams. Node.js itself cannot send that fast. */
     async function flood(kind, host, seconds) {
-        const cargo = ['run', '--quiet', '--locked', '-p', 'imqueue-udp-net', '--example', 'flood'];
         const broker = (_, number) => `${REAL.id}-${number}@${REAL.host}:${REAL.port + number}`;
         const brokers = Array.from({ length: REAL.brokers }, broker);
-        const args = [...cargo, kind, `${host}:${port}`, RATE, seconds, ...brokers].map(String);
-        const { stdout } = await promisify(execFile)('cargo', args, { cwd: ROOT });
+        const args = [kind, `${host}:${port}`, RATE, seconds, ...brokers].map(String);
+        const { stdout } = await promisify(execFile)(floodProgram, args);
 
         return JSON.parse(stdout).sent;
     }
 
     it.each(Object.entries(FLOODS))('of %s should do no harm', async (kind, counted) => {
         await waitForRecovery();
-        const before = await listener.request('reset');
+        const before = await listener.call('reset');
         const sent = await flood(kind, LOOPBACK, SECONDS);
-        const { peakRss } = await listener.request('measure');
+        const { peakRss } = await listener.call('measure');
         // Each datagram ends up in a counter. A relayed one is received again.
         const { lines, lost, stats } = await waitFor(async () => {
-            const after = await listener.request('measure');
+            const after = await listener.call('measure');
             const delta = difference(after.stats, before.stats);
             const arrived = sent + delta.relayed + (REAL.brokers * (after.at - before.at)) / 1000;
             const missing = arrived - delta.datagrams - delta.kernelDrops - delta.relayEchoes;
@@ -114,7 +126,7 @@ onLinux('only Linux tells what it dropped', describe)('a flood', () => {
 
     it('should leave only the real brokers at its end', async () => {
         await waitForRecovery();
-        expect(await listener.request('count')).toMatchObject({
+        expect(await listener.call('count')).toMatchObject({
             cluster: REAL.brokers,
             servers: REAL.brokers,
         });

@@ -1,6 +1,6 @@
 'use strict';
 
-const { Program } = require('../helpers/program.js');
+const { startFixture } = require('../helpers/start-fixture.js');
 const { isAnnounced } = require('../helpers/events.js');
 const { LOOPBACK_BROADCAST, LOOPBACK_GROUP, Receiver, freePort } = require('../helpers/udp.js');
 
@@ -30,7 +30,7 @@ class TestProcesses {
     /** Starts a listener, and resolves with it once it listens. */
     async listen(options, how) {
         const program = this.#start('listen-process.js', { port: this.port, ...options }, how);
-        await program.line(({ event }) => event === 'listening');
+        await program.waitForEvent(({ event }) => event === 'listening');
         return program;
     }
 
@@ -38,7 +38,7 @@ class TestProcesses {
     async announce(options, how) {
         const destinations = [`${LOOPBACK_BROADCAST}:${this.port}`];
         const program = this.#start('announce-process.js', { destinations, ...options }, how);
-        await program.line(isAnnounced);
+        await program.waitForEvent(isAnnounced);
         return program;
     }
 
@@ -55,7 +55,7 @@ class TestProcesses {
     }
 
     #start(script, options, how) {
-        const program = Program.start(script, options, how);
+        const program = startFixture(script, options, how);
         this.#programs.push(program);
         return program;
     }

@@ -31,7 +31,7 @@ describe('a listener that is kept from running', () => {
                         processes.announce({ ...BROKER, id, host: `10.0.1.${number}` }),
                     ),
                 );
-                await listener.some(3 * BROKERS, isAdd);
+                await listener.waitForEvents(3 * BROKERS, isAdd);
 
                 await before.kill();
                 await fleetOf(listener);
@@ -41,8 +41,8 @@ describe('a listener that is kept from running', () => {
                 await sleep(STOP_MS / 2);
                 listener.signal('SIGCONT');
 
-                const { at: resumed } = await listener.request('servers');
-                const removes = await listener.some(2 * BROKERS, isRemove);
+                const { at: resumed } = await listener.call('servers');
+                const removes = await listener.waitForEvents(2 * BROKERS, isRemove);
                 const after = name =>
                     median(
                         removes
@@ -61,7 +61,7 @@ describe('a listener that is kept from running', () => {
                 expect(outcome(listener)).toEqual({ adds: 3 * BROKERS, removes: 2 * BROKERS });
                 expect(removes.some(isHealthy)).toBe(false);
                 expect(await fleetOf(listener)).toHaveLength(BROKERS);
-                const { stats } = await listener.request('servers');
+                const { stats } = await listener.call('servers');
                 expect(stats.kernelDrops).toBe(0);
             }),
         TIMEOUT_MS,
@@ -76,7 +76,7 @@ describe('a listener that is kept from running', () => {
                 const sender = new Sender(processes.port);
                 await sender.up({ id: 'there', interval: 60 });
                 await copies.received(1);
-                await listener.some(1, isAdd);
+                await listener.waitForEvents(1, isAdd);
 
                 for (const port of [2, 3, 4, 5, 6, 7]) {
                     listener.signal('SIGSTOP');
@@ -87,11 +87,11 @@ describe('a listener that is kept from running', () => {
                     // After more than a second in all, other listeners have forgotten a `down`.
                     await sleep(800);
                     listener.signal('SIGCONT');
-                    await listener.some(port, isAdd);
+                    await listener.waitForEvents(port, isAdd);
                 }
                 sender.close();
 
-                const { stats } = await listener.request('servers');
+                const { stats } = await listener.call('servers');
                 expect(stats.relayed).toBe(1);
             }),
         TIMEOUT_MS,
@@ -108,10 +108,10 @@ describe('a listener that is kept from running', () => {
                         processes.announce({ ...BROKER, brokers: 0, id, port: 1 + number }),
                     ),
                 );
-                await listener.some(BROKERS + 2, isAdd);
-                const before = await listener.request('servers');
+                await listener.waitForEvents(BROKERS + 2, isAdd);
+                const before = await listener.call('servers');
 
-                const blocked = listener.request('block 10000', 20_000);
+                const blocked = listener.call('block', 10_000, 20_000);
                 await crashes.kill();
                 await leaves.end();
                 await processes.announce({ ...BROKER, brokers: 0, id: 'comes', port: 3 });
@@ -128,11 +128,11 @@ describe('a listener that is kept from running', () => {
                 expect(stats.ups - before.stats.ups).toBeGreaterThan(8 * BROKERS);
                 expect(stats).toMatchObject({ added: BROKERS + 4, removed: 3, lapsed: 1 });
 
-                await listener.line(({ event, id }) => event === 'add' && id === 'comes');
+                await listener.waitForEvent(({ event, id }) => event === 'add' && id === 'comes');
                 // A sleep to prove that nothing else changes: one deadline.
                 await sleep(ALIVE_TIMEOUT_MS);
-                const changes = listener.lines.filter(
-                    line => line.at > at && (isAdd(line) || isRemove(line)),
+                const changes = listener.events.filter(
+                    event => event.at > at && (isAdd(event) || isRemove(event)),
                 );
                 expect(changes.map(({ event, id }) => `${event} ${id}`).sort()).toEqual([
                     'add comes',
@@ -150,16 +150,16 @@ describe('a listener that is kept from running', () => {
             withProcesses(async processes => {
                 const listener = await processes.listen(LISTENER);
                 await processes.announce(BROKER);
-                await listener.some(BROKERS, isAdd);
-                const before = await listener.request('servers');
+                await listener.waitForEvents(BROKERS, isAdd);
+                const before = await listener.call('servers');
 
-                await listener.request('spin');
+                await listener.call('spin');
                 const limit = limitCpu(listener.pid, 0.02);
                 try {
                     // A sleep to prove that all brokers stay: ten seconds.
                     await sleep(10_000);
                     expect(outcome(listener)).toEqual({ adds: BROKERS, removes: 0 });
-                    const after = await listener.request('servers');
+                    const after = await listener.call('servers');
                     expect(after.stats.ups - before.stats.ups).toBeGreaterThan(7 * BROKERS);
                 } finally {
                     limit.release();

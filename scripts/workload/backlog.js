@@ -20,9 +20,7 @@ class BacklogProcess extends CommandProcess {
     constructor(/** @type {BacklogSettings} */ { brokers, ...settings }) {
         const places = brokers.map(({ host, port }) => ({ host, port }));
 
-        super(require.resolve('./backlog-process.js'), [
-            JSON.stringify({ ...settings, brokers: places }),
-        ]);
+        super(require.resolve('./backlog-process.js'), { ...settings, brokers: places });
     }
 }
 

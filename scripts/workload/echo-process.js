@@ -9,8 +9,7 @@ const { createNatsManager } = require('./nats.js');
 const { queueOptions } = require('./queue-options.js');
 const { sleep } = require('./wait.js');
 
-const [role, json] = process.argv.slice(2);
-const { brokers, manager, nats, queue } = JSON.parse(json);
+const { brokers, manager, nats, queue, role } = JSON.parse(process.argv[2]);
 
 class Echo extends IMQService {
     /**

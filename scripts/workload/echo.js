@@ -18,9 +18,9 @@ const { waitForReaders } = require('./index.js');
  */
 async function startEcho(brokers, subject) {
     const places = brokers.map(({ host, port }) => ({ host, port }));
-    const settings = JSON.stringify({ ...subject, brokers: places });
+    const settings = { ...subject, brokers: places };
     const parties = ['service', 'client'].map(
-        role => new CommandProcess(require.resolve('./echo-process.js'), [role, settings]),
+        role => new CommandProcess(require.resolve('./echo-process.js'), { ...settings, role }),
     );
     const [service, client] = parties;
 
@@ -38,7 +38,7 @@ async function startEcho(brokers, subject) {
          * @returns {Promise<{ calls: number, latency: number, rate: number }>} with the median in ms, and calls a second
          */
         run: load => service.unlessExited(client.call('run', load)),
-        close: () => Promise.all(parties.map(party => party.close())),
+        close: () => Promise.all(parties.map(party => party.kill())),
     };
 }
 

@@ -2,12 +2,10 @@
 
 // A service and a client that calls it at a given rate, each in a child process.
 
-const { fork } = require('node:child_process');
-const { once } = require('node:events');
 const { rmSync } = require('node:fs');
-const { join } = require('node:path');
 
 const { reapOnExit } = require('../../lib/testing/reaper.js');
+const { CommandProcess } = require('./command-process.js');
 const { makeTmpdir } = require('./own-tmpdir.js');
 const { waitFor } = require('./wait.js');
 
@@ -46,11 +44,10 @@ class Workload {
     #cancelReaping = reapOnExit({ directory: this.#directory });
 
     constructor(settings) {
-        this.services = Array.from(
-            { length: settings.services ?? 1 },
-            () => new WorkloadProcess('service', settings, this.#directory),
+        this.services = Array.from({ length: settings.services ?? 1 }, () =>
+            startProcess('service', settings, this.#directory),
         );
-        this.client = new WorkloadProcess('client', settings, this.#directory);
+        this.client = startProcess('client', settings, this.#directory);
         this.processes = [...this.services, this.client];
     }
 
@@ -89,56 +86,16 @@ class Workload {
     }
 }
 
-/** Runs process.js. */
-class WorkloadProcess {
-    #child;
-    #closed;
-    #lastId = 0;
-    #pending = new Map();
-    #stderr = '';
-    /** Each `add` and `remove` of our manager: `{ event, address, reason, at }`. */
-    events = [];
+/** Starts process.js, which emits each `add` and `remove` as `{ event, address, reason, at }`. */
+function startProcess(role, { within, ...settings }, directory) {
+    const options = {
+        env: { TMPDIR: directory },
+        name: `the ${role}`,
+        quiet: true,
+        within: within?.[role],
+    };
 
-    constructor(role, { within, ...settings }, directory) {
-        const [execPath, ...execArgv] = [...(within?.[role] ?? []), process.execPath];
-
-        this.#child = fork(join(__dirname, 'process.js'), [role, JSON.stringify(settings)], {
-            env: { ...process.env, TMPDIR: directory },
-            execArgv,
-            execPath,
-            stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
-        });
-        this.pid = this.#child.pid;
-        this.#child.stderr.on('data', text => (this.#stderr += text));
-        this.#child.on('message', ({ event, id, result }) => {
-            if (event) {
-                this.events.push(event);
-            } else {
-                this.#pending.get(id)(result);
-                this.#pending.delete(id);
-            }
-        });
-        this.#closed = once(this.#child, 'close').then(
-            ([code, signal]) =>
-                new Error(`the ${role} has exited (${signal ?? code})\n${this.#stderr}`),
-        );
-    }
-
-    /** Runs a command. Rejects if the process has exited. */
-    call(command, argument) {
-        return new Promise((resolve, reject) => {
-            const id = ++this.#lastId;
-
-            this.#pending.set(id, resolve);
-            this.#closed.then(reject);
-            this.#child.send({ argument, command, id }, () => {});
-        });
-    }
-
-    async kill() {
-        this.#child.kill('SIGKILL');
-        await this.#closed;
-    }
+    return new CommandProcess(require.resolve('./process.js'), { ...settings, role }, options);
 }
 
 /** How many LPUSH a broker has run since its start. At a low rate, each has one message. */

@@ -12,8 +12,7 @@ const { sleep } = require('./wait.js');
 /** As in the examples of the framework. */
 const CALL_TIMEOUT_MS = 5000;
 
-const [role, json] = process.argv.slice(2);
-const { brokers, poolSize, tries, workMs, ...subject } = JSON.parse(json);
+const { brokers, poolSize, role, tries, workMs, ...subject } = JSON.parse(process.argv[2]);
 
 /** Looks like a random number between 0 and 1, but is the same in each run. */
 const chance = name => (createHash('sha1').update(name).digest().readUInt32BE() + 0.5) / 2 ** 32;

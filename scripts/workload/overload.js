@@ -53,9 +53,9 @@ const RECOMMENDED = { concurrency: 15, skipLateCalls: true };
 async function runOverload(subject, { after, kind, seconds, tries }) {
     const fleet = await startFleet({ brokers: 3 });
     const brokers = fleet.brokers.map(({ host, port }) => ({ host, port }));
-    const settings = JSON.stringify({ ...subject, ...SERVICE, brokers, tries });
+    const settings = { ...subject, ...SERVICE, brokers, tries };
     const start = role =>
-        new CommandProcess(require.resolve('./overload-process.js'), [role, settings]);
+        new CommandProcess(require.resolve('./overload-process.js'), { ...settings, role });
     const services = Array.from({ length: SERVICE.processes }, () => start('service'));
     const client = start('client');
     const startServices = () => Promise.all(services.map(service => service.call('start')));
@@ -75,7 +75,7 @@ async function runOverload(subject, { after, kind, seconds, tries }) {
 
         return summarize(record, [lead, lead + seconds], after);
     } finally {
-        await Promise.all([client, ...services].map(party => party.close()));
+        await Promise.all([client, ...services].map(party => party.kill()));
         await fleet.stop();
     }
 }

@@ -7,24 +7,21 @@ const { setImmediate } = require('node:timers/promises');
 
 const { UDPClusterManager } = require('../../index.js');
 const { Calculator, CalculatorClient } = require('./calculator.js');
+const { emitEvent, serveCommands } = require('./command-process.js');
 const { core, rpc } = require('./imqueue.js');
 const { monotonicNow, sleep, waitFor } = require('./wait.js');
 
-const [role, json] = process.argv.slice(2);
-const { name = 'Calculator', slowMs = 100, workMs, ...settings } = JSON.parse(json);
+const {
+    name = 'Calculator',
+    role,
+    slowMs = 100,
+    workMs,
+    ...settings
+} = JSON.parse(process.argv[2]);
 const logger = { log() {}, info() {}, warn() {}, error() {} };
 const options = { ...settings.queue, clusterManagers: [createManager()], logger };
-const commands = role === 'service' ? createService() : createClient();
 
-process.on('disconnect', () => process.exit());
-process.on('message', async ({ argument, command, id }) => {
-    try {
-        process.send({ id, result: await commands[command](argument) });
-    } catch (error) {
-        console.error(error);
-        process.exit(1);
-    }
-});
+serveCommands(role === 'service' ? createService() : createClient());
 
 function createManager() {
     if (settings.useCoreManager) {
@@ -36,9 +33,7 @@ function createManager() {
 
     for (const event of ['add', 'remove']) {
         manager.on(event, ({ host, port }, reason) => {
-            process.send({
-                event: { address: `${host}:${port}`, at: monotonicNow(), event, reason },
-            });
+            emitEvent(event, { address: `${host}:${port}`, reason });
         });
     }
     return manager;

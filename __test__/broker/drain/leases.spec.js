@@ -21,9 +21,10 @@ testFleet(
                 manager: {},
                 safeDelivery: true,
             });
-        const sender = fleet.keep(start(first));
-        const worker = fleet.keep(start(first, second));
+        const sender = start(first);
+        const worker = start(first, second);
 
+        fleet.keep({ close: () => Promise.all([sender.kill(), worker.kill()]) });
         await sender.call('send', COUNT);
         await worker.call('work', { count: COUNT, handler: 'hanging' });
         await waitForHandlers([worker], COUNT);
@@ -35,7 +36,7 @@ testFleet(
         expect(await second.call('LLEN', QUEUE_KEY)).toBe(0);
         expect(await worker.call('stats')).toMatchObject({ repeated: 0 });
 
-        await worker.close();
+        await worker.kill();
         const third = await fleet.broker();
 
         expect(await fleet.drain(second)).toEqual(exit(0, `${COUNT} messages were moved`));

@@ -88,7 +88,7 @@ describeModules('a Redis that takes its time to end', () => {
         mkdirSync(join(broker.dir, 'dump.rdb'));
         await broker.call('BGSAVE');
         const { at } = await broker.logged('it refuses writes');
-        await expect(fixture.recorder.up({}, at + 300, 1000)).rejects.toThrow('no such line');
+        await expect(fixture.recorder.up({}, at + 300, 1000)).rejects.toThrow('did not send');
         await expect(broker.call('SET', 'changed', '2')).rejects.toThrow('MISCONF');
     });
 
@@ -100,7 +100,7 @@ describeModules('a Redis that takes its time to end', () => {
         await fixture.recorder.up({ address: broker.address });
         await broker.call('SET', 'large', 'x'.repeat(1_000_000));
         const { at } = await broker.logged('it refuses writes');
-        await expect(fixture.recorder.up({}, at + 300, 1000)).rejects.toThrow('no such line');
+        await expect(fixture.recorder.up({}, at + 300, 1000)).rejects.toThrow('did not send');
     });
 
     it('should announce `down` while it waits for a replica, and `up` after SHUTDOWN ABORT', async () => {

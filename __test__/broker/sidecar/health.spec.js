@@ -40,7 +40,7 @@ describe('a Redis beside a sidecar', () => {
         redis.signal('SIGSTOP');
         const { at } = await sidecar.logged(/it has not replied for 1s/);
         expect((await sidecar.get('/readyz')).status).toBe(503);
-        await expect(fixture.recorder.up({}, at + 300, 1000)).rejects.toThrow('no such line');
+        await expect(fixture.recorder.up({}, at + 300, 1000)).rejects.toThrow('did not send');
 
         await fixture.recorder.up({ id: up.id }, redis.signal('SIGCONT'));
         expect(fixture.recorder.heard.some(({ type }) => type === 'down')).toBe(false);

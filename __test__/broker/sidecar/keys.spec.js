@@ -7,7 +7,7 @@ const { join } = require('node:path');
 const { startWorkload, waitForReaders } = require('../../../scripts/workload/index.js');
 const { monotonicNow, sleep, waitFor } = require('../../../scripts/workload/wait.js');
 const { isAdd, isRemove } = require('../../helpers/events.js');
-const { Program } = require('../../helpers/program.js');
+const { startFixture } = require('../../helpers/start-fixture.js');
 const { createFixture } = require('./fixture.js');
 
 const OLD = 'the old key of this fleet';
@@ -76,13 +76,15 @@ describe('a fleet that signs its announcements', () => {
 
     it('should be heard by services that have no key, also by those of @imqueue/core', async () => {
         const listeners = ['listen-process.js', 'core-listen-process.js'].map(script =>
-            keep(Program.start(script, { port: fixture.port })),
+            keep(startFixture(script, { port: fixture.port })),
         );
-        await Promise.all(listeners.map(it => it.line(({ event }) => event === 'listening')));
+        await Promise.all(
+            listeners.map(it => it.waitForEvent(({ event }) => event === 'listening')),
+        );
         const { sidecar } = await fixture.announced(['--key-file', brokerKeys]);
-        await Promise.all(listeners.map(it => it.line(isAdd)));
+        await Promise.all(listeners.map(it => it.waitForEvent(isAdd)));
         sidecar.signal('SIGTERM');
-        await Promise.all(listeners.map(it => it.line(isRemove)));
+        await Promise.all(listeners.map(it => it.waitForEvent(isRemove)));
     });
 
     it('should begin to sign without losing a message', async () => {
@@ -90,11 +92,9 @@ describe('a fleet that signs its announcements', () => {
         // Another service warns of brokers that do not sign yet, and uses them.
         const options = { port: fixture.port, keyFile: serviceKeys };
         const careful = { ...options, signatures: 'warn' };
-        const listener = keep(Program.start('listen-process.js', careful));
-        await listener.some(3, isAdd);
-        expect((await listener.request('servers')).stats.unauthenticated.unsigned).toBeGreaterThan(
-            0,
-        );
+        const listener = keep(startFixture('listen-process.js', careful));
+        await listener.waitForEvents(3, isAdd);
+        expect((await listener.call('servers')).stats.unauthenticated.unsigned).toBeGreaterThan(0);
 
         for (const { redis, sidecar } of brokers) {
             sidecar.signal('SIGTERM');
@@ -104,8 +104,8 @@ describe('a fleet that signs its announcements', () => {
             await fixture.recorder.up({ address: redis.address }, restarted);
         }
         expect(removed()).toEqual([]);
-        const strict = keep(Program.start('listen-process.js', options));
-        await strict.some(3, isAdd);
+        const strict = keep(startFixture('listen-process.js', options));
+        await strict.waitForEvents(3, isAdd);
         expect(await countLost()).toBe(0);
     }, 60_000);
 });

@@ -15,7 +15,7 @@ const { waitFor } = require('../../../scripts/workload/wait.js');
 const { COMMAND, RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
 const { counterReaches } = require('../../helpers/events.js');
 const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
-const { Program } = require('../../helpers/program.js');
+const { startFixture } = require('../../helpers/start-fixture.js');
 const { onLinux } = require('../../helpers/skip-if.js');
 const { Sender, freePort } = require('../../helpers/udp.js');
 
@@ -279,7 +279,7 @@ onLinux('elsewhere a listener cannot be passive', it.concurrent)(
     () =>
         withFleet({ brokers: 0 }, async ({ keep }) => {
             const port = await freePort();
-            const service = Program.start('listen-process.js', {
+            const service = startFixture('listen-process.js', {
                 aliveTimeoutCorrection: 2000,
                 port,
             });
@@ -291,12 +291,12 @@ onLinux('elsewhere a listener cannot be passive', it.concurrent)(
                 sender,
                 { close: () => service.kill() },
             ].forEach(keep);
-            await service.line(({ event }) => event === 'add');
+            await service.waitForEvent(({ event }) => event === 'add');
             const watch = keep(new RunningCli(['watch', '--json', '--port', port]));
             await watch.logged('"state":"up"');
             watch.signal('SIGSTOP');
-            await counterReaches(service, 'ups', (await service.request('servers')).stats.ups + 15);
-            expect((await service.request('servers')).stats).toMatchObject({
+            await counterReaches(service, 'ups', (await service.call('servers')).stats.ups + 15);
+            expect((await service.call('servers')).stats).toMatchObject({
                 added: 1,
                 removed: 0,
             });

@@ -86,7 +86,12 @@ scenario(
     'should give an autoscaler 0 only while no message waits, runs or is left by a killed pod',
     async ({ brokers, keep, serve }) => {
         const [manager, count] = [{ redeliver: true }, 2500];
-        const start = () => keep(new BacklogProcess({ brokers, manager, safeDelivery: true }));
+        const start = () => {
+            const child = new BacklogProcess({ brokers, manager, safeDelivery: true });
+
+            keep({ close: () => child.kill() });
+            return child;
+        };
         const [{ get }, pod, successor, sender] = [await serve(), start(), start(), start()];
         const work = async () => (await get('/queues.json?queue=Backlog')).Backlog;
         const hasIndex = async () => (await brokers[0].call('KEYS', '*:lease-index:*')).length;
@@ -100,13 +105,13 @@ scenario(
         await sender.call('send', count);
         await waitFor(async () => (await pod.call('stats')).started === count, 30_000);
         await waitFor(async () => (await work()) === count);
-        await pod.close();
+        await pod.kill();
         expect(await work()).toBe(count);
 
         await successor.call('work', { count, handler: 'quick' });
         await waitFor(async () => (await work()) === 0, 30_000);
         await waitFor(async () => (await successor.call('stats')).started === count);
-        await successor.close();
+        await successor.kill();
 
         await brokers[1].call('ZADD', 'imq:Backlog:delayed', Date.now() + 3_600_000, MESSAGE);
         expect(await work()).toBe(0);
