@@ -14,7 +14,7 @@ export declare class Announcer {
   /** Announces at once, and then in each interval. */
   constructor(environment: Environment, options: AnnouncerOptions)
   /** Passes each new notice to the callback. */
-  takeEvents(onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void): void
+  takeEvents(onNotice: (level: 'info' | 'warn' | 'error', code: import('./lib/util/codes.js').LogCode, message: string) => void): void
   /** Stops announcing, and sends `down`. The notice `stopped` follows. */
   stop(): void
   /** Ends the announcer. Without a `stop` before, no `down` is sent. */
@@ -48,7 +48,7 @@ export declare class Listener {
    * Passes the new notices and at most `limit` new changes to the callbacks. Returns whether there
    * may be more changes. If a callback throws, the remaining changes stay for the next time.
    */
-  takeEvents(limit: number, onChange: (kind: 'add' | 'remove' | 'update', id: string, name: string, host: string, port: number, timeout: number, transport: string | null, detail: string | null) => void, onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void): boolean
+  takeEvents(limit: number, onChange: (kind: 'add' | 'remove' | 'update', id: string, name: string, host: string, port: number, timeout: number, transport: string | null, detail: string | null) => void, onNotice: (level: 'info' | 'warn' | 'error', code: import('./lib/util/codes.js').LogCode, message: string) => void): boolean
   /** Calls `each` with every server that JavaScript knows. */
   servers(each: (id: string, name: string, host: string, port: number, transport: string | null, lastHeard: number, source: string) => void): void
   /** Calls `each` with every counter. In a name with a dot, the first part is the group. */
@@ -206,6 +206,9 @@ export interface ListenerOptions {
   /** `off`, `warn` or `require`. */
   signatures: string
 }
+
+/** Every code that the addon can log. A test compares these with `lib/util/codes.js`. */
+export declare function logCodes(): Array<string>
 
 /** A user and a password or token. */
 export interface LoginOptions {

@@ -844,5 +844,6 @@ module.exports.enableDebugLog = nativeBinding.enableDebugLog
 module.exports.flushDebugLog = nativeBinding.flushDebugLog
 module.exports.HandlerOutcome = nativeBinding.HandlerOutcome
 module.exports.IS_DEBUG_BUILD = nativeBinding.IS_DEBUG_BUILD
+module.exports.logCodes = nativeBinding.logCodes
 module.exports.VERSION = nativeBinding.VERSION
 module.exports.writeDebugLine = nativeBinding.writeDebugLine

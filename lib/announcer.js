@@ -1,6 +1,7 @@
 // @ts-check
 'use strict';
 
+const { DeferredEvents } = require('./native/deferred-events.js');
 const { ThrottledLogger } = require('./util/logger.js');
 const { readAnnouncerOptions } = require('./options.js');
 const { endpointOf } = require('./util/server.js');
@@ -11,6 +12,7 @@ const { endpointOf } = require('./util/server.js');
  */
 class Announcer {
     #bridge;
+    #events = new DeferredEvents();
     #logger;
     /** @type {import('../binding.js').Announcer | undefined} */
     #native;
@@ -104,20 +106,24 @@ class Announcer {
      * so the result, which says whether more are left, is always false.
      */
     fetchEvents() {
-        this.#native?.takeEvents((level, code, message) => {
-            this.#logger.write(level, code, message);
-            if (code === 'stopped') {
-                this.#close();
-            } else if (code !== 'keys') {
-                // Each other event means that the first announcement was sent or has failed. In
-                // both cases, `start()` resolves.
-                this.#isStarting = false;
-                this.#whenStarted?.resolve();
-                this.#updateRef();
-            }
-        });
+        this.#native?.takeEvents(this.#events.defer(this.#onNotice));
+        this.#events.deliver();
         return false;
     }
+
+    /** @type {import('./util/logger.js').Report} */
+    #onNotice = (level, code, message) => {
+        this.#logger.write(level, code, message);
+        if (code === 'stopped') {
+            this.#close();
+        } else if (code !== 'keys') {
+            // Each other event means that the first announcement was sent or has failed. In
+            // both cases, `start()` resolves.
+            this.#isStarting = false;
+            this.#whenStarted?.resolve();
+            this.#updateRef();
+        }
+    };
 
     #launch() {
         const options = { ...this.#settings, destinations: [...this.#settings.destinations] };

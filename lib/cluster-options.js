@@ -6,6 +6,7 @@
 const { parseEntry, readBrokerList } = require('./discovery/broker-entry.js');
 const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS } = require('./options.js');
 const { readFlag } = require('./util/validate.js');
+const { withErrorCode } = require('./util/codes.js');
 
 /** @typedef {Record<string, string | undefined>} Variables */
 /** @typedef {Partial<import('../index.js').RustUDPClusterManagerOptions>} Options */
@@ -62,12 +63,13 @@ function readRedisCluster(/** @type {Variables} */ { REDIS_CLUSTER: text = '' })
     try {
         return readBrokerList(text, 'REDIS_CLUSTER');
     } catch (error) {
-        throw Object.assign(/** @type {Error} */ (error), { code: 'ERR_REDIS_CLUSTER' });
+        throw withErrorCode(/** @type {Error} */ (error), 'ERR_REDIS_CLUSTER');
     }
 }
 
-function variableError(/** @type {string} */ variable, /** @type {string} */ problem) {
-    return Object.assign(new Error(`${variable} ${problem}`), { code: `ERR_${variable}` });
+/** @type {(variable: 'DISABLE_CLUSTER_MANAGER' | 'REDIS_CLUSTER', problem: string) => Error} */
+function variableError(variable, problem) {
+    return withErrorCode(new Error(`${variable} ${problem}`), `ERR_${variable}`);
 }
 
 exports.createClusterOptions = createClusterOptions;

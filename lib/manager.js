@@ -19,6 +19,7 @@ const { takeOver } = require('./queue/placeholder.js');
 const { after, sleep } = require('./util/time.js');
 const { fallbackError } = require('./transport/tls.js');
 const { TransportPool } = require('./transport/pool.js');
+const { withErrorCode } = require('./util/codes.js');
 
 /** @typedef {import('./discovery/cluster-sync.js').Cluster} Cluster */
 
@@ -185,7 +186,7 @@ class ClusterManager extends EventEmitter {
             if (signal?.aborted) {
                 const error = new Error(`not ready: ${reason}`, { cause: signal.reason });
 
-                throw Object.assign(error, { code: 'ABORT_ERR', name: 'AbortError' });
+                throw withErrorCode(Object.assign(error, { name: 'AbortError' }), 'ABORT_ERR');
             }
             if (this.#isDiscoveryOnly || !this.#discovery) {
                 throw new Error(`it will not become ready: ${reason}`);

@@ -84,7 +84,7 @@ impl Announcer {
     /// Passes each new notice to the callback.
     #[napi(
         catch_unwind,
-        ts_args_type = "onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void"
+        ts_args_type = "onNotice: (level: 'info' | 'warn' | 'error', code: import('./lib/util/codes.js').LogCode, message: string) => void"
     )]
     pub fn take_events(
         &self,

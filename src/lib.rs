@@ -16,6 +16,8 @@ mod listener;
 mod stats;
 mod transport;
 
+use imqueue_transport::LogCode;
+use imqueue_udp_net::NoticeCode;
 use napi_derive::napi;
 
 pub use announcer::Announcer;
@@ -34,3 +36,9 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Whether this is the unoptimized binary of `npm run build:debug`. The benchmarks refuse such a binary.
 #[napi]
 pub const IS_DEBUG_BUILD: bool = cfg!(debug_assertions);
+
+/// Every code that the addon can log. A test compares these with `lib/util/codes.js`.
+#[napi(catch_unwind)]
+pub fn log_codes() -> Vec<&'static str> {
+    NoticeCode::names().chain(LogCode::names()).collect()
+}

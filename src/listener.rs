@@ -120,7 +120,7 @@ impl Listener {
         ts_args_type = "limit: number, \
             onChange: (kind: 'add' | 'remove' | 'update', id: string, name: string, host: string, \
                 port: number, timeout: number, transport: string | null, detail: string | null) => void, \
-            onNotice: (level: 'info' | 'warn' | 'error', code: string, message: string) => void"
+            onNotice: (level: 'info' | 'warn' | 'error', code: import('./lib/util/codes.js').LogCode, message: string) => void"
     )]
     pub fn take_events(
         &self,

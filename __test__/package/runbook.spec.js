@@ -4,7 +4,8 @@ const { readFileSync } = require('node:fs');
 const { join } = require('node:path');
 const { parse } = require('yaml');
 
-const { codesOfScript, codesOfTransport, findCodes } = require('../helpers/codes.js');
+const { logCodes } = require('../../binding.js');
+const { ERROR_CODES, LOG_CODES, NATIVE_LOG_CODES } = require('../../lib/util/codes.js');
 
 const ROOT = join(__dirname, '../..');
 const RUNBOOK = 'docs/troubleshooting.md';
@@ -21,7 +22,7 @@ const sections = runbook
 
 describe('the runbook', () => {
     it('has one section for each code and each alert, and no other', () => {
-        const names = [...findCodes(ROOT), ...alerts.map(rule => rule.alert)];
+        const names = [...LOG_CODES, ...ERROR_CODES, ...alerts.map(rule => rule.alert)];
 
         expect(sections.map(({ name }) => name).toSorted()).toEqual(names.toSorted());
     });
@@ -50,47 +51,6 @@ describe('the runbook', () => {
     });
 });
 
-describe('the scan of JavaScript', () => {
-    it.each([
-        [`this.#logger.report(\n'warn',\n'a', text)`, ['a']],
-        [`other.write('error', 'a', text)`, ['a']],
-        [`const code = isOpen ? 'a' : 'b'; logger.once(level, code, text)`, ['a', 'b']],
-        [`function fail(what) { return { code: \`ERR_\${what}\` }; } fail('A')`, ['ERR_A']],
-        [`error.code = 'ERR_A'`, ['ERR_A']],
-        [`withCode(line, 'a')`, ['a']],
-    ])('reads %j', (source, codes) => {
-        expect(codesOfScript(source)).toEqual(codes);
-    });
-
-    it.each([
-        `logger.report('warn', CODES.a, text)`,
-        `let code = 'a'; logger.report('warn', code, text)`,
-        `exports.warn = code => logger.report('warn', code, text)`,
-        `Object.assign(error, { code: codeOf(error) })`,
-    ])('fails for %j', source => {
-        expect(() => codesOfScript(source)).toThrow('cannot read the code');
-    });
-});
-
-describe('the scan of Rust', () => {
-    const LOG = `fn log(&self, level: Level, code: &'static str) { emit(Event::Log { level, code }) }`;
-    const scan = body => codesOfTransport([LOG, `fn run() { ${body} }`]);
-
-    it.each([
-        ['context.log(\nlevel_of(a, ")"), // b, c\n"a",\n);', ['a']],
-        ['emit(Event::Log { level, code: "a" })', ['a']],
-        ['(Level::Warn, "a", text)', ['a']],
-        ['json!({ "code": "ERR_A" })', ['ERR_A']],
-    ])('reads %j', (body, codes) => {
-        expect(scan(body)).toEqual(codes);
-    });
-
-    it.each([
-        'context.log(level, CODE)',
-        'let code = "a"; context.log(level, code)',
-        'emit(Event::Log { level, code: self.code() })',
-        '(Level::Warn, code, text)',
-    ])('fails for %j', body => {
-        expect(() => scan(body)).toThrow('cannot read the code');
-    });
+it('lists exactly the codes that the addon can log', () => {
+    expect(NATIVE_LOG_CODES.toSorted()).toEqual([...new Set(logCodes())].toSorted());
 });

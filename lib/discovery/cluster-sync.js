@@ -226,7 +226,7 @@ class ClusterSync {
     }
 
     /**
-     * @param {string} method
+     * @param {'add' | 'find' | 'remove'} method
      * @param {string} endpoint
      * @param {unknown} error
      */

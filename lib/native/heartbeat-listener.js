@@ -2,6 +2,7 @@
 'use strict';
 
 const { debug } = require('../util/debug.js');
+const { DeferredEvents } = require('./deferred-events.js');
 const { Server } = require('../util/server.js');
 const { inEmptyContext } = require('../util/user-code.js');
 
@@ -18,6 +19,7 @@ const MAX_CHANGES = 256;
  */
 class HeartbeatListener {
     #bridge;
+    #events = new DeferredEvents();
     /** @type {import('../../binding.js').Listener} */
     #native;
     #settings;
@@ -42,7 +44,7 @@ class HeartbeatListener {
      * @param {(endpoint: string) => void} sink.restarted - a broker announces itself under a new id
      * @param {() => void} sink.keyRemoved - a key was removed from the key file
      * @param {(event: string, ...args: unknown[]) => void} sink.notify - emits an event
-     * @param {(level: import('../util/logger.js').Level, code: string, message: string) => void} sink.log - writes a line to the log
+     * @param {import('../util/logger.js').Report} sink.log - writes a line to the log
      * @throws {Error} when the native listener cannot be started
      */
     constructor(bridge, settings, sink) {
@@ -102,21 +104,23 @@ class HeartbeatListener {
 
     /** Delivers changes, up to a limit, and returns whether there are more. */
     fetchEvents() {
-        return (
-            this.#isOpen &&
-            inEmptyContext(() => {
-                const more = this.#native.takeEvents(MAX_CHANGES, this.#onChange, this.#onNotice);
-                // Report the removal of a key only after all changes, since some of those may be
-                // older.
-                if (!more && this.#isKeyRemoved) {
-                    this.#isKeyRemoved = false;
-                    this.#sink.keyRemoved();
-                }
-                // Log only after the clusters have the changes.
-                this.#lines.splice(0).forEach(line => this.#sink.log(...line));
-                return more;
-            })
-        );
+        const onChange = this.#events.defer(this.#onChange);
+        const onNotice = this.#events.defer(this.#onNotice);
+        let hasMore = true;
+
+        // Take one change at a time, so that `servers()` is never ahead of the manager's events.
+        for (let count = 0; this.#isOpen && hasMore && count < MAX_CHANGES; count += 1) {
+            hasMore = this.#native.takeEvents(1, onChange, onNotice);
+            inEmptyContext(() => this.#events.deliver());
+        }
+        // Report a removed key only after all changes, since some of those may be older.
+        if (!hasMore && this.#isKeyRemoved) {
+            this.#isKeyRemoved = false;
+            inEmptyContext(() => this.#sink.keyRemoved());
+        }
+        // Log only after the clusters have the changes.
+        this.#lines.splice(0).forEach(line => this.#sink.log(...line));
+        return this.#isOpen && hasMore;
     }
 
     /** @type {EventHandlers[1]} */

@@ -8,6 +8,7 @@ const { inspect } = require('node:util');
 
 const { version } = require('../../package.json');
 const { startNativeDebugLog } = require('../util/debug.js');
+const { withErrorCode } = require('../util/codes.js');
 
 /** @typedef {typeof import('../../binding.js')} Binding */
 
@@ -68,14 +69,15 @@ function requireBinding() {
     const original = Object.getOwnPropertyDescriptor(process, 'report') ?? {};
     const sharedObjects = isMusl() ? ['ld-musl-'] : [];
 
-    Object.defineProperty(process, 'report', {
+    // Deno does not let us redefine it. Unlike `Object`, `Reflect` does not throw in that case.
+    Reflect.defineProperty(process, 'report', {
         configurable: true,
         value: { getReport: () => ({ sharedObjects }) },
     });
     try {
         return require('../../binding.js');
     } finally {
-        Object.defineProperty(process, 'report', original);
+        Reflect.defineProperty(process, 'report', original);
     }
 }
 
@@ -165,7 +167,7 @@ function reasonsOf(/** @type {any} */ error) {
  * @param {ErrorOptions} [options]
  */
 function bindingError(message, options) {
-    return Object.assign(new Error(message, options), { code: 'ERR_NATIVE_BINDING' });
+    return withErrorCode(new Error(message, options), 'ERR_NATIVE_BINDING');
 }
 
 exports.loadBinding = loadBinding;

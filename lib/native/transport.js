@@ -9,7 +9,9 @@ const { oneLine } = require('../util/logger.js');
 const { now } = require('../util/time.js');
 const { callUser, inEmptyContext } = require('../util/user-code.js');
 const { ENDING_ADVICE, watchProcessEnd } = require('./process-end.js');
+const { DeferredEvents } = require('./deferred-events.js');
 const { Dispatcher } = require('./dispatcher.js');
+const { withErrorCode } = require('../util/codes.js');
 
 /** @import { Receiver, TransportSink } from './types.js' */
 /** @import { Server } from '../util/server.js' */
@@ -31,7 +33,7 @@ const { Dispatcher } = require('./dispatcher.js');
  *     void} onCircuit - the circuit breaker of a broker has opened or closed
  * @property {(error: SendError, count: number, firstTicket: number) => void} onFailed - a batch of
  *     messages has failed
- * @property {(code: string) => void} onNotice - the transport has a line for the log
+ * @property {(code: import('../util/codes.js').LogCode) => void} onNotice - the transport has a line for the log
  * @property {() => void} onUnused - the last hold is released, and the transport is about to close
  */
 
@@ -88,6 +90,7 @@ class Transport {
      * @type {Map<number, (error: SendError) => void>}
      */
     #errorHandlers = new Map();
+    #events = new DeferredEvents();
     #exitHook;
     #holds = { lease: 0, queue: 0, request: 0 };
     #isEndOfTurnScheduled = false;
@@ -136,7 +139,7 @@ class Transport {
                 }
                 // This blocks while the last messages are sent and the leases end: see ../process-end.js.
                 this.native.shutDownNow(timeoutMs, isError);
-                while (this.#takeEvents()) {
+                while (this.fetchEvents()) {
                     // Reports the messages that have failed. The loop ends, since no new events
                     // arrive.
                 }
@@ -297,12 +300,12 @@ class Transport {
 
     /** The bridge calls this. Returns whether more events are left. */
     fetchEvents() {
-        // The dispatcher runs each message in an immediate, which inherits from this context.
-        return inEmptyContext(this.#takeEvents);
-    }
+        const hasMore = this.native.takeEvents(this.#deferredSink);
 
-    /** @type {() => boolean} */
-    #takeEvents = () => this.native.takeEvents(this.#sink);
+        // The dispatcher runs each message in an immediate, which inherits from this context.
+        inEmptyContext(() => this.#events.deliver());
+        return hasMore;
+    }
 
     /**
      * Tells the native transport when this turn of the event loop has ended. The transport can then
@@ -428,6 +431,8 @@ class Transport {
         },
     };
 
+    #deferredSink = this.#events.deferAll(this.#sink);
+
     /**
      * Reports a failed message exactly once: to its `onError`, or else by rejecting its `send()`.
      */
@@ -451,7 +456,10 @@ function sendError(code, subject, cause) {
         `${ERROR_PREFIXES[code]} ${subject}: ${oneLine(cause, MAX_LINE_LENGTH)}`,
     );
 
-    return Object.assign(error, { cause: new Error(oneLine(cause, MAX_LINE_LENGTH)), code });
+    return withErrorCode(
+        Object.assign(error, { cause: new Error(oneLine(cause, MAX_LINE_LENGTH)) }),
+        code,
+    );
 }
 
 module.exports = { Transport, nextTicket };

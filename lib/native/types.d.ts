@@ -2,6 +2,7 @@
 
 import type { CircuitCause, SendError } from '../../index.js';
 import type { Source } from '../queue/late-calls.js';
+import type { LogCode } from '../util/codes.js';
 
 /** Gets the events of a native transport. `crates/transport/src/api.rs` explains each of them. */
 export interface TransportSink {
@@ -39,7 +40,7 @@ export interface TransportSink {
     onReceiverFailed(receiver: number, step: string, message: string): void;
     onLog(
         level: 'info' | 'warn' | 'error',
-        code: string,
+        code: LogCode,
         subject: string,
         message: string,
         count: number,
@@ -68,7 +69,7 @@ export interface Receiver {
 export type ReportError = (
     error: unknown,
     step: string,
-    logLine?: { code: string; message: string },
+    logLine?: { code: LogCode; message: string },
 ) => void;
 
 /** The options of a queue that this package reads. Some of them exist only in newer cores. */

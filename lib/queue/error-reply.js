@@ -5,6 +5,7 @@
 // an error instead. crates/transport/src/packet.rs makes a similar reply for a dead letter.
 
 const { errorText, oneLine } = require('../util/logger.js');
+const { withErrorCode } = require('../util/codes.js');
 
 /**
  * The reply to send in place of a message that cannot be encoded.
@@ -28,7 +29,10 @@ function errorReply(service, to, message, cause) {
     return {
         to: message.to,
         data: null,
-        error: { code: 'ERR_UNSENDABLE_REPLY', message: text, stack: '', method: name, args: '' },
+        error: withErrorCode(
+            { message: text, stack: '', method: name, args: '' },
+            'ERR_UNSENDABLE_REPLY',
+        ),
         request: { from, method: name, args: [] },
     };
 }

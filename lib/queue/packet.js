@@ -8,6 +8,7 @@ const { isUtf8 } = require('node:buffer');
 const zlib = require('node:zlib');
 
 const { loadBinding } = require('../native/load.js');
+const { withErrorCode } = require('../util/codes.js');
 
 /**
  * The default of the option `maxMessageBytes`. Decoding needs up to four times the size of a
@@ -53,7 +54,7 @@ function checkSize(text, maxBytes) {
     if (bytes > maxBytes) {
         const problem = `the message has ${bytes} bytes, but the option "maxMessageBytes" is ${maxBytes}`;
 
-        throw Object.assign(new RangeError(problem), { code: 'ERR_MESSAGE_TOO_LARGE' });
+        throw withErrorCode(new RangeError(problem), 'ERR_MESSAGE_TOO_LARGE');
     }
     return text;
 }

@@ -9,6 +9,7 @@ const { join, resolve } = require('node:path');
 
 const { debug } = require('../util/debug.js');
 const { oldCoreAdvice } = require('../util/old-core.js');
+const { withErrorCode } = require('../util/codes.js');
 
 /** @typedef {typeof import('../../index.js').clusterOptions} ClusterOptions */
 
@@ -120,7 +121,7 @@ function locate(name, from) {
 function registerError(/** @type {string} */ reason) {
     const error = new Error(`imqueue-udp-cluster/register cannot work: ${reason}`);
 
-    return Object.assign(error, { code: 'ERR_REGISTER' });
+    return withErrorCode(error, 'ERR_REGISTER');
 }
 
 module.exports = { findCores, wrapCreate };

@@ -6,6 +6,8 @@ const { existsSync } = require('node:fs');
 const { homedir } = require('node:os');
 const { join } = require('node:path');
 
+const { withErrorCode } = require('../util/codes.js');
+
 /** Where the command `dev` unpacks a Redis, if none is installed. */
 const USER_CACHE = join(homedir(), '.cache', 'imqueue-udp-cluster');
 
@@ -43,9 +45,10 @@ function findServer(server) {
     const [, install = 'conda install -c conda-forge redis-server'] =
         Object.entries(INSTALL_COMMANDS).find(([file]) => existsSync(file)) ?? [];
 
-    throw Object.assign(new Error(`${problem} To install Redis:\n\n    ${install}\n`), {
-        code: 'ERR_NO_REDIS_SERVER',
-    });
+    throw withErrorCode(
+        new Error(`${problem} To install Redis:\n\n    ${install}\n`),
+        'ERR_NO_REDIS_SERVER',
+    );
 }
 
 module.exports = { USER_CACHE, findServer };

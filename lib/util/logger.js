@@ -9,9 +9,10 @@ const { clearTimeout, setTimeout } = require('node:timers');
 
 const { inEmptyContext } = require('./user-code.js');
 
+/** @import { LogCode } from './codes.js' */
 /** @typedef {'info' | 'warn' | 'error'} Level */
 /** @typedef {import('../../index.js').Logger} Logger */
-/** @typedef {(level: Level, code: string, message: string) => void} Report - writes to the log */
+/** @typedef {(level: Level, code: LogCode, message: string) => void} Report - writes to the log */
 
 /** Programs can subscribe to this channel to get each line as a `Notice` (see index.d.ts). */
 const notices = channel('imqueue-udp-cluster:notice');
@@ -40,7 +41,7 @@ const recentLines = new WeakMap();
 
 /**
  * @typedef {object} Held - the lines with one code and subject that are held back in this minute
- * @property {string} code
+ * @property {LogCode} code
  * @property {number} count - how many lines are held back
  * @property {number} messages - how many messages of queues those lines were about
  * @property {Level} level - the level of the newest line
@@ -73,8 +74,7 @@ class ThrottledLogger {
      * Writes a line now.
      *
      * @param {Level} level
-     * @param {string} code - names the kind of line. A warning or an error needs a section
-     *     with this heading in docs/troubleshooting.md
+     * @param {LogCode} code
      * @param {string} message
      */
     write(level, code, message) {
@@ -99,7 +99,7 @@ class ThrottledLogger {
      * others.
      *
      * @param {Level} level
-     * @param {string} code - from a fixed set, since each code is remembered
+     * @param {LogCode} code
      * @param {string} message
      * @param {string} [subject] - such as a broker. Lines with different subjects are throttled
      *     separately
@@ -176,7 +176,7 @@ class ThrottledLogger {
 }
 
 /** Ends a warning or an error with its code, which is a heading in docs/troubleshooting.md. */
-function withCode(/** @type {string} */ line, /** @type {string} */ code) {
+function withCode(/** @type {string} */ line, /** @type {LogCode} */ code) {
     return `${line} [${code}]`;
 }
 

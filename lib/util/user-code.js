@@ -16,7 +16,8 @@ function createContext() {
     const context = new AsyncResource('RustUDPClusterManager', { requireManualDestroy: true });
 
     // The context still works after this, and Jest no longer lists it as an open handle.
-    return context.emitDestroy();
+    context.emitDestroy();
+    return context;
 }
 
 /**

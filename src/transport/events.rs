@@ -107,7 +107,13 @@ pub(super) fn deliver(env: &Env, sink: &Object<'_>, event: Event) -> Result<()> 
         } => call(
             sink,
             "onLog",
-            (level.as_str(), code, &*subject, message, count as i64),
+            (
+                level.as_str(),
+                code.as_str(),
+                &*subject,
+                message,
+                count as i64,
+            ),
         ),
     }
 }

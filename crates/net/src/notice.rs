@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use imqueue_membership::AuthError;
+use strum::{IntoStaticStr, VariantNames};
 
 use crate::key_file::KeyFileError;
 use crate::loopback::is_relayed;
@@ -32,7 +33,8 @@ impl Level {
 }
 
 /// What a [`Notice`] reports.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, IntoStaticStr, PartialEq, VariantNames)]
+#[strum(serialize_all = "camelCase")]
 #[non_exhaustive]
 pub enum NoticeCode {
     /// The first announcement was sent.
@@ -88,33 +90,19 @@ pub enum NoticeCode {
 impl NoticeCode {
     /// The stable name that JavaScript sees. Rate limits use this name as their key, because a sender cannot vary the
     /// name.
-    pub const fn as_str(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
-            Self::Announced => "announced",
-            Self::BindFailed => "bindFailed",
-            Self::Failed => "failed",
-            Self::Flapping => "flapping",
-            Self::FleetEmpty => "fleetEmpty",
-            Self::FleetFound => "fleetFound",
-            Self::FleetFull => "fleetFull",
-            Self::InterfaceFound => "interfaceFound",
-            Self::InterfaceMissing => "interfaceMissing",
-            Self::KeyFile => "keyFile",
-            Self::KeyRemoved => "keyRemoved",
-            Self::Keys => "keys",
-            Self::Listening => "listening",
-            Self::LongInterval => "longInterval",
-            Self::NameChanged => "nameChanged",
-            Self::NothingHeard => "nothingHeard",
-            Self::Panicked => "panicked",
-            Self::Polling => "polling",
-            Self::ReceiveFailed => "receiveFailed",
-            Self::Recovered => "recovered",
-            Self::RelayFailed => "relayFailed",
-            Self::Stopped => "stopped",
-            Self::Unreadable => "unreadable",
             Self::Unauthenticated(error) => AuthError::CODES[error.index()],
+            _ => self.into(),
         }
+    }
+
+    /// Every name that [`as_str`](Self::as_str) can return.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        let plain = Self::VARIANTS
+            .iter()
+            .filter(|name| **name != "unauthenticated");
+        plain.copied().chain(AuthError::CODES)
     }
 }
 

@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::{ConnectionAddr, ConnectionInfo, Tls, describe_tls_error};
+use crate::{ConnectionAddr, ConnectionInfo, RedisErrorKind, Tls, describe_tls_error};
 
 /// The default limit for one reply. Anybody can announce a server whose reply never ends, and the `redis` crate would
 /// buffer that reply without a limit.
@@ -49,17 +49,12 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// Whether this is an error reply that begins with this word.
-    pub fn is(&self, word: &str) -> bool {
-        matches!(self, Self::Reply { code, .. } if code == word)
-    }
-
-    /// Whether the ACL, `rename-command` or a proxy forbids this one command.
-    pub fn is_forbidden(&self) -> bool {
-        let text = self.to_string().to_lowercase();
-        self.is("NOPERM")
-            || text.contains("unknown command")
-            || text.contains("unsupported command")
+    /// What the error reply means, or `Other` if this is not a reply.
+    pub fn kind(&self) -> RedisErrorKind {
+        match self {
+            Self::Reply { .. } => RedisErrorKind::of(&self.to_string()),
+            _ => RedisErrorKind::Other,
+        }
     }
 }
 
@@ -111,7 +106,7 @@ pub fn without_password(error: &str, password: &str) -> String {
     let start = String::from_iter(password.chars().take(4));
     if error.starts_with(WRONG_PASSWORD) {
         format!("{WRONG_PASSWORD} or user is disabled.")
-    } else if error.to_lowercase().contains("unknown command") {
+    } else if RedisErrorKind::of(error) == RedisErrorKind::UnknownCommand {
         "ERR unknown command 'AUTH'".into()
     } else if !start.is_empty() && error.contains(&start) {
         "ERR the login was refused. The reply is not shown, since it may repeat the password".into()
@@ -200,7 +195,7 @@ impl Connection {
         command: &Cmd,
     ) -> Result<Option<T>, ClientError> {
         match self.query(command).await {
-            Err(error) if error.is_forbidden() => Ok(None),
+            Err(error) if error.kind().is_forbidden() => Ok(None),
             result => result.map(Some),
         }
     }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use imqueue_redis::Tls;
 use imqueue_udp_net::Level;
 
+use crate::log_code::LogCode;
 use crate::{
     Cause, CircuitState, Config, Counters, Failure, HandlerOutcome, LeaseLimits, OutboxStats,
     Presence, QueueStats,
@@ -318,7 +319,7 @@ pub enum Event {
         /// The log level.
         level: Level,
         /// Identifies the kind of line. docs/troubleshooting.md has a section for each code.
-        code: &'static str,
+        code: LogCode,
         /// Lines with different subjects are throttled separately.
         subject: Arc<str>,
         /// The text of the line. The text may quote an error reply of a broker, with any characters.

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use futures_util::future::select_ok;
 use imqueue_redis::keys::{ClientName, scratch_key};
-use imqueue_redis::{Stream, describe_tls_error};
+use imqueue_redis::{RedisErrorKind, Stream, describe_tls_error};
 use redis::{Cmd, cmd};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::coop;
@@ -224,7 +224,9 @@ impl Connection {
         }
         match reply.error() {
             // Some providers end a login, but leave its connection open. Only a new connection logs in again.
-            Some(error) if error.starts_with("NOAUTH") => Err(io::Error::other(error)),
+            Some(error) if RedisErrorKind::of(error) == RedisErrorKind::PasswordMissing => {
+                Err(io::Error::other(error))
+            }
             _ if mem::take(&mut self.skips_reply) => Ok(None),
             _ => Ok(Some(reply)),
         }

@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use crate::broker::Broker;
 use crate::connection::describe;
 use crate::leases::{LeaseAction, LeaseId, LeaseTable};
+use crate::log_code::LogCode;
 use crate::login::CredentialsProvider;
 use crate::mailbox::Mailbox;
 use crate::receiver::{Link, Receiver};
@@ -144,7 +145,7 @@ impl Context {
                 "a bug in the transport, which goes on: {}",
                 panic_text(&*panic)
             );
-            self.log(Level::Error, "panic", message, 0);
+            self.log(Level::Error, LogCode::Panic, message, 0);
         };
         result.map_err(report).ok()
     }
@@ -268,7 +269,7 @@ impl Context {
     }
 
     /// Writes a line to the user's log. `count` is the number of messages that the line is about.
-    pub(crate) fn log(&self, level: Level, code: &'static str, message: String, count: u64) {
+    pub(crate) fn log(&self, level: Level, code: LogCode, message: String, count: u64) {
         self.emit(Event::Log {
             level,
             code,
@@ -293,7 +294,7 @@ impl Context {
             );
             self.emit(Event::Log {
                 level: Level::Warn,
-                code: "commandForbidden",
+                code: LogCode::CommandForbidden,
                 subject: commands.into(),
                 message,
                 count: 0,
@@ -314,17 +315,11 @@ impl Context {
             "{}: {queue} has got {bytes} bytes in one message, but \"maxMessageBytes\" is {limit}. {consequence}",
             broker.endpoint
         );
-        self.log(Level::Error, "messageTooLarge", message, 1);
+        self.log(Level::Error, LogCode::MessageTooLarge, message, 1);
     }
 
     /// Writes a line about one broker to the user's log. The lines of different brokers are throttled separately.
-    pub(crate) fn log_about(
-        &self,
-        broker: &Broker,
-        level: Level,
-        code: &'static str,
-        text: String,
-    ) {
+    pub(crate) fn log_about(&self, broker: &Broker, level: Level, code: LogCode, text: String) {
         let subject = Arc::clone(&broker.endpoint);
         self.emit(Event::Log {
             level,
@@ -340,7 +335,7 @@ impl Context {
         broker.note_error(&problem);
         self.last_failure
             .replace(Some(format!("{}: {problem}", broker.endpoint)));
-        self.log_about(broker, Level::Warn, "connectionFailed", problem);
+        self.log_about(broker, Level::Warn, LogCode::ConnectionFailed, problem);
     }
 
     /// Says why no broker can be used, for the text of an error.

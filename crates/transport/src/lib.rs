@@ -17,8 +17,8 @@
 //! | `context.rs` | what the tasks share |
 //! | `broker/`, `receiver.rs`, `delay.rs` | the state of a broker and of a receiver, and their commands |
 //! | `leases/` | owns each message that was read: `safeDelivery`, `concurrency`, timeouts and duplicates. Its rules do no I/O |
-//! | `connection.rs`, `login.rs`, `resp.rs`, `resolver.rs` | sockets, passwords and tokens, the replies of Redis, and names |
-//! | `api.rs`, `mailbox.rs` | commands and events, and how they cross between the threads |
+//! | `connection.rs`, `login.rs`, `resp.rs`, `reply_errors.rs`, `resolver.rs` | sockets, passwords and tokens, the replies of Redis, and names |
+//! | `api.rs`, `log_code.rs`, `mailbox.rs` | commands and events, and how they cross between the threads |
 //! | `routing/` | decides which broker gets a message, and when a message is sent again. It does no I/O |
 //! | `packet.rs`, `recent.rs` | the mark of a repeated request, the error for a dead letter, and a map with a limit |
 //! | `scripts/`, `system/` | Lua scripts, and all that comes from the operating system |
@@ -64,11 +64,13 @@ mod context;
 mod delay;
 mod handle;
 mod leases;
+mod log_code;
 mod login;
 mod mailbox;
 mod packet;
 mod receiver;
 mod recent;
+mod reply_errors;
 mod resolver;
 mod resp;
 mod routing;
@@ -86,5 +88,6 @@ pub use api::{
 };
 pub use handle::Transport;
 pub use leases::{HandlerOutcome, LeaseLimits, QueueStats};
+pub use log_code::LogCode;
 pub use packet::decompress_zstd;
 pub use routing::{Cause, CircuitState, Config, Counters, Failure, OutboxStats, Presence};

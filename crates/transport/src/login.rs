@@ -18,13 +18,14 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use imqueue_redis::without_password;
+use imqueue_redis::{RedisErrorKind, without_password};
 use imqueue_udp_net::Level;
 use redis::{Cmd, cmd};
 use tokio::sync::oneshot;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::log_code::LogCode;
 use crate::mailbox::Mailbox;
 use crate::resp::Reply;
 use crate::{Credentials, CredentialsQuery, Event, Login};
@@ -71,7 +72,7 @@ impl Token {
     /// is no error.
     pub(crate) fn refusal_in(&self, reply: &Reply) -> Option<String> {
         let error = reply.error()?;
-        (!error.contains("without any password configured"))
+        (!reply.is_error(RedisErrorKind::PasswordNotNeeded))
             .then(|| without_password(error, &self.credentials.password))
     }
 
@@ -186,13 +187,13 @@ impl BrokerLogin {
             }
             Err(problem) => {
                 let problem = format!("the function \"credentials\" {problem}");
-                self.warn("credentialsFailed", &problem);
+                self.warn(LogCode::CredentialsFailed, &problem);
                 Err(io::Error::other(problem))
             }
         }
     }
 
-    fn warn(&self, code: &'static str, problem: &str) {
+    fn warn(&self, code: LogCode, problem: &str) {
         self.provider.mailbox.emit(Event::Log {
             level: Level::Warn,
             code,
@@ -242,7 +243,7 @@ impl Renewal {
             return Self::of(&self.login, sent);
         };
         let problem = format!("Redis refuses the renewed credentials ({refusal})");
-        self.login.warn("credentialsRefused", &problem);
+        self.login.warn(LogCode::CredentialsRefused, &problem);
         self.login.on_refused();
         Some(Self::until(self.login, self.expires_at))
     }

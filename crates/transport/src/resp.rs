@@ -233,29 +233,12 @@ impl Reply {
             }
     }
 
-    /// Whether an ACL or `rename-command` forbids the command, or a command inside its script.
-    pub(crate) fn is_forbidden(&self) -> bool {
-        let signs = [
-            "NOPERM",
-            "unknown command",
-            "Unknown Redis command",
-            "can't run this command",
-            "ACL failure",
-        ];
-        self.error()
-            .is_some_and(|error| signs.iter().any(|sign| error.contains(sign)))
-    }
-
     pub(crate) fn error(&self) -> Option<&str> {
         if let Self::Error(error) = self {
             Some(error)
         } else {
             None
         }
-    }
-
-    pub(crate) fn is_out_of_memory(&self) -> bool {
-        self.error().is_some_and(|error| error.starts_with("OOM"))
     }
 
     /// A field in the reply to INFO.

@@ -30,19 +30,22 @@ const TIMEOUT_MS = 2000;
 
 const NEEDS_HASH_TAG = 'is in cluster mode, so the prefix must be a hash tag, such as "{imq}"';
 
+const UNKNOWN_COMMAND = /(unknown|unsupported) (sub|Redis )?command/i;
+
+/** Before Redis 7, this precedes the error of a command inside a script. */
+const SCRIPT_ERROR_PREFIX = /^ERR Error running script \(.*?\): (@user_script: ?\d+: )+-?/;
+
 /**
  * The known faults: a pattern for the error of Redis or of the system, our code, and our text.
+ * `__test__/fixtures/redis-errors.json` keeps these in line with the Rust code.
  *
  * @type {[RegExp, string, string][]}
  */
 const FAULTS = [
     [/^NOAUTH/, 'passwordMissing', 'needs a password'],
     [/^WRONGPASS|invalid password/, 'passwordWrong', 'refuses the password or the user'],
-    [
-        /^NOPERM|^ERR (unknown (sub)?command|Unknown Redis command|The user|ACL)/i,
-        'forbidden',
-        'forbids COMMAND',
-    ],
+    [/^NOPERM|^(ERR )?(The user executing|ACL)/, 'forbidden', 'forbids COMMAND'],
+    [UNKNOWN_COMMAND, 'forbidden', 'forbids COMMAND'],
     [/^DENIED/, 'protected', 'is in protected mode'],
     [/^OOM/, 'memoryFull', 'is full (maxmemory)'],
     [/^MISCONF/, 'cannotSave', 'cannot save, and refuses writes'],
@@ -91,7 +94,7 @@ class BrokerError extends Error {
         const whole = String(cause.message || cause.code || cause);
         const [, inScript, inner = whole] =
             /\b([A-Z]{1,20}) fails: <([^>]{1,500})>/.exec(whole) ?? [];
-        const reason = oneLine(inner);
+        const reason = oneLine(inner.replace(SCRIPT_ERROR_PREFIX, ''));
         const [, code = 'other', text = 'fails COMMAND: REASON'] =
             FAULTS.find(([pattern]) => pattern.test(reason)) ?? [];
 
@@ -106,7 +109,7 @@ class BrokerError extends Error {
         /**
          * Whether Redis lacks the command, because Redis is too old, or the command was removed.
          */
-        this.isUnknownCommand = /^ERR unknown (sub|Redis )?command/i.test(reason);
+        this.isUnknownCommand = UNKNOWN_COMMAND.test(reason);
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use backon::ExponentialBackoff;
 use futures_util::future::join_all;
 use imqueue_membership::{Change, Signatures, Transport};
-use imqueue_redis::{ConnectionAddr, ConnectionInfo, backoff};
+use imqueue_redis::{ConnectionAddr, ConnectionInfo, RedisErrorKind, backoff};
 use imqueue_udp_net::{Level, Listener, ListenerOptions, StartError};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -314,7 +314,14 @@ impl Peers {
                 return WriteOutcome::Written;
             }
             Ok(false) => {}
-            Err(TargetError::Client(error)) if error.is("WRONGTYPE") || error.is("NOPERM") => {
+            Err(TargetError::Client(error))
+                if matches!(
+                    error.kind(),
+                    RedisErrorKind::WrongType
+                        | RedisErrorKind::KeyDenied
+                        | RedisErrorKind::CommandDenied
+                ) =>
+            {
                 log::warn_once(&format!("{} refuses {key}: {error}", peer.info.addr));
                 peer.refused_keys.insert(key.to_owned());
             }

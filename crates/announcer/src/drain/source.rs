@@ -6,7 +6,7 @@ use imqueue_broker::drain::{
     DRAINED_KEY, INDEX_KEY, LEAVING_KEY, LOCK_KEY, STAGED_PREFIX, recover_args,
 };
 use imqueue_redis::keys::ClientName;
-use imqueue_redis::{ClientError, Connection, ConnectionInfo, with_timeout};
+use imqueue_redis::{ClientError, Connection, ConnectionInfo, RedisErrorKind, with_timeout};
 use redis::{Cmd, FromRedisValue, InfoDict, ToRedisArgs, cmd};
 use thiserror::Error;
 use tracing::warn;
@@ -41,11 +41,10 @@ impl SourceError {
     pub(super) fn is_transient(&self) -> bool {
         match self {
             Self::Locked | Self::Client(ClientError::Timeout(_) | ClientError::Closed) => true,
-            Self::Client(error) => {
-                error.is("BUSY")
-                    || error.is("LOADING")
-                    || error.to_string().contains("max number of clients")
-            }
+            Self::Client(error) => matches!(
+                error.kind(),
+                RedisErrorKind::Busy | RedisErrorKind::Loading | RedisErrorKind::MaxClients
+            ),
             Self::Restarted | Self::Evicted => false,
         }
     }
@@ -209,11 +208,11 @@ impl Source {
             phase.value(&self.run_id),
         ));
         let has_lock: bool = match self.query(&command).await {
-            // Before Redis 7, the code is in the middle of the error of a script.
-            Err(error)
-                if ["MISCONF", "NOREPLICAS"]
-                    .iter()
-                    .any(|code| error.to_string().contains(code)) =>
+            Err(SourceError::Client(error))
+                if matches!(
+                    error.kind(),
+                    RedisErrorKind::CannotSave | RedisErrorKind::NoReplicas
+                ) =>
             {
                 self.allow_writes().await.or(Err(error))?;
                 self.query(&command).await?
@@ -337,7 +336,7 @@ impl Source {
     /// which would be lost. So while Redis is leaving, this method also unblocks such readers.
     pub(super) async fn clients(&mut self) -> Result<Option<Vec<ClientName>>> {
         let list: Vec<u8> = match self.query(cmd("CLIENT").arg("LIST")).await {
-            Err(SourceError::Client(error)) if error.is_forbidden() => {
+            Err(SourceError::Client(error)) if error.kind().is_forbidden() => {
                 log::warn_once(&format!("cannot see which workers are running: {error}"));
                 return Ok(None);
             }

@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use imqueue_broker::drain::{LEAVING_KEY, RECOVERY_INTERVAL, recover_args, recovery_report};
 use imqueue_broker::{HealthStatus, broker_id};
-use imqueue_redis::{ClientError, Connection, ConnectionInfo, backoff, with_timeout};
+use imqueue_redis::{
+    ClientError, Connection, ConnectionInfo, RedisErrorKind, backoff, with_timeout,
+};
 use imqueue_udp_net::Level;
 use redis::{InfoDict, Value, cmd};
 use tokio::sync::watch;
@@ -85,7 +87,7 @@ impl Probe {
         loop {
             match self.check().await {
                 // A script blocks Redis. Try again until the timeout, so that `BUSY` counts as no reply.
-                Err(error) if error.is("BUSY") => sleep(RETRY_DELAY).await,
+                Err(error) if error.kind() == RedisErrorKind::Busy => sleep(RETRY_DELAY).await,
                 Err(ClientError::Closed) if reconnects < RECONNECTS && !self.id.is_nil() => {
                     reconnects += 1;
                     sleep(RECONNECT_DELAY).await;
@@ -137,7 +139,7 @@ impl Probe {
         let is_first = self.id.is_nil();
         let stopped = || HealthStatus::Stopped(format!("it cannot be reached: {error}"));
         match error {
-            ClientError::Reply { .. } if error.is("LOADING") => HealthStatus::Loading,
+            _ if error.kind() == RedisErrorKind::Loading => HealthStatus::Loading,
             ClientError::Reply { .. } => HealthStatus::Refused(format!("it replies: {error}")),
             ClientError::Timeout(_) if is_first && self.redis.uses_tls => {
                 HealthStatus::Unreachable(format!("{error} (does this Redis use TLS?)"))
@@ -181,7 +183,7 @@ impl Probe {
                 self.recovery_cursor = cursor;
                 recovery_report(&count).inspect(|report| warn!("{report}"));
             }
-            Err(error @ ClientError::Reply { .. }) if !error.is("BUSY") => {
+            Err(error @ ClientError::Reply { .. }) if error.kind() != RedisErrorKind::Busy => {
                 log::warn_once(&format!(
                     "if a drain is killed, the sidecar cannot put its messages back (see --help for the ACL): {error}"
                 ))

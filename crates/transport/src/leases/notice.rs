@@ -5,6 +5,8 @@ use std::time::Duration;
 use imqueue_redis::keys::dead_letter_key;
 use imqueue_udp_net::Level;
 
+use crate::log_code::LogCode;
+
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Notice {
     /// Another consumer has ended without returning its leases.
@@ -33,7 +35,7 @@ impl Notice {
     }
 
     /// The level, the code and the text of the line.
-    pub(crate) fn describe(self, queue: &str, count: usize) -> (Level, &'static str, String) {
+    pub(crate) fn describe(self, queue: &str, count: usize) -> (Level, LogCode, String) {
         let some = |noun: &str| match count {
             1 => format!("1 {noun} of {queue}"),
             _ => format!("{count} {noun}s of {queue}"),
@@ -45,7 +47,7 @@ impl Notice {
                     "a consumer has vanished, so {} will run again",
                     some("message")
                 );
-                (Level::Warn, "leasesReturned", text)
+                (Level::Warn, LogCode::LeasesReturned, text)
             }
             Self::TimedOut { after, is_retried } => {
                 let consequence = match is_retried {
@@ -57,41 +59,41 @@ impl Notice {
                     some("handler"),
                     after.as_millis()
                 );
-                (Level::Warn, "handlerTimeout", text)
+                (Level::Warn, LogCode::HandlerTimeout, text)
             }
             Self::TooManyCrashes => {
                 let text = format!(
                     "moved {} to {dead_letters}, after five crashes or timeouts",
                     some("message")
                 );
-                (Level::Error, "deadLetter", text)
+                (Level::Error, LogCode::DeadLetter, text)
             }
             Self::Undecodable => {
                 let text = format!(
                     "moved {} that cannot be decoded to {dead_letters}",
                     some("packet")
                 );
-                (Level::Error, "deadLetter", text)
+                (Level::Error, LogCode::DeadLetter, text)
             }
             Self::Lost => {
                 let text = format!(
                     "lost {}: the broker is gone or has restarted, or another consumer has taken over. Such a message may run twice, or may not survive a crash of this process",
                     some("lease")
                 );
-                (Level::Warn, "leaseLost", text)
+                (Level::Warn, LogCode::LeaseLost, text)
             }
             Self::LeftBehind => {
                 let text = format!(
                     "could not return {} before the end. If the broker still has such a lease, another consumer returns the message",
                     some("lease")
                 );
-                (Level::Warn, "leasesLeft", text)
+                (Level::Warn, LogCode::LeasesLeft, text)
             }
             Self::AllSlotsBusy => {
                 let text = format!(
                     "{queue} is at its concurrency limit of {count}, and no handler has ended for a minute. The handlers may hang, or may wait for calls to their own service"
                 );
-                (Level::Warn, "slotsBusy", text)
+                (Level::Warn, LogCode::SlotsBusy, text)
             }
         }
     }

@@ -7,6 +7,7 @@
 use std::mem;
 use std::rc::Rc;
 
+use imqueue_redis::RedisErrorKind;
 use imqueue_redis::keys::is_reply_queue;
 use tracing::debug;
 
@@ -86,7 +87,10 @@ impl Router {
             {
                 // Nobody can send a reply again, and its caller would wait for ever.
                 let is_reply = is_reply_queue(batch.key()) && batch.messages[0].delay.is_none();
-                if is_reply && !batch.is_forced && refusal.starts_with("OOM") {
+                if is_reply
+                    && !batch.is_forced
+                    && RedisErrorKind::of(&refusal) == RedisErrorKind::OutOfMemory
+                {
                     batch.is_forced = true;
                     batch.refused_by.clear();
                     return self.retry_one(batch, now);
@@ -376,18 +380,16 @@ impl Router {
     }
 }
 
-/// Whether an error reply says that another Redis is the primary for our keys, as after a failover. In cluster mode,
-/// a replica says MOVED.
+/// Whether an error reply says that another Redis is the primary for our keys, as after a failover.
 pub(crate) fn is_not_primary(error: &str) -> bool {
-    ["READONLY", "MASTERDOWN", "MOVED"]
-        .iter()
-        .any(|code| error.starts_with(code))
+    RedisErrorKind::of(error) == RedisErrorKind::NotPrimary
 }
 
 /// Whether an error reply is about this key or this packet only. The broker may still take other writes, so its
 /// circuit stays closed.
-pub(crate) fn is_fault_of_request(error: &str) -> bool {
-    error.starts_with("WRONGTYPE")
-        || error.starts_with("ERR Protocol error")
-        || (error.starts_with("NOPERM") && error.contains("to access"))
+fn is_fault_of_request(error: &str) -> bool {
+    matches!(
+        RedisErrorKind::of(error),
+        RedisErrorKind::KeyDenied | RedisErrorKind::Protocol | RedisErrorKind::WrongType
+    )
 }

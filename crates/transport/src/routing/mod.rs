@@ -42,7 +42,7 @@ pub(crate) use backlog::{Poll, PollResult};
 pub use broker_record::Counters;
 pub use circuit::{Cause, CircuitState};
 pub use config::Config;
-pub(crate) use failures::{is_fault_of_request, is_not_primary};
+pub(crate) use failures::is_not_primary;
 pub(crate) use health::Health;
 pub(crate) use message::{Call, CallId, Delay, Message};
 pub(crate) use open_calls::DrainState;

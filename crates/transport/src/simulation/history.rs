@@ -8,6 +8,7 @@ use std::{env, fmt};
 
 use super::scenario::{CLIENT, Host, Work};
 use super::{Time, now};
+use crate::log_code::LogCode;
 
 /// The index of a job in the history. Its packet has this number.
 pub(super) type JobId = usize;
@@ -175,7 +176,7 @@ pub(super) struct History {
     /// The periods whose writes a broker has forgotten in a restart.
     pub(super) forgotten_periods: Vec<RangeInclusive<Time>>,
     /// The codes of all lines in the logs of the transports.
-    pub(super) log_codes: BTreeSet<&'static str>,
+    pub(super) log_codes: BTreeSet<LogCode>,
     pub(super) lines: Vec<Line>,
     /// Each with the job that it is about.
     pub(super) violations: Vec<(Option<JobId>, String)>,

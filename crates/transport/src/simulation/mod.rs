@@ -21,8 +21,9 @@
 //! | `process/`, `packet.rs` | stand-ins for `lib/` with rpc, and for the listener of heartbeats |
 //! | `redis/` | the model of Redis, and its comparison with a real one |
 //! | `history.rs`, `checks/` | what has happened, and what must hold |
-//! | `planted.rs` | a planted bug for each check, to show that the check can fail |
+//! | `planted.rs`, `bug.rs` | a planted bug for each check, to show that the check can fail |
 
+mod bug;
 mod checks;
 mod drain;
 mod faults;

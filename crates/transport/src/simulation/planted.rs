@@ -4,31 +4,9 @@
 //! The bugs are planted in the settings, in the stand-in for `lib/`, or in the text of a script. So the transport has
 //! no code for them.
 
-use std::time::Duration;
-
+use super::bug::Bug;
 use super::scenario::{BROKERS, CLIENT, Cut, Data, Death, Fault, Scenario, Work};
-use super::{ms, run, seconds};
-
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Bug {
-    /// A client gives a broker up after this time, instead of 12 s.
-    ResendsAfter(Duration),
-    /// The model of Redis replaces the first text with the second in each script.
-    Script(&'static str, &'static str),
-    /// A service never sends its own calls.
-    DropsInnerCalls,
-    /// From this time, for half a second, the client drops its messages.
-    Drops(Duration),
-    /// The same, but the client gets an error for each.
-    Rejects(Duration),
-    /// From this time, for half a second, the client sends each message twice, under two ids.
-    SendsTwice(Duration),
-    /// The client takes replies, but does not tell its transport.
-    KeepsAnsweredCalls,
-}
-
-/// How long the bugs with a time last.
-pub(super) const BUG_TIME: Duration = ms(500);
+use super::{run, seconds};
 
 /// Whether a bug shows can depend on chance, such as on what a pop held when its connection broke.
 const SEEDS: u64 = 6;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::scenario::{BROKERS, CLIENT, Cut, Data, Death, Fault, SERVICES, Scenario, Work};
 use super::{ms, run, seconds};
+use crate::log_code::LogCode;
 
 /// `expected_log` has codes that some process has to log, and `forbidden_log` those that none may log.
 #[derive(Default)]
@@ -12,8 +13,8 @@ struct Case {
     calls: Vec<Work>,
     faults: Vec<(Fault, Duration)>,
     adjust: Option<fn(&mut Scenario)>,
-    expected_log: &'static [&'static str],
-    forbidden_log: &'static [&'static str],
+    expected_log: &'static [LogCode],
+    forbidden_log: &'static [LogCode],
     dead_letters: usize,
 }
 
@@ -40,13 +41,13 @@ impl Case {
             for code in self.expected_log {
                 assert!(
                     report.log_codes.contains(code),
-                    "seed {seed}: nobody has logged {code}"
+                    "seed {seed}: nobody has logged {code:?}"
                 );
             }
             for code in self.forbidden_log {
                 assert!(
                     !report.log_codes.contains(code),
-                    "seed {seed}: somebody has logged {code}"
+                    "seed {seed}: somebody has logged {code:?}"
                 );
             }
         }
@@ -66,7 +67,7 @@ fn a_rollout_with_long_handlers_delays_no_quick_call() {
     Case {
         calls: calls(12, 30),
         faults: rollouts(1),
-        forbidden_log: &["leasesReturned", "leaseLost"],
+        forbidden_log: &[LogCode::LeasesReturned, LogCode::LeaseLost],
         ..Case::default()
     }
     .check();
@@ -78,7 +79,7 @@ fn a_broker_that_is_cut_off_twice_counts_as_no_crash() {
     Case {
         calls: calls(18, 30),
         faults,
-        forbidden_log: &["leasesReturned"],
+        forbidden_log: &[LogCode::LeasesReturned],
         ..Case::default()
     }
     .check();
@@ -90,7 +91,7 @@ fn a_call_that_never_ends_and_two_deploys_stop_no_service() {
         calls: vec![Work::NeverEnds; 2],
         faults: rollouts(2),
         adjust: Some(|scenario| scenario.handler_timeout = seconds(30)),
-        expected_log: &["handlerTimeout", "deadLetter"],
+        expected_log: &[LogCode::HandlerTimeout, LogCode::DeadLetter],
         dead_letters: 2,
         ..Case::default()
     }
@@ -104,7 +105,7 @@ fn long_calls_survive_a_rollout_of_the_brokers_and_then_one_of_the_service() {
     Case {
         calls: calls(30, 90),
         faults,
-        forbidden_log: &["leaseLost", "leasesLeft"],
+        forbidden_log: &[LogCode::LeaseLost, LogCode::LeasesLeft],
         ..Case::default()
     }
     .check();
@@ -118,7 +119,7 @@ fn a_rollout_of_the_brokers_repeats_no_running_call() {
     Case {
         calls: calls(30, 60),
         faults,
-        forbidden_log: &["leaseLost"],
+        forbidden_log: &[LogCode::LeaseLost],
         ..Case::default()
     }
     .check();
@@ -130,7 +131,7 @@ fn any_number_of_orderly_restarts_makes_no_dead_letter() {
     Case {
         calls: calls(3, 300),
         faults: [rollouts(6), kills].concat(),
-        forbidden_log: &["deadLetter"],
+        forbidden_log: &[LogCode::DeadLetter],
         ..Case::default()
     }
     .check();
@@ -145,7 +146,7 @@ fn two_crashes_delay_no_new_call() {
     Case {
         calls: calls(20, 30),
         faults: faults.collect(),
-        expected_log: &["leasesReturned"],
+        expected_log: &[LogCode::LeasesReturned],
         ..Case::default()
     }
     .check();
@@ -162,7 +163,7 @@ fn a_message_that_kills_its_consumer_becomes_a_dead_letter_alone() {
         Case {
             calls: calls(20, 3),
             faults,
-            expected_log: &["deadLetter"],
+            expected_log: &[LogCode::DeadLetter],
             dead_letters: 1,
             ..Case::default()
         }
@@ -176,7 +177,7 @@ fn a_wrong_clock_takes_no_lease_from_a_living_consumer() {
     Case {
         calls: calls(10, 40),
         faults,
-        forbidden_log: &["leasesReturned"],
+        forbidden_log: &[LogCode::LeasesReturned],
         ..Case::default()
     }
     .check();
@@ -188,7 +189,7 @@ fn leases_work_although_their_own_connection_cannot_open() {
     Case {
         calls: calls(10, 15),
         faults,
-        forbidden_log: &["leasesReturned"],
+        forbidden_log: &[LogCode::LeasesReturned],
         ..Case::default()
     }
     .check();
@@ -218,8 +219,8 @@ fn under_the_acl_of_core_the_messages_of_crashed_consumers_return() {
         calls: calls(5, 10),
         faults: vec![(Fault::Poison(Death::Killed), seconds(1))],
         adjust: Some(|scenario| (scenario.has_core_acl, scenario.redeliver) = (true, false)),
-        expected_log: &["deadLetter"],
-        forbidden_log: &["leaseFailed"],
+        expected_log: &[LogCode::DeadLetter],
+        forbidden_log: &[LogCode::LeaseFailed],
         dead_letters: 1,
     }
     .check();
@@ -234,7 +235,7 @@ fn a_consumer_that_loses_a_lease_logs_that() {
         Case {
             calls: calls(18, 40),
             faults: vec![(fault, seconds(1))],
-            expected_log: &["leaseLost"],
+            expected_log: &[LogCode::LeaseLost],
             ..Case::default()
         }
         .check();
@@ -257,7 +258,7 @@ fn a_host_with_a_broker_and_a_service_loses_no_call() {
         Case {
             calls: calls(18, 10),
             faults: vec![(fault, seconds(1))],
-            expected_log: &["callsResent"],
+            expected_log: &[LogCode::CallsResent],
             ..Case::default()
         }
         .check();
@@ -291,7 +292,7 @@ fn a_crash_after_a_drain_loses_no_waiting_call() {
     Case {
         faults: vec![(Fault::Drain(BROKERS[0]), seconds(5)), (crash, seconds(1))],
         adjust: Some(|scenario| scenario.backlog = 60),
-        expected_log: &["callsResent"],
+        expected_log: &[LogCode::CallsResent],
         ..Case::default()
     }
     .check();
@@ -304,7 +305,7 @@ fn a_rollout_of_the_brokers_repeats_no_waiting_call() {
             .map(|broker| (Fault::Drain(broker), seconds(3)))
             .into(),
         adjust: Some(|scenario| scenario.backlog = 60),
-        forbidden_log: &["callsResent"],
+        forbidden_log: &[LogCode::CallsResent],
         ..Case::default()
     }
     .check();
@@ -318,7 +319,7 @@ fn cleanup_spares_the_replies_of_a_client_that_one_broker_refuses() {
             calls: calls(18, 3),
             faults: vec![(Fault::RefuseClient(BROKERS[0], seconds(90)), seconds(1))],
             adjust: Some(adjust),
-            forbidden_log: &["cleanedUp"],
+            forbidden_log: &[LogCode::CleanedUp],
             ..Case::default()
         }
         .check();
@@ -333,7 +334,7 @@ fn cleanup_deletes_the_replies_of_a_client_that_no_broker_sees_and_its_calls_are
             .map(|broker| (Fault::RefuseClient(broker, seconds(90)), ms(0)))
             .into(),
         adjust: Some(|scenario| scenario.faults_overlap = true),
-        expected_log: &["cleanedUp", "callsResent"],
+        expected_log: &[LogCode::CleanedUp, LogCode::CallsResent],
         ..Case::default()
     }
     .check();
@@ -366,7 +367,7 @@ fn a_cut_of_less_than_10_s_repeats_no_call_that_had_started() {
         Case {
             calls: calls(18, 30),
             faults: vec![(fault, seconds(1))],
-            forbidden_log: &["callsResent"],
+            forbidden_log: &[LogCode::CallsResent],
             ..Case::default()
         }
         .check();
@@ -382,7 +383,7 @@ fn a_client_gives_up_a_broker_that_takes_its_requests_but_refuses_its_reader() {
     Case {
         calls: calls(18, 5),
         faults,
-        expected_log: &["callsResent"],
+        expected_log: &[LogCode::CallsResent],
         ..Case::default()
     }
     .check();
@@ -405,7 +406,7 @@ fn a_suspended_client_whose_replies_were_cleaned_up_sends_its_calls_again() {
     Case {
         calls: calls(30, 5),
         faults: vec![(Fault::SuspendClient(seconds(100)), seconds(1))],
-        expected_log: &["cleanedUp", "callsResent"],
+        expected_log: &[LogCode::CleanedUp, LogCode::CallsResent],
         ..Case::default()
     }
     .check();
@@ -416,7 +417,7 @@ fn a_frozen_client_that_keeps_its_connections_repeats_no_call() {
     Case {
         calls: calls(18, 60),
         faults: vec![(Fault::FreezeProcess(CLIENT, seconds(40)), seconds(1))],
-        forbidden_log: &["callsResent"],
+        forbidden_log: &[LogCode::CallsResent],
         ..Case::default()
     }
     .check();
@@ -436,8 +437,8 @@ fn a_crash_with_many_pages_of_leases_returns_them_all() {
     Case {
         calls: calls(150, 10),
         faults: vec![(Fault::Crash(SERVICES[0], Death::Killed), seconds(1))],
-        expected_log: &["leasesReturned"],
-        forbidden_log: &["leasesStalled"],
+        expected_log: &[LogCode::LeasesReturned],
+        forbidden_log: &[LogCode::LeasesStalled],
         ..Case::default()
     }
     .check();
@@ -448,7 +449,7 @@ fn a_pop_without_a_lease_that_gets_no_reply_is_logged() {
     Case {
         faults: vec![(Fault::SwallowReplies(BROKERS[0], ":reader:"), seconds(70))],
         adjust: Some(|scenario| scenario.safe_delivery = false),
-        expected_log: &["popUnanswered"],
+        expected_log: &[LogCode::PopUnanswered],
         ..Case::default()
     }
     .check();
@@ -459,7 +460,7 @@ fn a_rollout_of_the_brokers_and_the_service_warns_of_no_pop() {
     Case {
         faults: [vec![(Fault::Drain(BROKERS[0]), seconds(3))], rollouts(1)].concat(),
         adjust: Some(|scenario| scenario.safe_delivery = false),
-        forbidden_log: &["popUnanswered"],
+        forbidden_log: &[LogCode::PopUnanswered],
         ..Case::default()
     }
     .check();

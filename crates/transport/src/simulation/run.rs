@@ -13,9 +13,9 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
+use super::bug::Bug;
 use super::checks::{self, Report};
 use super::history::{History, Job, Kind};
-use super::planted::Bug;
 use super::process::{Process, Processes};
 use super::redis::Server;
 use super::scenario::{BROKERS, CLIENT, Fault, Scenario, Work, between};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::planted::Bug;
+use super::bug::Bug;
 use super::{ms, seconds};
 
 pub(super) const BROKERS: [&str; 3] = ["broker0", "broker1", "broker2"];

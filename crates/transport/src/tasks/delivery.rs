@@ -17,6 +17,7 @@ use crate::broker_io::ExecuteError;
 use crate::connection::command;
 use crate::context::Context;
 use crate::leases::{LeaseId, Slot};
+use crate::log_code::LogCode;
 use crate::receiver::{Link, Receiver};
 use crate::resp::Reply;
 use crate::routing::Message;
@@ -252,7 +253,7 @@ impl Deliverer {
                 let problem = format!(
                     "{count} messages of {queue} were put back, but it did not confirm that"
                 );
-                context.log_about(broker, Level::Error, "putBackFailed", problem);
+                context.log_about(broker, Level::Error, LogCode::PutBackFailed, problem);
             }
         }
     }

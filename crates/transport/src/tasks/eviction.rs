@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use crate::broker::Broker;
 use crate::connection::command;
 use crate::context::Context;
+use crate::log_code::LogCode;
 
 /// How often Redis is asked for its count of evicted keys. The warning is not urgent, and each process asks each
 /// broker.
@@ -34,7 +35,7 @@ pub(crate) async fn watch(context: &Context, broker: &Broker) {
                 let problem = format!(
                     "Redis has evicted {count} keys since its start, so messages may be lost. Its maxmemory-policy is {policy}: set it to noeviction"
                 );
-                context.log_about(broker, Level::Warn, "keysEvicted", problem);
+                context.log_about(broker, Level::Warn, LogCode::KeysEvicted, problem);
             }
             known_count = count;
         }

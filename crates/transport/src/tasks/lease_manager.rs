@@ -20,6 +20,7 @@ use crate::broker_io::Backoff;
 use crate::connection::{Connection, MAX_CONTROL_TEXT_BYTES, describe, even_if_full};
 use crate::context::Context;
 use crate::leases::{Step, StepOutcome};
+use crate::log_code::LogCode;
 use crate::resp::Reply;
 use crate::system::{random, unix_millis};
 
@@ -154,7 +155,7 @@ impl LeaseManager<'_> {
                 describe(error)
             );
             self.context
-                .log_about(self.broker, Level::Warn, "leasesStalled", problem);
+                .log_about(self.broker, Level::Warn, LogCode::LeasesStalled, problem);
         }
     }
 
@@ -256,7 +257,7 @@ impl LeaseManager<'_> {
         } else if let Some(error) = replies.iter().find_map(Reply::error) {
             let problem = format!("it refuses what \"safeDelivery\" needs: {error}");
             self.context
-                .log_about(self.broker, Level::Warn, "leaseFailed", problem);
+                .log_about(self.broker, Level::Warn, LogCode::LeaseFailed, problem);
         }
         Ok(replies)
     }

@@ -17,6 +17,7 @@ use crate::broker::Broker;
 use crate::broker_io::{Backoff, STABLE_AFTER};
 use crate::connection::{command, describe};
 use crate::context::Context;
+use crate::log_code::LogCode;
 use crate::receiver::{Link, Receiver};
 
 impl Receiver {
@@ -103,7 +104,7 @@ impl Receiver {
                             "the subscription of {} was cut, and is open again. Events of the time between are lost",
                             self.queue
                         );
-                        context.log_about(broker, Level::Warn, "subscriptionCut", problem);
+                        context.log_about(broker, Level::Warn, LogCode::SubscriptionCut, problem);
                     }
                     pubsub::listen(context, self, link, connection, &reply)
                         .await

@@ -13,6 +13,7 @@ use crate::BrokerAddress;
 use crate::broker::Broker;
 use crate::connection::command;
 use crate::context::Context;
+use crate::log_code::LogCode;
 use crate::mailbox::Mail;
 use crate::resp::Reply;
 use crate::routing::{Presence, StateInput, is_not_primary};
@@ -143,5 +144,5 @@ pub(crate) async fn drop_when_empty(context: &Context, broker: &Broker) {
 /// Says why an unlisted broker is dropped.
 pub(crate) fn log_drop(context: &Context, broker: &Broker, level: Level, cause: &str) {
     let line = format!("it has left the DNS, and {cause}. It is dropped");
-    context.log_about(broker, level, "unlisted", line);
+    context.log_about(broker, level, LogCode::Unlisted, line);
 }

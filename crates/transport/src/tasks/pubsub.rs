@@ -17,6 +17,7 @@ use crate::broker::Broker;
 use crate::broker_io::ExecuteError;
 use crate::connection::{Connection, command};
 use crate::context::Context;
+use crate::log_code::LogCode;
 use crate::receiver::{Link, Receiver};
 use crate::resp::Reply;
 use crate::routing::BrokerId;
@@ -73,7 +74,7 @@ pub(crate) async fn publish(context: &Context, event: &Publication) -> Published
     };
     if subscribers == 0 && !event.fans_out {
         let line = format!("an event of {} had no subscriber", event.channel);
-        context.log(Level::Warn, "noSubscriber", line, 0);
+        context.log(Level::Warn, LogCode::NoSubscriber, line, 0);
     }
     Ok(subscribers)
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use imqueue_redis::RedisErrorKind;
 use tokio::time::sleep;
 
 use crate::broker::Broker;
@@ -26,7 +27,7 @@ pub(crate) async fn keep_probing(context: &Context, broker: &Broker) {
             // An ACL may allow all that a queue needs, but not the probe.
             let refusal = reply
                 .error()
-                .filter(|error| !reply.is_forbidden() && !error.starts_with("WRONGTYPE"));
+                .filter(|_| !reply.is_forbidden() && !reply.is_error(RedisErrorKind::WrongType));
             broker.probe_refusal.replace(refusal.map(Into::into));
             refusal.iter().for_each(|error| broker.note_error(error));
         }

@@ -18,6 +18,7 @@ use crate::ReceiverKind;
 use crate::broker::Broker;
 use crate::connection::command;
 use crate::context::Context;
+use crate::log_code::LogCode;
 use crate::resp::Reply;
 use crate::system::unix_millis;
 
@@ -180,7 +181,7 @@ impl Sweep<'_> {
             let line =
                 format!("cleanup has deleted {count} keys without an owner, such as {example}");
             self.context
-                .log_about(self.broker, Level::Info, "cleanedUp", line);
+                .log_about(self.broker, Level::Info, LogCode::CleanedUp, line);
         }
         Some(())
     }
@@ -282,7 +283,7 @@ impl Sweep<'_> {
         if let Some(error) = reply.error() {
             let problem = format!("it refuses what \"cleanup\" or \"safeDelivery\" needs: {error}");
             self.context
-                .log_about(broker, Level::Warn, "sweepRefused", problem);
+                .log_about(broker, Level::Warn, LogCode::SweepRefused, problem);
             return None;
         }
         Some(reply)

@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use imqueue_redis::RedisErrorKind;
 use imqueue_udp_net::Level;
 use tokio::select;
 use tokio::time::{Instant, sleep, timeout};
@@ -21,8 +22,9 @@ use crate::broker::{Broker, Purpose, Writer};
 use crate::broker_io::{Backoff, REPLACEMENT_GRACE, STABLE_AFTER, probe};
 use crate::connection::{Connection, Progress, describe};
 use crate::context::Context;
+use crate::log_code::LogCode;
 use crate::resp::Reply;
-use crate::routing::{Outcome, Presence, RedisId, StateInput, is_fault_of_request, is_not_primary};
+use crate::routing::{Outcome, Presence, RedisId, StateInput, is_not_primary};
 use crate::system::random;
 
 /// How long a writer that leaves its Redis waits for the pending replies. New messages may wait meanwhile, so the
@@ -152,7 +154,7 @@ impl Broker {
             && !is_same_redis
         {
             let line = format!("its name now leads to {peer}, not to {old_address}");
-            context.log_about(self, Level::Info, "nameMoved", line);
+            context.log_about(self, Level::Info, LogCode::NameMoved, line);
             listed::abandon(context, self, old_address, old_run_id);
         }
     }
@@ -261,7 +263,7 @@ impl Broker {
                 let error = reply.error().unwrap_or("an unexpected reply");
                 self.note_error(error);
                 // A forbidden key says nothing about the other queues.
-                let is_denied = error.starts_with("NOPERM") && !is_fault_of_request(error);
+                let is_denied = reply.is_error(RedisErrorKind::CommandDenied);
                 self.denied_at.set(is_denied.then(Instant::now));
                 Outcome::Refused(error.into())
             }
@@ -277,7 +279,7 @@ impl Broker {
                     && let Some(error) = replies.iter().find_map(Reply::error)
                 {
                     let problem = format!("it refuses a poll, which \"redeliver\" needs: {error}");
-                    context.log_about(self, Level::Warn, "pollRefused", problem);
+                    context.log_about(self, Level::Warn, LogCode::PollRefused, problem);
                 }
                 Outcome::Polled(poll_result(&replies, asks_next_due))
             }

@@ -11,6 +11,7 @@ use redis::cmd;
 use super::sources::await_return;
 use crate::broker::{Broker, Purpose};
 use crate::context::Context;
+use crate::log_code::LogCode;
 use crate::routing::{Action, BrokerId, ConnectionState, Message};
 use crate::tasks::{self, timer};
 use crate::{Event, Failure};
@@ -61,7 +62,7 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
         Action::CircuitClosed(id, cause) => report_circuit(id, false, cause),
         Action::LastBrokerTimedOut(id) => with_broker(id, &|broker| {
             let problem = "it does not reply, and no other broker works".to_owned();
-            context.log_about(broker, Level::Warn, "allHung", problem);
+            context.log_about(broker, Level::Warn, LogCode::AllHung, problem);
         }),
         Action::OutboxOverflowed(count) => log_full_outbox(context, count),
     }
@@ -114,7 +115,12 @@ fn on_replies_stalled(context: &Context, replies: &[Rc<Message>], cause: &str, i
     }
     let queue = &replies[0].key;
     let line = format!("replies for {queue} wait, since no broker takes them: {cause}");
-    context.log(Level::Warn, "repliesWait", line, replies.len() as u64);
+    context.log(
+        Level::Warn,
+        LogCode::RepliesWait,
+        line,
+        replies.len() as u64,
+    );
 }
 
 fn log_resent_calls(context: &Context, endpoint: Arc<str>, count: usize) {
@@ -123,7 +129,7 @@ fn log_resent_calls(context: &Context, endpoint: Arc<str>, count: usize) {
     );
     context.emit(Event::Log {
         level: Level::Warn,
-        code: "callsResent",
+        code: LogCode::CallsResent,
         subject: endpoint,
         message,
         count: count as u64,
@@ -134,7 +140,7 @@ fn log_full_outbox(context: &Context, count: u64) {
     let line = format!(
         "the outbox is full (option \"maxOutboxBytes\"): {count} messages are not sent again if their broker is lost"
     );
-    context.log(Level::Warn, "outboxFull", line, count);
+    context.log(Level::Warn, LogCode::OutboxFull, line, count);
 }
 
 /// Resolves the `send()` of each message whose sender waits.

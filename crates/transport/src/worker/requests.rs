@@ -18,6 +18,7 @@ use crate::broker::Broker;
 use crate::connection::command;
 use crate::context::Context;
 use crate::leases::{LeaseTable, QueueSettings};
+use crate::log_code::LogCode;
 use crate::receiver::Receiver;
 use crate::resp::Reply;
 use crate::routing::{Router, Time};
@@ -135,7 +136,7 @@ async fn sum(context: &Context, command: Cmd, limit: Duration) -> Option<u64> {
             _ => "no reply".to_owned(),
         };
         let problem = format!("queueLength() or clear() leaves this broker out: {cause}");
-        context.log_about(&broker, Level::Warn, "brokerSkipped", problem);
+        context.log_about(&broker, Level::Warn, LogCode::BrokerSkipped, problem);
         None
     };
     join_all(
@@ -240,10 +241,15 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
         .filter(|broker| broker.unleased_pops.get() > 0)
     {
         let problem = "a pop got no reply before the end of this process. If Redis had handed out messages, they are lost";
-        context.log_about(broker, Level::Warn, "popUnanswered", problem.to_owned());
+        context.log_about(
+            broker,
+            Level::Warn,
+            LogCode::PopUnanswered,
+            problem.to_owned(),
+        );
     }
     if let count @ 1.. = context.unsettled_events.get() {
         let line = format!("no broker has confirmed {count} events before the end of this process");
-        context.log(Level::Error, "publishFailed", line, count);
+        context.log(Level::Error, LogCode::PublishFailed, line, count);
     }
 }

@@ -25,6 +25,7 @@ use super::Time;
 use super::history::{History, Job, JobId, Kind};
 use super::scenario::{Fault, Scenario, Work};
 use super::world::World;
+use crate::log_code::LogCode;
 
 const MAX_CRASHES: usize = 5;
 
@@ -38,7 +39,7 @@ pub(super) struct Report {
     pub(super) messages: usize,
     pub(super) duration: Duration,
     pub(super) digest: u64,
-    pub(super) log_codes: BTreeSet<&'static str>,
+    pub(super) log_codes: BTreeSet<LogCode>,
     /// How many calls have got an error from the transport instead of a reply.
     pub(super) rejected_calls: usize,
     /// The kind of each message that is lost without an error, whether or not the setting allows that.
@@ -58,7 +59,8 @@ pub(super) fn check_jobs(world: &World, dead_letters: &[JobId]) {
         let problems = [
             losses::check_outcome(scenario, &history, job, dead_letters.contains(&id)),
             repeats::check_runs(scenario, &history, id),
-            times::check_time(scenario, &history, job),
+            times::check_time(scenario, &history, job)
+                .filter(|_| is_promised(scenario, &history, job)),
         ];
         let describe = |problem| format!("{:?} {id} ({:?}) {problem}", job.kind, job.work);
         violations.extend(

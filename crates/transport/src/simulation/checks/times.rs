@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::losses::is_promised;
 use super::repeats::may_time_out;
 use crate::simulation::history::{Disturbance, History, Job, Kind};
 use crate::simulation::scenario::{BROKERS, Scenario, Work};
@@ -23,8 +22,7 @@ const NO_LIMIT: Duration = seconds(1_000_000);
 pub(super) fn check_time(scenario: &Scenario, history: &History, job: &Job) -> Option<String> {
     let took = (job.done_at? - job.sent_at).saturating_sub(job.delay);
     let allowed = allowed_time(scenario, history, job);
-    (took > allowed && is_promised(scenario, history, job))
-        .then(|| format!("has taken {took:.1?}, but may take {allowed:.1?}"))
+    (took > allowed).then(|| format!("has taken {took:.1?}, but may take {allowed:.1?}"))
 }
 
 /// How long a message may take after its delay.

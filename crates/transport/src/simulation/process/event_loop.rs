@@ -10,8 +10,9 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use super::{Packet, Process, REQUEUE_TIME};
+use crate::log_code::LogCode;
+use crate::simulation::bug::Bug;
 use crate::simulation::history::{Disturbance, Job, JobId, Kind, Run};
-use crate::simulation::planted::Bug;
 use crate::simulation::scenario::Work;
 use crate::simulation::{ms, now, seconds};
 use crate::{Command, Event, HandlerOutcome, Outgoing};
@@ -62,8 +63,8 @@ impl Process {
             Event::ReceiverFailed { message, .. } => self.note(&message),
             Event::Log { code, message, .. } => {
                 self.world.history.borrow_mut().log_codes.insert(code);
-                self.note(&format!("logs {code}: {message}"));
-                if code == "panic" {
+                self.note(&format!("logs {code:?}: {message}"));
+                if code == LogCode::Panic {
                     self.world.violate(message);
                 }
             }

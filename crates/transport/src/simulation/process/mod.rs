@@ -19,10 +19,10 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
+use super::bug::{BUG_TIME, Bug};
 use super::history::{Disturbance, Interruption, Job, JobId, Kind};
 use super::packet::{self, Packet};
 use super::pausable::Pausable;
-use super::planted::{BUG_TIME, Bug};
 use super::scenario::{CLIENT, Death, Host, SERVICES};
 use super::world::{BACKLOG_QUEUE, World};
 use super::{Time, ms, now, seconds};

@@ -24,6 +24,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use imqueue_redis::RedisErrorKind;
 use imqueue_udp_net::Level;
 use redis::{Cmd, cmd};
 use tokio::select;
@@ -37,6 +38,7 @@ use crate::broker_io::probe;
 use crate::connection::{Connection, command, describe};
 use crate::context::Context;
 use crate::leases::{ConcurrencyLimiter, Slot};
+use crate::log_code::LogCode;
 use crate::receiver::{Link, Receiver};
 use crate::resp::Reply;
 use crate::routing::is_not_primary;
@@ -230,7 +232,7 @@ async fn warn_of_lost_pop(
             .as_deref()
             .unwrap_or("the connection has been silent for a minute")
     );
-    context.log_about(&link.broker, Level::Warn, "popUnanswered", problem);
+    context.log_about(&link.broker, Level::Warn, LogCode::PopUnanswered, problem);
 }
 
 /// Resolves when the reader's connection is silent, although the broker replies on the writer.
@@ -415,7 +417,7 @@ impl Reader {
         } else {
             "OnReadUnsafe"
         };
-        if self.has_leases && error.starts_with("ERR unknown command") {
+        if self.has_leases && RedisErrorKind::of(error) == RedisErrorKind::UnknownCommand {
             let cause = "Redis lacks BLMOVE or LMOVE. \"safeDelivery\" needs both, and so Redis 6.2 or newer";
             self.report(step, "cannot read", cause);
         } else {
@@ -435,7 +437,7 @@ impl Reader {
     async fn has_failed_over(&self, error: &str) -> Result<bool, ReaderEnd> {
         let Deliverer { context, link, .. } = &self.deliverer;
         // A primary that becomes a replica ends its blocking pops with UNBLOCKED.
-        if !is_not_primary(error) && !error.starts_with("UNBLOCKED") {
+        if !is_not_primary(error) && RedisErrorKind::of(error) != RedisErrorKind::Unblocked {
             return Ok(false);
         }
         let reply = self

@@ -1,0 +1,123 @@
+// @ts-check
+'use strict';
+
+// Every log code and error code. The type checker rejects a code that is not listed here, and a test
+// checks that each one has a section in docs/troubleshooting.md.
+
+/** Mirrors `NoticeCode` in crates/net and `LogCode` in crates/transport. */
+const NATIVE_LOG_CODES = /** @type {const} */ ([
+    'allHung',
+    'announced',
+    'badSignature',
+    'bindFailed',
+    'brokerSkipped',
+    'callsResent',
+    'cleanedUp',
+    'clockSkew',
+    'commandForbidden',
+    'connectionFailed',
+    'credentialsFailed',
+    'credentialsRefused',
+    'deadLetter',
+    'failed',
+    'flapping',
+    'fleetEmpty',
+    'fleetFound',
+    'fleetFull',
+    'handlerTimeout',
+    'interfaceFound',
+    'interfaceMissing',
+    'keyFile',
+    'keyRemoved',
+    'keys',
+    'keysEvicted',
+    'leaseFailed',
+    'leaseLost',
+    'leasesLeft',
+    'leasesReturned',
+    'leasesStalled',
+    'listening',
+    'longInterval',
+    'messageTooLarge',
+    'nameChanged',
+    'nameMoved',
+    'noSubscriber',
+    'nothingHeard',
+    'outboxFull',
+    'panic',
+    'panicked',
+    'pollRefused',
+    'polling',
+    'popUnanswered',
+    'publishFailed',
+    'putBackFailed',
+    'receiveFailed',
+    'recovered',
+    'relayFailed',
+    'replay',
+    'repliesWait',
+    'slotsBusy',
+    'stopped',
+    'subscriptionCut',
+    'sweepRefused',
+    'unknownKey',
+    'unlisted',
+    'unreadable',
+    'unsigned',
+]);
+
+const LOG_CODES = /** @type {const} */ ([
+    ...NATIVE_LOG_CODES,
+    'addFailed',
+    'circuitClose',
+    'circuitOpen',
+    'dbIgnored',
+    'decodeFailed',
+    'discoveryOnly',
+    'endedTooEarly',
+    'eventHandlerFailed',
+    'findFailed',
+    'forEachClusterFailed',
+    'handlerFailed',
+    'lateCallsSkipped',
+    'lengthUnknown',
+    'lookupFailed',
+    'option',
+    'queueFailed',
+    'removeFailed',
+    'sendFailed',
+    'tls',
+    'unsendableReply',
+    'unused',
+]);
+
+const ERROR_CODES = /** @type {const} */ ([
+    'ABORT_ERR',
+    'ERR_DEAD_LETTER',
+    'ERR_DISABLE_CLUSTER_MANAGER',
+    'ERR_MESSAGE_TOO_LARGE',
+    'ERR_NATIVE_BINDING',
+    'ERR_NO_BROKER',
+    'ERR_NO_REDIS_SERVER',
+    'ERR_OUTCOME_UNKNOWN',
+    'ERR_REDIS_CLUSTER',
+    'ERR_REGISTER',
+    'ERR_UNSENDABLE_REPLY',
+]);
+
+/** @typedef {(typeof LOG_CODES)[number]} LogCode */
+/** @typedef {(typeof ERROR_CODES)[number]} ErrorCode */
+
+/**
+ * Sets an error's `code` property, and returns the error.
+ *
+ * @template {object} T
+ * @template {ErrorCode} Code
+ * @param {T} error
+ * @param {Code} code
+ */
+function withErrorCode(error, code) {
+    return Object.assign(error, { code });
+}
+
+module.exports = { ERROR_CODES, LOG_CODES, NATIVE_LOG_CODES, withErrorCode };
