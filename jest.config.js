@@ -24,7 +24,7 @@ const QUICK_REDIS_SPECS = [
     '**/conformance/quick.spec.js',
     '**/cli/list.spec.js',
     '**/examples/*.spec.js',
-    '**/redis/{debug-log,log-codes,old-core,probes,register,testing}.spec.js',
+    '**/redis/{debug-log,heap,log-codes,old-core,probes,register,testing,worker-threads}.spec.js',
 ];
 
 module.exports = {
@@ -40,6 +40,9 @@ module.exports = {
         project('broker', withRedis),
         project('network', withRedis),
         project('install', withRedis),
+        project('packaging', withRedis),
+        project('runtimes', withRedis),
+        project('bench', withRedis),
         project('monitoring', withRedis),
         project('stress', withRedis),
         project('deploy', withRedis),

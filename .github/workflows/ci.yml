@@ -4,8 +4,12 @@ on:
   push:
     branches: [main]
   pull_request:
-  # A release waits for this workflow.
+  # The release and weekly workflows call this one.
   workflow_call:
+    inputs:
+      checks:
+        description: The argument for .ci/run
+        type: string
 
 permissions:
   contents: read
@@ -14,15 +18,11 @@ env:
   CARGO_TERM_COLOR: always
 
 jobs:
-  # Everything that decides whether a change lands, as on a fresh Debian. Each stage installs what it needs.
+  # Everything that decides whether a change lands, as on a fresh Debian. The script installs what it needs.
   gate:
-    name: .ci/run ${{ matrix.stage }}
+    name: .ci/run ${{ inputs.checks }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
-    strategy:
-      fail-fast: false
-      matrix:
-        stage: [static, node, simulation, broker]
+    timeout-minutes: 90
     container:
       image: rust:1.95.0-bookworm
       # Tests make network namespaces.
@@ -31,14 +31,12 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 22
+          node-version: 24
       # For other versions of Redis, and for Valkey.
       - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
       - run: git config --global --add safe.directory "$PWD"
       - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
-        with:
-          key: ${{ matrix.stage }}
-      - run: bash .ci/run ${{ matrix.stage }}
+      - run: bash .ci/run ${{ inputs.checks }}
 
   kubernetes:
     name: Helm chart on kind
@@ -48,7 +46,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 22
+          node-version: 24
       - uses: azure/setup-helm@1a275c3b69536ee54be43f2070a358922e12c8d4 # v4.3.1
       - uses: helm/kind-action@ef37e7f390d99f746eb8b610417061a60e82a6cc # v1.14.0
         with:
@@ -89,7 +87,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 22
+          node-version: 24
       - name: Install Compose
         env:
           GH_TOKEN: ${{ github.token }}
@@ -106,7 +104,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The oldest and the newest Node.js. The job `gate` has 22, and core-3.yml has 24.
+        # The oldest and the newest Node.js. The gate runs the slow suites only on 24.
         include:
           - { os: ubuntu-24.04, node: 20 }
           - { os: ubuntu-24.04-arm, node: 26 }
@@ -158,7 +156,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 22
+          node-version: 24
       - run: brew install redis
       - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
       - run: npm ci
@@ -174,7 +172,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 22
+          node-version: 24
       - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
       - run: npm ci
       - run: npm run build

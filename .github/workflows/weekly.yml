@@ -10,6 +10,11 @@ permissions:
   contents: read
 
 jobs:
+  tests:
+    uses: ./.github/workflows/ci.yml
+    with:
+      checks: all
+
   faults:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
@@ -20,7 +25,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 22
+          node-version: 24
       - run: npm ci
       - run: npm run build
       - run: bash scripts/asan.sh
@@ -36,7 +41,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 22
+          node-version: 24
       # Each week has 50,000 new seeds.
       - run: npm run test:simulation -- "$((50000 * GITHUB_RUN_NUMBER))-$((50000 * GITHUB_RUN_NUMBER + 49999))"
       - run: npm run test:simulation -- "$((10000 * GITHUB_RUN_NUMBER))-$((10000 * GITHUB_RUN_NUMBER + 9999))" --overlap
@@ -55,7 +60,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 22
+          node-version: 24
       - run: apt-get update && apt-get install --yes iproute2 nftables
       - run: npm ci
       - run: npm run build && npm run build:broker

@@ -42,6 +42,14 @@ class Project {
         return stdout.trim();
     }
 
+    /** Installs our tarball as docs/install.md describes. `field` is where overrides go. */
+    async adoptPackage(packageManager, field) {
+        const tarball = await this.run('npm', 'pack', '--silent', ROOT);
+
+        await this.run('npm', 'pkg', 'set', `${field}.@imqueue/core=2.0.26`);
+        await this.run(packageManager, 'add', '-E', '@imqueue/core@2.0.26', `./${tarball}`);
+    }
+
     /** Resolves with the answer to an rpc call over a fleet. `node` is the command of Node.js. */
     async callService(...node) {
         // The install script of farmhash, which rpc 1.x needs, has already run in this repository.
@@ -52,7 +60,10 @@ class Project {
         });
 
         copyFileSync(join(ROOT, 'examples/calculator.js'), join(this.directory, 'calculator.js'));
-        copyFileSync(join(__dirname, 'service.js'), join(this.directory, 'service.js'));
+        copyFileSync(
+            require.resolve('../fixtures/installed-service.js'),
+            join(this.directory, 'service.js'),
+        );
         return this.run(...node, 'service.js');
     }
 

@@ -8,7 +8,7 @@ const { json } = require('node:stream/consumers');
 const { name } = require('../../package.json');
 const { freeTcpPort } = require('../../lib/testing/ports.js');
 const { ServerProcess } = require('../../lib/testing/server-process.js');
-const { Project } = require('./project.js');
+const { Project } = require('../helpers/project.js');
 
 /**
  * A local npm registry: Verdaccio, behind a proxy that adds the two routes of trusted publishing.

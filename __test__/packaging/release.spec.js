@@ -6,7 +6,7 @@ const { copyFileSync, cpSync, existsSync, readdirSync } = require('node:fs');
 const { delimiter, dirname, join } = require('node:path');
 
 const { files, name, version: builtVersion } = require('../../package.json');
-const { Project, ROOT } = require('./project.js');
+const { Project, ROOT } = require('../helpers/project.js');
 const { Registry } = require('./registry.js');
 
 const PLATFORMS = readdirSync(join(ROOT, 'npm'));
