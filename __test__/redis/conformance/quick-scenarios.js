@@ -48,6 +48,7 @@ exports.QUICK_SCENARIOS = [
     'calls: callTimeout holds while no broker works, with redeliver',
 
     // Leases, dead letters and limits
+    'leases: a worker is killed before its reply is confirmed',
     'leases: a backlog of calls has filled all brokers',
     'leases: stock queues read what a dead worker has left',
     'leases: running messages return in their order when a worker ends by SIGTERM',
@@ -77,4 +78,5 @@ exports.QUICK_SCENARIOS = [
     'an ACL forbids RPOP, CLIENT and INFO',
     'rights: without EVAL, one warning names the command and what it costs',
     'TLS: good options carry messages and events',
+    'TLS: each bad option is named',
 ];

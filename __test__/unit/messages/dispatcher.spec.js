@@ -1,0 +1,93 @@
+'use strict';
+
+const { settle } = require('./virtual-time.js');
+const { Dispatcher } = require('../../../lib/native/dispatcher.js');
+
+const BATCH = 7;
+const SOURCE = { emptyAt: 0, endpoint: 'broker:6379' };
+
+let dispatcher;
+let native;
+let reader;
+
+beforeEach(() => {
+    let nextId = 0;
+
+    native = { dispatched: jest.fn(), startNext: jest.fn(() => nextId++) };
+    reader = { receive: jest.fn(), wantsMore: () => true };
+    dispatcher = new Dispatcher(native);
+});
+
+function dispatch(...packets) {
+    dispatcher.add(reader, BATCH, SOURCE, packets);
+    return settle();
+}
+
+it('claims and delivers each message in order, then ends the batch once', async () => {
+    await dispatch('a', 'b');
+
+    expect(native.startNext.mock.calls).toEqual([[BATCH], [BATCH]]);
+    expect(reader.receive.mock.calls).toEqual([
+        ['a', SOURCE, 0],
+        ['b', SOURCE, 1],
+    ]);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, true]]);
+});
+
+it('is busy until the last batch ends', async () => {
+    const wasIdle = [];
+
+    reader.receive.mockImplementation(() => wasIdle.push(dispatcher.isIdle));
+    dispatcher.add(reader, BATCH - 1, SOURCE, ['a']);
+    await dispatch('b');
+
+    expect(wasIdle).toEqual([false, false]);
+    expect(dispatcher.isIdle).toBe(true);
+});
+
+it.each([
+    { blockedMs: 4, isFast: true, started: 3 },
+    { blockedMs: 5, isFast: false, started: 3 },
+    { blockedMs: 50, isFast: false, started: 3 },
+    { blockedMs: 51, isFast: false, started: 1 },
+])(
+    'starts $started of 3 if the first blocks for $blockedMs ms',
+    async ({ blockedMs, isFast, started }) => {
+        // As in rpc, the work happens in a microtask.
+        reader.receive.mockImplementationOnce(() =>
+            queueMicrotask(() => jest.advanceTimersByTime(blockedMs)),
+        );
+        await dispatch('a', 'b', 'c');
+
+        expect(native.startNext).toHaveBeenCalledTimes(started);
+        expect(native.dispatched.mock.calls).toEqual([[BATCH, isFast]]);
+    },
+);
+
+it('times the whole batch, starting at its first message', async () => {
+    reader.receive.mockImplementation(() => jest.advanceTimersByTime(30));
+    const done = dispatch('a', 'b', 'c');
+
+    jest.advanceTimersByTime(1000);
+    await done;
+    expect(reader.receive).toHaveBeenCalledTimes(2);
+});
+
+it.each([
+    ['the reader wants no more', () => (reader.wantsMore = () => false)],
+    ['the transport has requeued the rest', () => native.startNext.mockReturnValueOnce(null)],
+])('ends the batch early when %s', async (_, interrupt) => {
+    reader.receive.mockImplementationOnce(interrupt);
+    await dispatch('a', 'b', 'c');
+
+    expect(reader.receive).toHaveBeenCalledTimes(1);
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, false]]);
+});
+
+it('claims nothing for a reader that is gone', async () => {
+    reader = undefined;
+    await dispatch('a');
+
+    expect(native.startNext).not.toHaveBeenCalled();
+    expect(native.dispatched.mock.calls).toEqual([[BATCH, false]]);
+});

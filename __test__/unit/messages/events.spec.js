@@ -1,0 +1,156 @@
+'use strict';
+
+const { AsyncLocalStorage } = require('node:async_hooks');
+
+const { isPending, startQueue, throwing } = require('./setup.js');
+
+describe('publish', () => {
+    it("sends JSON to the given channel, or to the queue's own", async () => {
+        const { native, queue } = await startQueue();
+
+        await queue.publish({ n: 1 }, 'News');
+        await queue.publish(undefined);
+        expect(native.requests.publish).toMatchObject([
+            { channel: 'imq:News', payload: '{"n":1}' },
+            { channel: 'imq:Work', payload: '' },
+        ]);
+    });
+
+    it.each([
+        [{}, '', { fansOut: false, settleTime: 7000 }],
+        [{ publishFanOut: true }, '20', { fansOut: true, settleTime: 20 }],
+        [{ publishSettleTime: 0 }, '20', { settleTime: 0 }],
+    ])('with %j and IMQ_PUBLISH_SETTLE_TIME=%s uses %j', async (options, variable, expected) => {
+        process.env.IMQ_PUBLISH_SETTLE_TIME = variable;
+        const { native, queue } = await startQueue(options);
+
+        await queue.publish({});
+        expect(native.requests.publish).toMatchObject([expected]);
+    });
+
+    it('rejects and counts an oversized event', async () => {
+        const { manager, native, queue } = await startQueue({}, { maxMessageBytes: 1e6 });
+
+        await expect(queue.publish('x'.repeat(1e6))).rejects.toThrow(/maxMessageBytes/);
+        expect(native.requests.publish).toEqual([]);
+        expect(manager.stats().failures).toMatchObject({ events: 0, tooLarge: 1 });
+    });
+
+    it('rejects if no broker takes the event', async () => {
+        const { manager, native, onError, queue } = await startQueue();
+
+        native.stall('publish');
+        const result = queue.publish({}).catch(error => error.code);
+
+        await native.refuse('publish', 'ERR_NO_BROKER');
+        expect(await result).toBe('ERR_NO_BROKER');
+        expect(onError).not.toHaveBeenCalled();
+        expect(manager.stats().failures.events).toBe(1);
+    });
+
+    it('reports an unknown outcome instead of rejecting', async () => {
+        const { logged, manager, native, onError, queue } = await startQueue();
+
+        native.stall('publish');
+        await Promise.all([queue.publish({}), native.refuse('publish', 'ERR_OUTCOME_UNKNOWN')]);
+        expect(onError.mock.calls).toMatchObject([[{ code: 'ERR_OUTCOME_UNKNOWN' }, 'OnPublish']]);
+        expect(logged('error', 'publishFailed')).toHaveLength(1);
+        expect(manager.stats().failures.events).toBe(1);
+    });
+});
+
+describe('subscribe', () => {
+    it('shares one subscription, and waits until it is active', async () => {
+        const { native, queue } = await startQueue();
+
+        native.stall('subscribe');
+        const calls = [queue.subscribe('News', jest.fn()), queue.subscribe('News', jest.fn())];
+
+        expect(await isPending(Promise.race(calls))).toBe(true);
+        await native.finish('subscribe');
+        expect(await isPending(Promise.all(calls))).toBe(false);
+        expect(native.requests.subscribe).toMatchObject([
+            { channel: 'imq:News', queue: 'imq:Work' },
+        ]);
+    });
+
+    it('takes one named channel at a time', async () => {
+        const { native, queue } = await startQueue();
+
+        await expect(queue.subscribe('', jest.fn())).rejects.toThrow(TypeError);
+        await queue.subscribe('News', jest.fn());
+        await expect(queue.subscribe('Sports', jest.fn())).rejects.toThrow(TypeError);
+        await queue.unsubscribe();
+        await queue.subscribe('Sports', jest.fn());
+        expect(native.requests.subscribe[1].channel).toBe('imq:Sports');
+    });
+
+    it('gives each handler its own copy of the event and its own async context', async () => {
+        const { native, queue } = await startQueue();
+        const storage = new AsyncLocalStorage();
+        const seen = [];
+
+        await queue.subscribe('News', event => {
+            event.n = 2;
+            storage.enterWith('first');
+        });
+        await queue.subscribe('News', event => seen.push(event, storage.getStore()));
+        await native.deliverEvent('{"n":1}');
+        storage.disable();
+        expect(seen).toEqual([{ n: 1 }, undefined]);
+    });
+
+    it('reports failing handlers, ignores missing ones and runs the rest', async () => {
+        const { logged, native, onError, queue } = await startQueue();
+        const error = new Error('failed');
+        const last = jest.fn();
+
+        for (const handler of [throwing(error), () => Promise.reject(error), undefined, last]) {
+            await queue.subscribe('News', handler);
+        }
+        await native.deliverEvent('1');
+        expect(last.mock.calls).toEqual([[1]]);
+        expect(onError.mock.calls).toEqual([
+            [error, 'OnSubscribe'],
+            [error, 'OnSubscribe'],
+        ]);
+        expect(logged('error', 'eventHandlerFailed')).toHaveLength(2);
+    });
+
+    it('emits errors for malformed events and failed subscriptions', async () => {
+        const { native, onError, queue } = await startQueue();
+
+        await queue.subscribe('News', jest.fn());
+        await native.deliverEvent('{');
+        await native.emit('onReceiverFailed', native.requests.subscribe[0].receiver, 'Step', 'no');
+        expect(onError.mock.calls).toEqual([
+            [expect.any(SyntaxError), 'OnSubscribe'],
+            [new Error('no'), 'Step'],
+        ]);
+    });
+
+    it('does not give the current event to a handler added while it is delivered', async () => {
+        const { native, queue } = await startQueue();
+        const added = jest.fn();
+
+        await queue.subscribe('News', () => queue.subscribe('News', added));
+        await native.deliverEvent('1');
+        await native.deliverEvent('2');
+        expect(added.mock.calls).toEqual([[2]]);
+    });
+
+    it.each(['unsubscribe', 'destroy'])('survives stop() and ends with %s()', async method => {
+        const { createQueue, native, queue } = await startQueue();
+        const handler = jest.fn();
+
+        await createQueue({ name: 'KeepsTransportOpen' }).start();
+        await queue.subscribe('News', handler);
+        await queue.stop();
+        await native.deliverEvent('1');
+        native.stall('closeReceiver');
+        expect(await isPending(queue[method]())).toBe(true);
+        await native.finish('closeReceiver');
+        await native.deliverEvent('2');
+        expect(handler.mock.calls).toEqual([[1]]);
+    });
+});

@@ -1,0 +1,155 @@
+'use strict';
+
+const { settle } = require('./virtual-time.js');
+
+const ENDPOINT = '10.0.0.1:6379';
+const OUTCOMES = ['finished', 'endedAfterDestroy', 'undecodable'];
+
+/** The methods that `onDone` answers, and the names of their arguments after the request id. */
+const REQUESTS = {
+    clear: ['queue'],
+    closeReceiver: ['receiver'],
+    closeSender: ['sender'],
+    connect: [],
+    flush: [],
+    publish: ['channel', 'payload', 'fansOut', 'settleTime'],
+    queueLength: ['queue'],
+    read: ['receiver', 'queue', 'options'],
+    shutDown: ['limit'],
+    subscribe: ['receiver', 'queue', 'channel'],
+};
+
+/** Stands in for `Transport` in binding.d.ts. Requests succeed unless a test calls `stall()`. */
+class FakeTransport {
+    #events = [];
+    #lastId = 0;
+    #stalled = new Set();
+    #unstarted = new Map();
+
+    /** What lib/ has asked for so far. Requests are grouped by method. */
+    requests = {};
+    sent = [];
+    ended = [];
+
+    /** Set by tests: the rows that `stats()` reports, and whether senders have to wait. */
+    counters = [];
+    isBusy = false;
+
+    claimReply = jest.fn(() => true);
+    close = jest.fn();
+    dispatched = jest.fn();
+    endTurn = jest.fn();
+    notReadyReason = jest.fn(() => null);
+    provideCredentials = jest.fn();
+    setBroker = jest.fn();
+    shutDownNow = jest.fn();
+    uncaughtException = jest.fn();
+
+    constructor(environment, options) {
+        Object.assign(this, { environment, options });
+        for (const [method, names] of Object.entries(REQUESTS)) {
+            this.requests[method] = [];
+            this[method] = (id, ...args) => {
+                const named = Object.fromEntries(names.map((name, index) => [name, args[index]]));
+
+                this.requests[method].push({ id, ...named });
+                if (!this.#stalled.has(method)) {
+                    this.#post('onDone', [id, 0]);
+                }
+            };
+        }
+    }
+
+    send(sender, ticket, isTracked, key, packet, delay, id, answers, callTimeout) {
+        const waits = this.isBusy;
+
+        this.sent.push({
+            answers,
+            callTimeout,
+            delay,
+            id,
+            isTracked,
+            key,
+            packet,
+            sender,
+            ticket,
+            waits,
+        });
+        return waits;
+    }
+
+    startNext(batch) {
+        return this.#unstarted.get(batch).shift() ?? null;
+    }
+
+    handlerEnded(id, how, isUrgent) {
+        this.ended.push({ id, isUrgent, outcome: OUTCOMES[how] });
+    }
+
+    stats(each) {
+        this.counters.forEach(row => each(...row));
+    }
+
+    /** Like the addon, this hands over a limited number of events per call. */
+    takeEvents(sink) {
+        this.#events.splice(0, 4).forEach(([name, args]) => sink[name](...args));
+        return this.#events.length > 0;
+    }
+
+    #post(name, args) {
+        this.#events.push([name, args]);
+        queueMicrotask(this.environment.wake);
+    }
+
+    // The remaining methods are for tests.
+
+    /** Raises a `TransportSink` event and lets lib/ react to it. */
+    emit(name, ...args) {
+        this.#post(name, args);
+        return settle();
+    }
+
+    /** Leaves these requests pending until `finish()` or `refuse()`. */
+    stall(...methods) {
+        methods.forEach(method => this.#stalled.add(method));
+    }
+
+    finish(method, result = 0) {
+        return this.emit('onDone', this.requests[method].at(-1).id, result);
+    }
+
+    refuse(method, code) {
+        return this.emit('onRequestFailed', this.requests[method].at(-1).id, code, 'refused');
+    }
+
+    /** Fails some entries of `sent` as one batch. */
+    fail(messages, code = 'ERR_NO_BROKER', cause = 'refused') {
+        const [{ key, ticket }] = messages;
+        const tickets = messages
+            .filter(sent => sent.isTracked || sent.waits)
+            .map(sent => sent.ticket);
+
+        return this.emit('onFailed', tickets, ticket, messages.length, code, key, cause);
+    }
+
+    /** Delivers a batch to the newest reader, and resolves with the ids of its messages. */
+    async deliver(packets, sinceEmptyMs = Infinity) {
+        const { receiver } = this.requests.read.at(-1);
+        const batch = ++this.#lastId;
+        const ids = packets.map(() => ++this.#lastId);
+
+        this.#unstarted.set(batch, [...ids]);
+        await this.emit('onMessages', receiver, batch, ENDPOINT, packets, sinceEmptyMs);
+        return ids;
+    }
+
+    deliverReplies(packets) {
+        return this.emit('onReplies', this.requests.read.at(-1).receiver, ENDPOINT, packets);
+    }
+
+    deliverEvent(payload) {
+        return this.emit('onPublished', this.requests.subscribe.at(-1).receiver, payload);
+    }
+}
+
+module.exports = { ENDPOINT, FakeTransport };

@@ -1,0 +1,205 @@
+'use strict';
+
+const { hostname } = require('node:os');
+
+const { ENDPOINT, aPacket, setUp, settle, startQueue } = require('./setup.js');
+const { aServer } = require('../../helpers/harness.js');
+
+async function startTwoTransports() {
+    const context = await startQueue();
+
+    await context.createQueue({ password: 'other' }).start();
+    return context;
+}
+
+describe('transports', () => {
+    it.each([
+        [{ name: 'Other', prefix: 'app', safeDelivery: true }, 1],
+        [{ username: 'other' }, 2],
+        [{ password: 'other' }, 2],
+        [{ tls: false }, 2],
+        [{ tls: { ca: 'other' } }, 2],
+    ])('two queues that differ by %j need %d', async (options, count) => {
+        const { createQueue, natives } = await startQueue({ tls: { ca: 'same' } });
+
+        await createQueue({ tls: { ca: 'same' }, ...options }).start();
+        expect(natives).toHaveLength(count);
+    });
+
+    it("get the manager's settings", async () => {
+        const { native } = await startQueue({}, { routing: { writeTimeout: 4321 } });
+
+        expect(native.options).toMatchObject({
+            firstQueue: 'imq:Work',
+            maxMessageBytes: 32 * 1024 * 1024,
+            owner: `pid:${process.pid}:host:${hostname()}`,
+            routing: { writeTimeout: 4321 },
+        });
+    });
+
+    it('are not reused while they shut down', async () => {
+        const { createQueue, native, natives, queue } = await startQueue();
+
+        native.stall('shutDown');
+        queue.destroy();
+        await settle();
+        await createQueue().start();
+        expect(natives).toHaveLength(2);
+    });
+});
+
+describe('brokers', () => {
+    it.each([
+        ['lapsed', 'silent'],
+        ['leaving', 'down'],
+        ['replaced', 'banned'],
+        ['unauthenticated', 'banned'],
+    ])('every transport hears of a join, and sees "%s" as "%s"', async (reason, presence) => {
+        const { listener, natives } = await startTwoTransports();
+
+        listener.adds(aServer(2)).wake().hears('remove', aServer(2), reason).wake();
+        for (const { setBroker } of natives) {
+            expect(setBroker.mock.calls).toMatchObject([
+                [{ host: '10.0.0.1' }, 'up', listener],
+                [{ host: '10.0.0.2' }, 'up', listener],
+                [{ host: '10.0.0.2' }, presence, listener],
+            ]);
+        }
+    });
+
+    it.each(['lapsed', 'leaving'])('removing a signing key bans only the %s one', async reason => {
+        const { listener, native } = await startQueue();
+
+        listener.adds(aServer(2)).hears('remove', aServer(2), reason).wake();
+        native.setBroker.mockClear();
+        listener.notices('info', 'keyRemoved', 'removed').wake();
+        expect(native.setBroker.mock.calls).toMatchObject([
+            [{ host: '10.0.0.2' }, 'banned', listener],
+        ]);
+    });
+
+    it.each([
+        ['circuitOpen', true],
+        ['circuitClose', false],
+    ])('the manager emits %s', async (event, isOpen) => {
+        const { manager, native } = await startQueue();
+        const onEvent = jest.fn();
+
+        manager.on(event, onEvent);
+        await native.emit('onCircuit', ENDPOINT, isOpen, 'slow', 'no\nreply');
+        expect(onEvent.mock.calls).toEqual([
+            [
+                { host: '10.0.0.1', port: 6379 },
+                { message: 'no reply', reason: 'slow' },
+            ],
+        ]);
+    });
+});
+
+describe('readiness', () => {
+    it.each(['start', 'subscribe'])('lasts from %s() until stop()', async method => {
+        const { createQueue, manager } = setUp();
+        const queue = createQueue();
+
+        expect(manager.isReady).toBe(false);
+        await queue[method]('News');
+        expect(manager.isReady).toBe(true);
+        await queue.stop();
+        expect(manager.isReady).toBe(false);
+    });
+
+    it('requires every transport that has an open queue', async () => {
+        const { createQueue, manager, natives } = await startQueue();
+        const other = createQueue({ password: 'other' });
+
+        await other.queueLength();
+        natives[1].notReadyReason.mockReturnValue('wrong\npassword');
+        expect(manager.isReady).toBe(true);
+        await other.start();
+        await expect(manager.ready({ signal: AbortSignal.abort() })).rejects.toThrow(
+            'wrong password',
+        );
+    });
+});
+
+describe('stats', () => {
+    it.each([
+        ['queues', 'retries', [2, 3], 5],
+        ['queues', 'oldestRunningMs', [30, 20], 30],
+        ['brokers', 'circuit', ['closed', 'closed'], 'closed'],
+        ['brokers', 'circuit', ['open', 'closed'], 'open'],
+        ['brokers', 'circuit', ['closed', 'open'], 'open'],
+        ['brokers', 'state', ['no\nreply', 'ready'], 'no reply'],
+    ])('%s.%s of two transports: %j becomes %p', async (group, name, values, expected) => {
+        const { manager, natives } = await startTwoTransports();
+
+        natives.forEach((native, index) => native.counters.push([group, 'a', name, values[index]]));
+        expect(manager.stats()[group].a[name]).toBe(expected);
+    });
+
+    it('counters outlive their transports, but gauges do not', async () => {
+        const { manager, natives, queue } = await startQueue();
+
+        for (const total of [1, 2]) {
+            await queue.start();
+            await natives.at(-1).deliver([aPacket()]);
+            natives.at(-1).counters = [
+                ...['oldestRunningMs', 'retries', 'running'].map(name => [
+                    'queues',
+                    'Work',
+                    name,
+                    1,
+                ]),
+                ...['bytes', 'forgotten'].map(name => ['outbox', '', name, 1]),
+                ['queues', 'Uneventful', 'running', 1],
+            ];
+            expect(manager.stats().queues.Work).toMatchObject({ retries: total, running: 1 });
+            await queue.destroy();
+        }
+        const { outbox, queues } = manager.stats();
+
+        expect(outbox).toMatchObject({ bytes: 0, forgotten: 2 });
+        expect(Object.keys(queues)).toEqual(['Work']);
+        expect(queues.Work).toMatchObject({
+            handled: 2,
+            oldestRunningMs: 0,
+            retries: 2,
+            running: 0,
+        });
+    });
+
+    it.each(['constructor', '__proto__'])('a queue may be named %s', async name => {
+        const { manager, native } = await startQueue({ name });
+
+        await native.deliver([aPacket()]);
+        expect(Object.entries(manager.stats().queues)).toMatchObject([[name, { handled: 1 }]]);
+    });
+
+    it('past 1,000 queue names, a queue is forgotten when its last reader stops', async () => {
+        const { createQueue, handler, manager, native, queue } = await startQueue();
+        const start = name => createQueue({ name }).on('message', handler).start();
+        const twin = await start('Work');
+
+        await native.deliver([aPacket()]);
+        for (let number = 0; number < 1000; number += 1) {
+            await start(`Task${number}`);
+        }
+        await queue.stop();
+        expect(Object.keys(manager.stats().queues)).toEqual(['Work']);
+        await twin.stop();
+        expect(manager.stats().queues).toEqual({});
+    });
+
+    it.each([
+        ['subscriptionCut', 'cutSubscriptions'],
+        ['messageTooLarge', 'tooLarge'],
+    ])('the notice %s counts as %s, and is logged as one short line', async (code, counter) => {
+        const { logged, manager, native } = await startQueue();
+        const before = manager.stats().failures;
+
+        await native.emit('onLog', 'warn', code, ENDPOINT, 'text\n'.repeat(1000), 1);
+        expect(before[counter]).toBe(0);
+        expect(manager.stats().failures).toEqual({ ...before, [counter]: 1 });
+        expect(logged('warn', code)).toEqual([expect.stringMatching(/^.{400,500}$/)]);
+    });
+});

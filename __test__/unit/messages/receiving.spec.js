@@ -1,0 +1,305 @@
+'use strict';
+
+const { AsyncLocalStorage } = require('node:async_hooks');
+const { gzipSync } = require('node:zlib');
+
+const {
+    CLIENT,
+    ENDPOINT,
+    aPacket,
+    advance,
+    keepRunning,
+    startQueue,
+    throwing,
+} = require('./setup.js');
+
+const SAFE = { safeDelivery: true };
+const FAILURE = new Error('handler failed');
+
+describe('read settings', () => {
+    const DEFAULTS = {
+        handlerTimeout: 1_800_000,
+        prefix: 'imq',
+        sweepInterval: 5000,
+        watchesLength: false,
+    };
+
+    it.each([
+        [{}, {}, {}],
+        [{ cleanupFilter: 'a*', safeDeliveryTtl: 1000, watcherCheckDelay: 0 }, {}, {}],
+        [{ prefix: 'app' }, { concurrency: 3 }, { concurrency: 3, prefix: 'app' }],
+        [SAFE, { handlerTimeout: 200 }, { handlerTimeout: 200, leaseTtl: 300_000 }],
+        [{ ...SAFE, safeDeliveryTtl: '2000000' }, {}, { handlerTimeout: 2e6, leaseTtl: 2e6 }],
+        [{ cleanup: true }, {}, { cleanupFilter: '*' }],
+        [{ cleanup: true, cleanupFilter: 'a*' }, {}, { cleanupFilter: 'a*' }],
+        [{ watcherCheckDelay: 700 }, {}, { sweepInterval: 700 }],
+        [{ watcherCheckDelay: 1 }, {}, { sweepInterval: 100 }],
+        [{}, { skipLateCalls: true }, { watchesLength: true }],
+        [{ name: CLIENT }, { skipLateCalls: true }, {}],
+    ])('queue %j and manager %j change %j', async (queueOptions, managerOptions, changes) => {
+        const { native } = await startQueue(queueOptions, managerOptions);
+
+        expect(native.requests.read[0].options).toEqual({ ...DEFAULTS, ...changes });
+    });
+});
+
+describe('handlers', () => {
+    it('are called like event listeners, with the message, its id and its sender', async () => {
+        const { handler, native, queue } = await startQueue();
+        const once = jest.fn();
+
+        queue.once('message', once);
+        await native.deliver([aPacket({ id: 'a', message: 1 }), aPacket({ id: 'b', message: 2 })]);
+        expect(handler.mock.calls).toEqual([
+            [1, 'a', CLIENT],
+            [2, 'b', CLIENT],
+        ]);
+        expect(handler.mock.contexts[0]).toBe(queue);
+        expect(once).toHaveBeenCalledTimes(1);
+    });
+
+    it.each([
+        [{}, {}, false],
+        [SAFE, {}, true],
+        [{}, { concurrency: 1 }, true],
+    ])(
+        'with %j and %j report their end as urgent: %p',
+        async (options, managerOptions, isUrgent) => {
+            const { handler, native } = await startQueue(options, managerOptions);
+            const finish = keepRunning(handler);
+            const [id] = await native.deliver([aPacket()]);
+
+            expect(native.ended).toEqual([]);
+            await finish();
+            expect(native.ended).toEqual([{ id, isUrgent, outcome: 'finished' }]);
+            expect(native.endTurn).toHaveBeenCalledTimes(isUrgent ? 1 : 0);
+        },
+    );
+
+    describe.each([
+        ['throw', throwing(FAILURE)],
+        ['reject', () => Promise.reject(FAILURE)],
+    ])('that %s', (_, fail) => {
+        it('are reported, and still finish the message', async () => {
+            const { handler, logged, native, onError } = await startQueue(SAFE);
+
+            handler.mockImplementation(fail);
+            await native.deliver([aPacket()]);
+            expect(onError.mock.calls).toEqual([[FAILURE, 'OnMessage']]);
+            expect(logged('error', 'handlerFailed')).toHaveLength(1);
+            expect(native.ended).toMatchObject([{ outcome: 'finished' }]);
+        });
+
+        it('do not cut other handlers short, even without an error listener', async () => {
+            const { handler, logged, native, queue } = await startQueue(SAFE);
+            const finish = keepRunning(handler);
+
+            queue.removeAllListeners('error').prependListener('message', fail);
+            await native.deliver([aPacket()]);
+            expect(native.ended).toEqual([]);
+            await finish();
+            expect(native.ended).toHaveLength(1);
+            expect(logged('error', 'handlerFailed')).toHaveLength(1);
+        });
+    });
+
+    it.each(['stop', 'destroy', 'removeAllListeners'])(
+        'get no more of a batch after %s()',
+        async method => {
+            const { handler, native, queue } = await startQueue(SAFE);
+
+            handler.mockImplementation(() => void queue[method]());
+            await native.deliver([aPacket(), aPacket()]);
+            expect(native.ended).toMatchObject([{ outcome: 'finished' }]);
+        },
+    );
+
+    it.each([
+        ['Work', 'deliver'],
+        [CLIENT, 'deliverReplies'],
+    ])('of %s each start in an empty async context', async (name, deliver) => {
+        const { handler, native } = await startQueue({ name });
+        const storage = new AsyncLocalStorage();
+        const seen = [];
+
+        handler.mockImplementation(() => {
+            seen.push(storage.getStore());
+            storage.enterWith('handler');
+        });
+        await storage.run('caller', () => native[deliver]([aPacket(), aPacket()]));
+        storage.disable();
+        expect(seen).toEqual([undefined, undefined]);
+    });
+
+    it('add their run time and queue time to the stats', async () => {
+        const { handler, manager, native } = await startQueue();
+        const finish = keepRunning(handler);
+
+        await advance(1000);
+        await native.deliver([100, 20].map(age => aPacket({ sentAt: Date.now() - age })));
+        await advance(30);
+        await finish();
+        await native.deliver([aPacket()]);
+        expect(manager.stats().queues.Work).toMatchObject({
+            handled: 3,
+            handlerMs: 30,
+            running: 0,
+            skipped: 0,
+            waitMs: 120,
+        });
+    });
+});
+
+describe('read errors', () => {
+    it.each([
+        ['is malformed', '{'],
+        ['expands past the limit', gzipSync(aPacket({ id: 'x'.repeat(1e6) })).toString('latin1')],
+    ])('a packet that %s is reported, and the batch continues', async (_, packet) => {
+        const { handler, logged, native, onError } = await startQueue(SAFE, {
+            maxMessageBytes: 1e6,
+        });
+
+        await native.deliver([packet, aPacket()]);
+        expect(native.ended).toMatchObject([{ outcome: 'undecodable' }, { outcome: 'finished' }]);
+        expect(handler).toHaveBeenCalledTimes(1);
+        expect(onError.mock.calls).toEqual([[expect.any(Error), 'OnMessage']]);
+        expect(logged('error', 'decodeFailed')).toEqual([expect.stringContaining(ENDPOINT)]);
+    });
+
+    it('a refused read is logged and emitted', async () => {
+        const { logged, native, onError } = await startQueue();
+
+        await native.emit('onReceiverFailed', native.requests.read[0].receiver, 'OnRead', 'a\nb');
+        expect(onError.mock.calls).toEqual([[new Error('a b'), 'OnRead']]);
+        expect(logged('warn', 'queueFailed')).toHaveLength(1);
+    });
+});
+
+describe('leases', () => {
+    async function startHandler(options = SAFE) {
+        const context = await startQueue(options);
+        const finish = keepRunning(context.handler);
+        const [id] = await context.native.deliver([aPacket({ id: 'a' })]);
+
+        return { ...context, finish, id };
+    }
+
+    it('a reply names its request, so the lease lasts until the reply is stored', async () => {
+        const { handler, native, queue } = await startQueue(SAFE);
+
+        handler.mockImplementation((_, to) => void queue.send(CLIENT, { to }));
+        const ids = await native.deliver([aPacket({ id: 'a' }), aPacket({ id: 'b' })]);
+
+        await queue.send(CLIENT, { to: 'a' });
+        expect(native.sent.map(sent => sent.answers)).toEqual([...ids, undefined]);
+    });
+
+    it('a handler finishes normally after stop()', async () => {
+        const { finish, native, queue } = await startHandler();
+
+        await queue.stop();
+        await finish();
+        expect(native.ended).toMatchObject([{ outcome: 'finished' }]);
+    });
+
+    it('a handler that outlives destroy() keeps its lease, and is then requeued', async () => {
+        const { finish, logged, native, queue } = await startHandler();
+
+        await queue.destroy();
+        expect(native.requests.shutDown).toEqual([]);
+        expect(native.environment.referred).toBe(false);
+        await finish();
+        expect(native.ended).toMatchObject([{ outcome: 'endedAfterDestroy' }]);
+        expect(logged('warn', 'endedTooEarly')).toHaveLength(1);
+        expect(native.close).toHaveBeenCalledTimes(1);
+    });
+
+    it('the last outcome reaches the transport before it shuts down', async () => {
+        const { finish, native, queue } = await startHandler();
+        const shutDown = jest
+            .spyOn(native, 'shutDown')
+            .mockImplementation(() => native.ended.length);
+
+        await queue.destroy();
+        await finish();
+        expect(shutDown).toHaveReturnedWith(1);
+    });
+
+    it('a handler that replies after destroy() is not requeued', async () => {
+        const { finish, id, native, queue } = await startHandler();
+
+        await queue.destroy();
+        await queue.send(CLIENT, { to: 'a' });
+        await finish();
+        expect(native.sent).toMatchObject([{ answers: id }]);
+        expect(native.ended).toMatchObject([{ outcome: 'finished' }]);
+    });
+
+    it('a rejected reply does not count as an answer', async () => {
+        const { finish, native, queue } = await startHandler();
+
+        await expect(queue.send(CLIENT, { data: 1n, to: 'a' })).rejects.toThrow(/BigInt/);
+        await queue.destroy();
+        await finish();
+        expect(native.ended).toMatchObject([{ outcome: 'endedAfterDestroy' }]);
+    });
+
+    it('a timed-out handler can still reply, but no longer keeps the transport open', async () => {
+        const { id, native, queue } = await startHandler();
+
+        await native.emit('onTimedOut', id);
+        await queue.send(CLIENT, { to: 'a' });
+        await queue.destroy();
+        expect(native.sent).toMatchObject([{ answers: id }]);
+        expect(native.close).toHaveBeenCalled();
+    });
+
+    it('a handler without a lease neither keeps the transport open nor is requeued', async () => {
+        const { finish, native, queue } = await startHandler({});
+
+        await queue.destroy();
+        expect(native.close).toHaveBeenCalled();
+        await finish();
+        expect(native.ended).toMatchObject([{ outcome: 'finished' }]);
+    });
+});
+
+describe('skipLateCalls', () => {
+    const aLateCall = fields => aPacket({ sentAt: Date.now() - 500, timeout: 100, ...fields });
+
+    it('acknowledges, counts and logs an expired call without running it', async () => {
+        const { handler, logged, manager, native } = await startQueue(SAFE, {
+            skipLateCalls: true,
+        });
+
+        await native.deliver([aLateCall()], 1000);
+        expect(handler).not.toHaveBeenCalled();
+        expect(native.ended).toMatchObject([{ outcome: 'finished' }]);
+        expect(manager.stats().queues.Work).toMatchObject({ handled: 0, skipped: 1 });
+        expect(logged('warn', 'lateCallsSkipped')).toHaveLength(1);
+    });
+
+    it.each([
+        ['the option is off', { skipLateCalls: false }],
+        ['it has time left', { fields: { timeout: 600 } }],
+        ['it is not a call', { fields: { message: null } }],
+        ['the queue was empty a moment ago', { sinceEmptyMs: 10 }],
+    ])('runs an old message if %s', async (_, { fields, sinceEmptyMs, skipLateCalls = true }) => {
+        const { handler, native } = await startQueue({}, { skipLateCalls });
+
+        await native.deliver([aLateCall(fields)], sinceEmptyMs);
+        expect(handler).toHaveBeenCalledTimes(1);
+    });
+});
+
+it('an rpc client gets its replies in order despite errors, without leases or stats', async () => {
+    const { handler, manager, native, onError } = await startQueue({ ...SAFE, name: CLIENT });
+
+    handler.mockRejectedValueOnce(FAILURE);
+    await native.deliverReplies(['{', ...['a', 'b'].map(to => aPacket({ message: { to } }))]);
+    expect(handler.mock.calls.map(([reply]) => reply.to)).toEqual(['a', 'b']);
+    expect(onError.mock.calls.map(([error]) => error)).toEqual([expect.any(SyntaxError), FAILURE]);
+    expect(native.claimReply).not.toHaveBeenCalled();
+    expect(native.ended).toEqual([]);
+    expect(manager.stats().queues).toEqual({});
+});

@@ -1,0 +1,259 @@
+'use strict';
+
+const { CLIENT, aPacket, isPending, settle, startQueue } = require('./setup.js');
+
+const LIMIT = { maxMessageBytes: 1_000_000 };
+const OVERSIZED = 'x'.repeat(LIMIT.maxMessageBytes);
+
+describe('send', () => {
+    it('wraps the message for the prefixed queue and resolves with a new id', async () => {
+        const { native, queue } = await startQueue({ prefix: 'app' });
+        const id = await queue.send('Other', { n: 1 });
+
+        expect(native.sent).toMatchObject([
+            { delay: 0, id: undefined, isTracked: false, key: 'app:Other' },
+        ]);
+        expect(JSON.parse(native.sent[0].packet)).toEqual({ from: 'Work', id, message: { n: 1 } });
+        expect(await queue.send('Other', { n: 1 })).not.toBe(id);
+    });
+
+    it('compresses according to the queue options', async () => {
+        const { native, queue } = await startQueue({ useGzip: true });
+
+        await queue.send('Other', {});
+        expect(native.sent[0].packet.slice(0, 2)).toBe('\x1f\x8b');
+    });
+
+    it.each([1, '1'])('passes on the delay %p with the message id', async delay => {
+        const { native, queue } = await startQueue();
+        const id = await queue.send('Other', {}, delay);
+
+        expect(native.sent).toMatchObject([{ delay: 1, id }]);
+    });
+
+    it.each(['soon', Infinity, Number.MAX_SAFE_INTEGER])('rejects the delay %p', async delay => {
+        const { queue } = await startQueue();
+
+        await expect(queue.send('Other', {}, delay)).rejects.toThrow(RangeError);
+    });
+
+    it('rejects what it cannot encode, and counts the oversized messages', async () => {
+        const { manager, native, queue } = await startQueue({}, LIMIT);
+
+        await expect(queue.send('Other', 1n)).rejects.toThrow(/BigInt/);
+        await expect(queue.send('Other', OVERSIZED)).rejects.toThrow(/maxMessageBytes/);
+        expect(native.sent).toEqual([]);
+        expect(manager.stats().failures.tooLarge).toBe(1);
+    });
+
+    it('waits until a busy transport accepts the message', async () => {
+        const { native, queue } = await startQueue();
+
+        native.isBusy = true;
+        const sending = queue.send('Other', {});
+
+        expect(await isPending(sending)).toBe(true);
+        await native.emit('onAccepted', native.sent[0].ticket);
+        expect(await isPending(sending)).toBe(false);
+    });
+
+    it('writes the messages of each event loop turn together', async () => {
+        const { native, queue } = await startQueue();
+
+        for (const turns of [1, 2]) {
+            await queue.send('Other', {});
+            await queue.send('Other', {});
+            await settle();
+            expect(native.endTurn).toHaveBeenCalledTimes(turns);
+        }
+    });
+
+    it('leaves the replies to a batch for the end of that batch', async () => {
+        const { handler, native, queue } = await startQueue();
+
+        handler.mockImplementation(() => queue.send(CLIENT, {}));
+        await native.deliver([aPacket(), aPacket()]);
+        expect(native.sent).toHaveLength(2);
+        expect(native.endTurn).not.toHaveBeenCalled();
+    });
+});
+
+describe('an rpc request', () => {
+    const CALL = { from: CLIENT, method: 'add' };
+
+    it.each([undefined, -1])('carries its deadline when the delay is %p', async delay => {
+        const { native, queue } = await startQueue({ callTimeout: '300', name: CLIENT });
+        const id = await queue.send('Work', CALL, delay);
+
+        expect(native.sent).toMatchObject([{ callTimeout: 300, id }]);
+        expect(JSON.parse(native.sent[0].packet)).toMatchObject({
+            sentAt: Date.now(),
+            timeout: 300,
+        });
+    });
+
+    it('has no deadline when delayed', async () => {
+        const { native, queue } = await startQueue({ callTimeout: 300, name: CLIENT });
+        const id = await queue.send('Work', CALL, 1);
+
+        expect(native.sent[0].callTimeout).toBe(300);
+        expect(JSON.parse(native.sent[0].packet)).toEqual({ from: CLIENT, id, message: CALL });
+    });
+
+    it.each([
+        ['callTimeout is not set', { callTimeout: undefined }, CALL],
+        ['the sender is not a client', { name: 'Work' }, { ...CALL, from: 'Work' }],
+        ['the reply goes elsewhere', {}, { ...CALL, from: 'Other-2:client' }],
+        ['it has no method', {}, { from: CLIENT }],
+        ['it is null', {}, null],
+    ])('is an ordinary message if %s', async (_, options, message) => {
+        const { native, queue } = await startQueue({ callTimeout: 300, name: CLIENT, ...options });
+        const id = await queue.send('Work', message);
+
+        expect(native.sent[0].callTimeout).toBeUndefined();
+        expect(JSON.parse(native.sent[0].packet)).toEqual({ from: queue.name, id, message });
+    });
+});
+
+describe('an rpc reply that cannot be encoded', () => {
+    const request = { from: CLIENT, method: 'add' };
+
+    it.each([
+        ['BigInt', 1n],
+        ['maxMessageBytes', OVERSIZED],
+    ])('becomes an error reply that mentions %s', async (cause, data) => {
+        const { logged, native, queue } = await startQueue({}, LIMIT);
+        const id = await queue.send(CLIENT, {
+            data,
+            request: { ...request, args: [data] },
+            to: 'a',
+        });
+        const error = {
+            code: 'ERR_UNSENDABLE_REPLY',
+            message: expect.stringContaining(cause),
+            method: 'add',
+        };
+
+        expect(JSON.parse(native.sent[0].packet)).toMatchObject({
+            from: 'Work',
+            id,
+            message: { data: null, error, request: { ...request, args: [] }, to: 'a' },
+        });
+        expect(logged('error', 'unsendableReply')).toHaveLength(1);
+    });
+
+    it.each([
+        ['is not addressed to the caller', { request: { ...request, from: 'Other' }, to: 'a' }],
+        ['has no method', { request: { from: CLIENT }, to: 'a' }],
+        ['has no request id', { request }],
+    ])('is rejected if it %s', async (_, reply) => {
+        const { queue } = await startQueue();
+
+        await expect(queue.send(CLIENT, { ...reply, data: 1n })).rejects.toThrow(/BigInt/);
+    });
+});
+
+describe('a failed message', () => {
+    it.each([undefined, 'junk'])(
+        'rejects a waiting send whose error handler is %p',
+        async onError => {
+            const { native, queue } = await startQueue();
+
+            native.isBusy = true;
+            const result = queue.send('Other', {}, 0, onError).catch(error => error);
+
+            await native.fail(native.sent, 'ERR_NO_BROKER', 'disk\nfull');
+            expect(await result).toMatchObject({
+                cause: { message: 'disk full' },
+                code: 'ERR_NO_BROKER',
+                message: expect.stringMatching(/imq:Other.*disk full/),
+            });
+        },
+    );
+
+    it.each([false, true])('goes only to its error handler, once (waiting: %p)', async isBusy => {
+        const { native, queue } = await startQueue();
+        const onError = jest.fn();
+
+        native.isBusy = isBusy;
+        const sending = queue.send('Other', {}, 0, onError);
+
+        await native.fail(native.sent, 'ERR_OUTCOME_UNKNOWN');
+        await native.fail(native.sent);
+        expect(await isPending(sending)).toBe(false);
+        expect(onError.mock.calls).toMatchObject([[{ code: 'ERR_OUTCOME_UNKNOWN' }]]);
+    });
+
+    it('keeps its error handler when accepted, and drops it when confirmed', async () => {
+        const { native, queue } = await startQueue();
+        const failed = [];
+
+        native.isBusy = true;
+        ['a', 'b', 'c'].forEach(name => queue.send('Other', {}, 0, () => failed.push(name)));
+        await Promise.all(native.sent.map(({ ticket }) => native.emit('onAccepted', ticket)));
+        await native.emit('onConfirmed', [native.sent[1].ticket]);
+        await native.fail(native.sent);
+        expect(failed).toEqual(['a', 'c']);
+    });
+
+    it('is logged and counted even if nobody is waiting for it', async () => {
+        const { logged, manager, native, queue } = await startQueue();
+
+        await queue.send('Other', {});
+        await queue.send('Other', {});
+        await native.fail(native.sent);
+        expect(logged('error', 'sendFailed')).toEqual([expect.stringContaining('2 messages')]);
+        expect(manager.stats().failures.messages).toBe(2);
+    });
+});
+
+describe('manager.flush', () => {
+    it('waits for every transport, and keeps it open meanwhile', async () => {
+        const { createQueue, manager, natives } = await startQueue();
+        const other = await createQueue({ password: 'other' }).start();
+
+        natives[1].stall('flush');
+        const flushing = manager.flush();
+
+        await other.destroy();
+        expect(await isPending(flushing)).toBe(true);
+        expect(natives[1].close).not.toHaveBeenCalled();
+        await natives[1].finish('flush');
+        expect(await isPending(flushing)).toBe(false);
+        expect(natives[1].close).toHaveBeenCalled();
+    });
+
+    it('reports failures once, counting all of them but keeping 100 errors', async () => {
+        const { manager, native, queue } = await startQueue();
+
+        for (let batch = 0; batch < 101; batch += 1) {
+            await Promise.all([queue.send('Other', {}), queue.send('Other', {})]);
+            await native.fail(native.sent.splice(0));
+        }
+        const error = await manager.flush().catch(reason => reason);
+
+        expect(error.message).toMatch(/202.*refused/);
+        expect(error.errors).toHaveLength(100);
+        await expect(manager.flush()).resolves.toBeUndefined();
+    });
+
+    it('reports exactly the messages sent before it when flushes overlap', async () => {
+        const { manager, native, queue } = await startQueue();
+        const flush = () =>
+            manager.flush().catch(({ errors }) => errors.map(error => error.cause.message));
+        const flushes = [];
+
+        native.stall('flush');
+        await queue.send('A', {});
+        flushes.push(flush());
+        await queue.send('B', {});
+        flushes.push(flush());
+        await queue.send('C', {});
+        await Promise.all(native.sent.map(sent => native.fail([sent], 'ERR_NO_BROKER', sent.key)));
+        await Promise.all(native.requests.flush.map(({ id }) => native.emit('onDone', id, 0)));
+        flushes.push(flush());
+        await native.finish('flush');
+
+        expect(await Promise.all(flushes)).toEqual([['imq:A'], ['imq:A', 'imq:B'], ['imq:C']]);
+    });
+});
