@@ -100,6 +100,39 @@ impl Server<'_> {
         }
     }
 
+    /// Whether the default user can connect without a password. `false` if the `ACL` command does not exist.
+    pub(crate) fn default_user_has_no_password(&self) -> bool {
+        // SAFETY: the format expects two strings. The reply is handled as in `config`, and `reply_element` returns
+        // null past the end of a list.
+        unsafe {
+            let (acl, format) = (c"ACL".as_ptr(), c"cc".as_ptr());
+            let reply = (self.functions.call)(
+                self.context,
+                acl,
+                format,
+                c"GETUSER".as_ptr(),
+                c"default".as_ptr(),
+            );
+            if reply.is_null() {
+                return false;
+            }
+            // The reply starts with "flags" and the list of flags.
+            let flags = (self.functions.reply_element)(reply, 1);
+            let has_no_password = !flags.is_null()
+                && (0..)
+                    .map_while(|index| self.text((self.functions.reply_element)(flags, index)))
+                    .any(|flag| flag == "nopass");
+            (self.functions.free_reply)(reply);
+            has_no_password
+        }
+    }
+
+    /// Whether this is Redis 6.
+    pub(crate) fn is_redis_6(&self) -> bool {
+        let [version] = self.info(c"server", [c"redis_version"]);
+        version.is_some_and(|version| version.starts_with("6."))
+    }
+
     /// The value of a key that holds a string.
     pub(crate) fn get(&self, key: &CStr) -> Option<String> {
         // SAFETY: the format expects one string. The reply is handled as in `config`.
@@ -118,8 +151,7 @@ impl Server<'_> {
     pub(crate) fn eval(&self, args: [&str; 6]) -> Result<[String; 2], ErrorReply> {
         let args = args.map(|arg| CString::new(arg).unwrap_or_default());
         let [a, b, c, d, e, f] = args.each_ref().map(|arg| arg.as_ptr());
-        let [version] = self.info(c"server", [c"redis_version"]);
-        let is_redis_6 = version.is_some_and(|version| version.starts_with("6."));
+        let is_redis_6 = self.is_redis_6();
         // SAFETY: the format expects six strings. A thread-safe context needs Redis' global lock, which the main thread
         // holds now. That context is freed after the reply. The reply is handled as in `config`.
         unsafe {

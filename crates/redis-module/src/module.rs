@@ -168,13 +168,28 @@ impl Module {
             Some(true) => tls,
         };
         match port {
-            Some((port, transport)) => State::Serving(port, transport),
+            Some((port, transport)) => State::Serving {
+                port,
+                transport,
+                is_protected: is_protected(server),
+            },
             None => stopped(
                 "CONFIG GET shows no port to announce: check the settings port, tls-port and \
                  REDIS_BROADCAST_TLS. If CONFIG is renamed, use imq-announcer instead",
             ),
         }
     }
+}
+
+/// Whether protected mode makes Redis refuse every connection that does not come from a loopback address.
+fn is_protected(server: &Server<'_>) -> bool {
+    // In Redis 6, setting `bind` also turns protected mode off.
+    let is_exempt =
+        || server.is_redis_6() && server.config(c"bind").is_some_and(|bind| !bind.is_empty());
+
+    server.config(c"protected-mode").as_deref() == Some("yes")
+        && server.default_user_has_no_password()
+        && !is_exempt()
 }
 
 /// Whether Redis refuses all writes because saving to disk has failed. A failed AOF write always has that effect. After

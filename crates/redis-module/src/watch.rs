@@ -3,7 +3,7 @@
 
 use std::io::{self, Read, Write};
 use std::mem;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::net::UnixStream;
 use std::process;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,7 +35,12 @@ pub enum Audience {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum State {
     /// Redis serves clients on this port.
-    Serving(u16, Transport),
+    Serving {
+        port: u16,
+        transport: Transport,
+        /// Whether protected mode refuses clients on other hosts.
+        is_protected: bool,
+    },
     NotReady(HealthStatus),
 }
 
@@ -63,6 +68,9 @@ const DOWN_BUDGET: Duration = Duration::from_millis(50);
 
 /// How long Redis waits for the last `down`, in case the network thread does not run.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
+
+const PROTECTED_MODE_WARNING: &str = "Redis is in protected mode, so it only accepts connections to 127.0.0.1. \
+    To serve other hosts, start Redis with --requirepass PASSWORD, and set the \"password\" option in your services";
 
 /// The value for `INFO`. A lock would not be safe here: Redis also builds `INFO` while the module's own code runs, and
 /// during a crash.
@@ -137,6 +145,7 @@ impl Watch {
             hosts: Vec::new(),
             signaled_at: None,
             last_line: None,
+            was_protected: false,
             shared: Arc::clone(&shared),
         };
         if audience == Audience::Networks {
@@ -236,6 +245,7 @@ struct AnnouncerThread {
     signaled_at: Option<Instant>,
     /// The last line in the log that says whether Redis is announced.
     last_line: Option<LogLine>,
+    was_protected: bool,
     shared: Arc<Shared>,
 }
 
@@ -271,10 +281,23 @@ impl AnnouncerThread {
             self.hosts = hosts;
         }
         let state = current_state(&mailbox, now, self.signaled_at);
+        if let State::Serving { is_protected, .. } = state {
+            // Someone who selects the loopback interface already expects only local clients.
+            if is_protected && !self.was_protected && !self.selection.admits(Ipv4Addr::LOCALHOST) {
+                mailbox
+                    .lines
+                    .push((Level::Warn, PROTECTED_MODE_WARNING.to_owned()));
+            }
+            self.was_protected = is_protected;
+        }
         drop(mailbox);
         let line = match state {
             State::NotReady(status) => self.announcer.withdraw(&status),
-            State::Serving(port, transport) => match self.addresses(port) {
+            State::Serving {
+                port,
+                transport,
+                is_protected,
+            } => match self.addresses(port, is_protected) {
                 Ok(addresses) => self.announcer.announce(self.id, &addresses, transport),
                 Err(error)
                     if error.keeps_old_addresses() && !self.announcer.addresses().is_empty() =>
@@ -295,11 +318,15 @@ impl AnnouncerThread {
     }
 
     /// Where services reach this Redis.
-    fn addresses(&self, port: u16) -> Result<Vec<Address>, AddressError> {
+    fn addresses(&self, port: u16, is_protected: bool) -> Result<Vec<Address>, AddressError> {
         /// How many hosts are tried. If none of these hosts has a route, we assume the same for the other hosts.
         const TRIED: usize = 10;
 
         let own: Vec<_> = match self.audience {
+            // This broadcast goes out on the loopback interface, so no other host receives it.
+            Audience::Networks if is_protected && self.selection.0.is_empty() => {
+                vec![(Ipv4Addr::LOCALHOST.into(), Some(Ipv4Addr::LOCALHOST))]
+            }
             Audience::Networks => {
                 let own = broadcast_addresses(&self.selection)?;
                 own.into_iter()
@@ -356,7 +383,7 @@ fn current_state(mailbox: &Mailbox, now: Instant, signaled_at: Option<Instant>) 
     if signaled_at.is_some_and(|signaled_at| mailbox.recorded_at < signaled_at + SIGNAL_GRACE) {
         return State::NotReady(HealthStatus::Stopped("it got a signal to stop".to_owned()));
     }
-    if matches!(mailbox.state, State::Serving(..))
+    if matches!(mailbox.state, State::Serving { .. })
         && now.saturating_duration_since(mailbox.recorded_at) >= RESPONSE_TIMEOUT
     {
         return State::NotReady(HealthStatus::Hanging(RESPONSE_TIMEOUT));
@@ -371,7 +398,11 @@ mod tests {
     #[test]
     fn a_redis_that_does_not_serve_is_not_announced() {
         let start = Instant::now();
-        let serving = State::Serving(6379, Transport::Plain);
+        let serving = State::Serving {
+            port: 6379,
+            transport: Transport::Plain,
+            is_protected: false,
+        };
         let mut mailbox = Mailbox {
             state: serving.clone(),
             recorded_at: start,
