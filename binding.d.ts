@@ -45,10 +45,10 @@ export declare class Listener {
   /** Starts to listen. */
   constructor(environment: Environment, options: ListenerOptions)
   /**
-   * Passes the new notices and at most `limit` new changes to the callbacks. Returns whether there
-   * may be more changes. If a callback throws, the remaining changes stay for the next time.
+   * Passes the new notices and the next change to the callbacks. Returns whether there may be more
+   * changes.
    */
-  takeEvents(limit: number, onChange: (kind: 'add' | 'remove' | 'update', id: string, name: string, host: string, port: number, timeout: number, transport: string | null, detail: string | null) => void, onNotice: (level: 'info' | 'warn' | 'error', code: import('./lib/util/codes.js').LogCode, message: string) => void): boolean
+  takeEvents(onChange: (kind: 'add' | 'remove' | 'update', id: string, name: string, host: string, port: number, timeout: number, transport: string | null, detail: string | null) => void, onNotice: (level: 'info' | 'warn' | 'error', code: import('./lib/util/codes.js').LogCode, message: string) => void): boolean
   /** Calls `each` with every server that JavaScript knows. */
   servers(each: (id: string, name: string, host: string, port: number, transport: string | null, lastHeard: number, source: string) => void): void
   /** Calls `each` with every counter. In a name with a dot, the first part is the group. */
@@ -198,7 +198,7 @@ export interface ListenerOptions {
   /** How late a heartbeat may be, in ms. With null, brokers never time out. */
   correction: number | null
   /** How many brokers the fleet can have. */
-  maxServers: number
+  maxBrokers: number
   /** The names of the fleets to accept. An empty list accepts all. */
   names: Array<string>
   /** The path of the keys. */
@@ -224,7 +224,7 @@ export interface LoginOptions {
 export interface ReadOptions {
   /** The prefix of all keys. */
   prefix: string
-  /** The TTL of a lease. It is set only with `safeDelivery`. */
+  /** The TTL of a lease. Without it, messages are not leased. */
   leaseTtl?: number
   /** The most handlers that run at once. */
   concurrency?: number
@@ -266,7 +266,7 @@ export interface TransportOptions {
   tls?: TlsOptions
   /** The limit for one message, in bytes. A larger message is not read into memory. */
   maxMessageBytes: number
-  /** The limit of the outbox, in bytes. It is set only with `redeliver`. */
+  /** The limit of the outbox, in bytes. It is set only with `atLeastOnce`. */
   outboxBytes?: number
   /** The timings that differ from their defaults, in ms. index.d.ts explains them. */
   routing: Record<string, number>

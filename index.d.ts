@@ -120,7 +120,7 @@ export interface RustUDPClusterManagerOptions {
      *
      * @defaultValue 63000
      */
-    port: number;
+    port?: number;
 
     /**
      * The broadcast address of one network, such as `10.0.1.255`. Only brokers that announce themselves
@@ -132,7 +132,7 @@ export interface RustUDPClusterManagerOptions {
      *
      * @defaultValue '255.255.255.255'
      */
-    address: string;
+    address?: string;
 
     /**
      * An IPv4 address that stands for all networks if {@link address} has the same value.
@@ -149,7 +149,7 @@ export interface RustUDPClusterManagerOptions {
      *
      * @defaultValue 5000
      */
-    aliveTimeoutCorrection: number;
+    aliveTimeoutCorrection?: number;
 
     /**
      * Whether to remove brokers whose heartbeats stop. If false, {@link RustUDPClusterManager.servers} keeps
@@ -158,7 +158,7 @@ export interface RustUDPClusterManagerOptions {
      * @defaultValue true, or the environment variable `IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK`: 1, true, yes
      * or on; 0, false, no or off
      */
-    useAliveCheck: boolean;
+    useAliveCheck?: boolean;
 
     /**
      * Has no effect. It exists so that your options for core's manager still work. The option
@@ -166,7 +166,7 @@ export interface RustUDPClusterManagerOptions {
      *
      * @defaultValue true
      */
-    handleSignals: boolean;
+    handleSignals?: boolean;
 
     /**
      * Gets the log lines: at most one a minute for each cause. Each warning and error ends with its
@@ -174,10 +174,10 @@ export interface RustUDPClusterManagerOptions {
      *
      * @defaultValue `console`
      */
-    logger: Logger;
+    logger?: Logger;
 
     /**
-     * Use only brokers with this name, or with one of these names. `stats().ignored.name` counts the others.
+     * Use only brokers with this name, or with one of these names. `stats().discovery.ignored.name` counts the others.
      *
      * @remarks
      * Set it if several fleets use one network.
@@ -215,7 +215,7 @@ export interface RustUDPClusterManagerOptions {
      *
      * @defaultValue 1024
      */
-    maxServers: number;
+    maxBrokers?: number;
 
     /**
      * Whether to relay unicast announcements to the other processes of this host.
@@ -226,7 +226,7 @@ export interface RustUDPClusterManagerOptions {
      *
      * @defaultValue true
      */
-    relay: boolean;
+    relay?: boolean;
 
     /**
      * Whether to leave unicast announcements to the other processes of this host, which relay them.
@@ -237,7 +237,7 @@ export interface RustUDPClusterManagerOptions {
      *
      * @defaultValue false
      */
-    passive: boolean;
+    passive?: boolean;
 
     /**
      * Whether to leave the messages to `@imqueue/core`. The manager then only calls `add`, `remove` and `find`
@@ -248,23 +248,25 @@ export interface RustUDPClusterManagerOptions {
      *
      * @defaultValue false
      */
-    discoveryOnly: boolean;
+    discoveryOnly?: boolean;
 
     /**
-     * Gives at-least-once delivery for as long as the sending process lives. The sender keeps a
-     * copy of each message in an *outbox* until a consumer has taken the message. If the broker
-     * crashes or stops replying before that, the sender writes the copy to another broker.
+     * Enables at-least-once delivery, so that calls survive the loss of a broker, a service process
+     * or both. Set it in both services and clients. Handlers can run twice, so they must be
+     * idempotent.
      *
      * @remarks
-     * An rpc request is kept until its reply arrives, or until its `callTimeout` has passed.
+     * The sender keeps a copy of each message in an in-memory *outbox*, and resends it if the broker
+     * fails. It keeps a job until a consumer takes it, and a call until it is answered or times out.
+     * Consumers hold a *lease* on each message they handle, so another process can take over after a
+     * crash. You don't need core's `safeDelivery` option, and setting it to `false` has no effect.
      *
-     * A handler can then run twice, so it must be idempotent. Set this option in clients and in
-     * services, since a reply is a message too. Together with {@link discoveryOnly}, the option throws
-     * a `RangeError`. See docs/guarantees.md.
+     * Requires Redis 6.2 or newer. Throws a `RangeError` if combined with {@link discoveryOnly}. See
+     * docs/guarantees.md.
      *
      * @defaultValue false
      */
-    redeliver: boolean;
+    atLeastOnce?: boolean;
 
     /**
      * The largest message or event that is sent or read, also without compression: an integer from 1,000,000 to 2^29 bytes.
@@ -275,14 +277,14 @@ export interface RustUDPClusterManagerOptions {
      * rpc reply is replaced by the error `ERR_UNSENDABLE_REPLY`.
      *
      * A sender with a higher limit can still write such a message, and the reader then logs it. With
-     * `safeDelivery`, a request or a plain message becomes a dead letter. Anything else is dropped.
+     * `atLeastOnce`, a request or a plain message becomes a dead letter. Anything else is dropped.
      *
      * @defaultValue 33,554,432, which is 32 MiB
      */
-    maxMessageBytes: number;
+    maxMessageBytes?: number;
 
     /**
-     * The size limit of the outbox of {@link redeliver}, in bytes: an integer from 1024 to 2^32.
+     * The size limit of the outbox of {@link atLeastOnce}, in bytes: an integer from 1024 to 2^32.
      * All queues of this manager that have the same login share one outbox.
      *
      * @remarks
@@ -293,7 +295,7 @@ export interface RustUDPClusterManagerOptions {
      *
      * @defaultValue 64,000,000
      */
-    maxOutboxBytes: number;
+    maxOutboxBytes?: number;
 
     /**
      * The concurrency limit: how many messages of one queue this process handles at once. An
@@ -314,7 +316,7 @@ export interface RustUDPClusterManagerOptions {
     /**
      * The longest time that the handlers of one message may take: from 100 to 2^40 ms. After that
      * time, the log has a warning, and the message no longer counts towards {@link concurrency}.
-     * With `safeDelivery`, the message is also retried, and the timeout counts as one crash of that
+     * With `atLeastOnce`, the message is also retried, and the timeout counts as one crash of that
      * message. At its fifth crash, a message becomes a dead letter.
      *
      * @remarks
@@ -337,7 +339,7 @@ export interface RustUDPClusterManagerOptions {
      *
      * @defaultValue false
      */
-    skipLateCalls: boolean;
+    skipLateCalls?: boolean;
 
     /**
      * The timings with which brokers are chosen and given up. An unknown name throws a
@@ -347,64 +349,55 @@ export interface RustUDPClusterManagerOptions {
 }
 
 /**
- * The timings of routing. Each value is a number of milliseconds from 100 to 2^31, and `skipAfter`
- * may be as low as 1. docs/routing.md has the defaults.
+ * The timings of routing. Each value is a number of milliseconds from 100 to 2^31.
+ * docs/routing.md has the defaults.
  *
  * Several timings measure *silence*: the time in which a broker has an open request, but neither
  * accepts a byte of that request nor sends a reply. Silence is checked 20 times a second.
  */
 export interface RoutingOptions {
     /**
-     * If a broker's reply lags behind those of the other brokers by this time, the broker gets no
-     * new messages until it replies.
-     */
-    skipAfter?: number;
-    /**
      * If a broker's reply lags behind those of the other brokers by this time, its circuit breaker
      * opens.
      */
     slowAfter?: number;
-    /**
-     * How long a circuit breaker stays open before a trial write. The time doubles with each failed
-     * trial.
-     */
-    openFor?: number;
-    /** The longest time to which `openFor` can grow. */
-    maxOpenFor?: number;
-    /** After this silence, a broker whose heartbeats have stopped is dropped. */
-    pingTimeout?: number;
     /** After this silence, the senders of unconfirmed messages get `ERR_OUTCOME_UNKNOWN`. */
     writeTimeout?: number;
-    /**
-     * After this silence, the connection of a reader, of a subscriber or for leases counts as
-     * broken, and is replaced.
-     */
-    readTimeout?: number;
-    /**
-     * How long `start()`, `stop()` and `clear()` wait for a silent broker, and how long `publish()`
-     * waits for a first broker.
-     */
-    requestTimeout?: number;
     /**
      * How long a message waits while no broker accepts writes. Then its sender gets
      * `ERR_NO_BROKER`.
      */
     sendTimeout?: number;
     /**
-     * After this silence plus one round trip, a broker is `hung`. With `redeliver`, its messages
+     * After this silence plus one round trip, a broker is `hung`. With `atLeastOnce`, its messages
      * are then written to another broker.
      */
     hungAfter?: number;
-    /** With `redeliver`: if a client cannot read from a broker for this time, it sends that broker's unanswered calls again. */
+    /** With `atLeastOnce`: if a client cannot read from a broker for this time, it sends that broker's unanswered calls again. */
     resendAfter?: number;
-    /**
-     * With `redeliver`: how often a sender asks a broker whether consumers have taken its messages.
-     */
-    pollInterval?: number;
 }
 
 /** The defaults of {@link RustUDPClusterManagerOptions}. Each constructor reads them. */
-export declare const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS: RustUDPClusterManagerOptions;
+export declare const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS: RustUDPClusterManagerOptions &
+    Required<
+        Pick<
+            RustUDPClusterManagerOptions,
+            | 'port'
+            | 'address'
+            | 'aliveTimeoutCorrection'
+            | 'useAliveCheck'
+            | 'handleSignals'
+            | 'logger'
+            | 'maxBrokers'
+            | 'relay'
+            | 'passive'
+            | 'discoveryOnly'
+            | 'atLeastOnce'
+            | 'maxMessageBytes'
+            | 'maxOutboxBytes'
+            | 'skipLateCalls'
+        >
+    >;
 
 /**
  * A broker, as clusters and event listeners get it. Each receiver gets a new object, and may change
@@ -468,11 +461,51 @@ export interface ClusterServerInfo {
  * The result of {@link RustUDPClusterManager.stats}. While the manager runs, the counters never go
  * down. The exceptions are `brokers`, and the values in `outbox` and `queues` that describe the
  * present.
- *
- * @remarks
- * Managers on the same port share counters, so a new manager may start with numbers above 0.
  */
 export interface ClusterStats {
+    /** Counters for heartbeats, and for brokers that join and leave. */
+    discovery: DiscoveryStats;
+
+    /**
+     * The state and the counters of each broker that the queues use now, by `host:port`. Empty with
+     * `discoveryOnly`.
+     */
+    brokers: Record<string, BrokerStats>;
+
+    /** The queues that have fallen back to `discoveryOnly`. Each key is the name of a queue, and its value is the reason. */
+    discoveryOnly: Record<string, string>;
+
+    /** What has gone wrong since the start. The log has a line for each. */
+    failures: {
+        /** The messages that no broker has confirmed. Some of them may still have arrived. */
+        messages: number;
+        /** The events of `publish()` that no broker has confirmed. */
+        events: number;
+        /**
+         * How often a subscription lost its connection and was opened again. Events in the gap are
+         * lost.
+         */
+        cutSubscriptions: number;
+        /** The messages and events that were not sent or not read, because they had more than `maxMessageBytes`. */
+        tooLarge: number;
+    };
+
+    /**
+     * The outbox of `atLeastOnce`. `messages` and `bytes` are its present content. `evicted` counts
+     * the copies that were discarded because of `maxOutboxBytes`, and `redelivered` the messages
+     * that were written again.
+     */
+    outbox: { messages: number; bytes: number; evicted: number; redelivered: number };
+
+    /**
+     * The queues that this manager reads, by name. The reply queues of rpc clients are left out. A queue that has ended stays
+     * here only if one of its counts is above 0.
+     */
+    queues: Record<string, QueueStats>;
+}
+
+/** Discovery counters. Managers on the same port share them, so they may not start at 0. */
+export interface DiscoveryStats {
     /** Datagrams that arrived on the port. If this stays 0, no announcement reaches this host. */
     datagrams: number;
 
@@ -534,7 +567,7 @@ export interface ClusterStats {
 
     /** Well-formed announcements that were not used, by the reason. */
     ignored: {
-        /** There were `maxServers` brokers already. */
+        /** There were `maxBrokers` brokers already. */
         fleetFull: number;
         /**
          * A `down` for a broker that is not in the list, or an `up` within a second after a `down`. A few are
@@ -564,43 +597,6 @@ export interface ClusterStats {
      * process. Heartbeats of known brokers do not count: they never reach JavaScript.
      */
     wakeups: number;
-
-    /**
-     * The state and the counters of each broker that the queues use now, by `host:port`. Empty with
-     * `discoveryOnly`.
-     */
-    brokers: Record<string, BrokerStats>;
-
-    /** The queues that have fallen back to `discoveryOnly`. Each key is the name of a queue, and its value is the reason. */
-    discoveryOnly: Record<string, string>;
-
-    /** What has gone wrong since the start. The log has a line for each. */
-    failures: {
-        /** The messages that no broker has confirmed. Some of them may still have arrived. */
-        messages: number;
-        /** The events of `publish()` that no broker has confirmed. */
-        events: number;
-        /**
-         * How often a subscription lost its connection and was opened again. Events in the gap are
-         * lost.
-         */
-        cutSubscriptions: number;
-        /** The messages and events that were not sent or not read, because they had more than `maxMessageBytes`. */
-        tooLarge: number;
-    };
-
-    /**
-     * The outbox of `redeliver`. `messages` and `bytes` are its present content. `forgotten` counts
-     * the copies that were discarded because of `maxOutboxBytes`, and `redelivered` the messages
-     * that were written again.
-     */
-    outbox: { messages: number; bytes: number; forgotten: number; redelivered: number };
-
-    /**
-     * The queues that this manager reads, by name. The reply queues of rpc clients are left out. A queue that has ended stays
-     * here only if one of its counts is above 0.
-     */
-    queues: Record<string, QueueStats>;
 }
 
 /** What this process does with the messages of one queue. docs/leases.md explains leases and retries. */
@@ -647,7 +643,7 @@ export interface QueueStats {
 
     /**
      * The packets that did not run, because this process already had a packet with the same UUID and the same
-     * content. Counted only with `redeliver` or `safeDelivery`.
+     * content. Counted only with `atLeastOnce`.
      */
     duplicates: number;
 }
@@ -690,7 +686,7 @@ export interface BrokerStats {
     refused: number;
     /** Messages without a reply. Their senders got `ERR_OUTCOME_UNKNOWN`. */
     unknown: number;
-    /** Messages that the broker may have lost, and that `redeliver` has written again. */
+    /** Messages that the broker may have lost, and that `atLeastOnce` has written again. */
     redelivered: number;
 }
 
@@ -756,7 +752,7 @@ export interface RustUDPClusterManagerEvents {
 /** A line of the log, as the channel `imqueue-udp-cluster:notice` of `diagnostics_channel` publishes it. */
 export interface Notice {
     level: 'info' | 'warn' | 'error';
-    /** The kind of line, such as `outboxFull`. The code stays the same when the text changes. */
+    /** The kind of line, such as `outboxFull`. Codes may still change before version 1.0. */
     code: string;
     /** The line as the logger gets it, but without the code in brackets at its end. */
     message: string;
@@ -804,7 +800,7 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      * If the port cannot be opened, that is no error: the log says why, and the manager retries. The event
      * `listening` comes when the port is open.
      */
-    constructor(options?: Partial<RustUDPClusterManagerOptions>);
+    constructor(options?: RustUDPClusterManagerOptions);
 
     /** All brokers that announce themselves or are listed, in no particular order. None after {@link destroy}. */
     readonly servers: ClusterServerInfo[];
@@ -864,7 +860,7 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
 
     /**
      * Waits until brokers have confirmed all messages that the queues of this manager have sent so
-     * far. Later messages and the events of `publish()` are not awaited. With `redeliver`, the wait
+     * far. Later messages and the events of `publish()` are not awaited. With `atLeastOnce`, the wait
      * has no limit while no broker works.
      *
      * @throws AggregateError if messages have failed since the last `flush()`. Its `errors` are {@link SendError}s, one for each
@@ -896,7 +892,15 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
 export interface RustUDPClusterManager extends EventEmitter<RustUDPClusterManagerEvents> {}
 
 export { RustUDPClusterManager as UDPClusterManager };
-export type { RustUDPClusterManagerOptions as UDPClusterManagerOptions };
+
+/** For code written against core's type of the same name, in which these fields are required. */
+export type UDPClusterManagerOptions = RustUDPClusterManagerOptions &
+    Required<
+        Pick<
+            RustUDPClusterManagerOptions,
+            'address' | 'aliveTimeoutCorrection' | 'port' | 'useAliveCheck'
+        >
+    >;
 
 /** Options of {@link Announcer}. `undefined` means the default. */
 export interface AnnouncerOptions {
@@ -1036,10 +1040,14 @@ export declare class Announcer {
  *   `rediss://` entry, or comes with `credentials`, the manager listens only if you pass `port`.
  *   Otherwise anybody who sends a heartbeat would get the login.
  *
- * @param env - has the two variables; `process.env` by default
- * @param options - further options of the manager
+ * `IMQ_AT_LEAST_ONCE` (on or off) and `IMQ_CONCURRENCY` (an integer) set the `atLeastOnce` and
+ * `concurrency` options. Options that you pass in code take precedence over these two.
+ *
+ * @param options - options for the manager
+ * @param env - the environment variables; `process.env` by default
  * @returns `{ clusterManagers: [manager] }`
  * @throws `Error` with `code` `ERR_DISABLE_CLUSTER_MANAGER` if that variable is neither on nor off
+ * @throws `Error` with `code` `ERR_IMQ_AT_LEAST_ONCE` or `ERR_IMQ_CONCURRENCY` if that variable is invalid
  * @throws `Error` with `code` `ERR_REDIS_CLUSTER` if the list is needed, and is empty or malformed
  *
  * @example
@@ -1048,6 +1056,6 @@ export declare class Announcer {
  * ```
  */
 export declare function clusterOptions(
+    options?: RustUDPClusterManagerOptions,
     env?: Record<string, string | undefined>,
-    options?: Partial<RustUDPClusterManagerOptions>,
-): { clusterManagers: RustUDPClusterManager[] };
+): { clusterManagers: [RustUDPClusterManager] };

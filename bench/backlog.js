@@ -16,8 +16,8 @@ const { printHeader, printRow } = require('./report.js');
 const { SUBJECTS } = require('../scripts/workload/queue-options.js');
 const { cpuTime } = require('./usage.js');
 
-const BOTH_OPTIONS = 'this package, with `redeliver` and `safeDelivery`';
-const COMPARED = ['core alone', 'this package', BOTH_OPTIONS];
+const AT_LEAST_ONCE = 'this package, with `atLeastOnce`';
+const COMPARED = ['core alone', 'this package', AT_LEAST_ONCE];
 
 /** Redis logs each command that takes longer, in µs. */
 const SLOW_LOG = ['--slowlog-log-slower-than', '500', '--slowlog-max-len', '100000'];
@@ -74,7 +74,7 @@ function workOff(subject, count) {
 }
 
 function takeOver(count) {
-    return withBacklog(SUBJECTS[BOTH_OPTIONS], count, async ({ broker, start }) => {
+    return withBacklog(SUBJECTS[AT_LEAST_ONCE], count, async ({ broker, start }) => {
         const [victim, successor] = [start(), start()];
 
         await victim.call('work', { count, handler: 'hanging' });

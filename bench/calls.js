@@ -28,17 +28,17 @@ const DEFAULTS = { ms: 3000, rounds: 3 };
 const SAFE_DELIVERY = { safeDelivery: true, safeDeliveryTtl: 300_000 };
 
 const [CORE, SAFE_CORE, NATS] = ['core alone', 'core with safeDelivery', 'NATS'];
-const [OURS, BOTH_OPTIONS] = ['this package', 'with both options'];
+const [OURS, AT_LEAST_ONCE] = ['this package', 'with atLeastOnce'];
 
 const SUBJECTS = {
     [CORE]: {},
     [SAFE_CORE]: { queue: SAFE_DELIVERY },
     [NATS]: {},
     [OURS]: { manager: {} },
-    [BOTH_OPTIONS]: { manager: { redeliver: true }, queue: SAFE_DELIVERY },
+    [AT_LEAST_ONCE]: { manager: { atLeastOnce: true } },
     'with all that we recommend': {
-        manager: { concurrency: 100, redeliver: true, skipLateCalls: true },
-        queue: { ...SAFE_DELIVERY, callTimeout: 90_000 },
+        manager: { concurrency: 100, atLeastOnce: true, skipLateCalls: true },
+        queue: { callTimeout: 90_000 },
     },
 };
 
@@ -82,10 +82,10 @@ const ROWS = [
 const TARGETS = [
     [BUSY, 'rate', OURS, CORE, { min: 5 }],
     [BUSY, 'rate', OURS, NATS, { min: 1 }],
-    [BUSY, 'rate', BOTH_OPTIONS, SAFE_CORE, { min: 3.5 }],
-    [STEADY, 'cpu', BOTH_OPTIONS, SAFE_CORE, { max: 1.1 }],
+    [BUSY, 'rate', AT_LEAST_ONCE, SAFE_CORE, { min: 3.5 }],
+    [STEADY, 'cpu', AT_LEAST_ONCE, SAFE_CORE, { max: 1.1 }],
     [QUIET, 'commands', OURS, undefined, { max: 5 }],
-    [QUIET, 'commands', BOTH_OPTIONS, undefined, { max: 10 }],
+    [QUIET, 'commands', AT_LEAST_ONCE, undefined, { max: 10 }],
     ['16 in flight', 'rate', OURS, NATS, { min: 0.8 }],
     ['1 in flight', 'latency', OURS, CORE, { max: 1.2 }],
 ];
@@ -151,7 +151,7 @@ function report(runs, isCharted) {
         printRow([load, FIGURES[figure], ...cells.map(all => (all[0] ? describe(all) : ''))]);
     }
     if (isCharted) {
-        const series = [CORE, OURS, BOTH_OPTIONS];
+        const series = [CORE, OURS, AT_LEAST_ONCE];
         const rates = load => series.map(name => rounded(middle(name, load, 'rate')));
 
         updateChart('calls', {
@@ -159,7 +159,7 @@ function report(runs, isCharted) {
             rows: Object.fromEntries(
                 Object.entries(CHARTED).map(([label, load]) => [label, rates(load)]),
             ),
-            series: ['core', 'this package', 'with both options'],
+            series: ['core', 'this package', 'with atLeastOnce'],
             showsRatios: true,
             title: 'Calls a second, by payload and calls in flight',
         });

@@ -74,7 +74,8 @@ const SCENARIOS = {
 
         return {
             ...(await measureFlood('forged', `bad-signature:${keyId}`, trial)),
-            'forged: signatures checked/s': manager.stats().unauthenticated.badSignature / SECONDS,
+            'forged: signatures checked/s':
+                manager.stats().discovery.unauthenticated.badSignature / SECONDS,
         };
     },
 };
@@ -140,7 +141,7 @@ async function runTrial(scenario, name) {
             remove: ({ id }) => servers.delete(id),
         });
 
-        return { manager, servers, wakeups: () => manager.stats?.().wakeups ?? finds };
+        return { manager, servers, wakeups: () => manager.stats?.().discovery.wakeups ?? finds };
     }
 
     async function send(kind, rate, seconds) {

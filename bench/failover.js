@@ -30,10 +30,10 @@ const RECOVERY_MS = 10_000;
 const SUBJECTS = {
     "core's manager": { useCoreManager: true },
     'this package': {},
-    'with redeliver': { redeliver: true },
+    'with atLeastOnce': { atLeastOnce: true },
 };
 
-/** `run` ends when the broker is well again. `lost` is our target without `redeliver`. */
+/** `run` ends when the broker is well again. `lost` is our target without `atLeastOnce`. */
 const FAULTS = {
     'is killed': {
         async run(broker) {
@@ -229,7 +229,7 @@ async function compare({ bad = '1', list, only = '' }) {
             rows: Object.fromEntries(
                 Object.entries(CHARTED).map(([name, label]) => [label, lostBy[name]]),
             ),
-            series: ['core', 'this package', 'with redeliver'],
+            series: ['core', 'this package', 'with atLeastOnce'],
             title: 'Calls lost if one broker of three ...',
         });
     }

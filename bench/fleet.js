@@ -21,11 +21,7 @@ const { SUBJECTS } = require('../scripts/workload/queue-options.js');
 const { countCommands, cpuTime } = require('./usage.js');
 
 const DEFAULTS = { brokers: 20, clients: 3, managers: 100, processes: 1, seconds: 20 };
-const COMPARED = [
-    'core alone',
-    'this package',
-    'this package, with `redeliver` and `safeDelivery`',
-];
+const COMPARED = ['core alone', 'this package', 'this package, with `atLeastOnce`'];
 
 /** The longest wait for the readers of a broker, after all queues have started. */
 const READERS_TIMEOUT_MS = 120_000;

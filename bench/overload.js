@@ -21,9 +21,8 @@ const SUBJECTS = {
     'core alone': {},
     'this package': { manager: {} },
     'with skipLateCalls and concurrency': { manager: RECOMMENDED },
-    'also with redeliver and safeDelivery': {
-        manager: { ...RECOMMENDED, redeliver: true },
-        safeDelivery: true,
+    'also with atLeastOnce': {
+        manager: { ...RECOMMENDED, atLeastOnce: true },
     },
 };
 

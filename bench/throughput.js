@@ -28,7 +28,7 @@ const FLEETS = {
 const SUBJECTS = {
     discoveryOnly: { discoveryOnly: true },
     'this package': {},
-    'with redeliver': { redeliver: true },
+    'with atLeastOnce': { atLeastOnce: true },
 };
 
 async function messagesPerSecond(shares, options) {

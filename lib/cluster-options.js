@@ -4,23 +4,34 @@
 // The exported function `clusterOptions`, which sets a manager up from environment variables.
 
 const { parseEntry, readBrokerList } = require('./discovery/broker-entry.js');
-const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS } = require('./options.js');
-const { readFlag } = require('./util/validate.js');
+const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS, MANAGER_CHECKS } = require('./options.js');
+const { mismatch, readFlag } = require('./util/validate.js');
 const { withErrorCode } = require('./util/codes.js');
 
 /** @typedef {Record<string, string | undefined>} Variables */
-/** @typedef {Partial<import('../index.js').RustUDPClusterManagerOptions>} Options */
+/** @typedef {'DISABLE_CLUSTER_MANAGER' | 'IMQ_AT_LEAST_ONCE'} Switch */
+/** @typedef {import('../index.js').RustUDPClusterManagerOptions} Options */
 
 /**
  * Creates the function `clusterOptions` for a manager class. index.d.ts documents that function.
  *
  * @template Manager
  * @param {new (options?: Options) => Manager} ClusterManager
- * @returns {(env?: Variables, options?: Options) => { clusterManagers: Manager[] }}
+ * @returns {(options?: Options, env?: Variables) => { clusterManagers: Manager[] }}
  */
 function createClusterOptions(ClusterManager) {
-    return function clusterOptions(env = process.env, options) {
-        const isDisabled = readDisableFlag(env);
+    return function clusterOptions(given = {}, env = process.env) {
+        if (typeof given !== 'object' || Array.isArray(given)) {
+            throw new TypeError(mismatch('options', 'an object', given));
+        }
+        const atLeastOnce = readSwitch(env, 'IMQ_AT_LEAST_ONCE');
+        const concurrency = readConcurrency(env);
+        const options = {
+            ...given,
+            atLeastOnce: given?.atLeastOnce ?? atLeastOnce,
+            concurrency: given?.concurrency ?? concurrency,
+        };
+        const isDisabled = readSwitch(env, 'DISABLE_CLUSTER_MANAGER');
         const hasList = isDisabled ?? Boolean(env.REDIS_CLUSTER?.trim());
         if (!hasList) {
             return { clusterManagers: [new ClusterManager(options)] };
@@ -29,26 +40,42 @@ function createClusterOptions(ClusterManager) {
         // Anybody who sends a heartbeat could get the login, and without TLS. So with a list for a
         // managed Redis, the manager listens for heartbeats only if `options` has a port.
         const isManaged =
-            options?.credentials ||
+            options.credentials ||
             brokers.some(entry => parseEntry(entry, 'REDIS_CLUSTER').usesTls);
         // Any other list may be just the fallback for a fleet that sends heartbeats. So the manager
         // also listens, unless DISABLE_CLUSTER_MANAGER is on.
         const defaultPort = isManaged ? undefined : DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS.port;
-        const port = isDisabled ? undefined : (options?.port ?? defaultPort);
+        const port = isDisabled ? undefined : (options.port ?? defaultPort);
 
         return { clusterManagers: [new ClusterManager({ ...options, brokers, port })] };
     };
 }
 
-/** Whether DISABLE_CLUSTER_MANAGER is on. `undefined` if that variable is missing or empty. */
-function readDisableFlag(/** @type {Variables} */ { DISABLE_CLUSTER_MANAGER: text }) {
+/** Whether a variable is on, or `undefined` if it is missing or empty. */
+function readSwitch(/** @type {Variables} */ env, /** @type {Switch} */ variable) {
+    const text = env[variable];
     const isOn = readFlag(text, false);
 
     if (isOn === undefined) {
         const problem = `is ${JSON.stringify(text)}, which is neither 1/true/yes/on`;
-        throw variableError('DISABLE_CLUSTER_MANAGER', `${problem} nor 0/false/no/off`);
+        throw variableError(variable, `${problem} nor 0/false/no/off`);
     }
     return text?.trim() ? isOn : undefined;
+}
+
+/** The value of IMQ_CONCURRENCY, or `undefined` if it is missing or empty. */
+function readConcurrency(/** @type {Variables} */ env) {
+    const text = env.IMQ_CONCURRENCY?.trim();
+
+    if (!text) {
+        return undefined;
+    }
+    try {
+        MANAGER_CHECKS.concurrency(/^\d+$/.test(text) ? Number(text) : text, 'IMQ_CONCURRENCY');
+    } catch (error) {
+        throw withErrorCode(/** @type {Error} */ (error), 'ERR_IMQ_CONCURRENCY');
+    }
+    return Number(text);
 }
 
 /**
@@ -67,7 +94,7 @@ function readRedisCluster(/** @type {Variables} */ { REDIS_CLUSTER: text = '' })
     }
 }
 
-/** @type {(variable: 'DISABLE_CLUSTER_MANAGER' | 'REDIS_CLUSTER', problem: string) => Error} */
+/** @type {(variable: Switch | 'REDIS_CLUSTER', problem: string) => Error} */
 function variableError(variable, problem) {
     return withErrorCode(new Error(`${variable} ${problem}`), `ERR_${variable}`);
 }

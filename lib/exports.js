@@ -18,7 +18,7 @@ function createExports(loadBinding) {
 
     class RustUDPClusterManager extends clusterManager.ClusterManager {
         constructor(
-            /** @type {Partial<import('../index.js').RustUDPClusterManagerOptions> | undefined} */ options,
+            /** @type {import('../index.js').RustUDPClusterManagerOptions | undefined} */ options,
         ) {
             super(bridge, options);
         }

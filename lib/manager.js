@@ -14,7 +14,7 @@ const { Failures } = require('./transport/failures.js');
 const { ThrottledLogger, errorText } = require('./util/logger.js');
 const { callUser } = require('./util/user-code.js');
 const { oldCoreAdvice } = require('./util/old-core.js');
-const { readManagerOptions } = require('./options.js');
+const { findMisplacedOptions, readManagerOptions } = require('./options.js');
 const { takeOver } = require('./queue/placeholder.js');
 const { after, sleep } = require('./util/time.js');
 const { fallbackError } = require('./transport/tls.js');
@@ -88,7 +88,7 @@ class ClusterManager extends EventEmitter {
 
     /**
      * @param {import('./native/bridge.js').NativeBridge} bridge
-     * @param {Partial<import('../index.js').RustUDPClusterManagerOptions>} [options]
+     * @param {import('../index.js').RustUDPClusterManagerOptions} [options]
      */
     constructor(bridge, options) {
         super();
@@ -121,8 +121,7 @@ class ClusterManager extends EventEmitter {
     }
 
     stats() {
-        const stats = this.#discovery ? this.#currentStats() : structuredClone(this.#finalStats);
-        return { ...stats, wakeups: this.#bridge.wakeups };
+        return this.#discovery ? this.#currentStats() : structuredClone(this.#finalStats);
     }
 
     init(/** @type {Cluster} */ cluster) {
@@ -160,7 +159,7 @@ class ClusterManager extends EventEmitter {
         for (const result of results) {
             if (result.status === 'rejected') {
                 const message = `forEachCluster() failed: ${errorText(result.reason)}`;
-                this.#logger.report('error', 'forEachClusterFailed', message);
+                this.#logger.report('error', 'clusterFailed', message, 'forEachCluster');
             }
         }
     }
@@ -258,11 +257,26 @@ class ClusterManager extends EventEmitter {
         }
     }
 
+    #warnOfMisplacedOptions(
+        /** @type {import('./native/types.js').CoreQueue} */ { name, options },
+    ) {
+        for (const option of findMisplacedOptions(options)) {
+            const advice = 'it belongs in the options of RustUDPClusterManager or clusterOptions()';
+
+            this.#logger.once(
+                'warn',
+                'option',
+                `option "${option}" of ${name} is ignored; ${advice}`,
+                option,
+            );
+        }
+    }
+
     #currentStats() {
         const fallbacks = [...this.#fallbacks.values()].map(({ queue, reason }) => [queue, reason]);
 
         return {
-            ...this.#discovery?.stats(),
+            discovery: { ...this.#discovery?.stats(), wakeups: this.#bridge.wakeups },
             ...this.#pool?.stats(),
             discoveryOnly: Object.fromEntries(fallbacks),
         };
@@ -298,7 +312,7 @@ class ClusterManager extends EventEmitter {
             handlerTimeout,
             maxMessageBytes,
             maxOutboxBytes,
-            redeliver,
+            atLeastOnce,
             routing,
             skipLateCalls,
         } = this.#settings;
@@ -325,7 +339,7 @@ class ClusterManager extends EventEmitter {
             maxMessageBytes,
             onCircuit: this.#onCircuit,
             onFailed: this.#failures.add,
-            outboxBytes: redeliver ? maxOutboxBytes : undefined,
+            outboxBytes: atLeastOnce ? maxOutboxBytes : undefined,
             routing,
             skipLateCalls,
         });
@@ -351,7 +365,7 @@ class ClusterManager extends EventEmitter {
     #attach(cluster, discovery) {
         const pool = this.#settings.discoveryOnly ? undefined : this.#pool;
         const { ownAccess } = this.#settings;
-        const { isCarried, fallback } = pool ? takeOver(cluster, pool, ownAccess) : {};
+        const { imq, fallback } = pool ? takeOver(cluster, pool, ownAccess) : {};
 
         if (this.#syncs.size === 0) {
             this.#reconcileTimer = setInterval(
@@ -362,10 +376,11 @@ class ClusterManager extends EventEmitter {
         debug(
             'cluster %s: %s',
             cluster.id,
-            isCarried ? 'the transport carries its messages' : 'gets discovery only',
+            imq ? 'the transport carries its messages' : 'gets discovery only',
         );
-        if (isCarried) {
+        if (imq) {
             this.#syncs.set(cluster, undefined);
+            this.#warnOfMisplacedOptions(imq);
             return;
         }
         // The callback runs if the cluster turns out to be core's, although `takeOver` did not see
@@ -409,7 +424,7 @@ class ClusterManager extends EventEmitter {
         this.#logger.once(
             'warn',
             'discoveryOnly',
-            `the queue ${queue} gets discovery only, without failover and batches: ${reason}`,
+            `the queue ${queue} gets discovery only, without failover, batching or atLeastOnce: ${reason}`,
             reason,
         );
     }

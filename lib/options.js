@@ -25,7 +25,7 @@ const aliveCheck = validate.readFlag(aliveCheckText, true);
  * The object is not frozen: as in `@imqueue/core`, a service may change it, and each constructor
  * reads the current values.
  *
- * @type {ManagerOptions}
+ * @type {typeof import('../index.js').DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS}
  */
 const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS = {
     port: DEFAULT_PORT,
@@ -36,11 +36,11 @@ const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS = {
     handleSignals: true,
     logger: console,
     discoveryOnly: false,
-    maxServers: 1024,
+    maxBrokers: 1024,
     maxMessageBytes: MAX_MESSAGE_BYTES,
     maxOutboxBytes: 64_000_000,
     passive: false,
-    redeliver: false,
+    atLeastOnce: false,
     skipLateCalls: false,
     relay: true,
 };
@@ -79,19 +79,33 @@ const checkTiming = validate.number(100, 2 ** 31, 'milliseconds');
  * @type {Record<keyof import('../index.js').RoutingOptions, Check>}
  */
 const ROUTING_CHECKS = {
-    skipAfter: validate.number(1, 2 ** 31, 'milliseconds'),
-    slowAfter: checkTiming,
-    openFor: checkTiming,
-    maxOpenFor: checkTiming,
-    pingTimeout: checkTiming,
-    writeTimeout: checkTiming,
-    readTimeout: checkTiming,
-    requestTimeout: checkTiming,
-    sendTimeout: checkTiming,
     hungAfter: checkTiming,
     resendAfter: checkTiming,
-    pollInterval: checkTiming,
+    sendTimeout: checkTiming,
+    slowAfter: checkTiming,
+    writeTimeout: checkTiming,
 };
+
+/** Undocumented timings that our own tests set. */
+const INTERNAL_ROUTING_CHECKS = {
+    maxOpenFor: checkTiming,
+    openFor: checkTiming,
+    pingTimeout: checkTiming,
+    pollInterval: checkTiming,
+    readTimeout: checkTiming,
+    requestTimeout: checkTiming,
+    skipAfter: validate.number(1, 2 ** 31, 'milliseconds'),
+};
+
+/** The options of core's queues and of rpc, which have no effect on a manager. */
+const QUEUE_OPTIONS =
+    `afterCall beforeCall callTimeout childrenPerCore cleanup cleanupFilter cluster
+    clusterManagers compile compressAbove drain drainTimeout host metricsServer multiProcess password
+    path prefix publishFanOut publishSettleTime safeDelivery safeDeliveryTtl singleQueue timeout tls
+    useGzip username vendor verbose verboseExtended watcherCheckDelay wrapCall write`.split(/\s+/);
+
+/** Manager options that can mean something else on a queue, or in a service's own config. */
+const AMBIGUOUS_OPTIONS = ['address', 'handleSignals', 'logger', 'name', 'port'];
 
 /** @type {Record<keyof ManagerOptions, Check>} */
 const MANAGER_CHECKS = {
@@ -108,14 +122,14 @@ const MANAGER_CHECKS = {
     discoveryOnly: validate.boolean,
     keyFile: checkPath,
     logger: checkLogger,
-    maxServers: validate.integer(1, 1_000_000),
+    maxBrokers: validate.integer(1, 1_000_000),
     name: (value, label) => (typeof value === 'string' ? checkName : checkNames)(value, label),
     maxMessageBytes: validate.integer(1_000_000, 2 ** 29),
     maxOutboxBytes: validate.integer(1024, 2 ** 32),
     passive: validate.boolean,
-    redeliver: validate.boolean,
+    atLeastOnce: validate.boolean,
     relay: validate.boolean,
-    routing: validate.objectOf(ROUTING_CHECKS),
+    routing: validate.objectOf(ROUTING_CHECKS, INTERNAL_ROUTING_CHECKS),
     signatures: checkSignatures,
     skipLateCalls: validate.boolean,
 };
@@ -154,7 +168,7 @@ const ANNOUNCER_CHECKS = {
 /**
  * Reads the options of a cluster manager.
  *
- * @param {Partial<ManagerOptions> | null} [given] - as the user wrote them
+ * @param {ManagerOptions | null} [given] - as the user wrote them
  * @throws {TypeError} if an option has the wrong type
  * @throws {RangeError} if an option is out of range
  */
@@ -167,7 +181,7 @@ function readManagerOptions(given) {
     for (const name of /** @type {const} */ ([
         'concurrency',
         'handlerTimeout',
-        'redeliver',
+        'atLeastOnce',
         'routing',
         'skipLateCalls',
     ])) {
@@ -191,6 +205,11 @@ function readManagerOptions(given) {
                 ' 1/true/yes/on nor 0/false/no/off; it counts as on',
         );
     }
+    for (const variable of options.passive ? [] : findIgnoredVariables(given ?? {})) {
+        warnings.push(
+            `${variable} is ignored; to use it, create the manager with clusterOptions()`,
+        );
+    }
     return {
         logger: options.logger,
         settings: {
@@ -206,14 +225,14 @@ function readManagerOptions(given) {
             handlerTimeout: options.handlerTimeout,
             maxMessageBytes: options.maxMessageBytes,
             maxOutboxBytes: options.maxOutboxBytes,
-            redeliver: options.redeliver,
+            atLeastOnce: options.atLeastOnce,
             relay: options.relay,
             routing: readRouting(options),
             skipLateCalls: options.skipLateCalls,
             passive: options.passive,
             // The grace period for a late heartbeat. With `null`, a broker never lapses.
             correction: options.useAliveCheck ? options.aliveTimeoutCorrection : null,
-            maxServers: options.maxServers,
+            maxBrokers: options.maxBrokers,
             // Sorted, so that managers with the same names share one native fleet, in any order of
             // the names.
             names: [...new Set([options.name ?? []].flat())].sort(),
@@ -227,7 +246,7 @@ function readManagerOptions(given) {
  * Looks for a login or TLS setting that belongs to the manager. Core knows only those of a queue,
  * so with such a setting, core must never carry the messages.
  *
- * @param {Partial<ManagerOptions>} options
+ * @param {ManagerOptions} options
  * @param {import('./discovery/broker-entry.js').Entry[]} entries
  * @returns {string | undefined} the first such setting, in words
  */
@@ -244,7 +263,7 @@ function describeOwnAccess({ credentials }, entries) {
  * The timings of the option `routing` that are set. As in core 3.x, IMQ_SEND_INIT_TIMEOUT is the
  * default of `sendTimeout`.
  */
-function readRouting(/** @type {Partial<ManagerOptions>} */ { routing = {} }) {
+function readRouting(/** @type {ManagerOptions} */ { routing = {} }) {
     const sendTimeout = routing.sendTimeout ?? Number(process.env.IMQ_SEND_INIT_TIMEOUT);
 
     return Object.fromEntries(
@@ -253,7 +272,7 @@ function readRouting(/** @type {Partial<ManagerOptions>} */ { routing = {} }) {
 }
 
 /** Reads `keyFile` and `signatures`. An option takes precedence over its environment variable. */
-function readSignatures(/** @type {Partial<ManagerOptions>} */ options) {
+function readSignatures(/** @type {ManagerOptions} */ options) {
     const { IMQ_FLEET_KEY_FILE, IMQ_FLEET_SIGNATURES } = process.env;
     const keyFile = options.keyFile ?? (IMQ_FLEET_KEY_FILE || null);
     let signatures = options.signatures;
@@ -317,9 +336,7 @@ function readOptions(given, defaults, checks, required = []) {
 
     for (const [name, value] of Object.entries(given)) {
         if (!Object.hasOwn(checks, name)) {
-            const meant = validate.didYouMean(name, Object.keys(checks));
-            const hint = meant ? `; did you mean "${meant}"?` : '';
-            warnings.push(`unknown option "${name}" is ignored${hint}`);
+            warnings.push(`unknown option "${name}" is ignored${hintFor(name, checks)}`);
         } else if (value !== undefined) {
             options[name] = value;
         }
@@ -332,8 +349,38 @@ function readOptions(given, defaults, checks, required = []) {
     return { options, warnings };
 }
 
+/** @type {(unknownName: string, checks: Record<string, Check>) => string} */
+function hintFor(unknownName, checks) {
+    if (QUEUE_OPTIONS.includes(unknownName)) {
+        return '; it belongs in the options of the service, client or queue';
+    }
+    const meant = validate.didYouMean(unknownName, Object.keys(checks));
+
+    return meant ? `; did you mean "${meant}"?` : '';
+}
+
+/** Returns the names of the manager options among a queue's options, where they have no effect. */
+function findMisplacedOptions(/** @type {Record<string, any>} */ queueOptions) {
+    return Object.keys(MANAGER_CHECKS).filter(
+        name => queueOptions[name] !== undefined && !AMBIGUOUS_OPTIONS.includes(name),
+    );
+}
+
+/** Returns the names of the variables that ask for a feature that these options don't mention. */
+function findIgnoredVariables(/** @type {ManagerOptions} */ { atLeastOnce, concurrency }) {
+    const isOn = (/** @type {string} */ name) =>
+        validate.readFlag(process.env[name], false) !== false;
+
+    return Object.entries({ IMQ_AT_LEAST_ONCE: atLeastOnce, IMQ_CONCURRENCY: concurrency })
+        .filter(([name, option]) => option === undefined && isOn(name))
+        .map(([name]) => name);
+}
+
 module.exports = {
     DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS,
+    MANAGER_CHECKS,
+    findIgnoredVariables,
+    findMisplacedOptions,
     readAnnouncerOptions,
     readManagerOptions,
     readOptions,

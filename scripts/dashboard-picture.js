@@ -37,9 +37,8 @@ async function main() {
     ensureRedis();
     const fleet = await startFleet({ args: ['--maxmemory', '64mb'], brokers: 3 });
     const workload = await startWorkload({
-        manager: { port: fleet.port, redeliver: true },
+        manager: { port: fleet.port, atLeastOnce: true },
         name: 'Orders',
-        queue: { safeDelivery: true },
         services: 2,
         workMs: 100,
     });

@@ -53,11 +53,7 @@ async function main(address) {
     const redis = { host, port: Number(port) };
 
     await trial('a list of brokers', { brokers: [address] });
-    await trial(
-        'redeliver and safeDelivery',
-        { brokers: [address], redeliver: true },
-        { safeDelivery: true },
-    );
+    await trial('atLeastOnce', { brokers: [address], atLeastOnce: true });
     await tryHeartbeats(redis);
     await tryTls(redis);
 

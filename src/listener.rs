@@ -63,7 +63,7 @@ pub struct ListenerOptions {
     /// How late a heartbeat may be, in ms. With null, brokers never time out.
     pub correction: Option<f64>,
     /// How many brokers the fleet can have.
-    pub max_servers: u32,
+    pub max_brokers: u32,
     /// The names of the fleets to accept. An empty list accepts all.
     pub names: Vec<String>,
     /// The path of the keys.
@@ -100,7 +100,7 @@ impl Listener {
             key_file: options.key_file.map(Into::into),
             fleet: FleetConfig {
                 alive_check: options.correction.map(from_ms),
-                max_servers: options.max_servers as usize,
+                max_brokers: options.max_brokers as usize,
                 names: options.names.into_iter().map(Into::into).collect(),
                 signatures: Signatures::parse(&options.signatures).unwrap_or_default(),
             },
@@ -113,18 +113,16 @@ impl Listener {
         })
     }
 
-    /// Passes the new notices and at most `limit` new changes to the callbacks. Returns whether there
-    /// may be more changes. If a callback throws, the remaining changes stay for the next time.
+    /// Passes the new notices and the next change to the callbacks. Returns whether there may be more
+    /// changes.
     #[napi(
         catch_unwind,
-        ts_args_type = "limit: number, \
-            onChange: (kind: 'add' | 'remove' | 'update', id: string, name: string, host: string, \
+        ts_args_type = "onChange: (kind: 'add' | 'remove' | 'update', id: string, name: string, host: string, \
                 port: number, timeout: number, transport: string | null, detail: string | null) => void, \
             onNotice: (level: 'info' | 'warn' | 'error', code: import('./lib/util/codes.js').LogCode, message: string) => void"
     )]
     pub fn take_events(
         &self,
-        limit: u32,
         on_change: Function<'_, FnArgs<ChangeArgs<'_>>, ()>,
         on_notice: Function<'_, FnArgs<NoticeArgs<'_>>, ()>,
     ) -> Result<bool> {
@@ -141,11 +139,8 @@ impl Listener {
                 on_notice.call((level, code, &*message).into())?;
             }
         }
-        for _ in 0..limit {
-            // Do not hold a borrow while JavaScript runs: it may close this listener.
-            let Some(change) = self.backlog.borrow_mut().pop_front() else {
-                return Ok(rest_of_batch);
-            };
+        let next = self.backlog.borrow_mut().pop_front();
+        if let Some(change) = next {
             self.remember(&change);
             if let Some(arguments) = arguments(&change) {
                 on_change.call(arguments.into())?;

@@ -15,7 +15,7 @@ async function runFlooded(source, options) {
         const { flood } = require('./__test__/addon/flood.js');
         const silent = { log() {}, info() {}, warn() {}, error() {} };
         const port = ${port};
-        const options = { port, logger: silent, maxServers: 100000 };
+        const options = { port, logger: silent, maxBrokers: 100000 };
         const manager = new RustUDPClusterManager(options);
         flood(port);
         ${source}

@@ -54,7 +54,7 @@ describe('a listening manager', () => {
         expect([server.id, previousId]).toEqual(['id-2', 'id-1']);
         expect(cluster.remove).not.toHaveBeenCalled();
         expect(fleet.manager.servers).toContainEqual(expect.objectContaining({ id: 'id-2' }));
-        expect(fleet.manager.stats().ignored.late).toBe(1);
+        expect(fleet.manager.stats().discovery.ignored.late).toBe(1);
     });
 
     it('should remove a silent broker between 0 and 100 ms after its deadline', async () => {
@@ -115,8 +115,8 @@ describe('a listening manager', () => {
         expect(broker.lastSeen).toBeLessThanOrEqual(Date.now() + 1000);
     });
 
-    it('should track no more brokers than maxServers', async () => {
-        fleet = await startListener({ maxServers: 2 });
+    it('should track no more brokers than maxBrokers', async () => {
+        fleet = await startListener({ maxBrokers: 2 });
         const events = collect(fleet.manager);
 
         await fleet.sender.up(BROKER);
@@ -129,7 +129,7 @@ describe('a listening manager', () => {
             ['add', 'id-1'],
             ['remove', 'id-1'],
         ]);
-        expect(fleet.manager.stats().ignored.fleetFull).toBe(1);
+        expect(fleet.manager.stats().discovery.ignored.fleetFull).toBe(1);
         expect(fleet.notices.codes('warn')).toContain('fleetFull');
     });
 
@@ -151,7 +151,7 @@ describe('a listening manager', () => {
         await fleet.sender.send('GET / HTTP/1.1');
         await fleet.fence();
 
-        expect(fleet.manager.stats()).toMatchObject({
+        expect(fleet.manager.stats().discovery).toMatchObject({
             rejected: { fields: 2 },
             rejectedFrom: expect.stringMatching(/^127\.0\.0\.1:\d+$/),
         });
@@ -174,7 +174,7 @@ describe('a listening manager', () => {
 
     it('should share its socket with a manager that has other options', async () => {
         fleet = await startListener();
-        const other = await startListener({ maxServers: 1, port: fleet.port });
+        const other = await startListener({ maxBrokers: 1, port: fleet.port });
 
         // A unicast reaches only one socket, and these managers do not relay.
         await Promise.all([waitForEvent(other.manager, 'add'), fleet.fence()]);

@@ -16,7 +16,7 @@ describe('five hundred brokers in one burst', () => {
         const events = collect(fleet.manager);
         await Promise.all(BROKERS.map(broker => fleet.sender.up(broker)));
         await fleet.fence();
-        const { kernelDrops } = fleet.manager.stats();
+        const { kernelDrops } = fleet.manager.stats().discovery;
         await fleet.close();
 
         expect([events.length, kernelDrops]).toEqual([BROKERS.length, 0]);
@@ -88,14 +88,14 @@ describe('heartbeats of known brokers', () => {
         }
         await fleet.fence();
         const events = collect(fleet.manager);
-        const before = fleet.manager.stats();
+        const before = fleet.manager.stats().discovery;
 
         for (let round = 0; round < 100; round += 1) {
             await Promise.all(brokers.map(broker => fleet.sender.up(broker)));
             await heard(before.ups + (round + 1) * brokers.length);
         }
 
-        const after = fleet.manager.stats();
+        const after = fleet.manager.stats().discovery;
         expect(after.ups - before.ups).toBe(1000);
         expect(after.wakeups - before.wakeups).toBe(0);
         expect(events).toEqual([]);
@@ -103,7 +103,7 @@ describe('heartbeats of known brokers', () => {
 
     /** Polls the counters. It cannot wait for an event, since there must not be any. */
     async function heard(ups) {
-        while (fleet.manager.stats().ups < ups) {
+        while (fleet.manager.stats().discovery.ups < ups) {
             await new Promise(resolve => setImmediate(resolve));
         }
     }

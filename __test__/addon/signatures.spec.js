@@ -44,7 +44,7 @@ describe('signed announcements', () => {
         const last = waitForEvent(fleet.manager, 'add', ({ id }) => id === 'last');
         await fleet.sender.send(sign(up('last', { port: 1 }), KEY));
         await last;
-        const { unauthenticated } = fleet.manager.stats();
+        const { unauthenticated } = fleet.manager.stats().discovery;
         return Object.keys(unauthenticated).filter(reason => unauthenticated[reason] > 0);
     }
 

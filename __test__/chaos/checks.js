@@ -85,7 +85,7 @@ async function checkLeftovers(cluster) {
             call.client === name && call.answered.length + call.rejected.length === 0;
         const openCalls = [...cluster.history.calls.values()].filter(isOpen).length;
 
-        if (outbox?.messages > openCalls || outbox?.forgotten > 0) {
+        if (outbox?.messages > openCalls || outbox?.evicted > 0) {
             problems.push(`the outbox of ${name} is ${JSON.stringify(outbox)}`);
         }
         if (count > CONNECTIONS_PER_BROKER * brokers.length) {
@@ -144,7 +144,7 @@ function checkCalls(cluster, settings) {
                 violate(`met no fault, but waited ${Math.round(wait)} ms for its handler`);
             }
         }
-        if (settings.safeDelivery && isTakenOverLate(history, call)) {
+        if (settings.atLeastOnce && isTakenOverLate(history, call)) {
             violate('was answered over 10 s after its service was killed');
         }
     }
@@ -182,7 +182,7 @@ function faultsOf(history, call, period) {
 }
 
 /** One for each fault that the call has met. By default, only a drain that fails copies a message. */
-function allowedDuplicates(history, call, { redeliver }) {
+function allowedDuplicates(history, call, { atLeastOnce }) {
     const [{ at, delay }] = call.sent;
     const period = { from: around(at).from, to: call.started.at(-1).at };
     const isHarmless = ({ from, kind, ms, to }) =>
@@ -197,7 +197,7 @@ function allowedDuplicates(history, call, { redeliver }) {
     ]);
     const kinds = [...faults].map(({ kind }) => kind);
 
-    if (redeliver) {
+    if (atLeastOnce) {
         // A drain counts only for a delayed message that falls due meanwhile.
         const isDueInDrain =
             delay > 0 &&

@@ -1,12 +1,12 @@
 'use strict';
 
 // The cases in which docs/guarantees.md lets a call be lost. Each needs a fault that hit a member
-// while that member could hold this very call. With `redeliver` and `safeDelivery`, only a stock service excuses a loss.
+// while that member could hold this very call. With `atLeastOnce`, only a stock service excuses a loss.
 
 /** How long a message travels, or a closed connection stays unnoticed, on a busy machine. */
 const IN_FLIGHT_MS = 500;
 /** A sender has written a message to another broker within this time. */
-const REDELIVERY_MS = 3000;
+const AT_LEAST_ONCEY_MS = 3000;
 /** Core uses a broker until its heartbeats have lapsed, and needs time to find it again. */
 const STOCK_LAG_MS = 8000;
 /** A broker can lapse if its heartbeats stop for this time. */
@@ -19,7 +19,7 @@ const ALL = [...OUTAGES, 'redeploy', 'slow', 'fill', 'drain'];
 const around = at => ({ from: at - IN_FLIGHT_MS, to: at + IN_FLIGHT_MS });
 
 /** Returns why a call may be lost, or nothing if its loss is a violation. */
-function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
+function findExcuse(history, call, { hasStock, atLeastOnce }) {
     const hits = (who, kinds, period) => history.hits(who, kinds, period);
     const isHit = (who, kinds, period) => hits(who, kinds, period).length > 0;
     const happened = (period, fits) =>
@@ -51,7 +51,7 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
             // Redis may not know yet that a killed consumer is gone.
             ...hits(consumer, ['kill'], around(stay.at)).filter(({ to }) => to <= stay.at),
             ...hits(consumer, [...ends, 'cut'], stay),
-            ...(redeliver || isReplied ? freezes.filter(isFatal) : freezes),
+            ...(atLeastOnce || isReplied ? freezes.filter(isFatal) : freezes),
             ...hits(stay.who, ['reset'], stay),
         ];
     };
@@ -64,7 +64,7 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
             return hits(who, ['kill'], { from, to: Infinity });
         }
         return isHit('broker', [...OUTAGES, 'slow'], around(end))
-            ? hits(who, ENDS, { from, to: end + REDELIVERY_MS })
+            ? hits(who, ENDS, { from, to: end + AT_LEAST_ONCEY_MS })
             : hits(who, ['kill'], { from, to: end + IN_FLIGHT_MS });
     };
 
@@ -81,16 +81,16 @@ function findExcuse(history, call, { hasStock, redeliver, safeDelivery }) {
 
     const excuses = {
         'its broker failed': () =>
-            !redeliver && (crashes.length > 0 || inLists.some(one => isHit(one.who, OUTAGES, one))),
+            !atLeastOnce &&
+            (crashes.length > 0 || inLists.some(one => isHit(one.who, OUTAGES, one))),
 
         'it was written during an outage': () =>
-            !redeliver &&
+            !atLeastOnce &&
             unconfirmed.some(({ at, who }) =>
                 ['broker', who].some(one => isHit(one, OUTAGES, onItsWay(at, who))),
             ),
 
-        'its consumer died or lost its connection': () =>
-            !safeDelivery && consumerFaults.length > 0,
+        'its consumer died or lost its connection': () => !atLeastOnce && consumerFaults.length > 0,
 
         'the stock service may have taken it during a fault': () =>
             hasStock &&

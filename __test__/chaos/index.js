@@ -12,15 +12,14 @@ const { coreVersion } = require('../../scripts/workload/imqueue.js');
 const { noNamespaces } = require('../helpers/skip-if.js');
 
 const MODES = {
-    default: { redeliver: false, safeDelivery: false },
-    redeliver: { redeliver: true, safeDelivery: false },
-    safe: { redeliver: true, safeDelivery: true },
+    default: { atLeastOnce: false },
+    atLeastOnce: { atLeastOnce: true },
 };
 
 const totals = { seeds: 0, failed: 0 };
 
 /** Each seed has its own process, so that it cannot delay the faults of another. */
-async function runSeed(seed, { mode = Object.keys(MODES)[seed % 3], seconds }) {
+async function runSeed(seed, { mode = seed % 3 === 0 ? 'default' : 'atLeastOnce', seconds }) {
     // A stock service excuses many losses, so only every second seed has one.
     const settings = { ...MODES[mode], hasStock: seed % 2 === 1, mode, seconds, seed };
     const child = fork(require.resolve('./seed.js'), [JSON.stringify(settings)]);
@@ -67,6 +66,8 @@ program
     .option('--seeds <list>', 'such as 7, or 1-20, or 2,5', parseSeeds, [1, 2, 3])
     .option('--seconds <number>', 'of faults, for each seed', parseNumber, 60)
     .option('--parallel <number>', 'of seeds that run at once', parseNumber, 3)
-    .addOption(new Option('--mode <name>', 'by default, each in turn').choices(Object.keys(MODES)))
+    .addOption(
+        new Option('--mode <name>', 'otherwise chosen by the seed').choices(Object.keys(MODES)),
+    )
     .action(main)
     .parseAsync();

@@ -16,7 +16,7 @@ const SHORT_WORK_MS = 500;
 /** With leases, one call in 250 takes up to this time. So several are running at each fault. */
 const LONG_WORK_MS = 30_000;
 
-const { concurrency, name, redeliver, role, safeDelivery, seed } = JSON.parse(process.argv[2]);
+const { concurrency, name, atLeastOnce, role, seed } = JSON.parse(process.argv[2]);
 const log = (...parts) => print('log', { text: parts.join(' ').slice(0, 300) });
 const logger = { error: log, info: log, log, warn: log };
 const timers = {};
@@ -48,7 +48,7 @@ async function startClient(options) {
     timers.calls = setInterval(() => {
         const [call, number] = [`${name}#${++count}`, count];
         const delay = random.chance(0.1) ? random.between(1, MAX_DELAY_MS) : 0;
-        const isLong = safeDelivery && random.chance(0.004);
+        const isLong = atLeastOnce && random.chance(0.004);
         const work =
             isLong || random.chance(0.15)
                 ? random.between(1, isLong ? LONG_WORK_MS : SHORT_WORK_MS)
@@ -64,9 +64,9 @@ async function startClient(options) {
 }
 
 async function startOurs() {
-    const manager = new RustUDPClusterManager({ concurrency, logger, redeliver });
+    const manager = new RustUDPClusterManager({ concurrency, logger, atLeastOnce });
     const start = role === 'client' ? startClient : startService;
-    const party = await start({ clusterManagers: [manager], logger, safeDelivery });
+    const party = await start({ clusterManagers: [manager], logger });
 
     timers.outbox = setInterval(() => print('outbox', manager.stats().outbox), 250);
     process.on('SIGUSR2', () => clearInterval(timers.calls));

@@ -70,9 +70,9 @@ function createFakeBinding() {
             return this;
         }
 
-        takeEvents(limit, onChange, onNotice) {
+        takeEvents(onChange, onNotice) {
             this.#notices.splice(0).forEach(notice => onNotice(...notice));
-            for (let left = limit; left > 0 && this.#changes.length > 0; left -= 1) {
+            if (this.#changes.length > 0) {
                 const [kind, { id, name, host, port, timeout, transport }, detail] =
                     this.#changes.shift();
                 onChange(kind, id, name, host, port, timeout, transport ?? null, detail ?? null);

@@ -105,10 +105,10 @@ it('survives a node drain without room for a new broker, at the highest fill tha
         await uncordon();
     }, 0.55));
 
-it('answers each call with redeliver, when a broker pod is force-deleted', async () => {
+it('answers each call with atLeastOnce, when a broker pod is force-deleted', async () => {
     const [pod] = await fleet.brokers();
 
-    await workload.kubectl('set', 'env', 'deployment', '-l', 'app', 'REDELIVER=true');
+    await workload.kubectl('set', 'env', 'deployment', '-l', 'app', 'AT_LEAST_ONCE=true');
     const counts = await workload.expectCallsAnswered(async () => {
         // The kubelet may still run the preStop hook. This keeps `drain` from saving anything.
         await kubectl(

@@ -48,10 +48,10 @@ class OrdersClient extends IMQClient {
 }
 
 function options(managerOptions) {
-    const manager = new RustUDPClusterManager({ ...managerOptions, logger, redeliver: true });
+    const manager = new RustUDPClusterManager({ ...managerOptions, logger, atLeastOnce: true });
     const password = process.env.REDIS_PASSWORD;
 
-    return { clusterManagers: [manager], logger, password, safeDelivery: true };
+    return { clusterManagers: [manager], logger, password };
 }
 
 /** Calls at random times, like many users. It waits for no answer, and repeats no call. */

@@ -17,7 +17,7 @@ const DELAY_MS = 8000;
 const { env } = process;
 const [role, first] = process.argv.slice(2);
 const logger = new console.Console(process.stderr);
-const manager = new UDPClusterManager({ logger, redeliver: env.REDELIVER === 'true' });
+const manager = new UDPClusterManager({ logger, atLeastOnce: env.AT_LEAST_ONCE === 'true' });
 const options = { clusterManagers: [manager], logger, password: env.REDIS_PASSWORD };
 
 // Only core 3.5 and newer reads these variables itself.

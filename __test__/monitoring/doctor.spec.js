@@ -65,14 +65,14 @@ const cache =
         );
     };
 
-/** Runs one process of the workload with `maxServers: 1`. Its settings are its last argument. */
+/** Runs one process of the workload with `maxBrokers: 1`. Its settings are its last argument. */
 const readsOneBroker = role => ({
     load: {
         within: {
-            [role]: ['bash', '-c', 'exec "${@/\\"maxServers\\":9/\\"maxServers\\":1}"', '-'],
+            [role]: ['bash', '-c', 'exec "${@/\\"maxBrokers\\":9/\\"maxBrokers\\":1}"', '-'],
         },
     },
-    manager: { maxServers: 9 },
+    manager: { maxBrokers: 9 },
     readers: 1,
 });
 
@@ -155,7 +155,7 @@ const HEALTHY = [
         'the ACL of the docs',
         {
             env: { REDIS_USERNAME: 'imqueue', REDIS_PASSWORD: 'PASSWORD' },
-            manager: { redeliver: true },
+            manager: { atLeastOnce: true },
             queue: { username: 'imqueue', password: 'PASSWORD', ...LEASES },
             redis: [...FLEET.args, ...ACL],
         },
@@ -224,6 +224,23 @@ it.concurrent.each(HEALTHY)('should pass all checks with %s', async (_, setUp) =
     expect(report).toMatchObject({ exit: 0, skipped: [] });
 });
 
+it.concurrent.each([
+    ['client', 'client', { safeDelivery: true }],
+    ['service', 'consumer', {}],
+])('should warn about a %s that lacks atLeastOnce', async (party, role, queue) => {
+    const disable = ['bash', '-c', 'exec "${@/Once\\":true/Once\\":false}"', '-'];
+    const within = { [party]: disable };
+    const { report } = await examine({ load: { within }, manager: { atLeastOnce: true }, queue });
+
+    expect(report.findings.filter(({ code }) => code === 'notAtLeastOnce')).toMatchObject([
+        {
+            level: 'warning',
+            message: expect.stringMatching(`by ${role} pid:\\S+$`),
+            subject: 'imq:Calculator',
+        },
+    ]);
+});
+
 it.concurrent('should wait for slow heartbeats, and list what it could not check', () =>
     withFleet({ brokers: 1, interval: 10 }, async world => {
         await onOne('ACL SETUSER default -scan -pexpire -config')(world);
@@ -239,7 +256,7 @@ it.concurrent('should wait for slow heartbeats, and list what it could not check
             'messages',
             'delayed messages',
             'events',
-            'safeDelivery',
+            'leases',
         ]);
         expect(skipped.map(({ reason }) => reason).join()).toMatch(/CONFIG GET.*SCAN/);
     }));

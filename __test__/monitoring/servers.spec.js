@@ -24,8 +24,8 @@ const { skipIf } = require('../helpers/skip-if.js');
 jest.setTimeout(90_000);
 
 /** The checks of `doctor` that stand for a feature. features-process.js uses the same names. */
-const FEATURES = ['messages', 'delayed messages', 'events', 'safeDelivery'];
-const CALLS = ['messages', 'delayed messages', 'safeDelivery'];
+const FEATURES = ['messages', 'delayed messages', 'events', 'leases'];
+const CALLS = ['messages', 'delayed messages', 'leases'];
 
 const LAST_SLOT = 16_383;
 const RECOMMENDED = ['--notify-keyspace-events', 'Ex', '--tcp-keepalive', '15'];
@@ -132,7 +132,7 @@ async function brokenFeatures({ address }, prefix) {
 
 /** Expects that exactly these features fail, both for `doctor` and for services. Resolves with the report. */
 async function expectAgreement(server, broken, prefix = 'imq') {
-    const report = await doctor(server, '--safe-delivery', '--prefix', prefix);
+    const report = await doctor(server, '--at-least-once', '--prefix', prefix);
 
     expect({
         services: await brokenFeatures(server, prefix),
@@ -209,7 +209,7 @@ describe('a Redis that refuses what the transport needs', () => {
         ['-publish', ['events']],
         ['-subscribe', ['events']],
         ['resetchannels', ['events']],
-        ['-blmove', ['safeDelivery']],
+        ['-blmove', ['leases']],
         ['resetkeys ~other:*', CALLS],
     ]) {
         scenario(`should fail with the ACL rule ${rules}`, async world => {
@@ -220,12 +220,12 @@ describe('a Redis that refuses what the transport needs', () => {
 
     // Calls are answered then, but no lease returns after a crash, or none is acknowledged.
     for (const command of ['LMOVE', 'DEL']) {
-        scenario(`should say that safeDelivery needs ${command}`, async world => {
+        scenario(`should say that leases need ${command}`, async world => {
             const redis = await startRedis(world, without(`-${command}`));
-            const message = `forbids ${command}, which safeDelivery needs`;
+            const message = `forbids ${command}, which leases need`;
 
             expect(await doctor(redis)).toMatchObject({ exit: 0, first: { message } });
-            expect(await doctor(redis, '--safe-delivery')).toMatchObject({
+            expect(await doctor(redis, '--at-least-once')).toMatchObject({
                 exit: 1,
                 first: { message },
             });
@@ -252,10 +252,10 @@ describe('an old Redis', () => {
 
         expect(code).toBe(0);
         expect(stdout).toMatch(
-            /\nServices work only without safeDelivery: .* is Redis 6\.0\..*6\.2.*\n$/,
+            /\nServices work only without atLeastOnce or safeDelivery: .* is Redis 6\.0\..*6\.2.*\n$/,
         );
         expect(stdout).not.toMatch(/ACL|acl|No errors/);
-        await expectAgreement(redis, ['safeDelivery']);
+        await expectAgreement(redis, ['leases']);
     });
 
     scenario('should be an error while a service uses safeDelivery', async world => {
@@ -308,7 +308,7 @@ describe('a Redis in cluster mode', () => {
 
     scenario('should get the advice of a hash tag from each command', async world => {
         const [node] = await startCluster(world);
-        const { first } = await expectAgreement(node, ['delayed messages', 'safeDelivery']);
+        const { first } = await expectAgreement(node, ['delayed messages', 'leases']);
 
         expect(first).toMatchObject({
             code: 'hashTagMissing',

@@ -10,19 +10,19 @@ const { withFleet } = require('../helpers/cli.js');
 jest.setTimeout(120_000);
 
 const DEFAULT = { manager: {} };
-const BOTH_OPTIONS = { manager: { redeliver: true }, queue: { safeDelivery: true } };
+const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };
 const RECOMMENDED = {
-    manager: { concurrency: 100, redeliver: true, skipLateCalls: true },
-    queue: { callTimeout: 90_000, safeDelivery: true },
+    manager: { concurrency: 100, atLeastOnce: true, skipLateCalls: true },
+    queue: { callTimeout: 90_000 },
 };
 
 // The budgets leave room for a slow machine, on which fewer acknowledgements share a round trip.
 it.each([
     ['a lone call', 1, DEFAULT, { commands: 5, roundTrips: 4.3 }],
-    ['a lone call with both options', 1, BOTH_OPTIONS, { commands: 10.5, roundTrips: 5.2 }],
+    ['a lone call with atLeastOnce', 1, AT_LEAST_ONCE, { commands: 10.5, roundTrips: 5.2 }],
     ['a lone call with all that we recommend', 1, RECOMMENDED, { commands: 12.2, roundTrips: 5.4 }],
     ['a call among many', 256, DEFAULT, { commands: 3, roundTrips: 0.5 }],
-    ['a call among many with both options', 256, BOTH_OPTIONS, { commands: 4.4, roundTrips: 0.5 }],
+    ['a call among many with atLeastOnce', 256, AT_LEAST_ONCE, { commands: 4.4, roundTrips: 0.5 }],
 ])('%s should stay within its budget', (_, inFlight, subject, budget) =>
     withFleet({ brokers: 3 }, async ({ brokers, keep }) => {
         const echo = keep(await startEcho(brokers, subject));

@@ -14,7 +14,7 @@ let fleet;
 beforeEach(async () => {
     fleet = await startFleet({ brokers: 1 });
 });
-afterEach(() => fleet.stop());
+afterEach(() => fleet?.stop());
 
 test.each([false, true])(
     'a long-lived queue does not leak (safeDelivery: %p)',

@@ -50,7 +50,7 @@ describe('serveProbes', () => {
                     `imqueue_manager_broker_state{${broker},circuit="closed",state="ready"} 1`,
                     'imqueue_manager_ready 1',
                     'imqueue_manager_queue_dead_letters_total{queue="Calculator"} 0',
-                    'imqueue_manager_outbox_forgotten_total 0',
+                    'imqueue_manager_outbox_evicted_total 0',
                     'imqueue_manager_discovery_total{counter="added"} 1',
                     'imqueue_manager_discovery_total{counter="rejected.name"} 0',
                 ]),

@@ -1,6 +1,6 @@
 'use strict';
 
-// Runs the service and the client of docs/production.md, unchanged, in the folder of a user.
+// Compiles and runs the service and the client of docs/production.md, unchanged, in the folder of a user.
 
 const { spawn } = require('node:child_process');
 const { once } = require('node:events');
@@ -12,6 +12,8 @@ const { createInterface } = require('node:readline');
 const { startFleet } = require('../../lib/testing/index.js');
 const { freeTcpPort } = require('../../lib/testing/ports.js');
 const { reapOnExit } = require('../../lib/testing/reaper.js');
+const { runNode } = require('../helpers/run-node.js');
+const { coreVersion } = require('../../scripts/workload/imqueue.js');
 const { monotonicNow, waitFor } = require('../../scripts/workload/wait.js');
 
 const ROOT = join(__dirname, '..', '..');
@@ -23,10 +25,15 @@ const HANDLER_MS = 1500;
 /** The page has 20 s, for slower handlers. Up to rpc 3.7, each exit takes this whole time. */
 const SHUTDOWN_TIMEOUT_MS = 4000;
 
+/** The example is written for rpc 3. rpc 1.x has no `callTimeout`, and uses legacy decorators. */
+const RPC_1_FLAGS = ['--experimentalDecorators', '--emitDecoratorMetadata'];
+const RPC_1_TYPES = `import '@imqueue/rpc';
+declare module '@imqueue/rpc' { interface IMQClientOptions { callTimeout?: number } }`;
+
 jest.setTimeout(90_000);
 
-it.each(['service.js', 'client.js'])('the page should show the code of %s', file => {
-    const code = fs.readFileSync(join(EXAMPLE, file), 'utf8').replace("'use strict';\n\n", '');
+it.each(['service.ts', 'client.ts'])('the page should show the code of %s', file => {
+    const code = fs.readFileSync(join(EXAMPLE, file), 'utf8');
 
     expect(fs.readFileSync(join(ROOT, 'docs', 'production.md'), 'utf8')).toContain(code);
 });
@@ -39,6 +46,8 @@ describe('the setup for production', () => {
             env: {
                 ...process.env,
                 REDIS_CLUSTER: fleet.brokers.map(({ address }) => address).join(),
+                // Don't join the developer's own fleet.
+                DISABLE_CLUSTER_MANAGER: '1',
                 IMQ_SHUTDOWN_TIMEOUT: SHUTDOWN_TIMEOUT_MS,
                 ...env,
             },
@@ -75,15 +84,44 @@ describe('the setup for production', () => {
         return Math.max(...answerTimes.values());
     }
 
-    beforeEach(async () => {
-        const imqueue = resolve(process.env.IMQ_CORE_DIR || ROOT, 'node_modules', '@imqueue');
+    beforeAll(async () => {
+        const isRpc1 = coreVersion.startsWith('2.');
+        const modules = resolve(process.env.IMQ_CORE_DIR || ROOT, 'node_modules');
 
-        [answerTimes, children, runs, sentAt] = [new Map(), [], [], []];
         directory = fs.mkdtempSync(join(tmpdir(), 'imqueue-production-'));
+        const link = (target, name) =>
+            fs.symlinkSync(target, join(directory, 'node_modules', name));
+
         fs.cpSync(EXAMPLE, directory, { recursive: true });
         fs.mkdirSync(join(directory, 'node_modules'));
-        fs.symlinkSync(imqueue, join(directory, 'node_modules', '@imqueue'));
-        fs.symlinkSync(ROOT, join(directory, 'node_modules', 'imqueue-udp-cluster'));
+        link(join(modules, '@imqueue'), '@imqueue');
+        link(join(ROOT, 'node_modules', '@types'), '@types');
+        link(ROOT, 'imqueue-udp-cluster');
+        // Our types must see the project's core, not the one in this checkout.
+        const paths = { '@imqueue/core': [join(modules, '@imqueue/core/index.d.ts')] };
+        const config = join(directory, 'tsconfig.test.json');
+
+        fs.writeFileSync(
+            config,
+            JSON.stringify({ compilerOptions: { paths }, extends: './tsconfig.json' }),
+        );
+        if (isRpc1) {
+            fs.writeFileSync(join(directory, 'rpc-1.d.ts'), RPC_1_TYPES);
+        }
+        const tsc = [
+            require.resolve('typescript/bin/tsc'),
+            '--project',
+            config,
+            ...(isRpc1 ? RPC_1_FLAGS : []),
+        ];
+
+        expect(await runNode(tsc, { timeout: 80_000 })).toMatchObject({ code: 0, stdout: '' });
+    });
+
+    afterAll(() => fs.rmSync(directory, { recursive: true }));
+
+    beforeEach(async () => {
+        [answerTimes, children, runs, sentAt] = [new Map(), [], [], []];
         fleet = await startFleet({ brokers: 2 });
 
         const client = start('client.js');
@@ -113,7 +151,6 @@ describe('the setup for production', () => {
         children.forEach(child => child.kill('SIGKILL'));
         await Promise.all(children.map(child => child.exited));
         await fleet.stop();
-        fs.rmSync(directory, { recursive: true });
     });
 
     it('should answer each call of a rolling deploy in time, and run it once', async () => {

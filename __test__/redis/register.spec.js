@@ -86,6 +86,42 @@ test('NODE_OPTIONS works, also for a queue that follows the last one', async () 
     expect(await runProgram('await echo(); await echo();', [])).toEqual(success('hello\nhello\n'));
 });
 
+test('IMQ_AT_LEAST_ONCE saves the waiting and scheduled jobs of a killed broker', async () => {
+    const doomed = await fleet.add({ announce: false });
+
+    env.REDIS_CLUSTER = `${doomed.address},${fleet.brokers[0].address}`;
+    env.IMQ_AT_LEAST_ONCE = '1';
+    const result = await runProgram(`
+        const [sender, worker] = ['Sender', 'Jobs'].map(name => IMQ.create(name, { logger }));
+        const [manager] = sender.options.clusterManagers;
+        const missing = new Set();
+        await sender.start();
+        while (!(manager.stats().brokers['${doomed.address}']?.written >= 10)) {
+            const { size: job } = missing;
+            missing.add(job);
+            await sender.send('Jobs', { job }, job % 4 < 2 ? 0 : 1000);
+            await manager.flush();
+        }
+        process.kill(${doomed.pid}, 'SIGKILL');
+        await new Promise(resolve => {
+            worker.on('message', ({ job }) => missing.delete(job) && missing.size === 0 && resolve());
+            worker.start();
+        });
+        await Promise.all([sender.destroy(), worker.destroy()]);
+        console.log('all done');`);
+
+    expect(result).toEqual(success('all done\n'));
+});
+
+test('a queue with its own Redis warns that it ignores IMQ_AT_LEAST_ONCE', async () => {
+    env.IMQ_AT_LEAST_ONCE = '1';
+    const { stderr } = await runProgram(
+        `IMQ.create('Jobs', { port: ${other.port} }); process.exit();`,
+    );
+
+    expect(stderr).toMatch(/IMQ_AT_LEAST_ONCE is ignored for Jobs.*\[option]/);
+});
+
 describe('with heartbeats', () => {
     const usePort = port =>
         `require('imqueue-udp-cluster').DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS.port = ${port};`;
@@ -117,7 +153,7 @@ test.each([
     [
         'clusterManagers',
         ({ address }) =>
-            `require('imqueue-udp-cluster').clusterOptions({ ...process.env, REDIS_CLUSTER: '${address}' }, { logger })`,
+            `require('imqueue-udp-cluster').clusterOptions({ logger }, { ...process.env, REDIS_CLUSTER: '${address}' })`,
     ],
 ])('a queue keeps its own %s', async (_, options) => {
     env.REDIS_CLUSTER = 'a manager would throw';

@@ -1,6 +1,8 @@
 'use strict';
 
 const { existsSync } = require('node:fs');
+require('reflect-metadata');
+const core = require('@imqueue/core');
 const { startFleet } = require('imqueue-udp-cluster/testing');
 
 const { probeTcp } = require('../../lib/cli/fleet/probe-tcp.js');
@@ -18,6 +20,19 @@ describe('startFleet', () => {
         fleets.push(fleet);
         return { broker: fleet.brokers[0], fleet, manager: fleet.options.clusterManagers[0] };
     }
+
+    it("should accept the manager's options", async () => {
+        const { fleet, manager } = await start({ atLeastOnce: true, name: 'blue' });
+        const queue = new core.ClusteredRedisQueue('Sender', fleet.options);
+
+        await queue.send('Work', {});
+        await manager.flush();
+        const { outbox } = manager.stats();
+
+        await queue.destroy();
+        expect(outbox.messages).toBe(1);
+        expect(manager.servers).toMatchObject([{ name: 'blue' }]);
+    });
 
     it('should give each fleet only its own brokers', async () => {
         const both = [await start({ brokers: 2 }), await start({ brokers: 0 })];

@@ -44,7 +44,7 @@ async function commandStats(broker, name) {
 
 it('should run 100,000 leases of a killed service again, and name them meanwhile', () => {
     const count = 100_000;
-    const settings = { manager: { redeliver: true }, safeDelivery: true };
+    const settings = { manager: { atLeastOnce: true } };
     const orphaned = ({ code }) => code === 'orphanedLeases';
 
     return withBacklog(count, settings, async ({ broker, run, serve, startWorker }) => {
@@ -84,7 +84,7 @@ it('should run 100,000 leases of a killed service again, and name them meanwhile
 it('should work off a million messages without searching the whole queue', () => {
     const count = 1_000_000;
 
-    return withBacklog(count, { manager: { redeliver: true } }, async world => {
+    return withBacklog(count, { manager: { atLeastOnce: true } }, async world => {
         const { broker, sender, startWorker } = world;
         const workers = await Promise.all(['uneven', 'uneven'].map(startWorker));
         const stats = await waitForHandlers(workers, count);

@@ -107,7 +107,7 @@ describe('a thousand transports, one after the other', () => {
             }
             (async () => {
                 const fleet = await startFleet({ brokers: 2 });
-                const manager = new RustUDPClusterManager({ concurrency: 4, logger, port: fleet.port, redeliver: true });
+                const manager = new RustUDPClusterManager({ concurrency: 4, logger, port: fleet.port, atLeastOnce: true });
 
                 // This keeps the manager listening between the queues.
                 manager.init({ add() {}, remove() {} });

@@ -7,7 +7,7 @@ const { RECOMMENDED, runOverload } = require('../../scripts/workload/overload.js
 
 jest.setTimeout(180_000);
 
-const BOTH_OPTIONS = { manager: { ...RECOMMENDED, redeliver: true }, safeDelivery: true };
+const AT_LEAST_ONCE = { manager: { ...RECOMMENDED, atLeastOnce: true } };
 const SURGE = { after: 10, kind: 'surge', seconds: 20, tries: 1 };
 
 it.concurrent('should answer through a surge, and recover within 5 s', async () => {
@@ -17,8 +17,8 @@ it.concurrent('should answer through a surge, and recover within 5 s', async () 
     expect(recovery).toBeLessThanOrEqual(5);
 });
 
-it.concurrent('should recover within 30 s if callers try three times, with both options', async () => {
-    const { goodput, recovery } = await runOverload(BOTH_OPTIONS, {
+it.concurrent('should recover within 30 s if callers try three times, with atLeastOnce', async () => {
+    const { goodput, recovery } = await runOverload(AT_LEAST_ONCE, {
         ...SURGE,
         after: 35,
         tries: 3,
@@ -29,7 +29,11 @@ it.concurrent('should recover within 30 s if callers try three times, with both 
 });
 
 it.concurrent('should recover within 5 s after an outage', async () => {
-    const { recovery } = await runOverload(BOTH_OPTIONS, { ...SURGE, kind: 'outage', seconds: 30 });
+    const { recovery } = await runOverload(AT_LEAST_ONCE, {
+        ...SURGE,
+        kind: 'outage',
+        seconds: 30,
+    });
 
     expect(recovery).toBeLessThanOrEqual(5);
 });

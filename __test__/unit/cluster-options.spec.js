@@ -18,12 +18,12 @@ describe('clusterOptions', () => {
         return listed.map(({ host, port }) => `${host} ${port}`);
     }
     const fixed = REDIS_CLUSTER =>
-        listOf(clusterOptions({ DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER }, { port: 63001 }));
+        listOf(clusterOptions({ port: 63001 }, { DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER }));
 
     it.each([{}, { DISABLE_CLUSTER_MANAGER: '' }, { DISABLE_CLUSTER_MANAGER: 'No' }])(
         'should create a manager for %j',
         async env => {
-            const { clusterManagers, ...others } = clusterOptions(env);
+            const { clusterManagers, ...others } = clusterOptions({}, env);
 
             expect(others).toEqual({});
             expect(clusterManagers).toEqual([expect.any(harness.facade.RustUDPClusterManager)]);
@@ -34,7 +34,7 @@ describe('clusterOptions', () => {
     it.each(['1', 'true', 'YES', 'on'])('should not listen when disabled by %j', value => {
         const env = { DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'redis:6380' };
 
-        expect(listOf(clusterOptions(env, { port: 63001 }))).toEqual(['redis 6380']);
+        expect(listOf(clusterOptions({ port: 63001 }, env))).toEqual(['redis 6380']);
         expect(harness.binding.listeners).toHaveLength(0);
     });
 
@@ -42,7 +42,10 @@ describe('clusterOptions', () => {
         [undefined, ['a 1']],
         ['off', []],
     ])('should also listen if DISABLE_CLUSTER_MANAGER is %j', (value, list) => {
-        const options = clusterOptions({ DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'a:1' });
+        const options = clusterOptions(
+            {},
+            { DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'a:1' },
+        );
 
         expect([listOf(options), harness.listener.options.port]).toEqual([list, 63000]);
     });
@@ -53,9 +56,9 @@ describe('clusterOptions', () => {
     ])(
         'should offer the login for %s to no announcer, unless it gets a port',
         (REDIS_CLUSTER, options) => {
-            expect(listOf(clusterOptions({ REDIS_CLUSTER }, options))).toEqual(['a 6379']);
+            expect(listOf(clusterOptions(options, { REDIS_CLUSTER }))).toEqual(['a 6379']);
             expect(harness.binding.listeners).toHaveLength(0);
-            listOf(clusterOptions({ REDIS_CLUSTER }, { ...options, port: 63001 }));
+            listOf(clusterOptions({ ...options, port: 63001 }, { REDIS_CLUSTER }));
             expect(harness.listener.options.port).toBe(63001);
         },
     );
@@ -63,7 +66,7 @@ describe('clusterOptions', () => {
     it.each(['please', 'ture', '2'])('should throw if DISABLE_CLUSTER_MANAGER is %j', value => {
         const env = { DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'redis:6380' };
 
-        expect(() => clusterOptions(env)).toThrow(
+        expect(() => clusterOptions({}, env)).toThrow(
             expect.objectContaining({
                 code: 'ERR_DISABLE_CLUSTER_MANAGER',
                 message: expect.stringContaining(`DISABLE_CLUSTER_MANAGER is "${value}"`),
@@ -79,7 +82,7 @@ describe('clusterOptions', () => {
     it('should pass options on to the manager', async () => {
         const {
             clusterManagers: [manager],
-        } = clusterOptions({}, { port: 63001 });
+        } = clusterOptions({ port: 63001 }, {});
 
         expect(harness.listener.options.port).toBe(63001);
         await manager.destroy();

@@ -239,8 +239,8 @@ describe('a cluster', () => {
     });
 
     it('should not be promised redelivery without routing', () => {
-        expect(() => harness.createManager({ discoveryOnly: true, redeliver: true })).toThrow(
-            /"redeliver".*"discoveryOnly"/,
+        expect(() => harness.createManager({ discoveryOnly: true, atLeastOnce: true })).toThrow(
+            /"atLeastOnce".*"discoveryOnly"/,
         );
     });
 

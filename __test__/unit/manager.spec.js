@@ -305,17 +305,19 @@ describe('RustUDPClusterManager', () => {
             harness.listener.wake();
 
             expect(manager.stats()).toEqual({
-                added: 0,
-                removed: 0,
                 brokers: {},
                 queues: {},
                 discoveryOnly: {},
                 failures: { cutSubscriptions: 0, events: 0, messages: 0, tooLarge: 0 },
-                outbox: { bytes: 0, forgotten: 0, messages: 0, redelivered: 0 },
-                ups: 2,
-                rejected: { interval: 1, name: 0 },
-                rejectedFrom: '10.0.0.9:5000',
-                wakeups: 1,
+                outbox: { bytes: 0, evicted: 0, messages: 0, redelivered: 0 },
+                discovery: {
+                    added: 0,
+                    removed: 0,
+                    ups: 2,
+                    rejected: { interval: 1, name: 0 },
+                    rejectedFrom: '10.0.0.9:5000',
+                    wakeups: 1,
+                },
             });
         });
 
@@ -323,8 +325,8 @@ describe('RustUDPClusterManager', () => {
             harness.listener.counters = { ups: 2, 'rejected.name': 3 };
             await manager.destroy();
 
-            manager.stats().rejected.name = 7;
-            expect(manager.stats()).toMatchObject({ ups: 2, rejected: { name: 3 } });
+            manager.stats().discovery.rejected.name = 7;
+            expect(manager.stats().discovery).toMatchObject({ ups: 2, rejected: { name: 3 } });
         });
     });
 });

@@ -19,14 +19,14 @@ describe('options of RustUDPClusterManager', () => {
             handleSignals: [null, 'no', 0],
             relay: [null, 'yes', 1],
             discoveryOnly: ['yes'],
-            redeliver: [1],
+            atLeastOnce: [1],
             skipLateCalls: ['true'],
             brokers: ['redis:6379', [6379], null],
             concurrency: ['10', null],
             handlerTimeout: ['1000', null],
             maxOutboxBytes: ['64mb'],
             routing: [300, null, [], new Map(), { slowAfter: '1s' }],
-            maxServers: [null, '10'],
+            maxBrokers: [null, '10'],
             name: [null, 7, {}, [7], [undefined], Array(1)],
             logger: [null, 'console', {}, { log() {}, info() {}, warn() {} }],
         }),
@@ -39,7 +39,7 @@ describe('options of RustUDPClusterManager', () => {
             concurrency: [0, 1.5, NaN, Infinity],
             handlerTimeout: [0, 99, NaN, Infinity],
             routing: [{ slowAfter: 5 }, { openFor: NaN }, { slow: 300 }],
-            maxServers: [0, -1, 1.5, 1_000_001, NaN],
+            maxBrokers: [0, -1, 1.5, 1_000_001, NaN],
             name: ['', [], [''], ['a', ''], 'a\tb', 'n'.repeat(256)],
         }),
     ];
@@ -78,7 +78,7 @@ describe('options of RustUDPClusterManager', () => {
             address: '255.255.255.255',
             relay: true,
             correction: 5000,
-            maxServers: 1024,
+            maxBrokers: 1024,
             names: [],
         });
     });
@@ -91,7 +91,7 @@ describe('options of RustUDPClusterManager', () => {
             aliveTimeoutCorrection: undefined,
             useAliveCheck: undefined,
             handleSignals: undefined,
-            maxServers: undefined,
+            maxBrokers: undefined,
             name: undefined,
             relay: undefined,
         });
@@ -108,7 +108,7 @@ describe('options of RustUDPClusterManager', () => {
             port: 63001,
             address: '10.0.1.255',
             aliveTimeoutCorrection: 0,
-            maxServers: 8,
+            maxBrokers: 8,
             name: ['a', 'b'],
             relay: false,
         });
@@ -118,7 +118,7 @@ describe('options of RustUDPClusterManager', () => {
             address: '10.0.1.255',
             relay: false,
             correction: 0,
-            maxServers: 8,
+            maxBrokers: 8,
             names: ['a', 'b'],
         });
     });

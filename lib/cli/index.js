@@ -41,7 +41,10 @@ const prefix = new Option('--prefix <text>', 'the option "prefix" of your servic
 redisCommand('doctor', 'test the fleet as a service uses it, and say what to fix first')
     .argument('[broker...]', 'more brokers, as in --brokers; with --port, they must be announced')
     .option('--expect <brokers>', 'fail with fewer brokers; ends --wait early', integer(1, 100_000))
-    .option('--safe-delivery', 'fail if safeDelivery cannot work, even if no service uses it now')
+    .option(
+        '--at-least-once',
+        'expect every broker, service and client to support at-least-once delivery',
+    )
     .option('--no-queues', 'test only the brokers, not the queues of your services')
     .addOption(wait)
     .addOption(json);

@@ -21,7 +21,7 @@ const { readEndpoint, readFlag } = require('../util/validate.js');
  *     port: number, prefix: string, name?: string, keyFile?: string, queue?: string, id?: string,
  *     brokers: number, limit: number, expect?: number, wait?: number, events?: boolean,
  *     json?: boolean, list?: { entries: Entry[], origin: string }, mustBeAnnounced?: Entry[],
- *     listens: boolean, download?: boolean, queues?: boolean, safeDelivery?: boolean,
+ *     listens: boolean, download?: boolean, queues?: boolean, atLeastOnce?: boolean,
  * }} Settings
  */
 

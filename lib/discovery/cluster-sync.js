@@ -235,7 +235,7 @@ class ClusterSync {
             const cause = errorText(error, { stack: true });
             const message = `${method}() of a cluster failed for ${endpoint}: ${cause}`;
 
-            this.#logger.report('error', `${method}Failed`, message);
+            this.#logger.report('error', 'clusterFailed', message, method);
         }
     }
 }

@@ -110,7 +110,7 @@ class HeartbeatListener {
 
         // Take one change at a time, so that `servers()` is never ahead of the manager's events.
         for (let count = 0; this.#isOpen && hasMore && count < MAX_CHANGES; count += 1) {
-            hasMore = this.#native.takeEvents(1, onChange, onNotice);
+            hasMore = this.#native.takeEvents(onChange, onNotice);
             inEmptyContext(() => this.#events.deliver());
         }
         // Report a removed key only after all changes, since some of those may be older.
@@ -123,7 +123,7 @@ class HeartbeatListener {
         return this.#isOpen && hasMore;
     }
 
-    /** @type {EventHandlers[1]} */
+    /** @type {EventHandlers[0]} */
     #onChange = (kind, id, name, host, port, timeout, transport, detail) => {
         if (!this.#isOpen) {
             return;
@@ -170,7 +170,7 @@ class HeartbeatListener {
         }
     };
 
-    /** @type {EventHandlers[2]} */
+    /** @type {EventHandlers[1]} */
     #onNotice = (level, code, message) => {
         if (!this.#isOpen) {
             return;

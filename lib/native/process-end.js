@@ -3,7 +3,7 @@
 
 // What happens to messages and their leases when the process ends.
 //
-// With `safeDelivery`, Redis keeps a message under a *lease* while the handler runs. The transport
+// With `atLeastOnce`, Redis keeps a message under a *lease* while the handler runs. The transport
 // owns the leases (crates/transport/src/leases/). JavaScript only reports what happens: a handler
 // starts, replies or ends, a queue stops, an exception is uncaught, or the process exits.
 //
@@ -36,7 +36,7 @@
 // heartbeats in Redis then stop. After five missing heartbeats, another consumer retries the
 // messages, or requeues them if their queue had been stopped (crates/transport/src/leases/peers.rs).
 //
-// Without `safeDelivery`, Redis has no copy of a message whose handler runs. If the process exits
+// Without leases, Redis has no copy of a message whose handler runs. If the process exits
 // before the handler ends, that message is lost.
 
 const { constants } = require('node:os');

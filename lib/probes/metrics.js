@@ -76,9 +76,9 @@ const METRICS = [
         read: ({ outbox }) => [[outbox.bytes]],
     },
     {
-        name: 'outbox_forgotten_total',
+        name: 'outbox_evicted_total',
         help: 'Messages that the full outbox has stopped protecting',
-        read: ({ outbox }) => [[outbox.forgotten]],
+        read: ({ outbox }) => [[outbox.evicted]],
     },
     {
         name: 'outbox_redelivered_total',
@@ -93,7 +93,7 @@ const METRICS = [
     },
     {
         name: 'discovery_total',
-        help: 'The counters of stats() about heartbeats and the fleet',
+        help: 'The counters of stats().discovery',
         labelNames: ['counter'],
         read: readDiscovery,
     },
@@ -129,19 +129,19 @@ function perQueue(field, name, help, factor = 1) {
 }
 
 /**
- * One sample for each top-level number of `stats()`, and one for each reason to drop a datagram,
+ * One sample for each number in `stats().discovery`, and one for each reason to drop a datagram,
  * such as `rejected.name`.
  *
  * @returns {Sample[]}
  */
-function readDiscovery(/** @type {Snapshot} */ stats) {
-    const { ignored, rejected, unauthenticated } = stats;
+function readDiscovery(/** @type {Snapshot} */ { discovery }) {
+    const { ignored, rejected, unauthenticated } = discovery;
     const reasons = Object.entries({ ignored, rejected, unauthenticated }).flatMap(
         ([group, counts]) =>
             Object.entries(counts).map(([reason, count]) => [`${group}.${reason}`, count]),
     );
 
-    return [...Object.entries(stats), ...reasons].flatMap(([counter, value]) =>
+    return [...Object.entries(discovery), ...reasons].flatMap(([counter, value]) =>
         typeof value === 'number' ? [[value, { counter: String(counter) }]] : [],
     );
 }

@@ -1,7 +1,13 @@
 import type { Server } from 'node:http';
-import type { Registry } from 'prom-client';
 
 import type { RustUDPClusterManager } from '../../index.js';
+
+/** What we need from a registry. `prom-client` and its successor `@prometheus-io/client` both fit. */
+export interface MetricsRegistry {
+    readonly contentType: string;
+    metrics(): Promise<string>;
+    registerMetric(metric: object): void;
+}
 
 /**
  * Makes an HTTP server for a readiness probe and for Prometheus. Call `listen()` on the result.
@@ -14,15 +20,18 @@ import type { RustUDPClusterManager } from '../../index.js';
  * const server = serveProbes(manager).listen(9464);
  * ```
  *
- * @param registry - a registry of `prom-client`. Pass your own registry to serve its metrics too.
+ * @param registry - pass your own registry to serve its metrics too.
  *     The default is a new registry
  * @throws TypeError if an argument is no manager or no registry
  * @throws Error if the registry already has the metrics of a manager
  */
-export declare function serveProbes(manager: RustUDPClusterManager, registry?: Registry): Server;
+export declare function serveProbes(
+    manager: RustUDPClusterManager,
+    registry?: MetricsRegistry,
+): Server;
 
 /**
- * Adds the numbers of `manager.stats()` and `manager.isReady` to a registry of `prom-client`, for a
+ * Adds the numbers of `manager.stats()` and `manager.isReady` to a Prometheus registry, for a
  * service that already serves its metrics. The names begin with `imqueue_manager_`, and
  * docs/monitoring.md lists them.
  *
@@ -33,4 +42,7 @@ export declare function serveProbes(manager: RustUDPClusterManager, registry?: R
  * @throws TypeError if an argument is no manager or no registry
  * @throws Error if the registry already has the metrics of a manager
  */
-export declare function registerMetrics(manager: RustUDPClusterManager, registry: Registry): void;
+export declare function registerMetrics(
+    manager: RustUDPClusterManager,
+    registry: MetricsRegistry,
+): void;

@@ -353,7 +353,7 @@ class Queue {
         }
         const timeout = toMs(options.callTimeout, 0);
 
-        return timeout > 0 || this.#pool.redelivers ? timeout : undefined;
+        return timeout > 0 || this.#pool.isAtLeastOnce ? timeout : undefined;
     }
 
     #setState(/** @type {State} */ state) {
@@ -396,20 +396,22 @@ class Queue {
     }
 
     #openReader(/** @type {Transport} */ transport) {
-        const { concurrency, handlerTimeout, workSums } = this.#pool;
+        const { concurrency, handlerTimeout, isAtLeastOnce, workSums } = this.#pool;
         const skipLateCalls = this.#pool.skipLateCalls && !this.#isReplyQueue;
         const settings = readerSettings(this.#imq.options, {
             concurrency,
             handlerTimeout,
+            isAtLeastOnce,
             skipLateCalls,
         });
         const receiver = new Reader(++lastId, transport, {
             hasConcurrencyLimit: settings.concurrency !== undefined,
+            hasLeases: settings.leaseTtl !== undefined,
             imq: this.#imq,
+            isAtLeastOnce,
             isDestroyed: () => this.#state === 'destroyed',
             logger: this.#pool.logger,
             maxMessageBytes: this.#pool.maxMessageBytes,
-            redelivers: this.#pool.redelivers,
             reportError: this.#reportError,
             running: this.#running,
             skipLateCalls,

@@ -36,13 +36,13 @@ const METHODS = /** @type {const} */ ([
  * @param {import('../transport/pool.js').TransportPool} pool
  * @param {string} [ownAccess] - describes a login or TLS setting of the manager, which core would
  *     ignore
- * @returns {{ isCarried: boolean, fallback?: { queue: string, reason: string } }} `fallback` says
- *     why a queue of core gets discovery only
+ * @returns {{ imq?: import('../native/types.js').CoreQueue, fallback?: { queue: string,
+ *     reason: string } }} the queue that was taken over, or why it gets discovery only
  * @throws {TypeError} if the login or the TLS options cannot be honoured
  */
 function takeOver(cluster, pool, ownAccess) {
     if (!isCoreCluster(cluster)) {
-        return { isCarried: false };
+        return {};
     }
     const id = randomUUID();
     const placeholder = /** @type {any} */ ({ host: `fleet-${id}.invalid`, id, port: 0 });
@@ -55,7 +55,7 @@ function takeOver(cluster, pool, ownAccess) {
     }
     if (reason) {
         cluster.remove(placeholder);
-        return { isCarried: false, fallback: { queue: String(imq?.name ?? id), reason } };
+        return { fallback: { queue: String(imq?.name ?? id), reason } };
     }
     checkQueueOptions(imq, pool.logger);
     const queue = new Queue(imq, pool);
@@ -64,7 +64,7 @@ function takeOver(cluster, pool, ownAccess) {
         imq[method] = queue[method].bind(queue);
     }
     Object.defineProperty(imq, 'available', { configurable: true, get: () => queue.available });
-    return { isCarried: true };
+    return { imq };
 }
 
 /**

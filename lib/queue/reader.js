@@ -11,11 +11,12 @@ const { isPromise, now } = require('../util/time.js');
 /**
  * @typedef {object} ReaderContext - what a reader needs from its queue
  * @property {boolean} hasConcurrencyLimit - whether the manager has the option `concurrency`
+ * @property {boolean} hasLeases - true with `atLeastOnce`, or with core's `safeDelivery`
  * @property {CoreQueue} imq - core's queue, which has the listeners
  * @property {() => boolean} isDestroyed - whether the queue is destroyed by now
  * @property {import('../util/logger.js').ThrottledLogger} logger
  * @property {number} maxMessageBytes
- * @property {boolean} redelivers - whether the manager has the option `redeliver`
+ * @property {boolean} isAtLeastOnce - whether the manager has the option `atLeastOnce`
  * @property {ReportError} reportError
  * @property {import('./running-messages.js').RunningMessages} running
  * @property {boolean} skipLateCalls
@@ -56,7 +57,7 @@ class Reader {
         this.id = id;
         this.#context = context;
         this.#transport = transport;
-        this.hasLeases = Boolean(context.imq.options.safeDelivery);
+        this.hasLeases = context.hasLeases;
     }
 
     wantsMore() {
@@ -92,8 +93,8 @@ class Reader {
         // the queue is destroyed before that.
         const releaseTransport = this.hasLeases ? this.#transport.hold('lease') : undefined;
         // The transport has to know which reply answers this message, to acknowledge the lease and
-        // to recognise a redelivered copy. Without leases and redelivery, nothing needs that.
-        const packetId = this.hasLeases || this.#context.redelivers ? envelope.id : undefined;
+        // to recognise a redelivered copy. Without leases, nothing needs that.
+        const packetId = this.hasLeases ? envelope.id : undefined;
         const message = { id, isAnswered: false, isReleased: false, releaseTransport, packetId };
 
         running.add(message);
@@ -133,7 +134,7 @@ class Reader {
     /**
      * Gives a reply to an rpc client. A reply has no lease, so the transport does not hear of its end.
      *
-     * With `redeliver`, a request can run twice, and the client must get only the first reply.
+     * With `atLeastOnce`, a request can run twice, and the client must get only the first reply.
      * `claimReply` also tells the transport that the request no longer has to be kept.
      *
      * @type {NonNullable<Receiver['receiveReply']>}
@@ -141,7 +142,7 @@ class Reader {
     receiveReply(packet, endpoint) {
         const envelope = this.#decode(packet, endpoint, false);
         const request = /** @type {any} */ (envelope?.message)?.to;
-        const needsClaim = this.#context.redelivers && typeof request === 'string';
+        const needsClaim = this.#context.isAtLeastOnce && typeof request === 'string';
 
         if (envelope && (!needsClaim || this.#transport.native.claimReply(request))) {
             this.#callListeners(envelope)?.catch(error => this.#onHandlerFailed(error));

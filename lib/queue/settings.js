@@ -36,10 +36,11 @@ const DEFAULT_HANDLER_TIMEOUT_MS = 30 * 60_000;
  * How the transport reads a queue.
  *
  * @param {QueueOptions} options
- * @param {{ concurrency?: number, handlerTimeout?: number, skipLateCalls: boolean }} managerOptions
+ * @param {{ concurrency?: number, handlerTimeout?: number, isAtLeastOnce: boolean,
+ *     skipLateCalls: boolean }} managerOptions
  * @returns {import('../../binding.js').ReadOptions}
  */
-function readerSettings(options, { concurrency, handlerTimeout, skipLateCalls }) {
+function readerSettings(options, { concurrency, handlerTimeout, isAtLeastOnce, skipLateCalls }) {
     const leaseTtl = toMs(options.safeDeliveryTtl, DEFAULT_LEASE_TTL_MS);
     const sweepInterval = toMs(options.watcherCheckDelay, 0) || DEFAULT_SWEEP_INTERVAL_MS;
 
@@ -47,7 +48,7 @@ function readerSettings(options, { concurrency, handlerTimeout, skipLateCalls })
         cleanupFilter: options.cleanup ? String(options.cleanupFilter || '*') : undefined,
         concurrency,
         handlerTimeout: handlerTimeout ?? Math.max(DEFAULT_HANDLER_TIMEOUT_MS, leaseTtl),
-        leaseTtl: options.safeDelivery ? leaseTtl : undefined,
+        leaseTtl: isAtLeastOnce || options.safeDelivery ? leaseTtl : undefined,
         prefix: String(options.prefix),
         sweepInterval: Math.max(sweepInterval, MIN_SWEEP_INTERVAL_MS),
         watchesLength: skipLateCalls,

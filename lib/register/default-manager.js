@@ -8,6 +8,8 @@ const { createRequire } = require('node:module');
 const { join, resolve } = require('node:path');
 
 const { debug } = require('../util/debug.js');
+const { findIgnoredVariables } = require('../options.js');
+const { ThrottledLogger } = require('../util/logger.js');
 const { oldCoreAdvice } = require('../util/old-core.js');
 const { withErrorCode } = require('../util/codes.js');
 
@@ -86,10 +88,20 @@ function withManager(queueName, options, clusterOptions) {
     // rpc fills in localhost:6379 by itself, so that address does not count as a choice.
     if (cluster || clusterManagers || host !== 'localhost' || Number(port) !== 6379) {
         debug('register: the queue %s names its own Redis or manager, and keeps it', queueName);
+        // A manager reports the variables that it ignores by itself.
+        for (const variable of clusterManagers ? [] : findIgnoredVariables({})) {
+            const line = `${variable} is ignored for ${queueName}; remove its "cluster", "host" and "port" options`;
+
+            new ThrottledLogger(logger ?? console, 'imqueue-udp-cluster/register').write(
+                'warn',
+                'option',
+                line,
+            );
+        }
         return options;
     }
     debug('register: the queue %s gets the manager of this process', queueName);
-    shared ??= clusterOptions(process.env, { logger });
+    shared ??= clusterOptions({ logger });
     // The login can come from the environment, since `imq client generate` has no option for it.
     const { REDIS_PASSWORD: password, REDIS_USERNAME: username } = process.env;
     const login =

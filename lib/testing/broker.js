@@ -19,6 +19,8 @@ const LOOPBACK_BROADCAST = '127.255.255.255';
  * @property {string} directory - the temporary folder of the fleet
  * @property {number} interval - the time between heartbeats, in seconds
  * @property {import('../../index.js').Logger} logger
+ * @property {string} [keyFile] - the keys that sign the heartbeats
+ * @property {string} [name] - the fleet name to announce
  * @property {string} server - the name or path of the Redis server
  * @property {string} [sidecar] - the name or path of `imq-announcer`
  * @property {AbortSignal} signal - aborted when the fleet stops
@@ -106,17 +108,30 @@ class LocalBroker {
 
     async announce() {
         const { address, host, port } = this;
-        const { interval, logger, sidecar, signal, udpPort, whenDiscovered } = this.#settings;
+        const { interval, keyFile, logger, name, sidecar, signal, udpPort, whenDiscovered } =
+            this.#settings;
         const to = `${LOOPBACK_BROADCAST}:${udpPort}`;
 
         signal.throwIfAborted();
         if (sidecar) {
             const args = ['unicast', '--to', to, '--redis', address, '--advertise', host];
 
+            args.push(
+                ...(name ? ['--name', name] : []),
+                ...(keyFile ? ['--key-file', keyFile] : []),
+            );
             this.#sidecar ??= new ServerProcess(sidecar, [...args, '--interval', String(interval)]);
             await this.#sidecar.waitForLog('announced');
         } else {
-            this.#announcer ??= new Announcer({ destinations: [to], host, interval, logger, port });
+            this.#announcer ??= new Announcer({
+                destinations: [to],
+                host,
+                interval,
+                keyFile,
+                logger,
+                name,
+                port,
+            });
             await this.#announcer.start();
         }
         await whenDiscovered(this, this.#announcer?.id);

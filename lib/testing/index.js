@@ -7,7 +7,7 @@ const { join } = require('node:path');
 
 const { RustUDPClusterManager } = require('../../index.js');
 const { oldCoreAdvice } = require('../util/old-core.js');
-const { readOptions } = require('../options.js');
+const { MANAGER_CHECKS, readOptions } = require('../options.js');
 const { now, sleep } = require('../util/time.js');
 const validate = require('../util/validate.js');
 const { LocalBroker } = require('./broker.js');
@@ -28,6 +28,7 @@ const program = validate.primitive('string', 'the name or path of a program', Bo
 
 /** @type {Record<keyof import('./types.js').FleetOptions, validate.Check>} */
 const CHECKS = {
+    ...MANAGER_CHECKS,
     args(value, label) {
         if (!Array.isArray(value) || value.some(argument => typeof argument !== 'string')) {
             throw new TypeError(validate.mismatch(label, 'an array of strings', value));
@@ -42,18 +43,26 @@ const CHECKS = {
 
 /** Documented in types.d.ts. */
 async function startFleet(/** @type {import('./types.js').FleetOptions} */ options = {}) {
-    const { brokers, server, ...settings } = readStrictly(options, DEFAULTS, CHECKS);
+    const { args, brokers, interval, server, sidecar, ...managerOptions } = readStrictly(
+        options,
+        DEFAULTS,
+        CHECKS,
+    );
     const advice = oldCoreAdvice();
 
     if (advice) {
         // The advice goes to the console, because the logger is silent by default.
         console.warn(`startFleet: ${advice}`);
     }
-    const fleet = new Fleet({
-        ...settings,
-        server: findServer(server),
-        udpPort: await freeUdpPort(),
-    });
+    const fleet = new Fleet(
+        { args, interval, server: findServer(server), sidecar },
+        // The brokers announce themselves on the loopback interface, whatever `address` says.
+        {
+            ...managerOptions,
+            address: undefined,
+            port: managerOptions.port ?? (await freeUdpPort()),
+        },
+    );
 
     try {
         await Promise.all(Array.from({ length: brokers }, () => fleet.add()));
@@ -81,18 +90,23 @@ class Fleet {
     brokers = [];
 
     /**
-     * @param {Omit<import('./broker.js').Settings, 'directory' | 'signal' | 'whenDiscovered'>}
-     *     settings
+     * @param {Pick<import('./broker.js').Settings, 'args' | 'interval' | 'server' | 'sidecar'>} settings
+     * @param {import('../../index.js').RustUDPClusterManagerOptions &
+     *     { logger: import('@imqueue/core').ILogger, port: number }} managerOptions
      */
-    constructor(settings) {
-        const { logger, udpPort: port } = settings;
+    constructor(settings, managerOptions) {
+        const { keyFile, logger, name, port } = managerOptions;
 
-        this.#manager = new RustUDPClusterManager({ logger, port });
+        this.#manager = new RustUDPClusterManager(managerOptions);
         this.#manager.init(this.#idleCluster);
         this.#settings = {
             ...settings,
             directory: mkdtempSync(join(tmpdir(), 'imqueue-fleet-')),
+            keyFile,
+            logger,
+            name: [name].flat()[0],
             signal: this.#stopping.signal,
+            udpPort: port,
             whenDiscovered: this.#whenDiscovered.bind(this),
         };
         this.#cancelReaping = reapOnExit({ directory: this.#settings.directory });

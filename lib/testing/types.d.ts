@@ -1,10 +1,13 @@
 /// <reference types="node" />
 
 import type { ILogger } from '@imqueue/core';
-import type { RustUDPClusterManager } from '../../index.js';
+import type { RustUDPClusterManager, RustUDPClusterManagerOptions } from '../../index.js';
 
-/** Options of {@link startFleet}. */
-export interface FleetOptions {
+/**
+ * Options for {@link startFleet}, including the manager's own, such as `atLeastOnce`. The brokers
+ * use its `name`, `keyFile` and `port` (by default a free one). `address` has no effect.
+ */
+export interface FleetOptions extends Omit<RustUDPClusterManagerOptions, 'brokers'> {
     /** How many brokers to start, from 0 to 1000. @defaultValue 2 */
     brokers?: number;
 

@@ -24,7 +24,7 @@ const { WorkSums } = require('./work-sums.js');
  * @property {boolean} hasTlsUrls - whether an entry of the list has the scheme `rediss`
  * @property {number} [handlerTimeout] - in ms
  * @property {number} maxMessageBytes
- * @property {number} [outboxBytes] - the limit of the outbox. `undefined` without the option `redeliver`
+ * @property {number} [outboxBytes] - the limit of the outbox. `undefined` without the option `atLeastOnce`
  * @property {Record<string, number>} routing - the timings that are set
  * @property {boolean} [skipLateCalls]
  */
@@ -65,7 +65,7 @@ const PRESENCES = {
  */
 class TransportPool {
     /** The counters of the transports that have closed, so that `stats()` does not lose them. */
-    #closedStats = { outbox: { forgotten: 0, redelivered: 0 }, queues: {} };
+    #closedStats = { outbox: { evicted: 0, redelivered: 0 }, queues: {} };
     #options;
     #discovery;
     /** @type {import('./tls.js').TlsSettings | undefined} */
@@ -98,7 +98,7 @@ class TransportPool {
         this.handlerTimeout = options.handlerTimeout;
         this.logger = options.logger;
         this.maxMessageBytes = options.maxMessageBytes;
-        this.redelivers = options.outboxBytes !== undefined;
+        this.isAtLeastOnce = options.outboxBytes !== undefined;
         this.skipLateCalls = Boolean(options.skipLateCalls);
     }
 
@@ -293,7 +293,7 @@ class TransportPool {
         ]);
 
         this.#closedStats = {
-            outbox: { forgotten: outbox.forgotten, redelivered: outbox.redelivered },
+            outbox: { evicted: outbox.evicted, redelivered: outbox.redelivered },
             queues: Object.fromEntries(
                 ended.filter(([, counts]) => Object.values(counts).some(Boolean)),
             ),

@@ -96,9 +96,11 @@ function arrayOf(expected, check) {
  * Makes a check for an object that may have any of these properties, but no other.
  *
  * @param {Record<string, Check>} checks - for each property that is not `undefined`
+ * @param {Record<string, Check>} [internalChecks] - for properties that errors don't advertise
  * @returns {Check}
  */
-function objectOf(checks) {
+function objectOf(checks, internalChecks) {
+    const allChecks = { ...checks, ...internalChecks };
     const names = Object.keys(checks);
 
     return (value, label) => {
@@ -106,13 +108,13 @@ function objectOf(checks) {
             throw new TypeError(mismatch(label, 'an object', value));
         }
         for (const [name, item] of Object.entries(value)) {
-            if (!names.includes(name)) {
+            if (!Object.hasOwn(allChecks, name)) {
                 throw new RangeError(
                     mismatch(`${label}: each name`, `one of ${names.join(', ')}`, name),
                 );
             }
             if (item !== undefined) {
-                checks[name](item, `${label}.${name}`);
+                allChecks[name](item, `${label}.${name}`);
             }
         }
     };

@@ -35,8 +35,7 @@ async function compareSpeed() {
 async function loseHost() {
     const fleet = await startFleet({ brokers: 3 });
     const workload = await startWorkload({
-        manager: { port: fleet.port, redeliver: true },
-        queue: { safeDelivery: true },
+        manager: { port: fleet.port, atLeastOnce: true },
         services: 2,
         slowMs: 1000,
         workMs: 200,
@@ -44,7 +43,7 @@ async function loseHost() {
     const timeline = new Timeline(fleet, workload);
 
     await Promise.all(fleet.brokers.map(broker => waitForReaders(broker, 3)));
-    console.log('\nWith `redeliver` and `safeDelivery`, a whole host may die:');
+    console.log('\nWith `atLeastOnce`, a whole host may die:');
     timeline.print('Two processes of the service share 200 calls a second, of 200 ms each');
     await workload.setRate(200);
     await timeline.watch(1);

@@ -11,9 +11,8 @@ const SUBJECTS = {
     'core alone': {},
     'core alone, with `safeDelivery`': { safeDelivery: true },
     'this package': { manager: {} },
-    'this package, with `redeliver` and `safeDelivery`': {
-        manager: { redeliver: true },
-        safeDelivery: true,
+    'this package, with `atLeastOnce`': {
+        manager: { atLeastOnce: true },
     },
 };
 

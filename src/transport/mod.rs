@@ -337,7 +337,7 @@ impl Transport {
             .unwrap_or_default();
         for (name, value) in [
             ("bytes", outbox.bytes as u64),
-            ("forgotten", outbox.forgotten),
+            ("evicted", outbox.evicted),
             ("messages", outbox.messages as u64),
             ("redelivered", outbox.redelivered),
         ] {

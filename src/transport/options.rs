@@ -25,7 +25,7 @@ pub struct TransportOptions {
     pub tls: Option<TlsOptions>,
     /// The limit for one message, in bytes. A larger message is not read into memory.
     pub max_message_bytes: u32,
-    /// The limit of the outbox, in bytes. It is set only with `redeliver`.
+    /// The limit of the outbox, in bytes. It is set only with `atLeastOnce`.
     pub outbox_bytes: Option<i64>,
     /// The timings that differ from their defaults, in ms. index.d.ts explains them.
     pub routing: HashMap<String, f64>,
@@ -57,7 +57,7 @@ pub struct TlsOptions {
 pub struct ReadOptions {
     /// The prefix of all keys.
     pub prefix: String,
-    /// The TTL of a lease. It is set only with `safeDelivery`.
+    /// The TTL of a lease. Without it, messages are not leased.
     pub lease_ttl: Option<f64>,
     /// The most handlers that run at once.
     pub concurrency: Option<u32>,

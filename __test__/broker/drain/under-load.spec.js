@@ -55,13 +55,12 @@ describe('a fleet that grows to five brokers, and is drained to one', () => {
             const manager = new RustUDPClusterManager({
                 logger,
                 port: fleet.port,
-                redeliver: true,
+                atLeastOnce: true,
             });
             const queue = new ClusteredRedisQueue('Work', {
                 clusterManagers: [manager],
                 handleSignals: false,
                 logger,
-                safeDelivery: true,
             });
 
             return {
@@ -108,8 +107,7 @@ describe('a fleet that grows to five brokers, and is drained to one', () => {
                 ).reduce((sum, length) => sum + length);
 
             workload = await startWorkload({
-                manager: { ...discovery, redeliver: true },
-                queue: { safeDelivery: true },
+                manager: { ...discovery, atLeastOnce: true },
             });
             await Promise.all(fleet.brokers.map(broker => waitForReaders(broker)));
             await workload.services[0].call('stop');
@@ -129,7 +127,7 @@ describe('a fleet that grows to five brokers, and is drained to one', () => {
     );
 
     it.each([
-        ['nothing with redeliver', false, { redeliver: true }, 0],
+        ['nothing with atLeastOnce', false, { atLeastOnce: true }, 0],
         // Core loses a message that is on its way to a queue when it destroys that queue.
         ["at most one call per drain with core's manager", true, {}, DRAINS],
     ])('should lose %s, two drains at a time', async (_, useCoreManager, options, maxLost) => {
@@ -140,7 +138,7 @@ describe('a fleet that grows to five brokers, and is drained to one', () => {
         });
         workload = await startWorkload({
             manager: { ...options, port: fleet.port },
-            services: options.redeliver ? 2 : 1,
+            services: options.atLeastOnce ? 2 : 1,
             useCoreManager,
         });
         await waitForReaders(fleet.brokers[0], workload.processes.length);

@@ -34,7 +34,7 @@ const transport: ClusterTransport = 'TLS';
 export { transport };
 
 IMQ.create('service', clusterOptions());
-IMQ.create('service', { ...clusterOptions(process.env), prefix: 'imq' });
-IMQ.create('service', clusterOptions({ DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER: 'a:1' }));
+IMQ.create('service', { ...clusterOptions({ atLeastOnce: true }, process.env), prefix: 'imq' });
+IMQ.create('service', clusterOptions({}, { DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER: 'a:1' }));
 // @ts-expect-error an environment has strings
-clusterOptions({ DISABLE_CLUSTER_MANAGER: 1 });
+clusterOptions({}, { DISABLE_CLUSTER_MANAGER: 1 });

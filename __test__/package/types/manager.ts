@@ -39,7 +39,7 @@ const full: RustUDPClusterManagerOptions = {
     name: ['imq-broker', 'other'],
 };
 new RustUDPClusterManager(full);
-new RustUDPClusterManager({ name: 'imq-broker', maxServers: 16, relay: false });
+new RustUDPClusterManager({ name: 'imq-broker', maxBrokers: 16, relay: false });
 // @ts-expect-error a port is a number
 new RustUDPClusterManager({ port: '63000' });
 // @ts-expect-error there is no such option
@@ -66,7 +66,7 @@ const chained: RustUDPClusterManager = manager.unref().ref();
 const info: ClusterServerInfo | undefined = manager.servers[0];
 const seen: number | undefined = info?.lastSeen;
 const stats: ClusterStats = manager.stats();
-const count: number = stats.rejected.interval + stats.ignored.late + stats.wakeups;
+const count: number = stats.discovery.rejected.interval + stats.outbox.evicted;
 export { any, chained, count, destroyed, each, listening, removed, removedToo, seen };
 // @ts-expect-error it is read only
 manager.listening = true;
@@ -110,3 +110,11 @@ class Counting extends RustUDPClusterManager {
 }
 const subclassed: IMQOptions['clusterManagers'] = [new Counting()];
 export { subclassed };
+
+// Every option is optional, but core's names for the options and the defaults keep their shape.
+export const few: import('imqueue-udp-cluster').RustUDPClusterManagerOptions = {
+    atLeastOnce: true,
+};
+export const asInCore: import('imqueue-udp-cluster').UDPClusterManagerOptions =
+    DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS;
+export const nextPort: number = asInCore.port + 1;

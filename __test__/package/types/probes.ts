@@ -10,6 +10,11 @@ const manager = new RustUDPClusterManager({
 
 serveProbes(manager).listen(9464).close();
 registerMetrics(manager, register);
+registerMetrics(manager, {
+    contentType: 'text/plain',
+    metrics: async () => '',
+    registerMetric() {},
+});
 // @ts-expect-error: it needs a registry
 registerMetrics(manager);
 // @ts-expect-error: the result is an object

@@ -85,9 +85,9 @@ scenario(
 scenario(
     'should give an autoscaler 0 only while no message waits, runs or is left by a killed pod',
     async ({ brokers, keep, serve }) => {
-        const [manager, count] = [{ redeliver: true }, 2500];
+        const [manager, count] = [{ atLeastOnce: true }, 2500];
         const start = () => {
-            const child = new BacklogProcess({ brokers, manager, safeDelivery: true });
+            const child = new BacklogProcess({ brokers, manager });
 
             keep({ close: () => child.kill() });
             return child;

@@ -37,18 +37,16 @@ exports.QUICK_SCENARIOS = [
     'the port of a Sentinel is named as such',
     'slow links: leases end although a round trip takes longer than readTimeout',
 
-    // The option `redeliver`
-    'redeliver: a broker with a backlog is killed',
-    'redeliver: a broker with a backlog freezes',
-    'redeliver: the outbox is full',
-    'redeliver: a broker is killed with messages that a consumer has put back, safeDelivery false',
-    'redeliver: a broker is killed with messages that a consumer has put back, safeDelivery true',
+    // The option `atLeastOnce`
+    'atLeastOnce: a broker with a backlog is killed',
+    'atLeastOnce: a broker with a backlog freezes',
+    'atLeastOnce: the outbox is full',
+    'atLeastOnce: a broker is killed with messages that a consumer has put back',
     'calls: after a restart, a stock service answers the marked copies, plain',
     'calls: a restart repeats no call of another broker, and the client drops second replies',
-    'calls: callTimeout holds while no broker works, with redeliver',
+    'calls: callTimeout holds while no broker works, with atLeastOnce',
 
     // Leases, dead letters and limits
-    'leases: a worker is killed before its reply is confirmed',
     'leases: a backlog of calls has filled all brokers',
     'leases: stock queues read what a dead worker has left',
     'leases: running messages return in their order when a worker ends by SIGTERM',
@@ -57,7 +55,7 @@ exports.QUICK_SCENARIOS = [
     'handlerTimeout: a handler that hangs loses its slot and its lease',
     'concurrency 2: a backlog waits in Redis, safeDelivery true',
     'backlogs: a pop without a lease that loses its connection is logged',
-    'late calls: they leave nothing behind, and a delayed call runs, with both options and a limit',
+    'late calls: they leave nothing behind, and a delayed call runs, with atLeastOnce and a limit',
     'flush() rejects with the failures since the last one',
     'limits: a flood of events leaves time for timers',
     'limits: the log counts each failed message, also at process.exit()',
@@ -68,7 +66,7 @@ exports.QUICK_SCENARIOS = [
     'a sender ends at once, by SIGTERM',
     'handlers throw and reject',
     'no handler runs in the async context of another request',
-    'guest: a reply that cannot be sent becomes an error, with both options',
+    'guest: a reply that cannot be sent becomes an error, with atLeastOnce',
     'guest: SIGTERM lets a job end, and a hook sends and raises it again, as in NestJS',
     'guest: only a real copy is a duplicate, with safeDelivery',
 

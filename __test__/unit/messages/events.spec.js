@@ -74,6 +74,17 @@ describe('subscribe', () => {
         ]);
     });
 
+    it('keeps the events of two queues apart', async () => {
+        const { createQueue, native, queue } = await startQueue();
+        const [onNews, onSports] = [jest.fn(), jest.fn()];
+
+        await queue.subscribe('News', onNews);
+        await createQueue().subscribe('Sports', onSports);
+        await native.emit('onPublished', native.requests.subscribe[0].receiver, '1');
+        expect(onNews).toHaveBeenCalledWith(1);
+        expect(onSports).not.toHaveBeenCalled();
+    });
+
     it('takes one named channel at a time', async () => {
         const { native, queue } = await startQueue();
 

@@ -214,7 +214,7 @@ describe('availability', () => {
     });
 });
 
-it('an open queue keeps the process alive until its last broker is both gone and lost', async () => {
+it('an open queue keeps the process alive until its last broker is gone and lost', async () => {
     const { listener, native } = await startQueue();
 
     await native.emit('onLost', ENDPOINT);

@@ -101,6 +101,7 @@ describe('readiness', () => {
         const { createQueue, manager } = setUp();
         const queue = createQueue();
 
+        await settle();
         expect(manager.isReady).toBe(false);
         await queue[method]('News');
         expect(manager.isReady).toBe(true);
@@ -150,7 +151,7 @@ describe('stats', () => {
                     name,
                     1,
                 ]),
-                ...['bytes', 'forgotten'].map(name => ['outbox', '', name, 1]),
+                ...['bytes', 'evicted'].map(name => ['outbox', '', name, 1]),
                 ['queues', 'Uneventful', 'running', 1],
             ];
             expect(manager.stats().queues.Work).toMatchObject({ retries: total, running: 1 });
@@ -158,7 +159,7 @@ describe('stats', () => {
         }
         const { outbox, queues } = manager.stats();
 
-        expect(outbox).toMatchObject({ bytes: 0, forgotten: 2 });
+        expect(outbox).toMatchObject({ bytes: 0, evicted: 2 });
         expect(Object.keys(queues)).toEqual(['Work']);
         expect(queues.Work).toMatchObject({
             handled: 2,

@@ -41,6 +41,7 @@ describe('send', () => {
         const { manager, native, queue } = await startQueue({}, LIMIT);
 
         await expect(queue.send('Other', 1n)).rejects.toThrow(/BigInt/);
+        expect(manager.stats().failures.tooLarge).toBe(0);
         await expect(queue.send('Other', OVERSIZED)).rejects.toThrow(/maxMessageBytes/);
         expect(native.sent).toEqual([]);
         expect(manager.stats().failures.tooLarge).toBe(1);

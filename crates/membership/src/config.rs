@@ -14,7 +14,7 @@ pub struct FleetConfig {
     pub alive_check: Option<Duration>,
     /// The most brokers in the fleet, 1024 by default. The limit bounds the memory that attackers on the network can
     /// fill.
-    pub max_servers: usize,
+    pub max_brokers: usize,
     /// The fleet names to accept. An empty list, the default, accepts every name. Keep the list sorted and free of
     /// duplicates, so that two configurations with the same names are equal.
     pub names: Vec<Box<str>>,
@@ -50,7 +50,7 @@ impl Default for FleetConfig {
     fn default() -> Self {
         Self {
             alive_check: Some(Duration::from_secs(5)),
-            max_servers: 1024,
+            max_brokers: 1024,
             names: Vec::new(),
             signatures: Signatures::Off,
         }

@@ -318,7 +318,7 @@ impl Fleet {
     /// Whether there is room for a new broker. If the fleet is full, removes the broker that has been silent
     /// for the longest time, but only if that time is at least [`EVICTABLE_AFTER`].
     fn ensure_capacity(&mut self, now: Instant, events: &mut Vec<Event>) -> bool {
-        if self.endpoints.len() < self.config.max_servers {
+        if self.endpoints.len() < self.config.max_brokers {
             return true;
         }
         if self.full_until.is_some_and(|until| now < until) {

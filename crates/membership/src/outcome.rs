@@ -80,7 +80,7 @@ impl AuthError {
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 #[non_exhaustive]
 pub enum IgnoreReason {
-    /// The `up` of a new broker, while the fleet already has `max_servers` brokers.
+    /// The `up` of a new broker, while the fleet already has `max_brokers` brokers.
     FleetFull,
     /// The `down` of a broker that does not own the endpoint, or an `up` right after the `down`.
     Late,

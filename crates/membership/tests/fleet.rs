@@ -223,7 +223,7 @@ fn rule_9_a_broker_of_another_fleet_takes_the_endpoint_away() {
 #[test]
 fn rule_10_in_a_full_fleet_a_new_broker_replaces_a_silent_one() {
     let mut world = World::new(FleetConfig {
-        max_servers: 3,
+        max_brokers: 3,
         ..FleetConfig::default()
     });
     world.hear("real up real:1 86400");

@@ -47,7 +47,7 @@ fn attackers_cannot_make_a_fleet_remember_more_than_its_limit_allows() {
 
     let mut now = Instant::now();
     let config = FleetConfig {
-        max_servers: LIMIT,
+        max_brokers: LIMIT,
         ..FleetConfig::default()
     };
     let mut fleet = Fleet::new(config);

@@ -341,7 +341,7 @@ fn a_down_of_somebody_else_does_no_harm() {
 fn an_attacker_who_loses_his_place_is_not_kept_either() {
     let mut world = World::new(Signatures::Require);
     world.fleet = Fleet::new(FleetConfig {
-        max_servers: 1,
+        max_brokers: 1,
         signatures: Signatures::Require,
         ..FleetConfig::default()
     });

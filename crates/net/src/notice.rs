@@ -70,7 +70,7 @@ pub enum NoticeCode {
     /// No broker was found in time.
     NothingHeard,
     /// A task panicked, and was restarted.
-    Panicked,
+    Panic,
     /// The network thread cannot watch the socket for datagrams, and polls the socket instead.
     Polling,
     /// The socket failed, and will be reopened.
@@ -142,7 +142,7 @@ impl Notice {
         let text = format!(
             "the UDP thread had an internal error, and continues. Please report this: {message}"
         );
-        Self::throttled(Level::Error, NoticeCode::Panicked, text)
+        Self::throttled(Level::Error, NoticeCode::Panic, text)
     }
 
     /// Something is wrong with a key file.

@@ -40,7 +40,7 @@ pub struct Settings {
 pub struct QueueOptions {
     /// The first part of all keys, such as `imq`, without the colon.
     pub prefix: String,
-    /// `None` without `safeDelivery`. Otherwise the time after a renewal at which a stock service may requeue a
+    /// `None` without leases. Otherwise the time after a renewal at which a stock service may requeue a
     /// lease.
     pub lease_ttl: Option<Duration>,
     /// The most handlers that run at once. The limit does not apply to a reply queue.
@@ -334,7 +334,7 @@ pub enum Event {
 pub struct Stats {
     /// The counters of each broker, in no particular order.
     pub brokers: Vec<BrokerStats>,
-    /// The counters of the outbox. They are all 0 without `redeliver`.
+    /// The counters of the outbox. They are all 0 without `atLeastOnce`.
     pub outbox: OutboxStats,
     /// The queues that are read, with their names. Reply queues are left out.
     pub queues: Vec<(String, QueueStats)>,

@@ -74,13 +74,7 @@ impl Context {
     pub(crate) fn new(settings: Settings, mailbox: Arc<Mailbox>, execute: Execute) -> Rc<Self> {
         let first_turn = random() as u32 as usize;
         let consumer = consumer_id(u128::from(random()) << 64 | u128::from(random()));
-        let redelivers = settings.routing.outbox_bytes.is_some();
-        let lease_table = LeaseTable::new(
-            consumer,
-            settings.owner.clone(),
-            redelivers,
-            settings.lease_limits,
-        );
+        let lease_table = LeaseTable::new(consumer, settings.owner.clone(), settings.lease_limits);
         Rc::new_cyclic(|this| Self {
             router: RefCell::new(Router::new(settings.routing, first_turn)),
             settings,

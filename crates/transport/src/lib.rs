@@ -16,7 +16,7 @@
 //! | `broker_io.rs` | how tasks connect to a broker, execute commands there, and wait for the replies |
 //! | `context.rs` | what the tasks share |
 //! | `broker/`, `receiver.rs`, `delay.rs` | the state of a broker and of a receiver, and their commands |
-//! | `leases/` | owns each message that was read: `safeDelivery`, `concurrency`, timeouts and duplicates. Its rules do no I/O |
+//! | `leases/` | owns each message that was read: leases, `concurrency`, timeouts and duplicates. Its rules do no I/O |
 //! | `connection.rs`, `login.rs`, `resp.rs`, `reply_errors.rs`, `resolver.rs` | sockets, passwords and tokens, the replies of Redis, and names |
 //! | `api.rs`, `log_code.rs`, `mailbox.rs` | commands and events, and how they cross between the threads |
 //! | `routing/` | decides which broker gets a message, and when a message is sent again. It does no I/O |
@@ -41,11 +41,11 @@
 //! | A broker whose circuit is open | `open_for` in `routing/config.rs` |
 //! | A write that one broker has refused | none: the write goes to another broker at once. If a replica refuses a write twice: `retry_after` |
 //! | A reply or a redelivery that all brokers have refused | `retry_after` in `routing/config.rs` |
-//! | The messages of a hung or disconnected broker, with `redeliver` | `hung_after` and `reconnect_within` in `routing/config.rs` |
-//! | The open calls of a lost broker, with `redeliver` | `resend_after` in `routing/config.rs` |
+//! | The messages of a hung or disconnected broker, with `atLeastOnce` | `hung_after` and `reconnect_within` in `routing/config.rs` |
+//! | The open calls of a lost broker, with `atLeastOnce` | `resend_after` in `routing/config.rs` |
 //! | A pop that Redis has refused | `REFUSED_POP_DELAY` in `tasks/reader/mod.rs` |
 //! | A lease command that Redis has refused | `REPEAT_INTERVAL` in `leases/outcomes.rs`. For a renewal: `renewal_interval` in `leases/table.rs` |
-//! | A delayed message whose broker is unknown, with `redeliver` | `search_after` in `routing/config.rs` |
+//! | A delayed message whose broker is unknown, with `atLeastOnce` | `search_after` in `routing/config.rs` |
 //! | A task after a panic | `RESTART_DELAY` in `context.rs` |
 //! | The renewal of a token | `renewal_delay` in `login.rs` |
 //! | A lookup of a `dns+` entry, and a broker that core could not add | `lib/discovery/broker-list.js` and `lib/manager.js` |

@@ -27,7 +27,8 @@ const LEASE_PARTS = new RegExp(
 );
 const PROBE = new RegExp(`:doctor:${UUID}`);
 const ID = new RegExp(`^${UUID}$`, 'i');
-const CONNECTION = /^(.+):(reader|writer|watcher|subscription|leases):(pid:\d+:host:.*)$/;
+const CONNECTION =
+    /^(.+):(reader|writer|watcher|subscription|leases|leases\+outbox):(pid:\d+:host:.*)$/;
 
 /**
  * @param {string} key

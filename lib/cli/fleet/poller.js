@@ -24,6 +24,7 @@ const { Scanner } = require('./scanner.js');
  * @typedef {object} Consumer
  * @property {string} owner - the process of the consumer
  * @property {number} idle - seconds in which the consumer has sent no command
+ * @property {boolean} [isAtLeastOnce] - whether the consumer's manager has `atLeastOnce` set
  * @property {boolean} [isAtLimit] - whether the consumer waits for a free slot of its `concurrency`
  */
 
@@ -278,6 +279,7 @@ async function listConsumers(/** @type {Connection} */ { execute }) {
     const clients = text.matchAll(/ name=(\S+) .*?idle=(\d+) flags=(\w+)(?:.*? cmd=(\S+))?/g);
     /** @type {Map<string, Consumer[]>} */
     const consumers = new Map();
+    const outboxOwners = new Set(text.match(/(?<=:leases\+outbox:)pid:\S+/g));
 
     for (const [, name, idle, flags, command] of clients) {
         const client = parseConnectionName(name);
@@ -286,6 +288,8 @@ async function listConsumers(/** @type {Connection} */ { execute }) {
             list.push({
                 // The flag "b" means that the connection is blocked, and so waits for a message.
                 idle: flags.includes('b') ? 0 : Number(idle),
+                // A process can have a second manager without leases, whose readers use RPOP.
+                isAtLeastOnce: outboxOwners.has(client.owner) && !command?.endsWith('rpop'),
                 // Our reader sends LLEN every second while waiting for a free slot.
                 isAtLimit: command === 'llen',
                 owner: client.owner,

@@ -58,7 +58,7 @@ export interface Counts {
     dead: number;
 }
 
-/** `leased` messages are being handled with `safeDelivery`. `consumers` are processes that read. */
+/** `leased` messages are being handled under a lease. `consumers` are processes that read. */
 export type Totals = Record<keyof Counts | 'leased' | 'consumers', number | null>;
 
 export interface QueueView extends Totals {

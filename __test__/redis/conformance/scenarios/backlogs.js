@@ -67,7 +67,7 @@ exports['backlogs: a client whose service is down keeps no call that has timed o
         world.check(`180 MB of calls leave less than 90 MB, not ${growth}`, growth < 90);
         world.receive(world.message());
     },
-    { brokers: 1, manager: { redeliver: true } },
+    { brokers: 1, manager: { atLeastOnce: true } },
 );
 
 for (const [name, options] of Object.entries({ '': {}, ', with safeDelivery': SAFE })) {
@@ -147,7 +147,7 @@ exports['backlogs: commands for leases that keep failing are logged'] = scenario
         await world.queue({ ...SAFE, brokers: [broker] });
         await world.expect(
             'a warning',
-            () => (proxy.reset(':leases:'), hasLogged(world, 'leasesStalled')),
+            () => (proxy.reset(':leases'), hasLogged(world, 'leasesStalled')),
             20_000,
         );
         await world.push(broker, 1);

@@ -100,7 +100,7 @@ for (const [name, options] of Object.entries({
             child.removeAllListeners('exit').kill('SIGKILL');
             world.receive(world.message());
         },
-        { brokers: 1, manager: { redeliver: true } },
+        { brokers: 1, manager: { atLeastOnce: true } },
     );
 }
 
@@ -151,5 +151,5 @@ exports[
         worker.removeAllListeners().on('message', world.receive);
         await other.call('LPUSH', 'imq:Work', await broker.call('RPOP', 'imq:Work:dead-letters'));
     },
-    { manager: { redeliver: true } },
+    { manager: { atLeastOnce: true } },
 );

@@ -11,7 +11,7 @@ const { useList } = require('./list-helpers.js');
 
 const SETTINGS = {
     'by default': [{}, {}],
-    'with redeliver and safeDelivery': [{ redeliver: true }, SAFE],
+    'with atLeastOnce': [{ atLeastOnce: true }, {}],
 };
 
 /** Starts calls, a tenth of them delayed. */
@@ -169,7 +169,7 @@ exports['a Redis without BLMOVE is named as too old for safeDelivery'] = scenari
         const whyNotReady = () =>
             world.manager.ready({ signal: AbortSignal.timeout(1) }).catch(String);
 
-        await world.expect('the log', () => /"safeDelivery" needs.*6\.2/.test(world.warnings));
+        await world.expect('the log', () => /"safeDelivery" need.*6\.2/.test(world.warnings));
         await world.expect('the error of ready()', async () => /6\.2/.test(await whyNotReady()));
         await world.destroy(queue);
         await world.send(await world.queue());

@@ -49,7 +49,7 @@ const UNSENDABLE = {
 for (const [name, manager, options] of [
     ['by default', {}, {}],
     ['with useGzip', {}, { useGzip: true }],
-    ['with both options', { redeliver: true }, SAFE],
+    ['with atLeastOnce', { atLeastOnce: true }, {}],
 ]) {
     exports[`guest: a reply that cannot be sent becomes an error, ${name}`] = {
         brokers: 1,
@@ -283,7 +283,7 @@ exports['guest: each callback of a service starts in an empty async context'] = 
 
 for (const [name, manager] of [
     ['safeDelivery', {}],
-    ['both options', { redeliver: true }],
+    ['atLeastOnce', { atLeastOnce: true }],
 ]) {
     exports[`guest: only a real copy is a duplicate, with ${name}`] = {
         brokers: 1,

@@ -27,7 +27,7 @@ const oldRequest = (message, more) =>
 
 for (const [name, manager, options] of [
     ['by default', {}, {}],
-    ['with both options and a limit', { concurrency: 3, redeliver: true }, SAFE],
+    ['with atLeastOnce and a limit', { concurrency: 3, atLeastOnce: true }, {}],
     ['with useGzip', {}, { useGzip: true }],
     ['with compressAbove', {}, { compressAbove: 1 }],
 ]) {

@@ -157,7 +157,7 @@ exports['leases: a backlog of calls has filled all brokers'] = scenario(
         await Promise.all(brokers.map(broker => broker.call('CONFIG', 'SET', 'maxmemory', 1)));
         await world.service(SAFE);
     },
-    { manager: { redeliver: true } },
+    { manager: { atLeastOnce: true } },
 );
 
 exports['leases: a full broker gets room although a client is dead'] = scenario(
@@ -254,8 +254,8 @@ exports['leases: Redis accepts no more connections right after start()'] = scena
     async (world, broker) => {
         const queue = await world.queue(SAFE);
 
-        await world.connected([broker], ':leases:');
-        const [leaseConnection] = await world.connections(broker, ':leases:');
+        await world.connected([broker], ':leases');
+        const [leaseConnection] = await world.connections(broker, ':leases');
         const admin = new Redis(broker.address);
 
         world.defer(() => admin.disconnect());

@@ -25,7 +25,10 @@ for (const [fault, { begin, end, inFlight }] of Object.entries({
             await world.service();
             const client = await world.client();
 
-            world.check('no UDP port', !manager.listening && manager.stats().datagrams === 0);
+            world.check(
+                'no UDP port',
+                !manager.listening && manager.stats().discovery.datagrams === 0,
+            );
             world.traffic(() => world.call(client));
             await world.used(bad);
             await begin(bad);
@@ -73,7 +76,7 @@ exports['list: the second address takes over from one that hangs, and a `down` c
         await broker.silence();
         const manager = useList(world, [first, other.address], {
             port: world.fleet.port,
-            redeliver: true,
+            atLeastOnce: true,
         });
         const state = address => manager.stats().brokers[address]?.state;
         const queue = await world.queue();
@@ -126,7 +129,7 @@ exports['list: with a port, brokers that send heartbeats are used too'] = scenar
         await Promise.all([announced, third].map(broker => broker.silence()));
         await world.expect(
             'one lapses',
-            () => manager.stats().lapsed === 2 && manager.servers.length === 2,
+            () => manager.stats().discovery.lapsed === 2 && manager.servers.length === 2,
         );
         await world.used(announced);
     },

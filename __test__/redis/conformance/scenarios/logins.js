@@ -141,7 +141,7 @@ exports['credentials: tokens that Redis revokes without notice cost no call'] = 
         useList(
             world,
             brokers.map(({ address }) => address),
-            { credentials, redeliver: true },
+            { credentials, atLeastOnce: true },
         );
         await world.service({ ...SAFE, password: 'replaced by credentials' });
         const client = await world.client(SAFE);
@@ -181,7 +181,7 @@ exports['credentials: each open connection logs in again before its token expire
         await world.client();
         await queue.subscribe('News', world.receive);
         await world.call(client);
-        await world.connected([broker], ':leases:');
+        await world.connected([broker], ':leases');
         const before = await connectionIds(world, broker);
 
         world.traffic(() => world.call(client));
@@ -257,7 +257,7 @@ for (const [fault, [fail, line]] of Object.entries({
         async (world, broker) => {
             let provide = () => ({ expiresAt: new Date(Date.now() + 600_000), password: 'admin' });
 
-            useList(world, [broker.address], { credentials: () => provide(), redeliver: true });
+            useList(world, [broker.address], { credentials: () => provide(), atLeastOnce: true });
             const queue = await world.queue();
 
             provide = fail;
@@ -312,7 +312,7 @@ exports['credentials: a connection whose login Redis has ended is replaced'] = s
         world.defer(() => proxy.close());
         useList(world, [`127.0.0.1:${proxy.port}`], {
             credentials: () => ({ password: 'admin' }),
-            redeliver: true,
+            atLeastOnce: true,
         });
         const queue = await world.queue();
 

@@ -3,9 +3,9 @@
 // An rpc client keeps each request until its reply arrives, or until its `callTimeout` has passed.
 // The simulation has the cases that take minutes, and __test__/broker/drain/under-load.spec.js those with a drain.
 
-const { SAFE, leases, scenario, times } = require('./lease-helpers.js');
+const { leases, scenario, times } = require('./lease-helpers.js');
 
-const REDELIVER = { manager: { redeliver: true } };
+const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };
 
 /** Answers as rpc's service does, but only after `ms`. */
 const serviceSource = ms => `
@@ -41,13 +41,13 @@ async function startCalls(world, client, count, startedCount) {
 
 exports['calls: a host with a broker and a service loses power'] = scenario(async world => {
     const { announcer, broker, proxy } = await world.remoteBroker();
-    const settings = { manager: REDELIVER.manager, name: 'Calculator', options: SAFE };
+    const settings = { manager: AT_LEAST_ONCE.manager, name: 'Calculator' };
     const doomed = world.process(serviceSource(60_000), settings);
     let started = 0;
 
     doomed.on('message', () => (started += 1));
     await world.connected(world.fleet.brokers, 'Calculator:reader');
-    await startCalls(world, await connectedClient(world, SAFE), 12, () => started);
+    await startCalls(world, await connectedClient(world), 12, () => started);
     world.check('the host has leases', (await broker.call('KEYS', '*:worker:*')).length > 0);
     proxy.partition();
     announcer.abort();
@@ -58,7 +58,7 @@ exports['calls: a host with a broker and a service loses power'] = scenario(asyn
     await world.expect('all are answered', () => world.lost === 0, 20_000);
     world.check('a line', /\d+ unanswered calls are sent again/.test(world.warnings));
     await world.expect('an empty outbox', () => world.manager.stats().outbox.bytes === 0);
-}, REDELIVER);
+}, AT_LEAST_ONCE);
 
 for (const [encoding, options] of Object.entries({ plain: {}, gzip: { useGzip: true } })) {
     exports[`calls: after a restart, a stock service answers the marked copies, ${encoding}`] =
@@ -92,14 +92,14 @@ for (const [encoding, options] of Object.entries({ plain: {}, gzip: { useGzip: t
                     port,
                 }).start();
             },
-            { ...REDELIVER, brokers: 1 },
+            { ...AT_LEAST_ONCE, brokers: 1 },
         );
 }
 
 exports['calls: a restart repeats no call of another broker, and the client drops second replies'] =
     scenario(async (world, broker, other) => {
-        const ends = await waitingService(world, SAFE);
-        const client = await connectedClient(world, SAFE);
+        const ends = await waitingService(world);
+        const client = await connectedClient(world);
 
         client.on('double', () => world.check('rpc gets no second reply', false));
         await startCalls(world, client, 10, () => ends.length);
@@ -126,11 +126,11 @@ exports['calls: a restart repeats no call of another broker, and the client drop
             return !(await other.call('EXISTS', `imq:${request.from}`));
         });
         await world.expect('no lease stays', async () => (await leases(world)).length === 0);
-    }, REDELIVER);
+    }, AT_LEAST_ONCE);
 
 for (const [name, manager] of Object.entries({
     'by default': {},
-    'with redeliver': REDELIVER.manager,
+    'with atLeastOnce': AT_LEAST_ONCE.manager,
 })) {
     exports[`calls: callTimeout holds while no broker works, ${name}`] = scenario(
         async (world, broker) => {

@@ -216,7 +216,7 @@ exports['handlers throw and reject'] = {
 
 exports['no handler runs in the async context of another request'] = {
     control: false,
-    manager: { redeliver: true },
+    manager: { atLeastOnce: true },
     async run(world) {
         const storage = new AsyncLocalStorage();
         const queue = await storage.run('first request', () =>

@@ -1,6 +1,6 @@
 'use strict';
 
-// The option `redeliver`.
+// The option `atLeastOnce`.
 
 const { execFileSync } = require('node:child_process');
 const { once } = require('node:events');
@@ -9,7 +9,7 @@ const { sleep } = require('../../../../scripts/workload/wait.js');
 
 const scenario = (run, more) => ({
     control: false,
-    manager: { redeliver: true },
+    manager: { atLeastOnce: true },
     settleTimeout: 7000,
     run,
     ...more,
@@ -34,7 +34,7 @@ async function consume(world, options) {
 }
 
 for (const [how, fail] of Object.entries({ 'is killed': 'kill', freezes: 'freeze' })) {
-    exports[`redeliver: a broker with a backlog ${how}`] = scenario(
+    exports[`atLeastOnce: a broker with a backlog ${how}`] = scenario(
         async (world, broker, other) => {
             await sendBacklog(world, { useGzip: true });
             await broker[fail]();
@@ -51,17 +51,17 @@ for (const [how, fail] of Object.entries({ 'is killed': 'kill', freezes: 'freeze
     );
 }
 
-exports['redeliver: the only broker restarts at once'] = scenario(
+exports['atLeastOnce: the only broker restarts at once'] = scenario(
     async (world, broker) => {
         await sendBacklog(world);
         await broker.kill();
         await broker.start();
-        await consume(world, { safeDelivery: true, safeDeliveryTtl: 60_000 });
+        await consume(world);
     },
     { brokers: 1 },
 );
 
-exports['redeliver: a broker closes all connections, and keeps its messages'] = scenario(
+exports['atLeastOnce: a broker closes all connections, and keeps its messages'] = scenario(
     async (world, broker) => {
         await sendBacklog(world);
         const ids = await world.connections(broker);
@@ -72,19 +72,19 @@ exports['redeliver: a broker closes all connections, and keeps its messages'] = 
     },
 );
 
-exports['redeliver: the outbox is full'] = scenario(
+exports['atLeastOnce: the outbox is full'] = scenario(
     async world => {
         await sendBacklog(world);
-        const { bytes, forgotten, messages } = world.manager.stats().outbox;
+        const { bytes, evicted, messages } = world.manager.stats().outbox;
 
-        world.check('the limit holds', bytes <= 20_000 && forgotten + messages === 200);
+        world.check('the limit holds', bytes <= 20_000 && evicted + messages === 200);
         await world.expect('a warning', () => /outbox is full/.test(world.warnings));
         await consume(world);
     },
-    { manager: { maxOutboxBytes: 20_000, redeliver: true } },
+    { manager: { maxOutboxBytes: 20_000, atLeastOnce: true } },
 );
 
-exports['redeliver: eight senders share a backlog when their broker is killed'] = scenario(
+exports['atLeastOnce: eight senders share a backlog when their broker is killed'] = scenario(
     async (world, broker) => {
         const senders = await Promise.all([...'ABCDEFGH'].map(name => world.queue({ name })));
         const takenAt = [];
@@ -110,7 +110,7 @@ exports['redeliver: eight senders share a backlog when their broker is killed'] 
     { brokers: 1 },
 );
 
-exports['redeliver: another sender writes between the polls'] = scenario(
+exports['atLeastOnce: another sender writes between the polls'] = scenario(
     async (world, broker) => {
         await sendBacklog(world);
         const polls = await world.count(broker, 'llen');
@@ -128,7 +128,7 @@ exports['redeliver: another sender writes between the polls'] = scenario(
     { brokers: 1 },
 );
 
-exports['redeliver: a broker becomes a replica while its sender is idle'] = scenario(
+exports['atLeastOnce: a broker becomes a replica while its sender is idle'] = scenario(
     async (world, broker, other) => {
         await sendBacklog(world);
         await broker.call('REPLICAOF', '127.0.0.1', 1);
@@ -137,7 +137,7 @@ exports['redeliver: a broker becomes a replica while its sender is idle'] = scen
     },
 );
 
-exports['redeliver: a host reboots, and leaves a half-open reader'] = scenario(
+exports['atLeastOnce: a host reboots, and leaves a half-open reader'] = scenario(
     async world => {
         const { broker, proxy } = await world.remoteBroker();
 
@@ -154,14 +154,14 @@ exports['redeliver: a host reboots, and leaves a half-open reader'] = scenario(
     { brokers: 0 },
 );
 
-exports['redeliver: an ACL forbids the script of a poll'] = scenario(async (world, broker) => {
+exports['atLeastOnce: an ACL forbids the script of a poll'] = scenario(async (world, broker) => {
     await broker.call('ACL', 'SETUSER', 'default', '-eval');
     await sendBacklog(world);
-    await world.expect('a warning', () => /forbids .*LPOS.*redeliver/.test(world.warnings));
+    await world.expect('a warning', () => /forbids .*LPOS.*atLeastOnce/.test(world.warnings));
     await consume(world);
 });
 
-exports['redeliver: each of three brokers stalls for 2 s, and 300 delayed messages stay 300'] =
+exports['atLeastOnce: each of three brokers stalls for 2 s, and 300 delayed messages stay 300'] =
     scenario(
         async (world, ...brokers) => {
             const queue = await world.queue();
@@ -181,7 +181,7 @@ exports['redeliver: each of three brokers stalls for 2 s, and 300 delayed messag
     );
 
 exports[
-    'redeliver: delayed messages are moved as by a drain, and then their new broker is killed'
+    'atLeastOnce: delayed messages are moved as by a drain, and then their new broker is killed'
 ] = scenario(
     async (world, source, target, other) => {
         const queue = await world.queue();
@@ -217,7 +217,7 @@ exports[
     { brokers: 3 },
 );
 
-exports['redeliver: a broker is killed while a blocked consumer has not got its large message'] =
+exports['atLeastOnce: a broker is killed while a blocked consumer has not got its large message'] =
     scenario(
         async (world, broker) => {
             const child = world.process(
@@ -252,41 +252,37 @@ function lengthOfQueue({ host, port }) {
     return Number(execFileSync(process.execPath, ['--eval', source]).subarray(':'.length));
 }
 
-for (const safeDelivery of [false, true]) {
-    exports[
-        `redeliver: a broker is killed with messages that a consumer has put back, safeDelivery ${safeDelivery}`
-    ] = scenario(
-        async (world, broker) => {
-            const queue = world.createQueue('Work', { safeDelivery });
-            let [unread, unstarted, stopped] = [0, 0, undefined];
+exports['atLeastOnce: a broker is killed with messages that a consumer has put back'] = scenario(
+    async (world, broker) => {
+        const queue = world.createQueue();
+        let [unread, unstarted, stopped] = [0, 0, undefined];
 
-            // No sender has a backup of these.
-            await world.push(broker, 400);
-            // The queue has to stop in the middle of a batch. The size of a batch depends on how fast
-            // the last one was started, so we ask Redis at each tenth message.
-            queue.on('message', ({ number }) => {
-                if (!stopped && number >= 40 && number % 10 === 0) {
-                    unread = lengthOfQueue(broker);
-                    unstarted = world.lost - unread;
-                    stopped = unstarted > 0 && queue.stop();
-                }
-            });
-            await queue.start();
-            await world.expect('it stops', () => stopped);
-            await stopped;
-
-            // What it has never read is not its concern.
-            for (const packet of (await broker.call('LPOP', 'imq:Work', unread)) ?? []) {
-                world.receive(JSON.parse(packet).message);
+        // No sender has a backup of these.
+        await world.push(broker, 400);
+        // The queue has to stop in the middle of a batch. The size of a batch depends on how fast
+        // the last one was started, so we ask Redis at each tenth message.
+        queue.on('message', ({ number }) => {
+            if (!stopped && number >= 40 && number % 10 === 0) {
+                unread = lengthOfQueue(broker);
+                unstarted = world.lost - unread;
+                stopped = unstarted > 0 && queue.stop();
             }
-            await world.expect(
-                'it keeps what it has put back',
-                () => world.manager.stats().outbox.messages === unstarted,
-            );
-            await broker.kill();
-            await broker.start();
-            await queue.start();
-        },
-        { brokers: 1 },
-    );
-}
+        });
+        await queue.start();
+        await world.expect('it stops', () => stopped);
+        await stopped;
+
+        // What it has never read is not its concern.
+        for (const packet of (await broker.call('LPOP', 'imq:Work', unread)) ?? []) {
+            world.receive(JSON.parse(packet).message);
+        }
+        await world.expect(
+            'it keeps what it has put back',
+            () => world.manager.stats().outbox.messages === unstarted,
+        );
+        await broker.kill();
+        await broker.start();
+        await queue.start();
+    },
+    { brokers: 1 },
+);

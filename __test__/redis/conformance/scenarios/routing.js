@@ -229,7 +229,7 @@ exports['a partition ends before the broker has seen us leave'] = {
 
 exports['the event loop blocks for 2 s, with 50 ms to all brokers'] = {
     brokers: 0,
-    manager: { aliveTimeoutCorrection: 5000, redeliver: true },
+    manager: { aliveTimeoutCorrection: 5000, atLeastOnce: true },
     control: false,
     async run(world) {
         const remotes = await Promise.all([1, 2, 3].map(() => world.remoteBroker()));

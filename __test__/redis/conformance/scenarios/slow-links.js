@@ -52,15 +52,15 @@ exports['slow links: leases end although a round trip takes longer than readTime
     },
 };
 
-for (const redeliver of [false, true]) {
+for (const atLeastOnce of [false, true]) {
     const scenario = run => ({
         brokers: 0,
-        control: !redeliver,
-        manager: redeliver ? { redeliver } : {},
+        control: !atLeastOnce,
+        manager: atLeastOnce ? { atLeastOnce } : {},
         run,
         settleTimeout: 0,
     });
-    const mode = redeliver ? ', with redeliver' : '';
+    const mode = atLeastOnce ? ', with atLeastOnce' : '';
 
     exports[`slow links: 400 messages of 100 kB, then destroy()${mode}`] = scenario(async world => {
         const { count, queue, send } = await overSlowLinks(world, [20 * MBIT, 20 * MBIT]);

@@ -23,7 +23,7 @@ pub(crate) fn run(bytes: &[u8]) {
             Some(Duration::ZERO),
             None,
         ][usize::from(options % 4)],
-        max_servers: usize::from(options / 4 % 8),
+        max_brokers: usize::from(options / 4 % 8),
         names: if *options < 128 {
             vec![]
         } else {
@@ -196,7 +196,7 @@ impl Model {
         if is_elsewhere {
             return ignored(IgnoreReason::OtherAddress);
         }
-        if self.brokers.len() >= self.config.max_servers {
+        if self.brokers.len() >= self.config.max_brokers {
             let last_heard = |index: &usize| self.brokers[*index].last_heard;
             match (0..self.brokers.len()).min_by_key(last_heard) {
                 Some(at) if now - self.brokers[at].last_heard >= 10 * SECOND => {

@@ -156,6 +156,6 @@ async fn a_stop_that_a_panic_interrupts_is_finished() {
     task.stop = Some(None);
     task.report_panic(now(), &"on purpose".into());
     task.run().await;
-    assert_eq!(notices(&task.shared), ["panicked", "stopped"]);
+    assert_eq!(notices(&task.shared), ["panic", "stopped"]);
     assert_eq!(kinds(&listener), ["down"; 3]);
 }

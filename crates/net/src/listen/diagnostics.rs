@@ -184,13 +184,13 @@ fn nothing_heard(port: u16, stats: &ListenerStats, fleet: &FleetCounters) -> Not
     let cause = if datagrams == 0 {
         "Are the brokers announced? A firewall may block UDP, and most cloud networks block broadcasts."
     } else if rejected == datagrams {
-        "Some other program sends to this port. See stats().rejected."
+        "Some other program sends to this port. See stats().discovery.rejected."
     } else if unauthenticated > 0 {
-        "The brokers do not sign with a key of your key file. See stats().unauthenticated."
+        "The brokers do not sign with a key of your key file. See stats().discovery.unauthenticated."
     } else if ignored == 0 {
         "All announcements came from other networks than that of the option address."
     } else {
-        "The options name or maxServers exclude these brokers. See stats().ignored."
+        "The options name or maxBrokers exclude these brokers. See stats().discovery.ignored."
     };
     let text = format!(
         "no broker found on UDP port {port} within {DISCOVERY_TIMEOUT:?}. {cause} To find out more, run: npx \
@@ -297,10 +297,10 @@ mod tests {
             nothing_heard(63_000, &stats, &fleet).to_string()
         };
         assert!(text(0, 0, 0, 0).contains("firewall"));
-        assert!(text(3, 3, 0, 0).contains("stats().rejected"));
+        assert!(text(3, 3, 0, 0).contains("stats().discovery.rejected"));
         assert!(text(3, 1, 0, 0).contains("other networks"));
-        assert!(text(3, 1, 2, 0).contains("stats().ignored"));
-        assert!(text(3, 1, 0, 2).contains("stats().unauthenticated"));
+        assert!(text(3, 1, 2, 0).contains("stats().discovery.ignored"));
+        assert!(text(3, 1, 0, 2).contains("stats().discovery.unauthenticated"));
     }
 
     #[test]

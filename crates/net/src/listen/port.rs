@@ -447,7 +447,7 @@ mod tests {
         // The panic may have lost the last heartbeats.
         fixture.port.report_panic(now(), &"on purpose".into());
         assert_eq!(fixture.fleet_after(600).await, 1);
-        assert!(fixture.codes().contains(&"panicked"));
+        assert!(fixture.codes().contains(&"panic"));
     }
 
     #[tokio::test(start_paused = true)]

@@ -137,10 +137,10 @@ impl Tracker {
         }
         match outcome {
             Outcome::Ignored(IgnoreReason::FleetFull) => {
-                let limit = self.options.fleet.max_servers;
+                let limit = self.options.fleet.max_brokers;
                 self.warn(now, NoticeCode::FleetFull, || {
                     format!(
-                        "new brokers are ignored: the option maxServers allows {limit}. If they are yours, \
+                        "new brokers are ignored: the option maxBrokers allows {limit}. If they are yours, \
                          raise it"
                     )
                 });
@@ -150,7 +150,7 @@ impl Tracker {
                 let source = arrival.source;
                 self.rejected_from = Some(source);
                 self.warn(now, NoticeCode::Unreadable, || {
-                    let rest = "stats().rejected counts such datagrams";
+                    let rest = "stats().discovery.rejected counts such datagrams";
                     format!("{source} sent something that is not an announcement: {error}. {rest}")
                 });
             }

@@ -1,4 +1,4 @@
-//! Recognises a second copy of a message. Copies come from `redeliver`, and from leases that were returned
+//! Recognises a second copy of a message. Copies come from `atLeastOnce`, and from leases that were returned
 //! while their handler still ran.
 //!
 //! A *copy* has the same UUID and the same content as the first packet. Any other packet is a message of its own, as

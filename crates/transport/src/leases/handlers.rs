@@ -9,7 +9,7 @@
 //! - If a handler ends after `destroy()` without a reply, the message is requeued, since core may have refused the
 //!   reply.
 //!
-//! - With `redeliver`, a reply on another broker than its request holds the lease longer: until the client has taken
+//! - With `atLeastOnce`, a reply on another broker than its request holds the lease longer: until the client has taken
 //!   the reply, a minute has passed, or the process exits.
 //!
 //! - If all brokers are out of memory and refuse the reply, the message is acknowledged early, to make room for the

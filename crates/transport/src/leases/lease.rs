@@ -112,7 +112,7 @@ pub(super) enum Protection {
 pub(super) struct Lease {
     pub(super) queue: Rc<str>,
     pub(super) state: LeaseState,
-    /// The keys that hold the message: usually one, and none without `safeDelivery`. After a drain, both brokers may
+    /// The keys that hold the message: usually one, and none without leases. After a drain, both brokers may
     /// have a key for a moment.
     pub(super) keys: Vec<StoredKey>,
     pub(super) protection: Protection,
@@ -158,7 +158,7 @@ impl Lease {
     /// Changes the state, and writes the change to the debug log.
     pub(super) fn set_state(&mut self, id: LeaseId, state: LeaseState, reason: &str) {
         let before = mem::replace(&mut self.state, state);
-        // The log leaves out the messages without `safeDelivery`, and the empty pops of an idle reader.
+        // The log leaves out the messages without leases, and the empty pops of an idle reader.
         let is_leased = self.protection != Protection::NotNeeded;
         if is_leased || matches!(self.state, LeaseState::InDoubt { .. }) {
             debug!(

@@ -1,6 +1,6 @@
 //! Owns each message from the moment it is read until it is done or back in Redis.
 //!
-//! With `safeDelivery`, a pop does not delete a message. The pop moves the message to a key of its own: a *lease*.
+//! With leases, a pop does not delete a message. The pop moves the message to a key of its own: a *lease*.
 //! Each consumer lists its leases in an *index*, and writes a *consumer heartbeat* to Redis every second. (That
 //! heartbeat has nothing to do with the UDP heartbeats of brokers.) If the consumer heartbeat stops, another consumer
 //! takes over the leases in that index. docs/protocol.md has the keys.
@@ -20,7 +20,7 @@
 //! backoff or a dead letter: `retry.lua` decides that, and has the delays. The caller of such a dead letter gets an
 //! error. Each rule acts on one message, and no rule pauses a queue.
 //!
-//! A message without `safeDelivery` goes through the same states, but has no key in Redis. So `concurrency`,
+//! A message without leases goes through the same states, but has no key in Redis. So `concurrency`,
 //! `handlerTimeout`, duplicates and `stats()` have the same owner in each setting. The replies to an rpc client are
 //! the exception: the table knows only the key of their batch (`tasks/reader/replies.rs`).
 //!

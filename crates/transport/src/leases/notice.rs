@@ -52,7 +52,7 @@ impl Notice {
             Self::TimedOut { after, is_retried } => {
                 let consequence = match is_retried {
                     true => "Each message counts one crash, and is retried",
-                    false => "Without \"safeDelivery\", such a message is not retried",
+                    false => "Without \"atLeastOnce\", such a message is not retried",
                 };
                 let text = format!(
                     "{} ran longer than \"handlerTimeout\" ({} ms). {consequence}",

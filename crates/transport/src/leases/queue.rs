@@ -15,7 +15,7 @@ pub(crate) struct QueueSettings {
     /// Whether an rpc client gets its replies here. A reply queue has no concurrency limit and no dead letters. A
     /// reply queue has no heartbeat and no index either, since no other process takes over from its client.
     pub(crate) is_reply_queue: bool,
-    /// `None` without `safeDelivery`. Otherwise the time after a renewal at which a stock service may requeue a
+    /// `None` without leases. Otherwise the time after a renewal at which a stock service may requeue a
     /// lease.
     pub(crate) lease_ttl: Option<Duration>,
     pub(crate) concurrency: Option<usize>,

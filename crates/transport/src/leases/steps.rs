@@ -152,7 +152,7 @@ impl LeaseTable {
         self.brokers.remove(broker);
     }
 
-    /// Whether any queue has `safeDelivery`.
+    /// Whether any queue uses leases.
     pub(crate) fn uses_redis(&self) -> bool {
         let mut queues = self.queues.values();
         queues.any(|queue| queue.is_in_use() && queue.settings.lease_ttl.is_some())

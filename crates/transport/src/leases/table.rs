@@ -34,9 +34,6 @@ pub(crate) struct LeaseTable {
     pub(super) consumer_id: String,
     /// This process, as `pid:N:host:NAME`.
     owner: String,
-    /// Whether each message is checked for duplicates. With `redeliver`, any message may come twice. Otherwise only a
-    /// leased message may.
-    expects_duplicates: bool,
     pub(super) limits: LeaseLimits,
     next_id: LeaseId,
     pub(super) leases: BTreeMap<LeaseId, Lease>,
@@ -54,16 +51,10 @@ pub(crate) struct LeaseTable {
 }
 
 impl LeaseTable {
-    pub(crate) fn new(
-        consumer_id: String,
-        owner: String,
-        expects_duplicates: bool,
-        limits: LeaseLimits,
-    ) -> Self {
+    pub(crate) fn new(consumer_id: String, owner: String, limits: LeaseLimits) -> Self {
         Self {
             consumer_id,
             owner,
-            expects_duplicates,
             limits,
             next_id: 1,
             leases: BTreeMap::new(),
@@ -167,7 +158,7 @@ impl LeaseTable {
         }
     }
 
-    /// A pop has brought a message: into the `reserved` lease, or without `safeDelivery` into none.
+    /// A pop has brought a message: into the `reserved` lease, or without leases into none.
     ///
     /// Returns the id of the message, or `None` for a duplicate that must not run.
     pub(crate) fn on_message(
@@ -179,10 +170,8 @@ impl LeaseTable {
         now: Time,
     ) -> Option<LeaseId> {
         let id = reserved.unwrap_or_else(|| self.insert(Lease::new(queue, Vec::new())));
-        let may_be_duplicate = self.expects_duplicates || reserved.is_some();
-        let fingerprint = may_be_duplicate
-            .then(|| self.duplicates.fingerprint(queue, packet))
-            .flatten();
+        // Only a leased message can be delivered twice.
+        let fingerprint = reserved.and_then(|_| self.duplicates.fingerprint(queue, packet));
         let mark = packet::mark(packet);
         let first_copy = fingerprint.map_or(FirstCopy::None, |message| {
             self.judge_copy(message, mark, broker, id)

@@ -35,12 +35,7 @@ impl World {
     fn new(concurrency: Option<usize>) -> Self {
         let consumer = imqueue_redis::keys::consumer_id(1);
         let mut world = Self {
-            table: LeaseTable::new(
-                consumer,
-                "pid:1:host:a".into(),
-                false,
-                LeaseLimits::default(),
-            ),
+            table: LeaseTable::new(consumer, "pid:1:host:a".into(), LeaseLimits::default()),
             queue: "imq:Work".into(),
             broker: "a:1".into(),
             now: Time::ZERO,

@@ -79,7 +79,7 @@ pub struct Config {
     /// A broker with this many unconfirmed bytes gets no more, so that a faster broker can take the rest.
     pub window_bytes: usize,
 
-    /// The limit of the outbox. `None` means no `redeliver`, and of the fields below, only `retry_after` then applies.
+    /// The limit of the outbox. `None` means no `atLeastOnce`, and of the fields below, only `retry_after` then applies.
     pub outbox_bytes: Option<usize>,
     /// If a client could read no reply from a broker for this time, the client sends the open calls of that broker
     /// again. The default outlasts a network cut of 10 s, and the 2 s that new connections can take afterwards.
@@ -128,7 +128,7 @@ impl Config {
     }
 
     /// How long a reader waits for a silent broker to requeue messages, before the messages go to another broker.
-    /// That can make duplicates, so the wait is short only if the user has accepted duplicates by `redeliver`.
+    /// That can make duplicates, so the wait is short only if the user has accepted duplicates by `atLeastOnce`.
     pub(crate) fn requeue_timeout(&self) -> Duration {
         match self.outbox_bytes {
             Some(_) => self.hung_after,

@@ -15,9 +15,9 @@
 //! | lags | a lag of 10 ms | The balancer prefers other brokers |
 //! | is slow | 300 ms plus a round trip, if another broker has answered a later request | The circuit breaker opens |
 //! | is suspect | a silence of 300 ms plus a round trip, which counts up to 1 s | The broker gets no redeliveries, and new messages only as the last resort |
-//! | is hung | a silence of 1 s plus a round trip | `stats()` says `hung`. With `redeliver`, the messages go to another broker, if one works |
+//! | is hung | a silence of 1 s plus a round trip | `stats()` says `hung`. With `atLeastOnce`, the messages go to another broker, if one works |
 //! | has missed its ping | a silence of 2 s, of a PING or any other request | The broker is dropped, if its heartbeats have stopped or have said `down` |
-//! | has timed out | a silence of 5 s | Without `redeliver`, senders get `ERR_OUTCOME_UNKNOWN`. A new connection may replace the writer |
+//! | has timed out | a silence of 5 s | Without `atLeastOnce`, senders get `ERR_OUTCOME_UNKNOWN`. A new connection may replace the writer |
 //!
 //! A single wait, such as that of `start()`, may have its own limit for the silence. Such a limit ends only that wait,
 //! and changes nothing about the broker.

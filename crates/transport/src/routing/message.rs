@@ -21,7 +21,7 @@ pub(crate) struct Message {
     pub(crate) delay: Option<Box<Delay>>,
     /// `Some` only for the request of an rpc client.
     pub(crate) call: Option<Box<Call>>,
-    /// For a reply with `redeliver`: the broker of its request. The client expects the reply there.
+    /// For a reply with `atLeastOnce`: the broker of its request. The client expects the reply there.
     pub(crate) preferred_broker: Option<BrokerId>,
     /// The id of the queue that has sent the message.
     pub(crate) sender: u32,

@@ -14,7 +14,7 @@
 //! `health.rs` judges how well a broker replies, `state.rs` tracks its connection, and `config.rs` has the timings
 //! that these files share.
 //!
-//! The other files matter only with `redeliver`, when the sender keeps a copy of each message in an outbox
+//! The other files matter only with `atLeastOnce`, when the sender keeps a copy of each message in an outbox
 //! (`outbox.rs`). `redelivery.rs`, `backlog.rs` and `unlocated.rs` keep a message until a consumer has taken it.
 //! `open_calls.rs` keeps an rpc request longer, until its reply has arrived.
 

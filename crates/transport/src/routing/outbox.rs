@@ -1,7 +1,7 @@
 //! The outbox holds the copies of the messages that may have to be redelivered.
 //!
-//! Above its limit, the outbox forgets the oldest copies. A forgotten message is still delivered, unless its broker
-//! is lost. Large copies are forgotten first: a few large messages must not cost thousands of small calls their
+//! Above its limit, the outbox evicts the oldest copies. An evicted message is still delivered, unless its broker
+//! is lost. Large copies are evicted first: a few large messages must not cost thousands of small calls their
 //! protection.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -23,7 +23,7 @@ const LARGE_BYTES: usize = 100_000;
 pub struct OutboxStats {
     pub messages: usize,
     pub bytes: usize,
-    pub forgotten: u64,
+    pub evicted: u64,
     pub redelivered: u64,
 }
 
@@ -64,10 +64,10 @@ impl Outbox {
             let Some(victim) = slot.and_then(|slot| self.messages.get(slot)).cloned() else {
                 return;
             };
-            // Nobody will see its client take a forgotten reply, so its lease has to last for the longest time.
+            // Nobody will see its client take an evicted reply, so its lease has to last for the longest time.
             victim.is_diverted.set(false);
             self.remove(&victim);
-            self.stats.forgotten += 1;
+            self.stats.evicted += 1;
         }
     }
 
@@ -130,16 +130,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_diverted_reply_ends_its_lease_when_it_is_taken_but_not_when_it_is_forgotten() {
+    fn a_diverted_reply_ends_its_lease_when_it_is_taken_but_not_when_it_is_evicted() {
         let mut outbox = Outbox::default();
-        let [forgotten, taken] = [1, 2].map(|ticket| {
+        let [evicted, taken] = [1, 2].map(|ticket| {
             Rc::new(Message {
                 ticket,
                 is_diverted: true.into(),
                 ..Message::default()
             })
         });
-        outbox.add(&forgotten, OVERHEAD);
+        outbox.add(&evicted, OVERHEAD);
         outbox.add(&taken, OVERHEAD);
         outbox.remove(&taken);
         let closed = Vec::from_iter(outbox.take_closed().iter().map(|reply| reply.ticket));

@@ -1,4 +1,4 @@
-//! At-least-once delivery, with the option `redeliver`. The router keeps a copy of each message until a consumer has
+//! At-least-once delivery, with the option `atLeastOnce`. The router keeps a copy of each message until a consumer has
 //! taken the message, and writes the copy to another broker if the first is lost. This is "upstream backup" (Hwang et
 //! al., ICDE 2005).
 //!
@@ -174,10 +174,10 @@ message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&m
     }
 
     pub(super) fn tick_redelivery(&mut self, now: Time) {
-        let forgotten = self.outbox.stats.forgotten - self.reported_forgotten;
-        if forgotten > 0 {
-            self.reported_forgotten += forgotten;
-            self.actions.push(Action::OutboxOverflowed(forgotten));
+        let evicted = self.outbox.stats.evicted - self.reported_evicted;
+        if evicted > 0 {
+            self.reported_evicted += evicted;
+            self.actions.push(Action::OutboxOverflowed(evicted));
         }
         self.advance_search(now);
         // While no broker is connected, the fault may be in our own network. That time counts against no broker.
@@ -204,7 +204,7 @@ message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&m
     }
 
     /// Frees the packets that have left the outbox, for whatever reason. So the size of the outbox is the memory that
-    /// `redeliver` takes.
+    /// `atLeastOnce` takes.
     pub(super) fn prune(&mut self) {
         self.unlocated.retain(|missing| missing.message.is_kept());
         for broker in &mut self.brokers {

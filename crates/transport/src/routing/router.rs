@@ -57,7 +57,7 @@ pub(crate) struct Router {
     /// instead of waiting.
     pub(crate) has_connected: bool,
     pub(super) outbox: Outbox,
-    pub(super) reported_forgotten: u64,
+    pub(super) reported_evicted: u64,
     pub(super) unlocated: Vec<UnlocatedMessage>,
     pub(super) search: Search,
     /// With an outbox: the Redis servers that may have open calls.
@@ -81,7 +81,7 @@ impl Router {
             progress_at: Time::ZERO,
             closing: HashMap::new(),
             outbox: Outbox::default(),
-            reported_forgotten: 0,
+            reported_evicted: 0,
             has_connected: false,
             unlocated: Vec::new(),
             search: Search::default(),

@@ -66,7 +66,7 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
         }
         Fault::Poison(death) => {
             let job = processes.send(Job::new(Kind::Call, Work::KillsProcess(death)));
-            let limit = if scenario.safe_delivery {
+            let limit = if scenario.has_leases {
                 POISON_TIME
             } else {
                 seconds(1)
@@ -155,7 +155,7 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
         }
         Fault::MaxClients(host, duration) => {
             let broker = world.broker(host);
-            broker.close_connections(":leases:");
+            broker.close_connections(":leases");
             during(duration, |is_on| broker.refuses_connections.set(is_on)).await;
         }
         Fault::RestartBroker(host, data, duration) => {
@@ -362,7 +362,7 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
             RECONNECT_TIME,
         ),
         Fault::FreezeProcess(_, duration) => {
-            let wait = if scenario.safe_delivery {
+            let wait = if scenario.has_leases {
                 duration.min(TAKEOVER_TIME)
             } else {
                 duration

@@ -90,8 +90,8 @@ fn a_call_that_waits_for_the_end_of_a_long_cut_while_faults_overlap() {
 #[test]
 fn a_loss_in_the_default_setting_of_a_message_that_was_not_in_flight() {
     let scenario = Scenario {
-        redeliver: false,
-        safe_delivery: false,
+        at_least_once: false,
+        has_leases: false,
         ..with_fault(
             Fault::RestartBroker(BROKERS[0], Data::Nothing, seconds(10)),
             1,
@@ -101,7 +101,7 @@ fn a_loss_in_the_default_setting_of_a_message_that_was_not_in_flight() {
 }
 
 #[test]
-fn a_quick_call_that_runs_twice_with_redeliver() {
+fn a_quick_call_that_runs_twice_with_at_least_once() {
     let scenario = with_fault(Fault::FullBroker(BROKERS[0], seconds(5)), 1);
     expect_violation(scenario, Bug::SendsTwice(seconds(4)), "has run 2 times");
 }

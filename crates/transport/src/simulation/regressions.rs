@@ -54,6 +54,11 @@ impl Case {
     }
 }
 
+fn default_mode(scenario: &mut Scenario) {
+    scenario.at_least_once = false;
+    scenario.has_leases = false;
+}
+
 fn calls(count: usize, each: u64) -> Vec<Work> {
     vec![Work::Takes(seconds(each)); count]
 }
@@ -203,11 +208,9 @@ fn a_blocked_event_loop_keeps_only_the_messages_that_it_has_started() {
         ..Case::default()
     }
     .check();
-    let adjust =
-        |scenario: &mut Scenario| (scenario.redeliver, scenario.safe_delivery) = (false, false);
     Case {
         faults,
-        adjust: Some(adjust),
+        adjust: Some(default_mode),
         ..Case::default()
     }
     .check();
@@ -218,7 +221,7 @@ fn under_the_acl_of_core_the_messages_of_crashed_consumers_return() {
     Case {
         calls: calls(5, 10),
         faults: vec![(Fault::Poison(Death::Killed), seconds(1))],
-        adjust: Some(|scenario| (scenario.has_core_acl, scenario.redeliver) = (true, false)),
+        adjust: Some(|scenario| (scenario.has_core_acl, scenario.at_least_once) = (true, false)),
         expected_log: &[LogCode::DeadLetter],
         forbidden_log: &[LogCode::LeaseFailed],
         dead_letters: 1,
@@ -313,7 +316,7 @@ fn a_rollout_of_the_brokers_repeats_no_waiting_call() {
 
 #[test]
 fn cleanup_spares_the_replies_of_a_client_that_one_broker_refuses() {
-    let settings: [fn(&mut Scenario); 2] = [|_| {}, |scenario| scenario.redeliver = false];
+    let settings: [fn(&mut Scenario); 2] = [|_| {}, |scenario| scenario.at_least_once = false];
     for adjust in settings {
         Case {
             calls: calls(18, 3),
@@ -448,7 +451,7 @@ fn a_crash_with_many_pages_of_leases_returns_them_all() {
 fn a_pop_without_a_lease_that_gets_no_reply_is_logged() {
     Case {
         faults: vec![(Fault::SwallowReplies(BROKERS[0], ":reader:"), seconds(70))],
-        adjust: Some(|scenario| scenario.safe_delivery = false),
+        adjust: Some(default_mode),
         expected_log: &[LogCode::PopUnanswered],
         ..Case::default()
     }
@@ -459,7 +462,7 @@ fn a_pop_without_a_lease_that_gets_no_reply_is_logged() {
 fn a_rollout_of_the_brokers_and_the_service_warns_of_no_pop() {
     Case {
         faults: [vec![(Fault::Drain(BROKERS[0]), seconds(3))], rollouts(1)].concat(),
-        adjust: Some(|scenario| scenario.safe_delivery = false),
+        adjust: Some(default_mode),
         forbidden_log: &[LogCode::PopUnanswered],
         ..Case::default()
     }

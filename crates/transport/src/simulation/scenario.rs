@@ -23,8 +23,9 @@ pub(super) type Host = &'static str;
 #[derive(Clone, Debug)]
 pub(super) struct Scenario {
     pub(super) seed: u64,
-    pub(super) redeliver: bool,
-    pub(super) safe_delivery: bool,
+    pub(super) at_least_once: bool,
+    /// Implied by `at_least_once`. On its own, this stands for core's `safeDelivery`.
+    pub(super) has_leases: bool,
     /// Otherwise the brokers are a list.
     pub(super) has_heartbeats: bool,
     /// Whether the brokers allow only the commands of core's published ACL.
@@ -279,7 +280,7 @@ impl Fault {
             27..29 => Self::SlowBroker(broker, duration),
             29..31 => Self::FullBroker(broker, duration),
             31..33 => Self::ResetConnections(broker),
-            33 => Self::SwallowReplies(broker, pick(random, [":reader:", ":leases:", ":writer:"])),
+            33 => Self::SwallowReplies(broker, pick(random, [":reader:", ":leases", ":writer:"])),
             34 => Self::MaxClients(broker, duration),
             35..39 => Self::RestartBroker(broker, data, duration),
             39..42 => Self::PowerLoss(broker, data, duration),
@@ -303,8 +304,8 @@ impl Scenario {
     pub(super) fn recommended(seed: u64) -> Self {
         Self {
             seed,
-            redeliver: true,
-            safe_delivery: true,
+            at_least_once: true,
+            has_leases: true,
             has_heartbeats: true,
             has_core_acl: false,
             refuses_late_replies: false,
@@ -325,15 +326,14 @@ impl Scenario {
 
     pub(super) fn random(seed: u64) -> Self {
         let random = &mut Rng::with_seed(seed);
-        let (redeliver, safe_delivery) = match random.u8(..10) {
+        let (at_least_once, has_leases) = match random.u8(..10) {
             0..2 => (false, false),
-            2 => (true, false),
-            3 => (false, true),
+            2 => (false, true),
             _ => (true, true),
         };
         let mut scenario = Self {
-            redeliver,
-            safe_delivery,
+            at_least_once,
+            has_leases,
             has_heartbeats: random.bool(),
             has_core_acl: random.u8(..10) == 0,
             refuses_late_replies: random.bool(),
@@ -354,7 +354,7 @@ impl Scenario {
         let fault_count = pick(random, [1, 1, 2, 3]);
         while scenario.faults.len() < fault_count {
             let fault = Fault::random(random);
-            if redeliver || !fault.forgets_last_second() {
+            if at_least_once || !fault.forgets_last_second() {
                 // A process that has vanished counts as a fault until its leases are taken over. An earlier
                 // fault of their broker would be an overlap, and would delay them for as long as it lasts.
                 let shortest_pause = seconds(if fault.ends_process() { 7 } else { 3 });
@@ -373,8 +373,8 @@ impl Scenario {
         let faults =
             (0..count).map(|_| (Fault::random(random), between(random, ms(0), seconds(3))));
         Self {
-            redeliver: true,
-            safe_delivery: true,
+            at_least_once: true,
+            has_leases: true,
             outbox_bytes: OUTBOX_BYTES,
             faults: faults.collect(),
             faults_overlap: true,
@@ -396,25 +396,25 @@ impl Scenario {
             | Fault::CrashWithUnsentReplies(_)
             | Fault::Poison(_)
             | Fault::Rollout(_)
-            | Fault::RolloutWithKill(_) => self.safe_delivery,
+            | Fault::RolloutWithKill(_) => self.has_leases,
             Fault::CutBroker(..)
             | Fault::FreezeBroker(..)
             | Fault::RestartBroker(..)
             | Fault::PowerLoss(..)
             | Fault::SuspendClient(_)
-            | Fault::FailedDrain(..) => self.keeps_copies(),
-            Fault::CutLink(..)
+            | Fault::FailedDrain(..)
+            | Fault::CutLink(..)
             | Fault::ResetConnections(_)
             | Fault::SwallowReplies(..)
             | Fault::LoseHost(..)
             | Fault::RefuseClient(..)
-            | Fault::RefuseReplyReader(..) => self.keeps_copies() && self.safe_delivery,
+            | Fault::RefuseReplyReader(..) => self.keeps_copies(),
         }
     }
 
     /// Whether senders have a copy of each message. An outbox that overflows promises nothing.
     pub(super) fn keeps_copies(&self) -> bool {
-        self.redeliver && self.outbox_bytes == OUTBOX_BYTES
+        self.at_least_once && self.outbox_bytes == OUTBOX_BYTES
     }
 
     pub(super) fn clients(&self) -> &'static [Host] {

@@ -35,7 +35,7 @@ const MAX_RESUME_DELAY: Duration = Duration::from_millis(100);
 /// A message that has left its queue.
 pub(crate) struct Taken {
     pub(crate) packet: Bytes,
-    /// The lease that holds the message. `None` without `safeDelivery`.
+    /// The lease that holds the message. `None` without leases.
     pub(crate) lease: Option<LeaseId>,
 }
 
@@ -217,20 +217,13 @@ impl Deliverer {
         });
 
         let config = &context.settings.routing;
-        let redelivers = config.outbox_bytes.is_some();
         let is_back = if is_leased {
             lease_manager::flush(context, broker, config.requeue_timeout()).await;
             let table = context.lease_table.borrow();
             Some(!messages.iter().any(|message| table.is_in_redis(message.id)))
-        } else if redelivers {
-            // With `redeliver`, the user accepts duplicates. So we do not wait for a silent broker, and send the
-            // messages elsewhere.
-            let pushed = broker.unless_silent(
-                context,
-                config.requeue_timeout(),
-                self.push_to_front(messages),
-            );
-            Some(pushed.await == Some(Some(true)))
+        } else if config.outbox_bytes.is_some() {
+            // The broker has lost the leases, so the messages go through the outbox.
+            Some(false)
         } else {
             self.push_to_front(messages).await
         };
@@ -244,7 +237,7 @@ impl Deliverer {
         match is_back {
             // The sender has seen the messages leave the queue, and discards its copies. So our outbox has to protect
             // them now.
-            Some(true) if redelivers => context
+            Some(true) if config.outbox_bytes.is_some() => context
                 .route(|router, now| router.adopt(broker.id, copies.map(Rc::new).collect(), now)),
             Some(true) => {}
             Some(false) => context.send(copies),

@@ -82,6 +82,14 @@ struct LeaseManager<'a> {
 }
 
 impl LeaseManager<'_> {
+    /// The role in our connection's name. It tells `doctor` whether this process uses `atLeastOnce`.
+    fn role(&self) -> &'static str {
+        match self.context.settings.routing.outbox_bytes {
+            Some(_) => "leases+outbox",
+            None => "leases",
+        }
+    }
+
     async fn run_rounds(&self) {
         let endpoint = &self.broker.endpoint;
         let mut backoff = Backoff::new();
@@ -170,7 +178,7 @@ impl LeaseManager<'_> {
             }
             match self
                 .broker
-                .connect(self.context, name, "leases", &cmd("PING"))
+                .connect(self.context, name, self.role(), &cmd("PING"))
                 .await
             {
                 Ok((connection, _)) => {
@@ -248,14 +256,14 @@ impl LeaseManager<'_> {
         }
         if replies.iter().any(Reply::is_forbidden) {
             let consequence =
-                "\"safeDelivery\" may count no crashes, and may renew or return no leases";
+                "crashes may not be counted, and leases may not be renewed or returned";
             self.context.warn_of_forbidden(
                 self.broker,
                 "EVAL, or another command for leases",
                 consequence,
             );
         } else if let Some(error) = replies.iter().find_map(Reply::error) {
-            let problem = format!("it refuses what \"safeDelivery\" needs: {error}");
+            let problem = format!("it refuses a lease command: {error}");
             self.context
                 .log_about(self.broker, Level::Warn, LogCode::LeaseFailed, problem);
         }

@@ -281,7 +281,7 @@ impl Sweep<'_> {
             return None;
         }
         if let Some(error) = reply.error() {
-            let problem = format!("it refuses what \"cleanup\" or \"safeDelivery\" needs: {error}");
+            let problem = format!("it refuses a command for \"cleanup\" or for leases: {error}");
             self.context
                 .log_about(broker, Level::Warn, LogCode::SweepRefused, problem);
             return None;

@@ -269,7 +269,7 @@ impl Broker {
             }
             (Purpose::Poll { asks_next_due }, _) => {
                 if replies.iter().any(Reply::is_forbidden) {
-                    let consequence = "\"redeliver\" keeps plain messages longer, and repeats more of them after a crash";
+                    let consequence = "\"atLeastOnce\" keeps plain messages longer, and repeats more of them after a crash";
                     context.warn_of_forbidden(
                         self,
                         "EVAL, LPOS or another command of a poll",
@@ -278,7 +278,8 @@ impl Broker {
                 } else if not_primary.is_none()
                     && let Some(error) = replies.iter().find_map(Reply::error)
                 {
-                    let problem = format!("it refuses a poll, which \"redeliver\" needs: {error}");
+                    let problem =
+                        format!("it refuses a poll, which \"atLeastOnce\" needs: {error}");
                     context.log_about(self, Level::Warn, LogCode::PollRefused, problem);
                 }
                 Outcome::Polled(poll_result(&replies, asks_next_due))
@@ -286,7 +287,7 @@ impl Broker {
             (Purpose::Search, reply) => {
                 if reply.is_forbidden() {
                     let consequence =
-                        "\"redeliver\" repeats the delayed messages that a drain has moved";
+                        "\"atLeastOnce\" repeats the delayed messages that a drain has moved";
                     context.warn_of_forbidden(self, "ZSCORE", consequence);
                 }
                 Outcome::Found(

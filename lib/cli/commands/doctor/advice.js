@@ -68,11 +68,12 @@ function advise(code, { listens, port }) {
         noRedis: 'Announce the port of Redis instead',
         noReplicas: 'Start its replicas, or lower min-replicas-to-write',
         notAnnounced: isPod ? log : `${log}. If it has none, run ${cli('announce HOST:PORT')}`,
+        notAtLeastOnce: `Calls can be lost until the service and all its clients set atLeastOnce: true on their managers: ${DOCS}/production.md`,
         nothingHeard: isPod
             ? `Give this pod the label that the brokers select, and allow ${port}/udp in each NetworkPolicy: ${DOCS}/troubleshooting.md`
             : `For development, run ${cli('dev')} or ${cli('announce HOST:PORT')}. If brokers run, open ${port}/udp in the firewall: ${DOCS}/troubleshooting.md`,
         optionalCommand: `Calls work without these commands. What each is for: ${DOCS}/acl.md`,
-        orphanedLeases: `Start a consumer of this queue with safeDelivery, which returns them within seconds. If one runs, read its log: ${DOCS}/troubleshooting.md#leasesstalled`,
+        orphanedLeases: `Start a consumer of this queue with atLeastOnce, which returns them within seconds. If one runs, read its log: ${DOCS}/troubleshooting.md#leasesstalled`,
         otherName: `Correct --name. ${cli('brokers')} shows the names`,
         concurrencyLimit:
             'It is busy, not frozen. If the backlog grows, add processes or raise "concurrency". stats().queues has the age of its oldest handler',

@@ -11,6 +11,7 @@ const { readEndpoint } = require('../../../util/validate.js');
 const { Connection } = require('../../fleet/connection.js');
 const { error, warning } = require('../../fleet/problems.js');
 const { list, plural } = require('../../format.js');
+const { checkDeliveryModes } = require('./delivery-modes.js');
 const { checkHandshake } = require('./handshake.js');
 const {
     delayedMessage,
@@ -76,7 +77,7 @@ function checks(facts) {
         ['messages', delivered, trip(message)],
         ['delayed messages', delivered, trip(delayedMessage)],
         ['events', delivered, trip(event)],
-        ['safeDelivery', 'leased and acknowledged on each broker', trip(leasedMessage)],
+        ['leases', 'leased and acknowledged on each broker', trip(leasedMessage)],
         ['optional commands', 'allowed on each broker', trip(optionalCommands)],
         ['stock services', 'find what they need on each broker', trip(stockService)],
         [
@@ -85,6 +86,11 @@ function checks(facts) {
             onEachBroker(facts, broker => checkSettings(broker, facts), 'reads'),
         ],
         ['queues', read, facts.settings.queues ? checkQueues(facts) : ['--no-queues is set']],
+        [
+            'delivery modes',
+            'connected services and their clients agree (send-only processes are not checked)',
+            facts.settings.queues ? checkModes(facts) : ['--no-queues is set'],
+        ],
     ];
 }
 
@@ -180,7 +186,7 @@ function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, mana
         }
         return;
     }
-    const { unauthenticated, ignored, rejectedFrom } = manager.stats();
+    const { unauthenticated, ignored, rejectedFrom } = manager.stats().discovery;
     const names = [...new Set(manager.servers.map(server => server.name))];
 
     for (const [code, text] of notices) {
@@ -288,6 +294,15 @@ function* checkQueues(/** @type {Facts} */ { observer, snapshot }) {
     if (queues.length === 0 && unknown.length === 0) {
         yield 'no service is connected, and no message waits';
     }
+}
+
+function checkModes(/** @type {Facts} */ { observer, settings }) {
+    const readings = [...observer.fleet.brokers.values()].map(({ reading }) => reading);
+
+    return checkDeliveryModes(
+        readings.flatMap(({ consumers }) => [...(consumers ?? [])]),
+        Boolean(settings.atLeastOnce),
+    );
 }
 
 /**

@@ -40,13 +40,13 @@ exports.run = async (/** @type {Settings} */ settings) => {
 /** The last line of a report without errors, which says what may still fail. */
 function conclude(/** @type {Result[]} */ results) {
     const unchecked = results.filter(({ skipped }) => skipped.length > 0).map(({ check }) => check);
-    const [leaseFault] = results.find(({ check }) => check === 'safeDelivery')?.findings ?? [];
+    const [leaseFault] = results.find(({ check }) => check === 'leases')?.findings ?? [];
 
     if (results.every(({ passed }) => passed)) {
         return 'All checks passed.';
     }
     const verdict = leaseFault
-        ? `Services work only without safeDelivery: ${printable(sentence(leaseFault))}.`
+        ? `Services work only without atLeastOnce or safeDelivery: ${printable(sentence(leaseFault))}.`
         : 'No errors found.';
 
     return unchecked.length > 0

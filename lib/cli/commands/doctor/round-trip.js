@@ -79,7 +79,7 @@ async function* event({ execute, key, subscriber }) {
 }
 
 /**
- * Tests the commands of a lease. `safeDelivery` is optional, so a refusal is an error only if
+ * Tests the commands of a lease. Leases are optional, so a refusal is an error only if
  * services are known to use that option.
  *
  * @type {Test}
@@ -103,15 +103,16 @@ async function* leasedMessage({ execute, key, settings, version }) {
             throw fault;
         }
         const clients = await execute('CLIENT LIST').catch(ifRefused(''));
-        const report = settings.safeDelivery || clients.includes(':leases:pid:') ? error : warning;
+        const report =
+            settings.atLeastOnce || /:leases(\+outbox)?:pid:/.test(clients) ? error : warning;
 
         if (fault.isUnknownCommand && version && isOlder(version, OLDEST_FOR_LEASES)) {
-            const needed = `safeDelivery needs ${OLDEST_FOR_LEASES} or newer`;
+            const needed = `leases need ${OLDEST_FOR_LEASES} or newer`;
             yield report('redisTooOld', `is Redis ${version}, but ${needed}`);
         } else {
             const { code, message: text } = explain(fault, version);
             const isCommand = fault.code === 'forbidden';
-            yield report(code, isCommand ? `${text}, which safeDelivery needs` : text);
+            yield report(code, isCommand ? `${text}, which leases need` : text);
         }
     }
 }
@@ -126,7 +127,7 @@ async function* optionalCommands({ execute, key }) {
     /** @type {[use: string, ...commands: Command[]][]} */
     const uses = [
         ['for batches and for the count of crashes', ['EVAL', 'return 1', 0]],
-        ['for queueLength() and redeliver', ['LLEN', key], ['EXISTS', key]],
+        ['for queueLength() and atLeastOnce', ['LLEN', key], ['EXISTS', key]],
         ['for cleanup', ['CLIENT SETNAME', `${key}:writer`], ['CLIENT LIST'], ['SCAN', 0]],
     ];
     const lacks = [];

@@ -15,7 +15,7 @@ const QUEUE_METRICS = /** @type {const} */ ([
     ],
     ['delayed', 'delayed_messages', 'Delayed messages'],
     ['overdue', 'overdue_messages', 'Delayed messages that should have been delivered'],
-    ['leased', 'leased_messages', 'Messages being handled with safeDelivery'],
+    ['leased', 'leased_messages', 'Messages being handled under a lease'],
     ['dead', 'dead_letters', 'Messages set aside because their consumers kept dying'],
     ['consumers', 'consumers', 'Processes that read the queue'],
 ]);

@@ -179,7 +179,7 @@ fn large_messages_that_overflow_the_outbox_cost_no_small_call_its_copy() {
     world.restart(0);
     world.run(100);
     assert_eq!(
-        (runs(&world)[0], world.router.outbox_stats().forgotten),
+        (runs(&world)[0], world.router.outbox_stats().evicted),
         (2, 6)
     );
 }

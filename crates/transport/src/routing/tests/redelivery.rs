@@ -134,12 +134,12 @@ fn a_full_outbox_forgets_the_oldest_and_counts_them() {
     world.brokers[0].pops = usize::MAX;
     world.run(2000);
 
-    let forgotten = world.router.outbox_stats().forgotten as usize;
-    assert!(forgotten > 0);
-    assert_eq!(world.consumed(0), forgotten);
+    let evicted = world.router.outbox_stats().evicted as usize;
+    assert!(evicted > 0);
+    assert_eq!(world.consumed(0), evicted);
     assert_eq!(
         world.fates.iter().position(|fate| fate.consumed > 0),
-        Some(forgotten)
+        Some(evicted)
     );
 }
 

@@ -39,7 +39,7 @@ pub(in crate::simulation) fn is_promised(
     !is_rightly_rejected
         && !may_time_out
         && !history.has_sender_ended(job)
-        && (scenario.safe_delivery || can_finish(job.work))
+        && (scenario.has_leases || can_finish(job.work))
         && !faults_met(scenario, history, job).0.iter().any(is_exposed)
 }
 
@@ -66,7 +66,7 @@ pub(super) fn check_outcome(
     let is_settled = job.done_at.is_some() || (is_dead_letter && job.kind == Kind::Plain);
     if job.has_error_reply && !is_dead_letter {
         Some("has got the error of a dead letter, but is none".into())
-    } else if job.replies > 1 && scenario.redeliver {
+    } else if job.replies > 1 && scenario.at_least_once {
         Some(format!("has got {} replies", job.replies))
     } else if is_settled || !is_promised(scenario, history, job) {
         None

@@ -73,7 +73,7 @@ pub(super) fn check_jobs(world: &World, dead_letters: &[JobId]) {
     history.violations.extend(violations);
 
     let is_orderly = |fault: Fault| fault.spares_handlers() || fault.is_rollout();
-    // Without `redeliver`, a fault of a broker can make a reply fail. That counts as a crash.
+    // Without `atLeastOnce`, a fault of a broker can make a reply fail. That counts as a crash.
     let may_count = |fault| !is_orderly(fault) || !scenario.is_safe_against(fault);
     let crashes: usize = world
         .brokers

@@ -34,7 +34,7 @@ pub(super) fn check_runs(scenario: &Scenario, history: &History, id: JobId) -> O
 
     if job.kind == Kind::Event {
         (runs > processes.len()).then(|| "has reached a subscriber twice".into())
-    } else if matches!(job.work, Work::KillsProcess(_)) && scenario.safe_delivery {
+    } else if matches!(job.work, Work::KillsProcess(_)) && scenario.has_leases {
         // Another fault may lose the count, or add to it.
         (runs != MAX_CRASHES && !scenario.faults_overlap)
             .then(|| format!("has killed {runs} processes"))
@@ -79,8 +79,8 @@ fn may_repeat(
         is_interrupted || has_woken_late || has_lost_reply || may_time_out(scenario, job.work);
 
     is_forgotten
-        || (scenario.safe_delivery && is_retried)
-        || (scenario.redeliver && may_be_resent(scenario, history, id, earlier, later))
+        || (scenario.has_leases && is_retried)
+        || (scenario.at_least_once && may_be_resent(scenario, history, id, earlier, later))
 }
 
 /// When the lease of a run has ended at the latest. The acknowledgement waits while its broker is disturbed.
@@ -98,7 +98,7 @@ fn acknowledged_at(scenario: &Scenario, history: &History, job: &Job, run: &Run)
             && fault.from <= time
         {
             time = time.max(fault.until);
-            if scenario.redeliver && !scenario.keeps_copies() && ended_at <= fault.until {
+            if scenario.at_least_once && !scenario.keeps_copies() && ended_at <= fault.until {
                 time = time.max(ended_at + FORGOTTEN_REPLY_TIME);
             }
         }

@@ -100,7 +100,7 @@ impl Process {
     /// As `lib/queue/reader.js` and rpc's client do.
     fn take_reply(&self, reply: &Packet) {
         let scenario = &self.world.scenario;
-        if scenario.redeliver
+        if scenario.at_least_once
             && scenario.bug != Some(Bug::KeepsAnsweredCalls)
             && !self.transport().claim_reply(reply.request_id())
         {
@@ -187,7 +187,7 @@ impl Process {
             });
         }
         // As in `lib/queue/reader.js`.
-        let how = if self.is_destroyed.get() && !replies && self.world.scenario.safe_delivery {
+        let how = if self.is_destroyed.get() && !replies && self.world.scenario.has_leases {
             HandlerOutcome::EndedAfterDestroy
         } else {
             HandlerOutcome::Finished
@@ -198,7 +198,7 @@ impl Process {
     fn end_handler(&self, message: u64, how: HandlerOutcome) {
         let scenario = &self.world.scenario;
         let is_urgent =
-            scenario.safe_delivery || scenario.concurrency.is_some() || scenario.backlog > 0;
+            scenario.has_leases || scenario.concurrency.is_some() || scenario.backlog > 0;
         self.transport().command(Command::HandlerEnded {
             message,
             how,

@@ -324,7 +324,7 @@ impl Process {
         let scenario = &self.world.scenario;
         let mut settings = Settings {
             routing: Config {
-                outbox_bytes: scenario.redeliver.then_some(scenario.outbox_bytes),
+                outbox_bytes: scenario.at_least_once.then_some(scenario.outbox_bytes),
                 ..Config::default()
             },
             lease_limits: LeaseLimits::default(),
@@ -357,7 +357,7 @@ impl Process {
         let reader = |concurrency| {
             ReceiverKind::Reader(QueueOptions {
                 prefix: "imq".into(),
-                lease_ttl: scenario.safe_delivery.then_some(scenario.lease_ttl),
+                lease_ttl: scenario.has_leases.then_some(scenario.lease_ttl),
                 concurrency,
                 handler_timeout: scenario.handler_timeout,
                 watches_length: scenario.seed.is_multiple_of(3),
@@ -491,7 +491,7 @@ impl Process {
         pending().await
     }
 
-    /// The messages that this process has now may run again, or may be lost without `safeDelivery`.
+    /// The messages that this process has now may run again, or may be lost without leases.
     pub(super) fn note_end(&self, end: End, pops_end_after: Duration) {
         let (from, until, is_crash) = (now(), now() + pops_end_after, end == End::Crash);
         let delay = if end == End::Orderly {
@@ -515,7 +515,7 @@ impl Process {
             delay_of_confirmed: delay,
             delay_in_flight: delay,
             is_crash,
-            may_lose: !self.world.scenario.safe_delivery,
+            may_lose: !self.world.scenario.has_leases,
             ..Disturbance::default()
         });
         let is_other_service = |other: &Rc<Self>| other.is_service() && other.pid != self.pid;

@@ -51,7 +51,7 @@ const MAX_COUNT: usize = 64;
 /// A batch ends with the message that exceeds this size. Its first message does not count.
 const MAX_BATCH_BYTES: usize = 128_000;
 /// While messages come one by one, only one read in so many asks for a second message. That question costs a command,
-/// and with `safeDelivery` a lease.
+/// and with leases a lease.
 const LONE_READS_PER_PROBE: usize = 8;
 /// How long the pop of a large batch may block. The size was learned from the last burst, and the next burst may
 /// consist of slow messages.
@@ -288,7 +288,6 @@ struct Reader {
     watch: Rc<ReadWatch>,
     connection: Connection,
     block_time: Duration,
-    /// Whether the queue has `safeDelivery`.
     has_leases: bool,
     watches_length: bool,
     /// This field and the next two say what the ACL allows. Each becomes false when Redis refuses the command.
@@ -303,7 +302,7 @@ struct Reader {
     lone_reads: usize,
     /// Whether the last read has found a message.
     has_found: bool,
-    /// On a reply queue with `safeDelivery`: the key that the next read has to delete.
+    /// On a reply queue with leases: the key that the next read has to delete.
     arrived_batch: Option<ArrivedBatch>,
     /// With `watches_length`: the length of the queue when the pending pop reached Redis.
     length_before_pop: Option<usize>,
@@ -418,7 +417,7 @@ impl Reader {
             "OnReadUnsafe"
         };
         if self.has_leases && RedisErrorKind::of(error) == RedisErrorKind::UnknownCommand {
-            let cause = "Redis lacks BLMOVE or LMOVE. \"safeDelivery\" needs both, and so Redis 6.2 or newer";
+            let cause = "Redis lacks BLMOVE or LMOVE. \"atLeastOnce\" and \"safeDelivery\" need Redis 6.2 or newer";
             self.report(step, "cannot read", cause);
         } else {
             self.report(step, "cannot read", error);

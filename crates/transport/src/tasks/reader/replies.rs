@@ -3,7 +3,7 @@
 //! A reply is no job. Only one process reads a reply queue, and no other process could take a reply over. So replies go
 //! straight to the event loop: they get no entry in the lease table, need no claim, and nobody reports their end.
 //!
-//! With `safeDelivery`, a reply must still survive a connection that breaks during its pop. So a pop moves its whole
+//! With leases, a reply must still survive a connection that breaks during its pop. So a pop moves its whole
 //! batch into one key, and the next read deletes that key. The lease table has to act only if a read fails.
 
 use std::io;

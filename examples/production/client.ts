@@ -1,0 +1,19 @@
+import { createInterface } from 'node:readline';
+import { clusterOptions } from 'imqueue-udp-cluster';
+import { OrdersClient } from './orders.js';
+
+const options = clusterOptions({ atLeastOnce: true });
+const [manager] = options.clusterManagers;
+const client = new OrdersClient({
+    ...options,
+    password: process.env.REDIS_PASSWORD,
+    callTimeout: 60_000,
+});
+
+await client.start();
+await manager.ready({ signal: AbortSignal.timeout(30_000) });
+
+// Place an order for each line that you type.
+for await (const id of createInterface({ input: process.stdin })) {
+    client.place(id).then(console.log, console.error);
+}
