@@ -315,7 +315,10 @@ it.concurrent('should pass with --no-queues although a queue has no consumer', (
         const [all, brokers] = [await doctor(world, []), await doctor(world, ['--no-queues'])];
 
         expect(all).toMatchObject({ exit: 1, first: { code: 'noConsumer' } });
-        expect(brokers).toMatchObject({ exit: 0, skipped: [{ check: 'queues' }] });
+        expect(brokers).toMatchObject({
+            exit: 0,
+            skipped: [{ check: 'queues' }, { check: 'delivery modes' }],
+        });
     }));
 
 it.concurrent('should only warn about the defaults of Redis, and change none', () =>

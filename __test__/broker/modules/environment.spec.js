@@ -50,7 +50,10 @@ describeModules('a Redis with an unusual setup', () => {
     });
 
     it('should not be announced to other hosts if it listens on loopback only', async () => {
-        await start({ config: ['--bind', '127.0.0.1'], env: { SELECTED_INTERFACES: '' } });
+        await start({
+            config: ['--bind', '127.0.0.1', '--protected-mode', 'no'],
+            env: { SELECTED_INTERFACES: '' },
+        });
         await broker.logged('not announced: no');
         await expectNothing();
     });

@@ -47,8 +47,9 @@ impl RedisErrorKind {
         // Redis may echo a command's arguments, which can contain anything.
         let reply = reply.split(", with args").next().unwrap_or(reply);
         let mut words = reply.split(' ');
-        let by_code = if reply.starts_with("ERR Error running script") {
-            // Before Redis 7, a script's error has the original code somewhere in the middle.
+        let by_code = if reply.starts_with("ERR Error running script") || reply.contains(" fails: ")
+        {
+            // Redis 6, and the drain's script, both put their own words in front of the original code.
             words.find_map(|word| Self::from_code(word.trim_start_matches('-')))
         } else {
             words.next().and_then(Self::from_code)

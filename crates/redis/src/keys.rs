@@ -151,7 +151,7 @@ pub struct ClientName {
 }
 
 impl ClientName {
-    /// The name for a new connection. `channel` is `reader`, `writer`, `subscription` or `leases`.
+    /// The name for a new connection. docs/protocol.md lists the channels.
     pub fn format(queue: &str, channel: &str, owner: &str) -> String {
         printable(&format!("{queue}:{channel}:{owner}"))
     }

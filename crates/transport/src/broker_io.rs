@@ -61,10 +61,15 @@ impl Broker {
     ) -> io::Result<(Connection, Option<String>)> {
         let mut addresses = self.resolver.addresses().await?;
         let queue = &context.settings.first_queue;
+        // The name tells `doctor` whether this process uses `atLeastOnce`. Core only looks at how the role starts.
+        let role = match context.settings.routing.outbox_bytes {
+            Some(_) => "writer+outbox",
+            None => "writer",
+        };
         let mut first_refusal = None;
         loop {
             let opened = self
-                .open(context, &addresses, queue, "writer", &cmd("INFO"))
+                .open(context, &addresses, queue, role, &cmd("INFO"))
                 .await;
             // If an earlier address had a replica, that refusal explains more than the error of this attempt.
             let (mut connection, info) =

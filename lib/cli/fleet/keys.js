@@ -28,7 +28,7 @@ const LEASE_PARTS = new RegExp(
 const PROBE = new RegExp(`:doctor:${UUID}`);
 const ID = new RegExp(`^${UUID}$`, 'i');
 const CONNECTION =
-    /^(.+):(reader|writer|watcher|subscription|leases|leases\+outbox):(pid:\d+:host:.*)$/;
+    /^(.+):(reader|writer|watcher|subscription|leases|writer\+outbox):(pid:\d+:host:.*)$/;
 
 /**
  * @param {string} key

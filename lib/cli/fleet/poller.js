@@ -279,7 +279,7 @@ async function listConsumers(/** @type {Connection} */ { execute }) {
     const clients = text.matchAll(/ name=(\S+) .*?idle=(\d+) flags=(\w+)(?:.*? cmd=(\S+))?/g);
     /** @type {Map<string, Consumer[]>} */
     const consumers = new Map();
-    const outboxOwners = new Set(text.match(/(?<=:leases\+outbox:)pid:\S+/g));
+    const outboxOwners = new Set(text.match(/(?<=:writer\+outbox:)pid:\S+/g));
 
     for (const [, name, idle, flags, command] of clients) {
         const client = parseConnectionName(name);

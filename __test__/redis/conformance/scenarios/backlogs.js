@@ -147,7 +147,7 @@ exports['backlogs: commands for leases that keep failing are logged'] = scenario
         await world.queue({ ...SAFE, brokers: [broker] });
         await world.expect(
             'a warning',
-            () => (proxy.reset(':leases'), hasLogged(world, 'leasesStalled')),
+            () => (proxy.reset(':leases:'), hasLogged(world, 'leasesStalled')),
             20_000,
         );
         await world.push(broker, 1);

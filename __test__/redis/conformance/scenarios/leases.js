@@ -254,8 +254,8 @@ exports['leases: Redis accepts no more connections right after start()'] = scena
     async (world, broker) => {
         const queue = await world.queue(SAFE);
 
-        await world.connected([broker], ':leases');
-        const [leaseConnection] = await world.connections(broker, ':leases');
+        await world.connected([broker], ':leases:');
+        const [leaseConnection] = await world.connections(broker, ':leases:');
         const admin = new Redis(broker.address);
 
         world.defer(() => admin.disconnect());

@@ -6,6 +6,8 @@ const { inspect } = require('node:util');
 
 const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
 const { TcpProxy } = require('../../../helpers/tcp-proxy.js');
+const imqueue = require('../../../../scripts/workload/imqueue.js');
+const { sleep } = require('../../../../scripts/workload/wait.js');
 const { SAFE, scenario } = require('./lease-helpers.js');
 const { useList } = require('./list-helpers.js');
 
@@ -166,6 +168,10 @@ exports['credentials: tokens that Redis revokes without notice cost no call'] = 
 exports['credentials: each open connection logs in again before its token expires'] = scenario(
     async (world, broker) => {
         const LIFETIME_MS = 4000;
+        const ROTATION_MS = 1000;
+
+        // On a busy machine, loading rpc can take as long as a token lasts.
+        void imqueue.rpc;
         const issuer = new TokenIssuer([broker]);
         const issue = async () =>
             Object.assign(await issuer.issue(), { expiresAt: Date.now() + LIFETIME_MS });
@@ -181,13 +187,15 @@ exports['credentials: each open connection logs in again before its token expire
         await world.client();
         await queue.subscribe('News', world.receive);
         await world.call(client);
-        await world.connected([broker], ':leases');
+        await world.connected([broker], ':leases:');
         const before = await connectionIds(world, broker);
 
         world.traffic(() => world.call(client));
         world.traffic(() => world.publish(queue));
         while (tokens.length < 12) {
-            await world.flow(200);
+            await sleep(
+                Math.max(tokens.at(-1).expiresAt - LIFETIME_MS + ROTATION_MS - Date.now(), 0),
+            );
             tokens.push(await issue());
             await Promise.all(
                 tokens

@@ -56,7 +56,12 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
         Fault::Crash(host, death) => processes.newest(host).crash(death).await,
         Fault::CrashWithUnsentReplies(host) => {
             let process = processes.newest(host);
-            let writer = format!(":writer:{}", process.owner());
+            let suffix = if scenario.at_least_once {
+                "+outbox"
+            } else {
+                ""
+            };
+            let writer = format!(":writer{suffix}:{}", process.owner());
             world
                 .brokers
                 .iter()
@@ -155,7 +160,7 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
         }
         Fault::MaxClients(host, duration) => {
             let broker = world.broker(host);
-            broker.close_connections(":leases");
+            broker.close_connections(":leases:");
             during(duration, |is_on| broker.refuses_connections.set(is_on)).await;
         }
         Fault::RestartBroker(host, data, duration) => {

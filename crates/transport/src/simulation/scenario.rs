@@ -280,7 +280,7 @@ impl Fault {
             27..29 => Self::SlowBroker(broker, duration),
             29..31 => Self::FullBroker(broker, duration),
             31..33 => Self::ResetConnections(broker),
-            33 => Self::SwallowReplies(broker, pick(random, [":reader:", ":leases", ":writer:"])),
+            33 => Self::SwallowReplies(broker, pick(random, [":reader:", ":leases:", ":writer"])),
             34 => Self::MaxClients(broker, duration),
             35..39 => Self::RestartBroker(broker, data, duration),
             39..42 => Self::PowerLoss(broker, data, duration),

@@ -82,14 +82,6 @@ struct LeaseManager<'a> {
 }
 
 impl LeaseManager<'_> {
-    /// The role in our connection's name. It tells `doctor` whether this process uses `atLeastOnce`.
-    fn role(&self) -> &'static str {
-        match self.context.settings.routing.outbox_bytes {
-            Some(_) => "leases+outbox",
-            None => "leases",
-        }
-    }
-
     async fn run_rounds(&self) {
         let endpoint = &self.broker.endpoint;
         let mut backoff = Backoff::new();
@@ -178,7 +170,7 @@ impl LeaseManager<'_> {
             }
             match self
                 .broker
-                .connect(self.context, name, self.role(), &cmd("PING"))
+                .connect(self.context, name, "leases", &cmd("PING"))
                 .await
             {
                 Ok((connection, _)) => {

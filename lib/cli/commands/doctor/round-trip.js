@@ -104,7 +104,7 @@ async function* leasedMessage({ execute, key, settings, version }) {
         }
         const clients = await execute('CLIENT LIST').catch(ifRefused(''));
         const report =
-            settings.atLeastOnce || /:leases(\+outbox)?:pid:/.test(clients) ? error : warning;
+            settings.atLeastOnce || /:(leases|writer\+outbox):pid:/.test(clients) ? error : warning;
 
         if (fault.isUnknownCommand && version && isOlder(version, OLDEST_FOR_LEASES)) {
             const needed = `leases need ${OLDEST_FOR_LEASES} or newer`;
