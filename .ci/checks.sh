@@ -2,6 +2,8 @@
 
 export NO_COLOR=1
 unset FORCE_COLOR
+# Debug info slows down every build, and a panic names its line without it.
+export CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0
 
 results=$(mktemp -d)
 trap 'rm -rf "$results"' EXIT
