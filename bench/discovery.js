@@ -13,7 +13,7 @@ const { join, resolve } = require('node:path');
 const { pathToFileURL } = require('node:url');
 const { parseArgs, promisify } = require('node:util');
 
-const { freeUdpPort } = require('../lib/testing/ports.js');
+const { freePort } = require('../lib/testing/ports.js');
 const { corePath } = require('../scripts/workload/imqueue.js');
 const { median } = require('../scripts/workload/median.js');
 const { sleep, waitFor } = require('../scripts/workload/wait.js');
@@ -117,7 +117,7 @@ function kernelDrops(port) {
 async function runTrial(scenario, name) {
     const loaded = await import(pathToFileURL(MANAGERS[name]));
     const Manager = loaded.UDPClusterManager ?? loaded.default.UDPClusterManager;
-    const port = await freeUdpPort();
+    const port = await freePort();
 
     function listen(options, onAdd) {
         const manager = new Manager({

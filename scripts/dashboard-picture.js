@@ -12,7 +12,7 @@ const { chromium } = require('playwright-core');
 
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
-const { freeTcpPort } = require('../lib/testing/ports.js');
+const { freePort } = require('../lib/testing/ports.js');
 const { ServerProcess } = require('../lib/testing/server-process.js');
 const { startWorkload } = require('./workload/index.js');
 const { sleep } = require('./workload/wait.js');
@@ -44,7 +44,7 @@ async function main() {
     });
 
     await workload.setRate(200);
-    const address = `127.0.0.1:${await freeTcpPort()}`;
+    const address = `127.0.0.1:${await freePort()}`;
     const args = ['serve', '--port', String(fleet.port), '--http', address];
     const serve = new ServerProcess(process.execPath, [join(ROOT, 'lib/cli/index.js'), ...args]);
     const mails = sendMails(fleet);

@@ -18,7 +18,7 @@ const { createServer } = require('node:tls');
 
 const { IMQClient, IMQService, expose } = require('./workload/imqueue.js').rpc;
 const { Announcer, RustUDPClusterManager } = require('../index.js');
-const { freeUdpPort } = require('../lib/testing/ports.js');
+const { freePort } = require('../lib/testing/ports.js');
 
 const TIMEOUT_MS = 120_000;
 
@@ -69,7 +69,7 @@ async function main(address) {
 }
 
 async function tryHeartbeats(redis) {
-    const port = await freeUdpPort();
+    const port = await freePort();
     const destinations = [`127.0.0.1:${port}`];
     const announcer = new Announcer({ ...redis, destinations, interval: 0.2, logger });
 

@@ -7,7 +7,7 @@ const { join } = require('node:path');
 const { Redis } = require('ioredis');
 
 const { findServer } = require('../../lib/testing/find-server.js');
-const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { freePort } = require('../../lib/testing/ports.js');
 const { monotonicNow, waitFor } = require('../../scripts/workload/wait.js');
 const { LoggedProcess } = require('./logged-process.js');
 
@@ -47,7 +47,7 @@ class RedisProcess extends LoggedProcess {
     static async start({ wait = true, ...options } = {}) {
         const broker = new RedisProcess({
             ...options,
-            port: options.port ?? (await freeTcpPort()),
+            port: options.port ?? (await freePort()),
         });
         if (wait) {
             await broker.waitForLog(READY);

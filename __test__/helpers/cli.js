@@ -3,7 +3,7 @@
 const { execFile } = require('node:child_process');
 
 const { startFleet } = require('../../lib/testing/index.js');
-const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { freePort } = require('../../lib/testing/ports.js');
 const { LoggedProcess } = require('./logged-process.js');
 
 const COMMAND = [process.execPath, require.resolve('../../lib/cli/index.js')];
@@ -41,7 +41,7 @@ async function withFleet(options, test) {
     const run = (args, how) => runCli([...args, '--port', fleet.port], how);
     const start = (args, how) => keep(new RunningCli([...args, '--port', fleet.port], how));
     const serve = async (args = ['serve']) => {
-        const address = `127.0.0.1:${await freeTcpPort()}`;
+        const address = `127.0.0.1:${await freePort()}`;
         const command = start([...args, '--http', address]);
         const get = async path => (await fetch(`http://${address}${path}`)).json();
 

@@ -3,7 +3,7 @@
 const { once } = require('node:events');
 const { get } = require('node:http');
 
-const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { freePort } = require('../../lib/testing/ports.js');
 const { modulePath } = require('./broker.js');
 const { LoggedProcess } = require('./logged-process.js');
 
@@ -19,7 +19,7 @@ class Sidecar extends LoggedProcess {
      * @param {string[]} [options.within] - the command that runs it, with its arguments
      */
     static async start(args, options) {
-        const healthPort = await freeTcpPort();
+        const healthPort = await freePort();
         const all = ['--health-port', options?.health ?? `127.0.0.1:${healthPort}`, ...args];
         const sidecar = new Sidecar(healthPort, all, options);
         await sidecar.logged(/started/);

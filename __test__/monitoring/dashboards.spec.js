@@ -9,7 +9,7 @@ const { chromium } = require('playwright-core');
 const grafana = require('../../deploy/grafana/fleet.json');
 const { RustUDPClusterManager } = require('../../index.js');
 const { serveProbes } = require('../../lib/probes/index.js');
-const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { freePort } = require('../../lib/testing/ports.js');
 const { core } = require('../../scripts/workload/imqueue.js');
 const { startWorkload } = require('../../scripts/workload/index.js');
 const { waitFor } = require('../../scripts/workload/wait.js');
@@ -39,7 +39,7 @@ async function startServiceWithProbes(fleet, keep) {
     const manager = new RustUDPClusterManager({ logger, port: fleet.port });
     const options = { clusterManagers: [manager], handleSignals: false, logger };
     const queue = new core.ClusteredRedisQueue('Calculator', options).on('message', () => {});
-    const server = serveProbes(manager).listen(await freeTcpPort(), '127.0.0.1');
+    const server = serveProbes(manager).listen(await freePort(), '127.0.0.1');
 
     keep({ close: () => Promise.all([queue.destroy(), manager.destroy(), server.close()]) });
     await queue.start();
@@ -135,7 +135,7 @@ needs('prometheus')(
     serving(async ({ address, fleet, keep, url }) => {
         const directory = mkdtempSync(join(tmpdir(), 'imqueue-prometheus-'));
         const config = join(directory, 'config');
-        const web = `127.0.0.1:${await freeTcpPort()}`;
+        const web = `127.0.0.1:${await freePort()}`;
         const service = await startServiceWithProbes(fleet, keep);
         const job = {
             job_name: 'imqueue',

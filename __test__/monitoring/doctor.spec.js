@@ -9,7 +9,7 @@ const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
 const { Redis } = require('ioredis');
 
-const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { freePort } = require('../../lib/testing/ports.js');
 const { startWorkload, waitForReaders } = require('../../scripts/workload/index.js');
 const { makeCertificates } = require('../helpers/kubernetes/certificates.js');
 const { waitFor } = require('../../scripts/workload/wait.js');
@@ -331,7 +331,7 @@ it.concurrent('should only warn about the defaults of Redis, and change none', (
 
 it('should use TLS, password and signing key, and name the setting that is wrong', async () => {
     const { authority, cert, key } = makeCertificates([]);
-    const port = String(await freeTcpPort());
+    const port = String(await freePort());
     const tls = [
         '--tls-port',
         port,

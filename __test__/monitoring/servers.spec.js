@@ -12,7 +12,7 @@ const { promisify } = require('node:util');
 
 const { SERVERS } = require('../../scripts/other-servers.js');
 const { findServer } = require('../../lib/testing/find-server.js');
-const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { freePort } = require('../../lib/testing/ports.js');
 const { startWorkload } = require('../../scripts/workload/index.js');
 const { QUICK_SYNC, replicate } = require('../helpers/replication.js');
 const { waitFor } = require('../../scripts/workload/wait.js');
@@ -50,7 +50,7 @@ async function startRedis({ fleet }, { acl = '~* &* +@all', args = [] } = {}) {
 
 /** Starts a node of a Redis Cluster, without slots. */
 async function startNode(world) {
-    const busPort = String(await freeTcpPort());
+    const busPort = String(await freePort());
     const node = await startRedis(world, {
         args: ['--cluster-enabled', 'yes', '--cluster-port', busPort],
     });
@@ -83,7 +83,7 @@ async function startCluster(world, shards = 1) {
 }
 
 async function startSentinel(world, server = findServer()) {
-    const port = await freeTcpPort();
+    const port = await freePort();
     const config = join(tmpdir(), `sentinel-${port}.conf`);
     const user = `user ${LOGIN.username} on >${LOGIN.password} ~* &* +@all`;
 

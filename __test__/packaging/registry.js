@@ -6,7 +6,7 @@ const { join } = require('node:path');
 const { json } = require('node:stream/consumers');
 
 const { name } = require('../../package.json');
-const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { freePort } = require('../../lib/testing/ports.js');
 const { ServerProcess } = require('../../lib/testing/server-process.js');
 const { Project } = require('../helpers/project.js');
 
@@ -30,7 +30,7 @@ class Registry {
         const upstream = await this.#folder.run('npm', 'config', 'get', 'registry');
         const program = await this.#folder.installTool('verdaccio@6.8.0', 'verdaccio');
 
-        this.#verdaccioPort = await freeTcpPort();
+        this.#verdaccioPort = await freePort();
         const config = {
             auth: { htpasswd: { file: 'htpasswd' } },
             listen: `127.0.0.1:${this.#verdaccioPort}`,

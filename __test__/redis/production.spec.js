@@ -10,7 +10,7 @@ const { join, resolve } = require('node:path');
 const { createInterface } = require('node:readline');
 
 const { startFleet } = require('../../lib/testing/index.js');
-const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { freePort } = require('../../lib/testing/ports.js');
 const { reapOnExit } = require('../../lib/testing/reaper.js');
 const { runNode } = require('../helpers/run-node.js');
 const { coreVersion } = require('../../scripts/workload/imqueue.js');
@@ -62,7 +62,7 @@ describe('the setup for production', () => {
 
     /** Resolves when the process is ready, and has started a handler. */
     async function startService() {
-        const port = await freeTcpPort();
+        const port = await freePort();
         const service = start('service.js', { PROBES_PORT: port });
         const probe = () => fetch(`http://127.0.0.1:${port}/ready`).catch(() => undefined);
         let isWorking = false;

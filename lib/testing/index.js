@@ -12,7 +12,7 @@ const { now, sleep } = require('../util/time.js');
 const validate = require('../util/validate.js');
 const { LocalBroker } = require('./broker.js');
 const { findServer } = require('./find-server.js');
-const { freeTcpPort, freeUdpPort } = require('./ports.js');
+const { freePort, reservePort } = require('./ports.js');
 const { reapOnExit } = require('./reaper.js');
 
 const DISCOVERY_TIMEOUT_MS = 10_000;
@@ -60,7 +60,7 @@ async function startFleet(/** @type {import('./types.js').FleetOptions} */ optio
         {
             ...managerOptions,
             address: undefined,
-            port: managerOptions.port ?? (await freeUdpPort()),
+            port: managerOptions.port ?? (await freePort()),
         },
     );
 
@@ -85,6 +85,8 @@ class Fleet {
     #idleCluster = { add() {}, remove() {} };
     #manager;
     #settings;
+    /** @type {{ release(): Promise<void> }[]} */
+    #reservations = [];
     #stopping = new AbortController();
     /** @type {LocalBroker[]} */
     brokers = [];
@@ -118,8 +120,10 @@ class Fleet {
         const checks = { announce: validate.boolean, args: CHECKS.args };
         const { announce, args = [] } = readStrictly(options, {}, checks);
         const settings = { ...this.#settings, args: [...this.#settings.args, ...args] };
-        const broker = new LocalBroker(await freeTcpPort(), settings);
+        const reservation = await reservePort();
+        const broker = new LocalBroker(reservation.port, settings);
 
+        this.#reservations.push(reservation);
         this.brokers.push(broker);
         try {
             await broker.start({ announce });
@@ -134,6 +138,7 @@ class Fleet {
     async stop() {
         this.#stopping.abort(new Error('the fleet is stopped'));
         await Promise.all(this.brokers.map(broker => broker.kill()));
+        await Promise.all(this.#reservations.splice(0).map(({ release }) => release()));
         await this.#manager.destroy();
         rmSync(this.#settings.directory, { force: true, recursive: true });
         this.#cancelReaping();

@@ -18,37 +18,52 @@ const [MIN_PORT, MAX_PORT] = [10_000, 32_768];
  */
 const given = new Set();
 
-/** A free TCP port on the loopback interface. */
-function freeTcpPort() {
-    return freePort(port => createServer().listen(port, '127.0.0.1'));
+/** Finds a port that is free for both TCP (on the loopback interface) and UDP. */
+async function freePort() {
+    const { port, release } = await reservePort();
+
+    await release();
+    return port;
 }
 
-/** A free UDP port. */
-function freeUdpPort() {
-    return freePort(port => createSocket('udp4').bind(port));
-}
-
-/** @param {(port: number) => import("node:events").EventEmitter & { close(): void }} listenAt */
-async function freePort(listenAt) {
+/**
+ * Finds a free TCP port, and keeps other test processes from picking it while its server is
+ * starting or restarting. The reservation is a UDP socket with the same port number.
+ *
+ * @returns {Promise<{ port: number, release(): Promise<void> }>}
+ */
+async function reservePort() {
     for (;;) {
         const port = randomInt(MIN_PORT, MAX_PORT);
+
         if (given.has(port)) {
             continue;
         }
         given.add(port);
-        const listener = listenAt(port);
+        const reservation = createSocket('udp4');
+
         try {
-            await once(listener, 'listening');
+            await once(reservation.bind({ exclusive: true, port }), 'listening');
+            const probe = createServer().listen(port, '127.0.0.1');
+
+            await once(probe, 'listening');
+            await close(probe);
+            reservation.unref();
+            return { port, release: () => close(reservation) };
         } catch (/** @type {any} */ error) {
-            if (error.code === 'EADDRINUSE') {
-                continue;
+            await close(reservation);
+            if (error.code !== 'EADDRINUSE') {
+                throw error;
             }
-            throw error;
         }
-        listener.close();
-        await once(listener, 'close');
-        return port;
     }
 }
 
-module.exports = { freeTcpPort, freeUdpPort };
+/** @param {import("node:events").EventEmitter & { ref(): void, close(): void }} socket */
+async function close(socket) {
+    socket.ref();
+    socket.close();
+    await once(socket, 'close');
+}
+
+module.exports = { freePort, reservePort };

@@ -5,12 +5,12 @@
 
 const { randomUUID } = require('node:crypto');
 
-const { freeTcpPort } = require('../../lib/testing/ports.js');
+const { freePort } = require('../../lib/testing/ports.js');
 const { ServerProcess } = require('../../lib/testing/server-process.js');
 
 /** Starts the `nats-server` of the PATH. Rejects if there is none. */
 async function startNatsServer() {
-    const port = await freeTcpPort();
+    const port = await freePort();
     const server = new ServerProcess('nats-server', ['--addr', '127.0.0.1', '--port', `${port}`]);
 
     await server.waitForLog('Server is ready');

@@ -1,6 +1,5 @@
 'use strict';
 
-const { freeTcpPort } = require('../../../lib/testing/ports.js');
 const { RedisProcess, modulePath } = require('../../helpers/broker.js');
 const { LoggedProcess } = require('../../helpers/logged-process.js');
 const { UdpRecorder } = require('../../helpers/udp-recorder.js');
@@ -41,7 +40,7 @@ class Fleet {
      */
     async broker({ announcer = 'sidecar', config = [], setup, ...options } = {}) {
         const env = { ...this.env, ...options.env };
-        const port = await freeTcpPort();
+        const port = await freePort();
         const tls = env.IMQ_ANNOUNCER_TLS ? ['--port', '0', '--tls-port', String(port)] : [];
         const module = announcer === 'module' ? 'promoter.so' : null;
         const broker = this.keep(

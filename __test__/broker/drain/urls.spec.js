@@ -4,7 +4,7 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freeTcpPort } = require('../../../lib/testing/ports.js');
+const { freePort } = require('../../../lib/testing/ports.js');
 const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
 const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
 const { allIds, exit, fill, ids, numbers, testFleet } = require('./fleet.js');
@@ -95,7 +95,7 @@ describe('a drain to URLs', () => {
     });
 
     testFleet('should switch TLS on by rediss://, and never off by redis://', async fleet => {
-        const port = String(await freeTcpPort());
+        const port = String(await freePort());
         const files = ['--tls-cert-file', file('cert', cert), '--tls-key-file', file('key', key)];
         const config = ['--tls-port', port, '--tls-auth-clients', 'no', ...files];
         const [plain, secure] = [

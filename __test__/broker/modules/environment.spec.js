@@ -5,7 +5,7 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freeTcpPort } = require('../../../lib/testing/ports.js');
+const { freePort } = require('../../../lib/testing/ports.js');
 const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
 const { monotonicNow, sleep, waitFor } = require('../../../scripts/workload/wait.js');
 const { createFixture } = require('../fixture.js');
@@ -93,7 +93,7 @@ describeModules('a Redis with an unusual setup', () => {
         let tlsPort;
 
         beforeEach(async () => {
-            tlsPort = await freeTcpPort();
+            tlsPort = await freePort();
             const { cert, key } = makeCertificates([]);
             files = ['key', 'crt'].map(name => join(directory, `redis.${name}`));
             writeFileSync(files[0], key);

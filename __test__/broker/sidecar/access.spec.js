@@ -4,7 +4,7 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freeTcpPort } = require('../../../lib/testing/ports.js');
+const { freePort } = require('../../../lib/testing/ports.js');
 const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
 const { sleep } = require('../../../scripts/workload/wait.js');
 const { createFixture } = require('./fixture.js');
@@ -140,7 +140,7 @@ describe('a sidecar that has to log in', () => {
         });
 
         const secureRedis = async () => {
-            const tlsPort = await freeTcpPort();
+            const tlsPort = await freePort();
             redis = await fixture.redis({
                 port: 0,
                 config: [

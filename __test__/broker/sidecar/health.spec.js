@@ -4,7 +4,7 @@ const { once } = require('node:events');
 const { connect } = require('node:net');
 const { pipeline } = require('node:stream');
 
-const { freeTcpPort } = require('../../../lib/testing/ports.js');
+const { freePort } = require('../../../lib/testing/ports.js');
 const { monotonicNow, sleep, waitFor } = require('../../../scripts/workload/wait.js');
 const { replicaOf } = require('../../helpers/broker.js');
 const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
@@ -165,7 +165,7 @@ describe('a Redis beside a sidecar', () => {
 
     it('should be announced as down while it listens on another port', async () => {
         const { redis, sidecar, up } = await fixture.announced(['--interval', '0.5']);
-        const other = await freeTcpPort();
+        const other = await freePort();
         const moved = monotonicNow();
         await redis.call('CONFIG', 'SET', 'port', String(other));
         const down = await fixture.recorder.down({ id: up.id }, moved);

@@ -10,7 +10,6 @@ const { Redis } = require('ioredis');
 const { Connection } = require('../../../lib/cli/fleet/connection.js');
 const { BrokerPoller } = require('../../../lib/cli/fleet/poller.js');
 const { probeTcp } = require('../../../lib/cli/fleet/probe-tcp.js');
-const { freeTcpPort } = require('../../../lib/testing/ports.js');
 const { waitFor } = require('../../../scripts/workload/wait.js');
 const { COMMAND, RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
 const { counterReaches } = require('../../helpers/events.js');
@@ -173,7 +172,7 @@ scenario(
 );
 
 scenario('dev should break and repair a broker by keys', 0, async ({ fleet, keep }) => {
-    const http = `127.0.0.1:${await freeTcpPort()}`;
+    const http = `127.0.0.1:${await freePort()}`;
     const dev = spawn(COMMAND[0], [COMMAND[1], 'dev', '--port', fleet.port, '--http', http]);
     const second = async () => (await (await fetch(`http://${http}/fleet.json`)).json()).brokers[1];
     const becomes = (state, code) =>

@@ -1,6 +1,6 @@
 'use strict';
 
-const { freeTcpPort } = require('../../../lib/testing/ports.js');
+const { freePort } = require('../../../lib/testing/ports.js');
 const { RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
 const { TcpProxy } = require('../../helpers/tcp-proxy.js');
 
@@ -47,7 +47,7 @@ scenario(
     async ({ brokers: [a], keep }) => {
         // A label of this length fails without a request to a DNS server.
         const entry = `dns+${'x'.repeat(64)}:1`;
-        const http = `127.0.0.1:${await freeTcpPort()}`;
+        const http = `127.0.0.1:${await freePort()}`;
         const list = ['--brokers', [a.address, entry]];
 
         await keep(new RunningCli(['serve', '--http', http, ...list])).logged(

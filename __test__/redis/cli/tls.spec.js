@@ -6,7 +6,7 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freeTcpPort } = require('../../../lib/testing/ports.js');
+const { freePort } = require('../../../lib/testing/ports.js');
 const { runCli, withFleet } = require('../../helpers/cli.js');
 const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
 const { runNode } = require('../../helpers/run-node.js');
@@ -27,7 +27,7 @@ afterAll(() => rmSync(directory, { recursive: true }));
 
 /** Starts a Redis with TLS. Returns its address, and the file of its authority. */
 async function startBroker(fleet, options) {
-    const port = String(await freeTcpPort());
+    const port = String(await freePort());
     const { authority, cert, key } = makeCertificates([], options);
     const file = (name, text) => {
         writeFileSync(join(directory, port + name), text);

@@ -7,7 +7,7 @@ const { join } = require('node:path');
 const { createServer } = require('node:tls');
 
 const { encode } = require('../../../lib/queue/packet.js');
-const { freeTcpPort } = require('../../../lib/testing/ports.js');
+const { freePort } = require('../../../lib/testing/ports.js');
 const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
 const { waitFor } = require('../../../scripts/workload/wait.js');
 const { RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
@@ -108,7 +108,7 @@ scenario('should count, show and requeue on three brokers with three passwords',
 
 scenario('serve should show no password, also of a broker that refuses it', async world => {
     const { brokers, list } = await startBrokers(world);
-    const http = `127.0.0.1:${await freeTcpPort()}`;
+    const http = `127.0.0.1:${await freePort()}`;
     const get = async path => (await fetch(`http://${http}${path}`)).text();
     const wrongList = list.with(1, `redis://:${SECRET}-wrong@${brokers[1].address}`);
     const serve = world.keep(
@@ -152,7 +152,7 @@ scenario('should send each login only to its own broker', async ({ keep }) => {
 });
 
 scenario('should switch TLS on by rediss://, and never off by redis://', async ({ fleet }) => {
-    const port = String(await freeTcpPort());
+    const port = String(await freePort());
     const files = ['--tls-cert-file', file('cert', cert), '--tls-key-file', file('key', key)];
     const args = [
         '--tls-port',

@@ -2,7 +2,7 @@
 
 // A primary and its replica swap their roles, and servers that are no usable primary. __test__/network/dns.spec.js has a name that moves.
 
-const { freeTcpPort } = require('../../../../lib/testing/ports.js');
+const { freePort } = require('../../../../lib/testing/ports.js');
 const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
 const { QUICK_SYNC, failOver, replicate } = require('../../../helpers/replication.js');
 const { TcpProxy } = require('../../../helpers/tcp-proxy.js');
@@ -73,7 +73,7 @@ for (const [setting, [managerOptions, queueOptions]] of Object.entries(SETTINGS)
 
     exports[`failover: in cluster mode, with a hash tag as prefix, ${setting}`] = scenario(
         async world => {
-            const busPorts = [await freeTcpPort(), await freeTcpPort()];
+            const busPorts = [await freePort(), await freePort()];
             const [primary, replica] = await Promise.all(
                 busPorts.map(port =>
                     world.fleet.add({

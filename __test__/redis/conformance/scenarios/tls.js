@@ -8,14 +8,14 @@ const { mkdtempSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freeTcpPort } = require('../../../../lib/testing/ports.js');
+const { freePort } = require('../../../../lib/testing/ports.js');
 const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
 const { makeCertificates } = require('../../../helpers/kubernetes/certificates.js');
 
 /** Announces a broker that wants a client certificate. Returns the options that work. */
 async function addTlsBroker(world, args = []) {
     const { authority: ca, cert, key } = makeCertificates(['127.0.0.1']);
-    const [directory, port] = [mkdtempSync(join(tmpdir(), 'tls-')), await freeTcpPort()];
+    const [directory, port] = [mkdtempSync(join(tmpdir(), 'tls-')), await freePort()];
     const files = Object.entries({ 'ca-cert': ca, cert, key }).flatMap(([name, text]) => {
         writeFileSync(join(directory, name), text);
         return [`--tls-${name}-file`, join(directory, name)];

@@ -2,7 +2,7 @@
 
 // A broker is announced, but cannot be used.
 
-const { freeTcpPort } = require('../../../../lib/testing/ports.js');
+const { freePort } = require('../../../../lib/testing/ports.js');
 const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
 
 const fake = reply => async world => {
@@ -18,7 +18,7 @@ const redis =
 
 /** How to get such a port, and what the log says about it. */
 const PORTS = {
-    'is closed': [freeTcpPort, /ECONNREFUSED/],
+    'is closed': [freePort, /ECONNREFUSED/],
     'never replies': [fake(), /not ready/],
     'breaks the parser': [fake('*99999999999\r\n'), /this is no Redis/],
     'forges a line of the log': [
@@ -56,7 +56,7 @@ exports['a subscriber that is not started hears of a closed port'] = {
         const queue = world.createQueue();
 
         await queue.subscribe('News', world.receive);
-        await world.announce(await freeTcpPort());
+        await world.announce(await freePort());
         const broker = await world.fleet.add();
 
         await world.subscribed(broker);
