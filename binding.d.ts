@@ -100,9 +100,11 @@ export declare class Transport {
   read(request: number, receiver: number, queue: string, options: ReadOptions): void
   /** Subscribes a queue to a channel. */
   subscribe(request: number, receiver: number, queue: string, channel: string): void
+  /** Waits until a receiver has connected to the brokers that are known now. */
+  awaitReceiver(request: number, receiver: number): void
   /** Ends what `read` or `subscribe` has started. */
   closeReceiver(request: number, receiver: number): void
-  /** Waits until all earlier messages are confirmed or have failed. */
+  /** Waits for all earlier messages. The result counts those that are waiting for room on a full broker. */
   flush(request: number): void
   /** Waits for the earlier messages of a sender that ends. */
   closeSender(request: number, sender: number): void

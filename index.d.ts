@@ -482,7 +482,7 @@ export interface ClusterStats {
         /** The events of `publish()` that no broker has confirmed. */
         events: number;
         /**
-         * How often a subscription lost its connection and was opened again. Events in the gap are
+         * How often a subscription lost its connection or its broker. Events in the gap are
          * lost.
          */
         cutSubscriptions: number;
@@ -811,6 +811,7 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
     /**
      * True if at least one queue is started, at least one broker accepts writes, and each started
      * queue with a `message` listener reads from a broker. The value follows a change within 3 s.
+     * A new manager is not ready until its first round of discovery is over, usually after 1.2 s.
      *
      * @remarks
      * It is always false if a queue gets discovery only, since the manager cannot see the connections of core.
@@ -861,7 +862,8 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
     /**
      * Waits until brokers have confirmed all messages that the queues of this manager have sent so
      * far. Later messages and the events of `publish()` are not awaited. With `atLeastOnce`, the wait
-     * has no limit while no broker works.
+     * has no limit while no broker works. It never waits for full brokers, though: it rejects with
+     * `ERR_OUTCOME_UNKNOWN` among its `errors`, and the messages are sent once there is room.
      *
      * @throws AggregateError if messages have failed since the last `flush()`. Its `errors` are {@link SendError}s, one for each
      * batch, and at most 100. A failure is reported once, whichever queue or handler has sent the message

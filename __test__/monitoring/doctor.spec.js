@@ -241,6 +241,25 @@ it.concurrent.each([
     ]);
 });
 
+it.concurrent.each(['video transcoding', 'Aufträge'])(
+    'should find the consumer of a queue named %s',
+    name =>
+        withFleet({ ...FLEET, brokers: 1 }, async world => {
+            const manager = { concurrency: 1, port: world.fleet.port };
+            const workload = world.keep(await startWorkload({ manager, name, workMs: 60_000 }));
+
+            await workload.setRate(10);
+            await waitFor(async () => (await workload.stats()).sent > 5);
+            const { exit, findings } = await doctor(world, []);
+
+            expect(findings).toContainEqual(
+                expect.objectContaining({ code: 'concurrencyLimit', subject: name }),
+            );
+            expect(exit).toBe(0);
+            expect((await world.run(['queues'])).stdout).not.toContain('_');
+        }),
+);
+
 it.concurrent('should wait for slow heartbeats, and list what it could not check', () =>
     withFleet({ brokers: 1, interval: 10 }, async world => {
         await onOne('ACL SETUSER default -scan -pexpire -config')(world);

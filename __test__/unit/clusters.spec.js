@@ -313,6 +313,8 @@ describe('a cluster', () => {
         harness.listener.adds(aServer(1)).wake();
         expect(timers.mock.results.map(({ value }) => value.hasRef())).toEqual([false]);
 
+        // The first round of discovery has a timer of its own.
+        await passes(1300);
         await manager.remove(cluster, false);
         expect(jest.getTimerCount()).toBe(0);
     });

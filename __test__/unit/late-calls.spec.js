@@ -33,23 +33,61 @@ describe('a call', () => {
         timeout => expect(new LateCalls().isLate(timeout, 1e9, A, 0)).toBe(false),
     );
 
-    it('gets half of its timeout after a second of skipping, until the queue is empty', () => {
+    /** A rule that has been skipping calls from broker A for a second, until the time 11,000. */
+    function overloaded(timeout = TIMEOUT) {
         const rule = new LateCalls();
 
-        expect(rule.isLate(TIMEOUT, 6000, A, 10_000)).toBe(true);
-        expect(rule.isLate(TIMEOUT, 4000, A, 10_999)).toBe(false);
+        [10_000, 10_500, 11_000].forEach(time => rule.isLate(timeout, timeout + 1, A, time));
+        return rule;
+    }
+
+    it('gets half of its timeout while the service keeps skipping', () => {
+        const rule = overloaded();
+
         expect(rule.isLate(TIMEOUT, 2501, A, 11_000)).toBe(true);
-        expect(rule.isLate(TIMEOUT, 2500, A, 50_000)).toBe(false);
-        expect(rule.isLate(TIMEOUT, 4000, { ...A, emptyAt: 9000 }, 60_000)).toBe(true);
-        expect(rule.isLate(TIMEOUT, 4000, { ...A, emptyAt: 61_000 }, 66_000)).toBe(false);
+        expect(rule.isLate(TIMEOUT, 2500, A, 13_000)).toBe(false);
+        expect(rule.isLate(TIMEOUT, 2501, A, 15_000)).toBe(true);
+        expect(rule.isLate(TIMEOUT, 2501, { ...A, emptyAt: 9000 }, 19_000)).toBe(true);
     });
 
-    it('is judged by the queue of its own broker', () => {
-        const rule = new LateCalls();
+    it.each([
+        ['the queue was empty', TIMEOUT, { ...A, emptyAt: 11_500 }, 15_500],
+        ['nothing was skipped for that long', TIMEOUT, A, 16_001],
+        ['another broker is overloaded', TIMEOUT, { ...A, endpoint: 'b:1' }, 11_000],
+        ['only a less patient client is late', 1000, A, 11_000],
+    ])('gets its whole timeout if %s', (_, lateTimeout, source, time) => {
+        expect(overloaded(lateTimeout).isLate(TIMEOUT, 4000, source, time)).toBe(false);
+    });
 
-        rule.isLate(TIMEOUT, 6000, A, 0);
-        expect(rule.isLate(TIMEOUT, 4000, { emptyAt: 100, endpoint: 'b:1' }, 5000)).toBe(false);
-        expect(rule.isLate(TIMEOUT, 4000, A, 5000)).toBe(true);
+    it('is not skipped because of stray late calls', () => {
+        const rule = new LateCalls();
+        const calls = [
+            [6000, 0],
+            [3000, 1500],
+            [1000, 2000],
+            [6000, 3000],
+            [3000, 4500],
+        ];
+
+        expect(calls.map(([waitedMs, time]) => rule.isLate(TIMEOUT, waitedMs, A, time))).toEqual([
+            true,
+            false,
+            false,
+            true,
+            false,
+        ]);
+    });
+
+    it.each([
+        [9999, true],
+        [10_000, false],
+    ])('remembers an overload among %i other timeouts: %p', (count, isRemembered) => {
+        const rule = overloaded();
+
+        for (let other = 1; other <= count; other += 1) {
+            rule.isLate(TIMEOUT + other, Infinity, A, 11_000);
+        }
+        expect(rule.isLate(TIMEOUT, 4000, A, 11_000)).toBe(isRemembered);
     });
 });
 

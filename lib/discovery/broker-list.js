@@ -71,6 +71,14 @@ class BrokerList {
         );
     }
 
+    /** Whether the first lookup of some `dns+` entry has yet to succeed or fail. */
+    get awaitsFirstLookup() {
+        const isPending = (/** @type {[string, Server[]]} */ [entry, servers]) =>
+            servers.length === 0 && !this.errors.has(entry);
+
+        return this.#isOpen && [...this.#serversByEntry].some(isPending);
+    }
+
     /** The brokers, in the form that `manager.servers` has. */
     servers() {
         return [...this.known.values()].map(({ host, id, name, port, transport }) => {

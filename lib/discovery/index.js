@@ -4,6 +4,14 @@
 const { BrokerList } = require('./broker-list.js');
 const { debug } = require('../util/debug.js');
 const { HeartbeatListener } = require('../native/heartbeat-listener.js');
+const { after, now, sleep } = require('../util/time.js');
+
+/** A round of discovery lasts for the longest known heartbeat interval, within these bounds. */
+const MIN_ROUND_MS = 1000;
+const MAX_ROUND_MS = 5000;
+/** Allows for opening the port, and for a heartbeat that is slightly late. */
+const ROUND_MARGIN_MS = 200;
+const SETTLE_POLL_MS = 10;
 
 /** The counters of a manager that opens no UDP port. */
 const NO_DATAGRAMS = {
@@ -28,6 +36,9 @@ class Discovery {
     #listChanges = { added: 0, removed: 0 };
     /** @type {BrokerList | undefined} */
     #list;
+    #cancelRoundTimer = () => {};
+    #hasHeardAll = true;
+    #startedAt = now();
     /** @type {HeartbeatListener | undefined} */
     heartbeats;
 
@@ -49,6 +60,8 @@ class Discovery {
                     sink.left(endpoint, reason),
                 log: (...line) => logger.write(...line),
             });
+            this.#hasHeardAll = false;
+            this.#endRoundAfter(MIN_ROUND_MS + ROUND_MARGIN_MS);
         } else {
             // A missing addon has to fail now, and not when the first queue starts.
             bridge.load();
@@ -83,6 +96,38 @@ class Discovery {
 
     get hasList() {
         return this.#list !== undefined;
+    }
+
+    /** Whether the first round of discovery is over. Until then, we may know only part of the fleet. */
+    get isSettled() {
+        const awaitsDns = this.#list?.awaitsFirstLookup && now() - this.#startedAt < MAX_ROUND_MS;
+
+        return this.#hasHeardAll && !awaitsDns;
+    }
+
+    /** Resolves when `isSettled` is true. */
+    async settled() {
+        while (!this.isSettled) {
+            await sleep(SETTLE_POLL_MS, { ref: true });
+        }
+    }
+
+    /** Uses a timer rather than the clock, so that a blocked event loop sees its heartbeats first. */
+    #endRoundAfter(/** @type {number} */ ms) {
+        this.#cancelRoundTimer = after(ms, () => {
+            const interval = this.all().reduce(
+                (longest, { timeout }) => Math.max(longest, timeout),
+                0,
+            );
+            const remaining =
+                this.#startedAt + Math.min(interval, MAX_ROUND_MS) + ROUND_MARGIN_MS - now();
+
+            if (remaining > 0) {
+                this.#endRoundAfter(remaining);
+            } else {
+                this.#hasHeardAll = true;
+            }
+        });
     }
 
     get isEmpty() {
@@ -136,6 +181,8 @@ class Discovery {
     }
 
     close() {
+        this.#cancelRoundTimer();
+        this.#hasHeardAll = true;
         this.heartbeats?.close();
         this.#list?.close();
     }

@@ -13,6 +13,7 @@
 //    owns the shutdown: it decides when to stop and destroy the queues, and when to exit. Steps 3
 //    to 5 still apply. By default, rpc destroys its queue, and exits with 0 a second later.
 //    If that code raises the signal again after its own work, as NestJS does, step 2 follows.
+//    If it does nothing, each queue that is still reading logs a warning.
 // 2. Otherwise each queue runs `Queue.#shutDownAtSignal` (lib/queue/). The queue stops reading, waits
 //    up to IMQ_SHUTDOWN_TIMEOUT for its handlers, and is destroyed. Then `onSignal` exits. A queue
 //    with `handleSignals: false` is not stopped. A further signal within a second is ignored, and
@@ -40,9 +41,10 @@
 // before the handler ends, that message is lost.
 
 const { constants } = require('node:os');
+const { setImmediate } = require('node:timers');
 
 const { debug } = require('../util/debug.js');
-const { now } = require('../util/time.js');
+const { after, now } = require('../util/time.js');
 
 /**
  * How long an exit waits for all transports together. The wait blocks the process, so a broker that
@@ -64,6 +66,9 @@ const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGABRT'];
  * send a signal to the whole process group, and `npm start` then forwards its own.
  */
 const REPEAT_MS = 1000;
+
+/** How long another listener gets to stop the queues after a signal, before we warn. */
+const IGNORED_AFTER_MS = 3000;
 
 /** Ends each warning about a message that runs again because its own process did not wait for it. */
 const ENDING_ADVICE =
@@ -97,11 +102,11 @@ let isFlushing = false;
 
 /**
  * One function for each queue with the option `handleSignals` that is open, has just sent, or still
- * has running handlers.
+ * has running handlers. The value is its `onIgnored` callback.
  *
- * @type {Set<() => Promise<boolean>>}
+ * @type {Map<() => Promise<boolean>, (signal: string) => void>}
  */
-const queueShutdowns = new Set();
+const queueShutdowns = new Map();
 let isSignalled = false;
 /**
  * When step 2 began. `undefined` until then.
@@ -166,10 +171,12 @@ function onExit(code = process.exitCode) {
  *
  * @param {() => Promise<boolean>} shutDown - resolves with false if a message could not be sent
  *     during the shutdown. The exit code is then 1
+ * @param {(signal: string) => void} onIgnored - runs a few seconds after a signal that we left to
+ *     other code
  * @returns {() => void} a function that cancels the registration
  */
-function shutDownAtSignal(shutDown) {
-    if (queueShutdowns.add(shutDown).size === 1) {
+function shutDownAtSignal(shutDown, onIgnored) {
+    if (queueShutdowns.set(shutDown, onIgnored).size === 1) {
         updateListeners();
     }
     return () => {
@@ -192,21 +199,33 @@ function updateListeners() {
 }
 
 /**
- * Removes our listener while the other listeners of a signal run. Some of them, such as that of the
- * package `signal-exit`, act only if they are alone.
+ * Hides our listener for the rest of this turn. Many libraries only raise a signal again if nobody
+ * else is listening, and we want both: to look absent, and to catch the signal that they raise.
  *
- * Other code removes its listener, or all listeners, and raises the signal again. So from now on, our
- * listener returns as soon as a signal has none.
+ * Node.js stops catching a signal when a `removeListener` event tells it that the last listener is
+ * gone. So we hold those events back until our listener has returned.
  */
 function stepAside(/** @type {NodeJS.Signals} */ signal) {
-    process.off(signal, onSignal);
-    // This runs before the listener with which Node.js gives an unheard signal its default action.
-    emitter
+    const observers = emitter
         .off('removeListener', onListenerRemoved)
-        .prependListener('removeListener', onListenerRemoved);
-    process.nextTick(updateListeners);
+        .rawListeners('removeListener');
+    /** @type {unknown[][]} */
+    const removals = [];
+    const holdBack = (/** @type {unknown[]} */ ...removal) => removals.push(removal);
+
+    emitter
+        .removeAllListeners('removeListener')
+        .on('removeListener', holdBack)
+        .off(signal, onSignal);
+    setImmediate(() => {
+        emitter.off('removeListener', holdBack).on('removeListener', onListenerRemoved);
+        observers.forEach(observer => emitter.on('removeListener', /** @type {any} */ (observer)));
+        updateListeners();
+        removals.forEach(removal => emitter.emit('removeListener', ...removal));
+    });
 }
 
+/** Keeps us listening if a hook later calls `removeAllListeners()` before it raises the signal. */
 function onListenerRemoved(/** @type {any} */ event) {
     if (SIGNALS.includes(event) && process.listenerCount(event) === 0) {
         updateListeners();
@@ -223,13 +242,18 @@ async function onSignal(/** @type {NodeJS.Signals} */ signal) {
     } else if (process.listeners(signal).some(listener => listener !== onSignal)) {
         debug('%s: other code listens for this signal, and has to end the process', signal);
         stepAside(signal);
+        after(IGNORED_AFTER_MS, () => queueShutdowns.forEach(onIgnored => onIgnored(signal)));
     } else {
         debug('%s: shutting down %d queues, and then exiting', signal, queueShutdowns.size);
         shutdownBeganAt = now();
-        const results = await Promise.all([...queueShutdowns].map(shutDown => shutDown()));
+        const results = await Promise.all([...queueShutdowns.keys()].map(shutDown => shutDown()));
 
         process.exit(results.includes(false) ? 1 : process.exitCode);
     }
 }
 
-module.exports = { ENDING_ADVICE, shutDownAtSignal, watchProcessEnd };
+function hasReceivedSignal() {
+    return isSignalled;
+}
+
+module.exports = { ENDING_ADVICE, hasReceivedSignal, shutDownAtSignal, watchProcessEnd };

@@ -92,6 +92,7 @@ class Transport {
     #errorHandlers = new Map();
     #events = new DeferredEvents();
     #exitHook;
+    #hasRunHandlers = false;
     #holds = { lease: 0, queue: 0, request: 0 };
     #isEndOfTurnScheduled = false;
     #owner;
@@ -298,13 +299,16 @@ class Transport {
         this.#receivers.delete(receiver.id);
     }
 
-    /** The bridge calls this. Returns whether more events are left. */
+    /** The bridge calls this. Returns whether to call it again in the next turn. */
     fetchEvents() {
+        this.#hasRunHandlers = false;
         const hasMore = this.native.takeEvents(this.#deferredSink);
 
         // The dispatcher runs each message in an immediate, which inherits from this context.
         inEmptyContext(() => this.#events.deliver());
-        return hasMore;
+        // Event handlers run right here. Node.js would keep waking us for more without ever getting
+        // to its timers, so ask the bridge to come back in the next turn instead.
+        return hasMore || this.#hasRunHandlers;
     }
 
     /**
@@ -370,8 +374,10 @@ class Transport {
             }
         },
         onAvailable: isAvailable => (this.isAvailable = isAvailable),
-        onPublished: (receiver, payload) =>
-            this.#receivers.get(receiver)?.receive(payload, NO_SOURCE, 0),
+        onPublished: (receiver, payload) => {
+            this.#hasRunHandlers = true;
+            this.#receivers.get(receiver)?.receive(payload, NO_SOURCE, 0);
+        },
         onTimedOut: message => {
             this.#timeoutHandlers.get(message)?.();
             this.#timeoutHandlers.delete(message);
@@ -462,4 +468,4 @@ function sendError(code, subject, cause) {
     );
 }
 
-module.exports = { Transport, nextTicket };
+module.exports = { Transport, nextTicket, sendError };

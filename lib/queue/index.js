@@ -72,8 +72,9 @@ class Queue {
             imq,
             key: this.#key,
             onSignal: () => this.#shutDownAtSignal(),
+            onSignalIgnored: signal => this.#warnIfStillReading(signal),
+            running: this.#running,
             senderId: this.#id,
-            whenIdle: () => this.#running.whenIdle(),
         });
         this.#watchListeners();
     }
@@ -251,7 +252,15 @@ class Queue {
             receiver.handlers.push(handler);
         }
         this.#updateReader();
-        await ready;
+        const { firstDiscovery } = this.#pool;
+
+        await Promise.all([ready, firstDiscovery]);
+        // An event can go through any broker, including those that were found in the meantime.
+        if (firstDiscovery && this.#subscriber?.receiver === receiver) {
+            await this.#handle.request((native, requestId) =>
+                native.awaitReceiver(requestId, receiver.id),
+            );
+        }
     }
 
     async unsubscribe() {
@@ -259,7 +268,7 @@ class Queue {
     }
 
     async clear() {
-        await this.#handle.request((native, requestId) => native.clear(requestId, this.#key));
+        await this.#askWholeFleet((native, requestId) => native.clear(requestId, this.#key));
         return this.#imq;
     }
 
@@ -270,7 +279,7 @@ class Queue {
      */
     async queueLength() {
         try {
-            this.#lastLength = await this.#handle.request((native, requestId) =>
+            this.#lastLength = await this.#askWholeFleet((native, requestId) =>
                 native.queueLength(requestId, this.#key),
             );
             return this.#lastLength;
@@ -330,6 +339,25 @@ class Queue {
 
             logger.report('error', 'unsendableReply', line, `${from}.${method}`, 1);
             return encode({ id, message: reply, from }, options, maxMessageBytes);
+        }
+    }
+
+    /** Makes a request that is only right once all brokers are known. @type {TransportHandle['request']} */
+    async #askWholeFleet(start) {
+        const { firstDiscovery } = this.#pool;
+
+        // Without an `await`, the request keeps its place among the messages.
+        if (firstDiscovery) {
+            await firstDiscovery;
+        }
+        return this.#handle.request(start);
+    }
+
+    #warnIfStillReading(/** @type {string} */ signal) {
+        if (this.#reader && !this.#isReplyQueue) {
+            const line = `${this.#imq.name} is still taking messages after ${signal}. Another listener handles that signal, and needs to call stop() or exit`;
+
+            this.#pool.logger.report('warn', 'signalIgnored', line);
         }
     }
 

@@ -10,6 +10,9 @@
  */
 const CATCH_UP_MS = 1000;
 
+/** Timeouts come from the network, so there can be any number of different ones. */
+const MAX_RUNS = 10_000;
+
 /** No client was alive before this date. An earlier date is in seconds, or comes from an unset clock. */
 const EARLIEST_DATE = Date.UTC(2020, 0);
 
@@ -43,15 +46,18 @@ function timeInQueue(sentAt, date, sinceEmptyMs) {
  *
  * A request is late when its timeout has passed. That alone does not end an overload: each other
  * request would start just before its deadline, and end after it. So once the service is overloaded,
- * the limit is half of the timeout, until the queue is empty. Each broker has a queue of its own.
+ * the limit is half of the timeout.
+ *
+ * Overload is judged separately for each broker and each timeout, because a backlog that is too long
+ * for one client may be fine for another.
  */
 class LateCalls {
     /**
-     * By broker: the time of the first late request since the queue was last empty there.
+     * The current run of late requests, by broker and timeout: when its first and last were skipped.
      *
-     * @type {Map<string, number>}
+     * @type {Map<string, { first: number, last: number }>}
      */
-    #behindSince = new Map();
+    #runs = new Map();
 
     /**
      * @param {unknown} timeout - the timeout in the packet. Only a positive number counts
@@ -63,16 +69,37 @@ class LateCalls {
         if (typeof timeout !== 'number' || timeout <= 0) {
             return false;
         }
-        if (emptyAt > (this.#behindSince.get(endpoint) ?? Infinity)) {
-            this.#behindSince.delete(endpoint);
+        if (this.#runs.size === 0 && waitedMs <= timeout) {
+            return false;
         }
-        const behindSince = this.#behindSince.get(endpoint) ?? time;
-        const isLate = waitedMs > (time - behindSince >= CATCH_UP_MS ? timeout / 2 : timeout);
+        const key = `${endpoint} ${timeout}`;
+        const previous = this.#runs.get(key);
+        // A run ends when the queue is empty, or when nothing was skipped for a whole timeout.
+        const isOngoing =
+            previous &&
+            emptyAt <= previous.first &&
+            time - previous.last <= Math.max(timeout, CATCH_UP_MS);
+        const run = isOngoing ? previous : { first: time, last: time };
+        const isOverloaded = run.last - run.first >= CATCH_UP_MS;
+        const isLate = waitedMs > (isOverloaded ? timeout / 2 : timeout);
 
         if (isLate) {
-            this.#behindSince.set(endpoint, behindSince);
+            this.#remember(key, { first: run.first, last: time });
+        } else if (!isOngoing || (!isOverloaded && waitedMs <= timeout / 2)) {
+            // In the second case, the late requests were strays, such as retries after a crash.
+            this.#runs.delete(key);
         }
         return isLate;
+    }
+
+    /** @type {(key: string, run: { first: number, last: number }) => void} */
+    #remember(key, run) {
+        this.#runs.delete(key);
+        if (this.#runs.set(key, run).size > MAX_RUNS) {
+            const [stalest] = this.#runs.keys();
+
+            this.#runs.delete(stalest);
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
 
-const { nextTicket } = require('../native/transport.js');
+const { nextTicket, sendError } = require('../native/transport.js');
 
 /** @import { SendError } from '../../index.js' */
 /**
@@ -48,8 +48,9 @@ class Failures {
     /**
      * Runs a flush, and then reports the failures of the messages that were sent before it.
      *
-     * @param {() => Promise<unknown>} flush - waits for all messages so far
-     * @throws {AggregateError} if one of those messages has failed
+     * @param {() => Promise<number | undefined>} flush - waits for all messages so far, and counts
+     *     those that are still waiting for room on a full broker
+     * @throws {AggregateError} if one of those messages has failed or is still waiting
      */
     async reportAfter(flush) {
         // The periods of earlier flushes that are still under way count for this flush, too.
@@ -57,16 +58,24 @@ class Failures {
         const ownPeriod = Object.assign(periods[periods.length - 1], { endTicket: nextTicket() });
 
         this.#periods.push({ count: 0, errors: [], endTicket: Infinity });
-        await flush();
+        const waiting = await flush();
+
         this.#periods.splice(this.#periods.indexOf(ownPeriod), 1);
 
         const errors = periods.flatMap(period => period.errors).slice(0, MAX_ERRORS);
         const count = periods.reduce((sum, period) => sum + period.count, 0);
 
-        if (count > 0) {
+        if (waiting) {
+            const cause = 'every broker is full. They will be sent as soon as there is room';
+
+            errors.push(sendError('ERR_OUTCOME_UNKNOWN', `${waiting} of the messages`, cause));
+        }
+        if (errors.length > 0) {
             throw new AggregateError(
                 errors,
-                `${count} of the messages failed. The first error: ${errors[0].message}`,
+                count > 0
+                    ? `${count} of the messages failed. The first error: ${errors[0].message}`
+                    : errors[0].message,
             );
         }
     }

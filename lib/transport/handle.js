@@ -1,7 +1,7 @@
 // @ts-check
 'use strict';
 
-const { shutDownAtSignal } = require('../native/process-end.js');
+const { hasReceivedSignal, shutDownAtSignal } = require('../native/process-end.js');
 const { now, sleep } = require('../util/time.js');
 
 /** @import { Transport } from '../native/transport.js' */
@@ -24,7 +24,8 @@ const LINGER_MS = 1000;
  * @property {string} key - the key of the queue in Redis
  * @property {number} senderId - tells the messages of this queue from those of other queues
  * @property {() => Promise<boolean>} onSignal - shuts the queue down: see process-end.js
- * @property {() => Promise<void>} whenIdle - resolves when no handler of the queue runs
+ * @property {(signal: string) => void} onSignalIgnored - the process has outlived a signal
+ * @property {{ count: number, whenIdle(): Promise<void> }} running - the queue's running handlers
  */
 
 /**
@@ -133,15 +134,23 @@ class TransportHandle {
      * @type {(transport: Transport, holder: 'queue' | 'request') => () => Promise<void>}
      */
     #hold(transport, holder) {
-        const { imq, onSignal, whenIdle } = this.#options;
+        const { imq, onSignal, onSignalIgnored, running } = this.#options;
         const releaseTransport = transport.hold(holder);
         // Each hold registers a function of its own, since an earlier hold may still close.
         const ignoreSignals =
-            imq.options.handleSignals === false ? undefined : shutDownAtSignal(() => onSignal());
+            imq.options.handleSignals === false
+                ? undefined
+                : shutDownAtSignal(() => onSignal(), onSignalIgnored);
 
         return async () => {
             await releaseTransport();
-            whenIdle().then(ignoreSignals);
+            if (running.count === 0) {
+                ignoreSignals?.();
+            } else {
+                // A shutdown hook may raise its signal again as soon as these handlers finish. If we
+                // stopped listening just then, that signal would be caught but never delivered.
+                running.whenIdle().then(() => hasReceivedSignal() || ignoreSignals?.());
+            }
         };
     }
 

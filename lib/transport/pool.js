@@ -102,6 +102,11 @@ class TransportPool {
         this.skipLateCalls = Boolean(options.skipLateCalls);
     }
 
+    /** While the first round of discovery is running: a promise that resolves when it is over. */
+    get firstDiscovery() {
+        return this.#discovery.isSettled ? undefined : this.#discovery.settled();
+    }
+
     get hasBrokers() {
         return !this.#discovery.isEmpty;
     }
@@ -141,6 +146,9 @@ class TransportPool {
         if (this.startedQueues.size === 0) {
             return 'no queue is started';
         }
+        if (!reason && !this.#discovery.isSettled) {
+            return 'brokers are still being discovered';
+        }
         return reason
             ? [oneLine(reason, MAX_REASON_LENGTH), this.#discovery.lookupErrors]
                   .filter(Boolean)
@@ -148,13 +156,15 @@ class TransportPool {
             : undefined;
     }
 
-    /** Waits until all messages so far are confirmed or have failed. */
+    /** Waits for all messages so far. Resolves with how many are waiting for room on a full broker. */
     async flush() {
-        await Promise.all(
+        const counts = await Promise.all(
             [...this.#transports.values()].map(transport =>
                 transport.heldRequest(requestId => transport.native.flush(requestId)),
             ),
         );
+
+        return counts.reduce((sum, count) => sum + count, 0);
     }
 
     /** Tells the transports that a broker has joined the fleet, has returned, or has restarted. */

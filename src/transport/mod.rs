@@ -232,13 +232,19 @@ impl Transport {
         );
     }
 
+    /// Waits until a receiver has connected to the brokers that are known now.
+    #[napi(catch_unwind)]
+    pub fn await_receiver(&self, request: i64, receiver: u32) {
+        self.request(request, Request::AwaitReceiver(receiver));
+    }
+
     /// Ends what `read` or `subscribe` has started.
     #[napi(catch_unwind)]
     pub fn close_receiver(&self, request: i64, receiver: u32) {
         self.request(request, Request::Close(receiver));
     }
 
-    /// Waits until all earlier messages are confirmed or have failed.
+    /// Waits for all earlier messages. The result counts those that are waiting for room on a full broker.
     #[napi(catch_unwind)]
     pub fn flush(&self, request: i64) {
         self.request(request, Request::Flush);

@@ -27,6 +27,7 @@ const UNDER_CORE_ACL = new RegExp(
         '^workers are replaced',
         '^limits: (the microtasks|to read large)',
         '^events: ',
+        '^jobs: 100 scheduled',
         '^concurrency',
         '^calls: a restart',
     ].join('|'),

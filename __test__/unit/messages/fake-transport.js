@@ -7,6 +7,7 @@ const OUTCOMES = ['finished', 'endedAfterDestroy', 'undecodable'];
 
 /** The methods that `onDone` answers, and the names of their arguments after the request id. */
 const REQUESTS = {
+    awaitReceiver: ['receiver'],
     clear: ['queue'],
     closeReceiver: ['receiver'],
     closeSender: ['sender'],

@@ -1,6 +1,7 @@
 'use strict';
 
 const {
+    DISCOVERY_MS,
     ENDPOINT,
     aPacket,
     advance,
@@ -194,7 +195,7 @@ describe('availability', () => {
         await advance(5000);
         const { native, queue } = await startQueue();
 
-        await advance(1999);
+        await advance(1999 - DISCOVERY_MS);
         expect(queue.available).toBe(true);
         await advance(1);
         expect(queue.available).toBe(false);

@@ -98,7 +98,7 @@ describe('brokers', () => {
 
 describe('readiness', () => {
     it.each(['start', 'subscribe'])('lasts from %s() until stop()', async method => {
-        const { createQueue, manager } = setUp();
+        const { createQueue, manager } = setUp({ brokers: ['redis:6379'] });
         const queue = createQueue();
 
         await settle();

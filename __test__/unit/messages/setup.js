@@ -28,6 +28,7 @@ const { ENDPOINT, FakeTransport } = require('./fake-transport.js');
 
 /** The name of an rpc client's reply queue. */
 const CLIENT = 'Caller-1:client';
+const DISCOVERY_MS = 1200;
 const QUEUE_METHODS = 'clear destroy publish queueLength send start stop subscribe unsubscribe';
 
 beforeEach(() => {
@@ -85,6 +86,7 @@ async function startQueue(queueOptions, managerOptions) {
     const queue = context.createQueue(queueOptions).on('message', handler).on('error', onError);
 
     await queue.start();
+    await time.advance(DISCOVERY_MS);
     return { ...context, handler, native: context.natives[0], onError, queue };
 }
 
@@ -112,6 +114,7 @@ function throwing(error) {
 module.exports = {
     ...time,
     CLIENT,
+    DISCOVERY_MS,
     ENDPOINT,
     aPacket,
     exitHooks,

@@ -219,7 +219,10 @@ pub enum Request {
     Open(u32, String, ReceiverKind),
     /// Ends the receiver with this id, and waits until the messages that no handler has started are requeued.
     Close(u32),
-    /// Waits until all earlier messages are confirmed or have failed.
+    /// Waits until a receiver has connected to the brokers that are known now.
+    AwaitReceiver(u32),
+    /// Waits until all earlier messages are confirmed, have failed, or are waiting for room on a full broker. The
+    /// result is the number that are waiting.
     Flush,
     /// Like `Flush`, for the messages of the sender with this id. From now on, these messages fail after
     /// `write_timeout` instead of waiting for a broker.

@@ -149,6 +149,9 @@ impl Context {
         let mut router = self.router.borrow_mut();
         let result = operation(&mut router, self.started_at.elapsed());
         let actions = mem::take(&mut router.actions);
+        self.mailbox
+            .is_overflowing
+            .store(router.is_overflowing(), Relaxed);
         drop(router);
         if let Some(context) = self.this.upgrade() {
             actions

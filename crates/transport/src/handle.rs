@@ -48,7 +48,9 @@ impl Transport {
     /// so each further wait would be added to the timeout.
     pub fn send(&self, message: Outgoing) -> bool {
         let unsent = self.0.unsent_bytes.fetch_add(message.packet.len(), Relaxed);
-        let is_blocked = unsent > MAX_UNSENT_BYTES || !self.0.is_available.load(Relaxed);
+        let is_blocked = unsent > MAX_UNSENT_BYTES
+            || !self.0.is_available.load(Relaxed)
+            || self.0.is_overflowing.load(Relaxed);
         let has_timeout = message.call.is_some_and(|call| call.timeout.is_some());
         let is_awaited = is_blocked && !(has_timeout && self.0.has_connected.load(Relaxed));
         self.0.post(
@@ -92,7 +94,7 @@ impl Transport {
         self.0.end_turn();
     }
 
-    /// Returns the next events, oldest first, and whether more are left. The waker is not called again for the events
+    /// Returns the events for one turn, and whether more are left. The waker is not called again for the events
     /// that are left.
     pub fn take_events(&self) -> (Vec<Event>, bool) {
         self.0.take_events()

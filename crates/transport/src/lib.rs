@@ -18,7 +18,7 @@
 //! | `broker/`, `receiver.rs`, `delay.rs` | the state of a broker and of a receiver, and their commands |
 //! | `leases/` | owns each message that was read: leases, `concurrency`, timeouts and duplicates. Its rules do no I/O |
 //! | `connection.rs`, `login.rs`, `resp.rs`, `reply_errors.rs`, `resolver.rs` | sockets, passwords and tokens, the replies of Redis, and names |
-//! | `api.rs`, `log_code.rs`, `mailbox.rs` | commands and events, and how they cross between the threads |
+//! | `api.rs`, `log_code.rs`, `mailbox.rs`, `event_queue.rs` | commands and events, and how they cross between the threads |
 //! | `routing/` | decides which broker gets a message, and when a message is sent again. It does no I/O |
 //! | `packet.rs`, `recent.rs` | the mark of a repeated request, the error for a dead letter, and a map with a limit |
 //! | `scripts/`, `system/` | Lua scripts, and all that comes from the operating system |
@@ -43,6 +43,7 @@
 //! | A reply or a redelivery that all brokers have refused | `retry_after` in `routing/config.rs` |
 //! | The messages of a hung or disconnected broker, with `atLeastOnce` | `hung_after` and `reconnect_within` in `routing/config.rs` |
 //! | The open calls of a lost broker, with `atLeastOnce` | `resend_after` in `routing/config.rs` |
+//! | A job while every broker is full, with `atLeastOnce` | `RETRY_DELAY` in `routing/parked.rs` |
 //! | A pop that Redis has refused | `REFUSED_POP_DELAY` in `tasks/reader/mod.rs` |
 //! | A lease command that Redis has refused | `REPEAT_INTERVAL` in `leases/outcomes.rs`. For a renewal: `renewal_interval` in `leases/table.rs` |
 //! | A delayed message whose broker is unknown, with `atLeastOnce` | `search_after` in `routing/config.rs` |
@@ -62,6 +63,7 @@ mod broker_io;
 mod connection;
 mod context;
 mod delay;
+mod event_queue;
 mod handle;
 mod leases;
 mod log_code;

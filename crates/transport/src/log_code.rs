@@ -19,6 +19,7 @@ pub enum LogCode {
     CredentialsRefused,
     DeadLetter,
     HandlerTimeout,
+    JobsWait,
     KeysEvicted,
     LeaseFailed,
     LeaseLost,

@@ -3,7 +3,7 @@
 //! Waking a thread costs more than a message does. So mail is collected during one *turn* of the user's event loop,
 //! and the transport's thread takes the whole turn at once. The messages of one turn become one batch.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc as sync_mpsc};
 use std::time::Duration;
@@ -13,6 +13,7 @@ use imqueue_udp_net::Waker;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use crate::event_queue::EventQueue;
 use crate::leases::LeaseId;
 use crate::recent::RecentMap;
 use crate::routing::CallId;
@@ -20,9 +21,6 @@ use crate::{BrokerAddress, Command, Event, Outgoing, Stats};
 
 /// If a turn of the user's event loop takes longer, the transport's thread goes ahead with the mail so far.
 const TURN_TIMEOUT: Duration = Duration::from_millis(1);
-
-/// The most events in one turn. A flood of events must leave the user's event loop time for other work.
-const MAX_EVENTS_IN_TURN: usize = 500;
 
 /// What the transport's thread receives. Nearly all mail comes from the user.
 #[derive(Debug)]
@@ -60,10 +58,8 @@ struct ToTransport {
 /// What waits for the user's thread.
 #[derive(Default)]
 struct ToEventLoop {
-    events: VecDeque<Event>,
+    events: EventQueue,
     confirmed: Vec<u64>,
-    published_bytes: usize,
-    reply_bytes: usize,
 }
 
 /// What the two threads share.
@@ -81,6 +77,8 @@ pub(crate) struct Mailbox {
     /// The size of the messages that wait for their first write.
     pub(crate) unsent_bytes: AtomicUsize,
     pub(crate) is_available: AtomicBool,
+    /// Whether so many jobs are waiting for full brokers that new ones are rejected.
+    pub(crate) is_overflowing: AtomicBool,
     /// Whether any broker has ever worked.
     pub(crate) has_connected: AtomicBool,
 }
@@ -102,6 +100,7 @@ impl Mailbox {
             waker,
             unsent_bytes: AtomicUsize::new(0),
             is_available: AtomicBool::new(false),
+            is_overflowing: AtomicBool::new(false),
             has_connected: AtomicBool::new(false),
         }
     }
@@ -154,29 +153,23 @@ impl Mailbox {
     }
 
     pub(crate) fn emit(&self, event: Event) {
-        let mut to_event_loop = lock(&self.to_event_loop);
-        to_event_loop.published_bytes += published_bytes(&event);
-        to_event_loop.reply_bytes += reply_bytes(&event);
-        to_event_loop.events.push_back(event);
-        drop(to_event_loop);
+        lock(&self.to_event_loop).events.push(event);
         (self.waker)();
     }
 
-    /// The oldest events, and whether more are left.
+    /// The events for one turn, and whether more are left.
     pub(crate) fn take_events(&self) -> (Vec<Event>, bool) {
         let mut to_event_loop = lock(&self.to_event_loop);
         let confirmed = mem::take(&mut to_event_loop.confirmed);
         let mut events =
             Vec::from_iter((!confirmed.is_empty()).then_some(Event::Confirmed(confirmed)));
-        let count = to_event_loop.events.len().min(MAX_EVENTS_IN_TURN);
-        events.extend(to_event_loop.events.drain(..count));
-        to_event_loop.published_bytes -= events.iter().map(published_bytes).sum::<usize>();
-        to_event_loop.reply_bytes -= events.iter().map(reply_bytes).sum::<usize>();
-        let has_more = !to_event_loop.events.is_empty();
-        if !has_more {
-            to_event_loop.events.shrink_to(MAX_EVENTS_IN_TURN);
-        }
-        (events, has_more)
+        to_event_loop.events.take_turn(&mut events);
+        (events, !to_event_loop.events.is_empty())
+    }
+
+    /// Whether replies or published events are waiting for this receiver.
+    pub(crate) fn has_deliveries(&self, receiver: u32) -> bool {
+        lock(&self.to_event_loop).events.has_deliveries(receiver)
     }
 
     /// Queues confirmations without waking the user. They travel with the next event, or with
@@ -197,12 +190,12 @@ impl Mailbox {
 
     /// The size of the published events that the user has not taken yet, in bytes.
     pub(crate) fn published_bytes(&self) -> usize {
-        lock(&self.to_event_loop).published_bytes
+        lock(&self.to_event_loop).events.published_bytes
     }
 
     /// The size of the replies to rpc clients that the user has not taken yet, in bytes.
     pub(crate) fn reply_bytes(&self) -> usize {
-        lock(&self.to_event_loop).reply_bytes
+        lock(&self.to_event_loop).events.reply_bytes
     }
 
     /// From now on, the event loop may start these messages.
@@ -233,23 +226,6 @@ impl Mailbox {
         lock(&self.offers)
             .remove(&batch)
             .map_or(0, |rest| rest.len())
-    }
-}
-
-fn published_bytes(event: &Event) -> usize {
-    match event {
-        Event::Published(_, payload) => size_of::<Event>() + payload.len(),
-        _ => 0,
-    }
-}
-
-fn reply_bytes(event: &Event) -> usize {
-    match event {
-        Event::Replies { packets, .. } => packets
-            .iter()
-            .map(|packet| size_of::<Event>() + packet.len())
-            .sum(),
-        _ => 0,
     }
 }
 

@@ -79,6 +79,11 @@ function parseConnectionName(/** @type {string} */ name) {
     return queue ? { queue, channel, owner } : undefined;
 }
 
+/** How a queue's key appears in connection names, where Redis only allows printable ASCII. */
+function inConnectionName(/** @type {string} */ key) {
+    return key.replace(/[^!-~]/gu, '_');
+}
+
 /**
  * Whether a key may hold misplaced replies. Core 2.x requeues a leased reply to the key of the
  * reply queue without ":client". But a real queue may have such a name too.
@@ -116,6 +121,7 @@ module.exports = {
     DEAD_SUFFIX,
     DRAIN_INDEX,
     DRAIN_LOCK,
+    inConnectionName,
     isReplyQueue,
     mayHoldStrayReplies,
     parseConnectionName,

@@ -3,7 +3,7 @@
 
 const { list } = require('../format.js');
 const { distinct } = require('./broker.js');
-const { isReplyQueue } = require('./keys.js');
+const { inConnectionName, isReplyQueue } = require('./keys.js');
 const {
     STALLED_SECONDS,
     brokerSymptoms,
@@ -140,9 +140,16 @@ class Fleet {
      * so the connections of consumers count too.
      */
     #findQueues(/** @type {ObservedBroker[]} */ brokers, /** @type {number} */ now) {
-        const consumed = brokers.flatMap(({ reading }) => [...(reading.consumers?.keys() ?? [])]);
         const found = brokers.flatMap(({ reading }) => reading.found?.queues ?? []);
+        // A connection's name may only approximate its queue's key. Use the real key once we see it.
+        const realKeys = new Map(
+            [...this.#consumedAt.keys(), ...found].map(key => [inConnectionName(key), key]),
+        );
+        const consumed = brokers
+            .flatMap(({ reading }) => [...(reading.consumers?.keys() ?? [])])
+            .map(name => realKeys.get(name) ?? name);
 
+        realKeys.forEach((key, name) => key !== name && this.#consumedAt.delete(name));
         consumed.filter(key => !isReplyQueue(key)).forEach(key => this.#consumedAt.set(key, now));
         for (const [key, at] of this.#consumedAt) {
             if (now - at > RETENTION_MS || this.#consumedAt.size > MAX_QUEUES) {
@@ -155,7 +162,9 @@ class Fleet {
             brokers.every(
                 ({ reading: { consumers } }) =>
                     !consumers ||
-                    consumers.get(key)?.every(({ idle }, index) => index === 0 && idle < 2),
+                    consumers
+                        .get(inConnectionName(key))
+                        ?.every(({ idle }, index) => index === 0 && idle < 2),
             );
         const counted = [...new Set(consumed)].filter(key => !(isReplyQueue(key) && isRead(key)));
 
@@ -216,7 +225,7 @@ function totals(key, brokers, needed = 'every') {
         return isEnough ? known.reduce((total, part) => total + part) : null;
     };
     const owners = readings
-        .flatMap(({ consumers }) => consumers?.get(key) ?? [])
+        .flatMap(({ consumers }) => consumers?.get(inConnectionName(key)) ?? [])
         .filter(({ idle }) => idle < STALLED_SECONDS)
         .map(({ owner }) => owner);
 

@@ -8,6 +8,7 @@ const { probeTcp } = require('./probe-tcp.js');
 const { now } = require('../../util/time.js');
 const { BrokerError, Connection, fallback, timeoutMeans } = require('./connection.js');
 const {
+    inConnectionName,
     DEAD_SUFFIX,
     DRAIN_INDEX,
     DRAIN_LOCK,
@@ -39,7 +40,7 @@ const { Scanner } = require('./scanner.js');
  * @property {Record<string, string>} [info] - the fields of INFO
  * @property {Found} [found]
  * @property {Map<string, Counts>} [counts] - by the key of the queue
- * @property {Map<string, Consumer[]>} [consumers] - by the key of the queue
+ * @property {Map<string, Consumer[]>} [consumers] - by `inConnectionName` of the queue's key
  * @property {import('./leases.js').SilentHolder[]} [silentHolders] - the holders of leases that are
  *     not known to be alive
  * @property {string[]} [refusals] - the commands that Redis refused
@@ -205,7 +206,8 @@ class BrokerPoller {
             this.#listed = { at: start, connections };
             consumers = await listConsumers(connection).catch(refused);
         }
-        const isRead = (/** @type {string} */ queue) => consumers?.has(queue) ?? true;
+        const isRead = (/** @type {string} */ queue) =>
+            consumers?.has(inConnectionName(queue)) ?? true;
         const silentHolders =
             found && (await leases.findSilent(found.holders, isRead).catch(refused));
         const reading = { consumers, counts, found, info, pingMs, refusals, silentHolders };

@@ -6,7 +6,7 @@
 
 const { list, plural } = require('../format.js');
 const { NEEDS_HASH_TAG } = require('./connection.js');
-const { isReplyQueue } = require('./keys.js');
+const { inConnectionName, isReplyQueue } = require('./keys.js');
 
 /** @typedef {import('./broker.js').ObservedBroker} ObservedBroker */
 /** @typedef {import('./types.js').Problem} Problem */
@@ -128,7 +128,7 @@ function* queueSymptoms(key, name, brokers) {
     const parts = brokers.map(({ address, reading, removed }) => ({
         address,
         isUp: !removed,
-        consumers: reading.consumers && (reading.consumers.get(key) ?? []),
+        consumers: reading.consumers && (reading.consumers.get(inConnectionName(key)) ?? []),
         // The messages of a draining broker are not counted, because the drain moves those
         // messages.
         ...(!reading.isDraining && reading.counts?.get(key)),

@@ -130,6 +130,11 @@ const HOSTS = {
         await new Promise(setImmediate); ${SEND_ALL} process.removeAllListeners('SIGTERM'); ${KILL} });`,
     'a listener raises it again at once': `process.once('SIGTERM', () => {
         messages.forEach(one => queue.send('Last', one)); ${KILL} });`,
+    'a once listener raises it again only if it was the last': `process.once('SIGTERM', async () => {
+        ${SEND_ALL} if (process.listenerCount('SIGTERM') === 0) ${KILL} });`,
+    'a listener removes itself, and raises it again only if it was the last': `process.on('SIGTERM', function hook() {
+        messages.forEach(one => queue.send('Last', one));
+        if (process.off('SIGTERM', hook).listenerCount('SIGTERM') === 0) ${KILL} });`,
     'signal-exit is loaded': `require('signal-exit').onExit(() => void messages.forEach(one => queue.send('Last', one)));`,
     'npm forwards a second one': `queue.on('message', () => setTimeout(async () => { ${KILL} ${SEND_ALL} }, 100));`,
 };
@@ -189,6 +194,39 @@ exports['guest: a second SIGTERM lets a job end that has outlived destroy(), as 
         world.check('an orderly exit', (await once(child, 'exit'))[0] === 0);
     },
 };
+
+exports['guest: a hook awaits destroy() and its running job, and then raises SIGTERM again'] =
+    scenario(
+        async (world, broker) => {
+            await world.push(broker, 1);
+            const child = world.process(
+                `let finish;
+            const running = new Promise(resolve => (finish = resolve));
+            // Stands in for an HTTP server, which keeps the process alive.
+            setInterval(() => {}, 1000);
+            process.once('SIGTERM', async () => {
+                await queue.destroy();
+                setTimeout(finish, 100);
+                await running;
+                ${KILL}
+            });
+            await queue.on('message', job => { process.send(job); ${KILL} return running; }).start();`,
+                { name: 'Work' },
+            );
+
+            await world.resolves('the exit', once(child.on('message', world.receive), 'close'));
+        },
+        { brokers: 1 },
+    );
+
+exports['guest: a queue warns if it is still reading after SIGTERM'] = scenario(
+    async world => {
+        await world.send(await world.queue());
+        process.once('SIGTERM', () => {}).kill(process.pid, 'SIGTERM');
+        await world.expect('a warning', () => /Work .*SIGTERM.*signalIgnored/.test(world.warnings));
+    },
+    { brokers: 1 },
+);
 
 exports['guest: SIGTERM comes while a destroyed queue has unsent messages'] = {
     beforeCore: '3.5.2',

@@ -30,6 +30,8 @@ exports.SCENARIOS = {
     ...require('./unusable.js'),
     ...require('./routing.js'),
     ...require('./redelivery.js'),
+    ...require('./jobs.js'),
+    ...require('./events.js'),
     ...require('./flow-control.js'),
     ...require('./lists.js'),
     ...require('./logins.js'),

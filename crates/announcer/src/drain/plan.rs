@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::time::Duration;
 
-use imqueue_redis::keys::{ClientName, Lease};
+use imqueue_redis::keys::{ClientName, Lease, printable};
 
 use super::keys::{KeyType, Layout};
 
@@ -125,7 +125,7 @@ impl Plan {
         for key in keys {
             let is_ours = |queue: &str| {
                 key.has_messages
-                    || connected.contains(queue)
+                    || connected.contains(&*printable(queue))
                     || prefixes.iter().any(|prefix| queue.starts_with(prefix))
             };
             let (destination, origin) = match Layout::parse(&key.name, key.key_type) {
@@ -142,7 +142,9 @@ impl Plan {
                         ..
                     } = lease;
                     let has_worker = clients.is_none()
-                        || owner.map_or(read.contains(queue), |owner| owners.contains(owner));
+                        || owner.map_or(read.contains(&*printable(queue)), |owner| {
+                            owners.contains(&*printable(owner))
+                        });
                     let has_heartbeat = lease.consumer_and_number().is_some();
                     let is_reclaimed = match reclaim {
                         Reclaim::None => false,

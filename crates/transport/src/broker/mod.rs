@@ -48,6 +48,8 @@ pub(crate) struct Broker {
     pub(crate) run_id: RefCell<Option<String>>,
     /// Whether the same Redis is already in use as another broker, under another address.
     pub(crate) is_duplicate: Cell<bool>,
+    /// Whether the source has said that this broker is leaving the fleet.
+    pub(crate) has_left: Cell<bool>,
     /// The error reply to the last probe, on the writer or on a connection that was to become the writer.
     pub(crate) probe_refusal: RefCell<Option<String>>,
     /// If an ACL has refused the last write: the time of that refusal.
@@ -122,6 +124,7 @@ impl Broker {
             server_name: RefCell::new(address.server_name),
             address: Cell::new(None),
             run_id: RefCell::default(),
+            has_left: Cell::new(false),
             is_duplicate: Cell::new(false),
             probe_refusal: RefCell::default(),
             denied_at: Cell::new(None),

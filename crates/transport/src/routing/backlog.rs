@@ -31,9 +31,10 @@ use super::{Config, Message, Time};
 /// The position of a packet that is not in the searched parts of a list, but may be between them.
 pub(super) const UNKNOWN_POSITION: i64 = -1;
 
-/// Whether a broker has lost its messages.
-#[derive(Clone, Copy, Eq, PartialEq)]
+/// How sure we are that a broker is gone.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Loss {
+    /// Its Redis has ended. The next one at that address may or may not have the same data.
     Certain,
     /// The broker is silent or disconnected, and may come back with its messages.
     Suspected,

@@ -3,6 +3,7 @@
 //! The brokers take turns. A broker that lags or refuses writes is skipped, as in Kafka's adaptive partitioner
 //! (KIP-794). If no broker is healthy, the least bad one gets the batch. `health.rs` defines the terms.
 
+use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
@@ -31,6 +32,9 @@ pub(super) struct Balancer {
     config: Config,
     /// The index of the broker whose turn is next.
     turn: usize,
+    /// The channels that were used during the first round of discovery. They stay on their first broker, because
+    /// rehashing as the rest of the fleet appears would reorder their events.
+    pinned_channels: HashMap<Box<str>, BrokerId>,
     pub(super) monitor: HealthMonitor,
 }
 
@@ -39,6 +43,7 @@ impl Balancer {
         Self {
             config,
             turn,
+            pinned_channels: HashMap::new(),
             monitor: HealthMonitor::new(config),
         }
     }
@@ -74,9 +79,10 @@ impl Balancer {
     }
 
     /// The broker for an event. Among equally good brokers, a hash of the channel decides (rendezvous hashing). So the
-    /// events of a channel keep their order, and different channels spread over the fleet. A full broker still takes events.
+    /// events of a channel keep their order, and different channels spread over the fleet.
+    /// A broker that is full or merely lagging keeps its channels.
     pub(super) fn pick_for_event(
-        &self,
+        &mut self,
         brokers: &[BrokerRecord],
         channel: &str,
         settle_time: Duration,
@@ -93,17 +99,22 @@ impl Balancer {
         let usable = brokers
             .iter()
             .filter(|broker| broker.state.is_connected() && !tried.contains(&broker.id));
+        let pinned = self.pinned_channels.get(channel).copied();
         let best = usable.min_by_key(|broker| {
             let health = self.monitor.health(broker);
             (
                 health.is_suspect,
                 broker.state.presence() != Some(Presence::Up),
                 is_new(broker).then_some(broker.known_since),
-                health.is_lagging,
+                pinned != Some(broker.id),
                 hasher.hash_one((channel, broker.id)),
             )
         });
-        best.map(|broker| broker.id)
+        let id = best?.id;
+        if pinned.is_none() && now < self.config.discovery_time {
+            self.pinned_channels.insert(channel.into(), id);
+        }
+        Some(id)
     }
 
     pub(super) fn is_usable(&self, broker: &BrokerRecord, now: Time) -> bool {
@@ -127,7 +138,11 @@ impl Balancer {
     /// still gets the replies, because the client watches only that broker, and would not notice if another broker
     /// lost them.
     fn preferred(&self, brokers: &[BrokerRecord], batch: &Batch) -> Option<usize> {
-        let id = batch.messages.first()?.preferred_broker?;
+        let id = batch
+            .messages
+            .first()?
+            .preferred_broker
+            .or(batch.preferred_broker)?;
         brokers.iter().position(|broker| {
             broker.id == id
                 && broker.state == ConnectionState::Connected(Presence::Up)

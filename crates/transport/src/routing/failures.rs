@@ -108,6 +108,8 @@ impl Router {
                     batch.retry_at = now + self.config.retry_after;
                     batch.is_forced = false;
                     batch.refused_by.clear();
+                } else if batch.lacks_room() {
+                    self.park(&mut batch, now);
                 }
             }
         }
@@ -218,7 +220,7 @@ impl Router {
     }
 
     /// Whether the sender of the message is being destroyed, and has waited for `write_timeout`.
-    fn is_closing_overdue(&self, message: &Message) -> bool {
+    pub(super) fn is_closing_overdue(&self, message: &Message) -> bool {
         let since = self.closing.get(&message.sender);
         since.is_some_and(|since| {
             self.balancer.monitor.previous_tick > *since + self.config.write_timeout

@@ -33,6 +33,8 @@ pub(crate) struct Message {
     /// Whether a failure of the message could be reported to nobody. Such a message waits for a broker instead of
     /// failing. With an outbox, this is always false.
     pub(crate) is_unobserved: bool,
+    /// Whether this is a job without an error handler, which waits while all brokers are full. See `parked.rs`.
+    pub(crate) may_be_parked: bool,
     /// For a reply: the id of the incoming message whose lease waits for this reply.
     pub(crate) answers: Cell<Option<u64>>,
     /// Whether this is a *diverted* reply: a reply that was stored on another broker than its request. See
@@ -159,6 +161,8 @@ pub(super) struct Batch {
     pub(super) since: Time,
     /// How often in a row a broker has lost the batch. Only messages in the outbox survive a loss.
     pub(super) losses: u32,
+    /// The broker to try first, if the messages have no preference of their own.
+    pub(super) preferred_broker: Option<BrokerId>,
     pub(super) refused_by: Vec<BrokerId>,
     /// The last error reply.
     pub(super) refusal: Option<String>,

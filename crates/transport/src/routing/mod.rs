@@ -16,7 +16,8 @@
 //!
 //! The other files matter only with `atLeastOnce`, when the sender keeps a copy of each message in an outbox
 //! (`outbox.rs`). `redelivery.rs`, `backlog.rs` and `unlocated.rs` keep a message until a consumer has taken it.
-//! `open_calls.rs` keeps an rpc request longer, until its reply has arrived.
+//! `open_calls.rs` keeps an rpc request longer, until its reply has arrived. `parked.rs` holds jobs while all
+//! brokers are full.
 
 mod backlog;
 mod balancer;
@@ -28,6 +29,7 @@ mod health;
 mod message;
 mod open_calls;
 mod outbox;
+mod parked;
 mod redelivery;
 mod router;
 mod state;
@@ -92,6 +94,8 @@ pub(crate) enum Action {
         cause: String,
         is_full: bool,
     },
+    /// Jobs are waiting for room, after this error reply.
+    JobsParked(String),
     /// This many bytes no longer wait for their first write.
     Dequeued(usize),
     Confirmed(BrokerId, Vec<Rc<Message>>),

@@ -15,8 +15,10 @@
 //! If the broker of a request does not work, the service *diverts* the reply to another broker. The client cannot
 //! know that. So the service then keeps the lease of the request until the client has taken the reply.
 //!
-//! A request that still waits in its queue is also covered by `redelivery.rs`, which acts sooner.
+//! A request that still waits in its queue is also covered by `redelivery.rs`, which acts sooner. One that is
+//! scheduled for later is left to `unlocated.rs`.
 
+use std::collections::HashSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -341,7 +343,22 @@ impl Router {
         let affected = self.outbox.requests().filter(|request| {
             !request.has_ended(now) && request.location().is_some_and(is_affected)
         });
-        let affected = Vec::from_iter(affected.cloned());
+        let mut affected = Vec::from_iter(affected.cloned());
+        if affected.iter().any(|request| request.delay.is_some()) {
+            // A scheduled call may well have survived, and the search will tell.
+            let is_scheduled = |request: &&Rc<Message>| {
+                !request.is_due_by(now + self.config.search_ahead)
+                    && request
+                        .location()
+                        .is_some_and(|location| location.may_have_moved_since.is_none())
+            };
+            let searched: HashSet<_> = self
+                .unlocated_messages()
+                .filter(is_scheduled)
+                .map(Rc::as_ptr)
+                .collect();
+            affected.retain(|request| !searched.contains(&Rc::as_ptr(request)));
+        }
         if affected.is_empty() {
             return;
         }

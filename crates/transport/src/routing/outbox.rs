@@ -121,7 +121,7 @@ impl Outbox {
 }
 
 /// The memory that a message counts for. The mark is left out, so all copies of a request count the same.
-fn cost(message: &Message) -> usize {
+pub(super) fn cost(message: &Message) -> usize {
     OVERHEAD + without_mark(&message.packet).len()
 }
 

@@ -112,12 +112,12 @@ impl Router {
             if let Some(length) = result.length {
                 backlog.release(length, sent_at, now, &self.config, &mut self.outbox);
             }
-            self.add_unlocated(vanished, self.brokers[index].id, now);
+            self.add_unlocated(vanished, index, None, now);
         }
     }
 
-    /// Writes the confirmed messages again that this broker may still have. After a suspected loss, a delayed message
-    /// that is not due soon is first searched on the other brokers (`unlocated.rs`).
+    /// Writes the confirmed messages again that this broker may still have. A delayed message that is not due soon
+    /// is searched for first (`unlocated.rs`).
     pub(super) fn lose_backlogs(&mut self, index: usize, loss: Loss, reason: &str, now: Time) {
         let broker = &mut self.brokers[index];
         if broker.backlogs.is_empty() {
@@ -131,13 +131,11 @@ impl Router {
         let messages = mem::take(&mut broker.backlogs)
             .into_values()
             .flat_map(|backlog| backlog.into_lost_messages(loss));
-        let is_urgent = |message: &Rc<Message>| {
-            loss == Loss::Certain || message.is_due_by(now + self.config.search_ahead)
-        };
+        let is_urgent = |message: &Rc<Message>| message.is_due_by(now + self.config.search_ahead);
         let (urgent, later): (Vec<_>, _) = messages
             .filter(|message| message.is_kept())
             .partition(is_urgent);
-        self.add_unlocated(later, self.brokers[index].id, now);
+        self.add_unlocated(later, index, Some(loss), now);
         for batch in self.batches(urgent, now) {
             self.redeliver(Some(index), batch.messages, 0, reason, now);
         }
@@ -185,6 +183,9 @@ message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&m
             .brokers
             .iter()
             .any(|broker| broker.state.is_connected());
+        if is_cut_off {
+            self.cut_off_at = now;
+        }
 
         for index in 0..self.brokers.len() {
             let broker = &mut self.brokers[index];

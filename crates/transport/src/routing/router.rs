@@ -17,6 +17,7 @@ use super::broker_record::{BrokerRecord, PendingRequest, RequestKind};
 use super::message::Batch;
 use super::open_calls::RedisRun;
 use super::outbox::Outbox;
+use super::parked::ParkedJobs;
 use super::unlocated::{Search, UnlocatedMessage};
 use super::{
     Action, BrokerId, Cause, CircuitState, Config, ConnectionState, Counters, Health, Message,
@@ -49,10 +50,14 @@ pub(crate) struct Router {
     pub(super) waiting: VecDeque<Batch>,
     /// The batches that a broker has refused or lost, and that wait for another write.
     pub(super) retries: Vec<Batch>,
+    pub(super) parked: ParkedJobs,
     /// When any write last made progress.
     pub(super) progress_at: Time,
     /// The senders that are being destroyed, and since when.
     pub(super) closing: HashMap<u32, Time>,
+    pub(super) is_shutting_down: bool,
+    /// With an outbox: the last time that no broker was connected.
+    pub(super) cut_off_at: Time,
     /// Whether any broker has ever worked. Until then, a failure is probably a wrong setting, so messages fail
     /// instead of waiting.
     pub(crate) has_connected: bool,
@@ -78,8 +83,11 @@ impl Router {
             balancer: Balancer::new(config, first_turn),
             waiting: VecDeque::new(),
             retries: Vec::new(),
+            parked: ParkedJobs::default(),
             progress_at: Time::ZERO,
             closing: HashMap::new(),
+            is_shutting_down: false,
+            cut_off_at: Time::ZERO,
             outbox: Outbox::default(),
             reported_evicted: 0,
             has_connected: false,
@@ -137,7 +145,10 @@ impl Router {
     /// Takes new messages. Messages for the same key and the same preferred broker keep their order, and share
     /// batches.
     pub(crate) fn send(&mut self, messages: impl IntoIterator<Item = Rc<Message>>, now: Time) {
-        let batches = self.batches(messages, now);
+        let mut batches = self.batches(messages, now);
+        if self.is_overflowing() {
+            self.reject_overflow(&mut batches);
+        }
         if let Some(limit) = self.config.outbox_bytes {
             let messages = batches.iter().flat_map(|batch| &batch.messages);
             messages.for_each(|message| self.outbox.add(message, limit));
@@ -233,6 +244,7 @@ impl Router {
         if self.config.outbox_bytes.is_some() {
             self.tick_redelivery(now);
             self.tick_open_calls(now);
+            self.tick_parked(now);
         }
         // Backwards, since a dead broker is removed from the list.
         for index in (0..self.brokers.len()).rev() {
@@ -251,12 +263,7 @@ impl Router {
     /// again until the result is true.
     pub(crate) fn close_sender(&mut self, sender: u32, ticket: u64, now: Time) -> bool {
         let is_of_sender = |message: &Message| message.sender == sender && message.ticket <= ticket;
-        let mut unlocated = self
-            .unlocated
-            .iter()
-            .chain(self.search.unlocated.iter().flatten());
-        let is_busy = unlocated.any(|missing| is_of_sender(&missing.message))
-            || self.unconfirmed().any(is_of_sender);
+        let is_busy = self.has_unsettled(is_of_sender);
         if is_busy {
             self.closing.entry(sender).or_insert(now);
         } else {
@@ -266,23 +273,62 @@ impl Router {
         !is_busy
     }
 
-    /// Whether all messages up to this ticket are confirmed or have failed.
-    pub(crate) fn is_flushed(&mut self, ticket: u64) -> bool {
-        self.unconfirmed().all(|message| message.ticket > ticket)
+    /// The transport is about to end. Returns whether all messages are on a broker or have failed.
+    pub(crate) fn shut_down(&mut self) -> bool {
+        self.is_shutting_down = true;
+        !self.has_unsettled(|_| true)
     }
 
-    fn unconfirmed(&mut self) -> impl Iterator<Item = &Message> {
+    /// Returns `None` while a message up to this ticket is still being written. After that, returns how many of them
+    /// are waiting for room on a full broker. A flush must not wait for those: its caller may hold the very lease that
+    /// takes up the room.
+    pub(crate) fn poll_flush(&mut self, ticket: u64, now: Time) -> Option<usize> {
+        let has_outbox = self.config.outbox_bytes.is_some();
+        let is_earlier = |message: &&Rc<Message>| message.ticket <= ticket;
+        let mut waiting = 0;
+        for batch in self.unconfirmed() {
+            match batch.messages.iter().filter(is_earlier).count() {
+                0 => {}
+                count if has_outbox && batch.retry_at > Time::ZERO && batch.lacks_room() => {
+                    waiting += count
+                }
+                _ => return None,
+            }
+        }
+        waiting += self.parked.jobs.iter().filter(is_earlier).count();
+        // A new process may be about to find a broker that has room.
+        (waiting == 0 || now > self.config.request_timeout).then_some(waiting)
+    }
+
+    /// Whether a matching message is not known to be on a broker, and has not failed either.
+    fn has_unsettled(&mut self, matches: impl Fn(&Message) -> bool) -> bool {
+        let is_match = |message: &Rc<Message>| matches(message);
+        self.unlocated_messages()
+            .chain(&self.parked.jobs)
+            .any(is_match)
+            || self
+                .unconfirmed()
+                .any(|batch| batch.messages.iter().any(is_match))
+    }
+
+    fn unconfirmed(&mut self) -> impl Iterator<Item = &Batch> {
         let writes = self
             .brokers
             .iter_mut()
             .flat_map(BrokerRecord::writes)
             .map(|(_, batch)| &*batch);
-        let batches = writes.chain(&self.retries).chain(&self.waiting);
-        batches.flat_map(|batch| &batch.messages).map(Rc::as_ref)
+        writes.chain(&self.retries).chain(&self.waiting)
     }
 
     /// Fails all messages that are not confirmed.
     pub(crate) fn abort(&mut self, cause: &str) {
+        let unlocated = self
+            .unlocated_messages()
+            .filter(|message| message.is_kept())
+            .cloned()
+            .collect();
+        self.fail_unwritten(unlocated, 1, Some(cause.to_owned()));
+        self.fail_parked(|_, _| true);
         while let Some(batch) = self.waiting.pop_front() {
             self.actions.push(Action::Dequeued(batch.bytes()));
             self.retries.push(batch);
@@ -315,7 +361,7 @@ impl Router {
     }
 
     pub(crate) fn pick_for_event(
-        &self,
+        &mut self,
         channel: &str,
         settle_time: Duration,
         tried: &[BrokerId],

@@ -22,7 +22,7 @@ pub enum Presence {
 
 impl Presence {
     /// Whether all processes hear that the broker is gone. Heartbeats that stop may stop only for this process.
-    pub(super) fn has_left_fleet(self) -> bool {
+    pub(crate) fn has_left_fleet(self) -> bool {
         !matches!(self, Self::Up | Self::Silent)
     }
 }

@@ -1,12 +1,15 @@
-//! Finds the delayed messages of the outbox whose broker is unknown: the broker is silent, or a drain has moved the
-//! messages.
+//! Finds scheduled messages that we have lost track of, because their broker went away or a drain moved them.
 //!
-//! A second write would probably be a duplicate, and a delayed message is in no hurry. So the router waits, and then
-//! asks all brokers. Only a message that no broker has is written again.
+//! Writing such a message again would often duplicate it: most brokers come back with their data. Since it isn't due
+//! yet, there is time to check. The router waits until the broker is back or time runs out, asks all brokers, and only
+//! rewrites what none of them has.
 
+use std::mem;
 use std::rc::Rc;
+use std::sync::Arc;
 
-use super::broker_record::RequestKind;
+use super::backlog::Loss;
+use super::broker_record::{BrokerRecord, RequestKind};
 use super::message::Batch;
 use super::{Action, BrokerId, ConnectionState, Message, Presence, Router, Time};
 
@@ -20,8 +23,16 @@ pub(super) struct UnlocatedMessage {
     since: Time,
     /// The earliest time for the next search.
     not_before: Time,
-    /// The broker that had the message last.
-    origin: BrokerId,
+    /// The endpoint of the broker that had the message last. Unlike the broker's id, it survives a restart.
+    origin: Arc<str>,
+    /// How that broker was lost. `None` if the message vanished from a running broker.
+    loss: Option<Loss>,
+}
+
+impl UnlocatedMessage {
+    fn came_from(&self, broker: &BrokerRecord) -> bool {
+        broker.endpoint == self.origin && broker.state == ConnectionState::Connected(Presence::Up)
+    }
 }
 
 /// One question to all brokers. Only one search runs at a time.
@@ -29,7 +40,7 @@ pub(super) struct UnlocatedMessage {
 pub(super) struct Search {
     id: u64,
     /// The messages that are searched. An entry becomes `None` when a broker has the message.
-    pub(super) unlocated: Vec<Option<UnlocatedMessage>>,
+    unlocated: Vec<Option<UnlocatedMessage>>,
     /// The brokers that have not replied.
     asked: Vec<BrokerId>,
     answered: Vec<BrokerId>,
@@ -39,20 +50,31 @@ impl Router {
     pub(super) fn add_unlocated(
         &mut self,
         messages: Vec<Rc<Message>>,
-        origin: BrokerId,
+        index: usize,
+        loss: Option<Loss>,
         now: Time,
     ) {
         let unlocated = messages.into_iter().map(|message| UnlocatedMessage {
             message,
             since: now,
             not_before: now,
-            origin,
+            origin: Arc::clone(&self.brokers[index].endpoint),
+            loss,
         });
         self.unlocated.extend(unlocated);
     }
 
-    /// A broker has answered a search. `found` says for each message of the search whether this broker has the
-    /// message.
+    /// The messages that are waiting for a search, or for its result.
+    pub(super) fn unlocated_messages(&self) -> impl Iterator<Item = &Rc<Message>> {
+        let in_search = self.search.unlocated.iter().flatten();
+        self.unlocated
+            .iter()
+            .chain(in_search)
+            .map(|missing| &missing.message)
+    }
+
+    /// A broker has answered a search. `found` says for each message whether this broker has it, and is empty if the
+    /// broker could not tell.
     pub(super) fn on_search_result(
         &mut self,
         index: usize,
@@ -80,9 +102,7 @@ impl Router {
     pub(super) fn advance_search(&mut self, now: Time) {
         let may_reply = |id: &BrokerId| {
             let broker = self.index(*id).map(|index| &self.brokers[index]);
-            broker.is_some_and(|broker| {
-                broker.state.is_connected() && !self.balancer.monitor.health(broker).is_suspect
-            })
+            broker.is_some_and(|broker| self.can_be_searched(broker))
         };
         if self.search.asked.iter().any(may_reply) {
             return;
@@ -90,20 +110,29 @@ impl Router {
         self.search.asked.clear();
         for missing in Vec::from_iter(self.search.unlocated.drain(..).flatten()) {
             let not_before = missing.since + self.config.down_within;
-            match self.steady_origin(&missing) {
+            let origin = self.brokers.iter().position(|broker| {
+                missing.came_from(broker) && self.search.answered.contains(&broker.id)
+            });
+            // If the broker has been in the fleet all along, neither a drain nor a crash removed the message.
+            let steady_origin = origin.filter(|index| {
+                missing.loss != Some(Loss::Certain)
+                    && self.brokers[*index].presence_since < missing.since
+            });
+            match steady_origin {
                 _ if !missing.message.is_kept() => {}
+                // The broker is still loading its data, or has gone away again.
+                _ if origin.is_none() && !self.is_out_of_time(&missing, now) => {
+                    self.unlocated.push(UnlocatedMessage {
+                        not_before: now + self.config.poll_interval,
+                        ..missing
+                    });
+                }
                 // A drain may have moved this request into a list. `open_calls.rs` acts if the request is really lost.
                 _ if missing
                     .message
                     .location()
                     .is_some_and(|location| location.may_have_moved_since.is_some()) => {}
-                None => self.redeliver(
-                    None,
-                    vec![missing.message],
-                    0,
-                    "no broker has the delayed message",
-                    now,
-                ),
+                None => self.rewrite(missing.message, origin, now),
                 // A drain may have moved the message, and its `down` may still be on its way. Search again later.
                 Some(_) if now < not_before => self.unlocated.push(UnlocatedMessage {
                     not_before,
@@ -123,33 +152,49 @@ impl Router {
         self.begin_search(now);
     }
 
-    /// Returns the index of the message's last broker, if that broker has answered the search and has never left the
-    /// fleet. Then neither a drain nor a crash has removed the message.
-    fn steady_origin(&self, missing: &UnlocatedMessage) -> Option<usize> {
-        self.index(missing.origin).filter(|index| {
-            let broker = &self.brokers[*index];
-            self.search.answered.contains(&broker.id)
-                && broker.state == ConnectionState::Connected(Presence::Up)
-                && broker.presence_since < missing.since
-        })
+    /// Writes a message again, preferably to the broker that had it. If an ACL only hid the message from the search,
+    /// that write changes nothing.
+    fn rewrite(&mut self, message: Rc<Message>, origin: Option<usize>, now: Time) {
+        self.redeliver(
+            None,
+            vec![message],
+            0,
+            "no broker has the delayed message",
+            now,
+        );
+        if let Some(batch) = self.retries.last_mut() {
+            batch.preferred_broker = origin.map(|index| self.brokers[index].id);
+        }
+    }
+
+    /// Whether a message can't wait any longer for its broker to return, or for a drain to finish.
+    fn is_out_of_time(&self, missing: &UnlocatedMessage, now: Time) -> bool {
+        missing.message.is_due_by(now + self.config.search_ahead)
+            || now >= missing.since.max(self.cut_off_at) + self.config.search_after
+            || self.closing.contains_key(&missing.message.sender)
+            || self.is_shutting_down
+    }
+
+    fn can_be_searched(&self, broker: &BrokerRecord) -> bool {
+        broker.state.is_connected() && !self.balancer.monitor.health(broker).is_suspect
     }
 
     fn begin_search(&mut self, now: Time) {
         let mut bytes = 0;
-        let due = self.unlocated.extract_if(.., |missing| {
+        let mut unlocated = mem::take(&mut self.unlocated);
+        let due = unlocated.extract_if(.., |missing| {
             let message = &missing.message;
-            let is_due = message.is_due_by(now + self.config.search_ahead)
-                || now >= missing.since + self.config.search_after
-                || self.closing.contains_key(&message.sender);
+            let is_back = |broker| missing.came_from(broker) && self.can_be_searched(broker);
+            let is_due = self.is_out_of_time(missing, now)
+                || (missing.loss.is_some() && self.brokers.iter().any(is_back));
             // A search sends whole packets, and must leave most of the window to the writes.
             let has_room = bytes < self.config.window_bytes / 4;
             let is_taken = is_due && now >= missing.not_before && has_room;
             bytes += if is_taken { message.packet.len() } else { 0 };
             is_taken
         });
-        self.search
-            .unlocated
-            .extend(due.take(MAX_SEARCH_LEN).map(Some));
+        self.search.unlocated = due.take(MAX_SEARCH_LEN).map(Some).collect();
+        self.unlocated = unlocated;
         if self.search.unlocated.is_empty() {
             return;
         }
@@ -161,8 +206,9 @@ impl Router {
                 .flatten()
                 .map(|missing| Rc::clone(&missing.message)),
         );
-        for broker in &mut self.brokers {
-            if broker.state.is_connected() && !self.balancer.monitor.health(broker).is_suspect {
+        for index in 0..self.brokers.len() {
+            if self.can_be_searched(&self.brokers[index]) {
+                let broker = &mut self.brokers[index];
                 broker.begin(RequestKind::Search(self.search.id), bytes, now);
                 self.search.asked.push(broker.id);
                 self.actions

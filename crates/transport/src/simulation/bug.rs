@@ -8,6 +8,10 @@ use super::ms;
 pub(super) enum Bug {
     /// A client gives a broker up after this time, instead of 12 s.
     ResendsAfter(Duration),
+    /// Senders treat every scheduled message as due soon, so they never search for one.
+    NeverSearches,
+    /// A channel leaves its broker as soon as that broker lags.
+    MovesLaggingChannels,
     /// The model of Redis replaces the first text with the second in each script.
     Script(&'static str, &'static str),
     /// A service never sends its own calls.

@@ -235,6 +235,7 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
                 from,
                 until,
                 is_loss,
+                is_clean_restart: fault.is_clean_restart() && !scenario.faults_overlap,
                 waiting,
             });
         }

@@ -97,6 +97,8 @@ pub(super) struct Outage {
     pub(super) until: Time,
     /// Whether the broker has restarted, or was away for 10 s or more. Only that may repeat a call that has started.
     pub(super) is_loss: bool,
+    /// Whether the broker came back with all its data, while nothing else went wrong.
+    pub(super) is_clean_restart: bool,
     /// The backlog and the delayed messages that the broker had then.
     pub(super) waiting: Vec<JobId>,
 }
@@ -175,6 +177,10 @@ pub(super) struct History {
     pub(super) blocked_until: Time,
     /// The periods whose writes a broker has forgotten in a restart.
     pub(super) forgotten_periods: Vec<RangeInclusive<Time>>,
+    /// The polls that could not locate their marker, because it was in the middle of a long queue.
+    pub(super) blind_polls: Vec<(Host, Time)>,
+    /// The events in their order of arrival, each with the pid of its subscriber.
+    pub(super) received_events: Vec<(u32, JobId)>,
     /// The codes of all lines in the logs of the transports.
     pub(super) log_codes: BTreeSet<LogCode>,
     pub(super) lines: Vec<Line>,
@@ -196,6 +202,8 @@ impl History {
             freezes: Vec::new(),
             blocked_until: Time::ZERO,
             forgotten_periods: Vec::new(),
+            blind_polls: Vec::new(),
+            received_events: Vec::new(),
             log_codes: BTreeSet::new(),
             lines: Vec::new(),
             violations: Vec::new(),

@@ -124,3 +124,30 @@ fn an_outbox_that_is_not_empty_in_the_end() {
         "messages in its outbox",
     );
 }
+
+#[test]
+fn a_scheduled_job_that_a_clean_restart_duplicates() {
+    let restart = |broker| {
+        (
+            Fault::RestartBroker(broker, Data::All, seconds(2)),
+            seconds(3),
+        )
+    };
+    let scenario = Scenario {
+        scheduled: 24,
+        faults: BROKERS.map(restart).into(),
+        ..Scenario::recommended(1)
+    };
+    expect_violation(scenario, Bug::NeverSearches, "(Takes(1ms)) has run 2 times");
+}
+
+#[test]
+fn events_that_a_slow_broker_reorders() {
+    let slowdown = |broker| (Fault::SlowBroker(broker, seconds(2)), seconds(1));
+    let scenario = Scenario {
+        has_event_stream: true,
+        faults: BROKERS.map(slowdown).into(),
+        ..Scenario::recommended(1)
+    };
+    expect_violation(scenario, Bug::MovesLaggingChannels, "was overtaken");
+}

@@ -468,3 +468,16 @@ fn a_rollout_of_the_brokers_and_the_service_warns_of_no_pop() {
     }
     .check();
 }
+
+#[test]
+fn scheduled_jobs_survive_restarts_with_and_without_data() {
+    for data in [Data::All, Data::Nothing] {
+        let restart = |broker| (Fault::RestartBroker(broker, data, seconds(2)), seconds(3));
+        Case {
+            faults: BROKERS.map(restart).into(),
+            adjust: Some(|scenario| scenario.scheduled = 24),
+            ..Case::default()
+        }
+        .check();
+    }
+}

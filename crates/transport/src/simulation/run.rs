@@ -10,7 +10,7 @@ use fastrand::Rng;
 use futures_util::future::join_all;
 use imqueue_redis::keys::{DEAD_LETTER_SUFFIX, is_lease_bookkeeping};
 use tokio::sync::mpsc;
-use tokio::task::spawn_local;
+use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::sleep;
 
 use super::bug::Bug;
@@ -114,6 +114,9 @@ pub(super) fn run(scenario: Scenario) -> Report {
     checks::report(&world, sim.elapsed())
 }
 
+/// Long enough for a restart, and for the 30 s after which a sender gives up on a broker.
+const SCHEDULED_DELAY: Duration = seconds(45);
+
 /// Runs on the host of the client, but outside of its process.
 struct Director {
     world: Rc<World>,
@@ -151,7 +154,22 @@ impl Director {
             });
             sleep(TICK).await;
         }
+        for kind in [Kind::Plain, Kind::Call]
+            .into_iter()
+            .cycle()
+            .take(self.world.scenario.scheduled)
+        {
+            self.processes.send(Job {
+                delay: SCHEDULED_DELAY,
+                ..Job::new(kind, Work::Takes(ms(1)))
+            });
+        }
 
+        let stream = self
+            .world
+            .scenario
+            .has_event_stream
+            .then(|| spawn_local(Rc::clone(self).stream_events()));
         let pause = Rc::new(Cell::new(ms(150)));
         let traffic = spawn_local(Rc::clone(self).send_traffic(Rc::clone(&pause)));
         sleep(seconds(2)).await;
@@ -163,6 +181,7 @@ impl Director {
                 sleep(*rest).await;
             }
         }
+        stream.inspect(JoinHandle::abort);
         // A little traffic goes on while messages are unfinished, to show that they hold up no other message.
         pause.set(seconds(2));
         let sent_so_far = self.world.history.borrow().jobs.len();
@@ -239,6 +258,14 @@ impl Director {
                     client.send_job(self.random_job());
                 }
             }
+        }
+    }
+
+    async fn stream_events(self: Rc<Self>) {
+        loop {
+            sleep(ms(10)).await;
+            self.processes
+                .send(Job::new(Kind::Event, Work::Takes(ms(1))));
         }
     }
 

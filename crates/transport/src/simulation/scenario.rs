@@ -44,6 +44,10 @@ pub(super) struct Scenario {
     pub(super) special_calls: Vec<Work>,
     /// So many calls are sent at the start to a second queue, where they have to wait for their turn.
     pub(super) backlog: usize,
+    /// This many jobs and calls are scheduled at the start, to run long after the first fault.
+    pub(super) scheduled: usize,
+    /// Whether the client publishes events in such quick succession that any detour reorders them.
+    pub(super) has_event_stream: bool,
     /// Each begins when the one before has healed, and its pause is over.
     pub(super) faults: Vec<(Fault, Duration)>,
     /// Then the pause counts from the beginning of the fault before, and each fault may delay a message for longer.
@@ -210,6 +214,11 @@ impl Fault {
         }
     }
 
+    /// Whether a broker comes back with all its data before senders stop waiting for it, after 30 s.
+    pub(super) fn is_clean_restart(self) -> bool {
+        matches!(self, Self::RestartBroker(_, Data::All, downtime) if downtime < seconds(25))
+    }
+
     /// The hosts that it changes. Two faults that overlap never share one.
     pub(super) fn hosts(self) -> Vec<Host> {
         match self {
@@ -318,6 +327,8 @@ impl Scenario {
             handler_timeout: seconds(1800),
             special_calls: Vec::new(),
             backlog: 0,
+            scheduled: 0,
+            has_event_stream: false,
             faults: Vec::new(),
             faults_overlap: false,
             bug: None,
@@ -363,6 +374,13 @@ impl Scenario {
                     .push((fault, shortest_pause + between(random, ms(0), seconds(5))));
             }
         }
+        // Scheduled messages make a run longer, so only runs with a clean restart get them.
+        if at_least_once
+            && scenario.has_fault(Fault::is_clean_restart)
+            && !scenario.has_fault(|fault| matches!(fault, Fault::ClockSkew(..)))
+        {
+            scenario.scheduled = 12;
+        }
         scenario
     }
 
@@ -378,6 +396,7 @@ impl Scenario {
             outbox_bytes: OUTBOX_BYTES,
             faults: faults.collect(),
             faults_overlap: true,
+            scheduled: 0,
             ..Self::random(seed)
         }
     }

@@ -232,6 +232,7 @@ impl Deliverer {
             key: Rc::clone(queue),
             // A copy, since the packet may share a much larger buffer, which the outbox would not count.
             packet: Bytes::copy_from_slice(&message.packet),
+            may_be_parked: true,
             ..Message::default()
         });
         match is_back {

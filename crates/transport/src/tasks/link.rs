@@ -37,7 +37,18 @@ impl Receiver {
 
         let receiver = Rc::clone(self);
         context.spawn(async move |context| {
-            receiver.keep_connected(context, &link).await;
+            let mut has_subscribed = false;
+            receiver
+                .keep_connected(context, &link, &mut has_subscribed)
+                .await;
+            // Publishers avoid a broker that has left. One that we merely lost may still be getting events.
+            if has_subscribed && !receiver.closed.is_cancelled() && !link.broker.has_left.get() {
+                let problem = format!(
+                    "the subscription of {} lost this broker, and may have missed events",
+                    receiver.queue
+                );
+                context.log_about(&link.broker, Level::Warn, LogCode::SubscriptionCut, problem);
+            }
             link.ready.cancel();
             link.done.cancel();
         });
@@ -66,7 +77,12 @@ impl Receiver {
 
     /// Opens the connection again whenever it closes. Returns `None` when the receiver is closed or the Redis is
     /// lost.
-    async fn keep_connected(self: &Rc<Self>, context: &Rc<Context>, link: &Rc<Link>) -> Option<()> {
+    async fn keep_connected(
+        self: &Rc<Self>,
+        context: &Rc<Context>,
+        link: &Rc<Link>,
+        has_subscribed: &mut bool,
+    ) -> Option<()> {
         let broker = &link.broker;
         let mut backoff = Backoff::new();
         let (role, first) = match &self.kind {
@@ -74,7 +90,6 @@ impl Receiver {
             ReceiverKind::Subscriber(name) => ("subscription", cmd("SUBSCRIBE").arg(name).clone()),
         };
         self.unless_ended(link, broker.connected(context)).await?;
-        let mut has_subscribed = false;
         loop {
             let opened = broker.connect(context, &self.queue, role, &first);
             let mut opened = self.unless_ended(link, opened).await?;
@@ -99,7 +114,7 @@ impl Receiver {
                     reason
                 }
                 (Ok((connection, reply)), ReceiverKind::Subscriber(_)) => {
-                    if reply.error().is_none() && mem::replace(&mut has_subscribed, true) {
+                    if reply.error().is_none() && mem::replace(has_subscribed, true) {
                         let problem = format!(
                             "the subscription of {} was cut, and is open again. Events of the time between are lost",
                             self.queue

@@ -65,10 +65,7 @@ pub(crate) async fn publish(context: &Context, event: &Publication) -> Published
                 debug!(channel = %event.channel, reason = failure.1, "event refused, looking for another broker");
                 refusal = Some(failure);
             }
-            Ok(0) => match publish_once_more(context, event, &tried).await {
-                Some(subscribers) => break subscribers,
-                None => return Ok(0),
-            },
+            Ok(0) => break publish_once_more(context, event, &tried).await.unwrap_or(0),
             result => break result?,
         }
     };

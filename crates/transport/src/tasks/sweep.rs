@@ -105,10 +105,20 @@ impl Sweep<'_> {
         let mut keys = self.scan(&format!("{prefix}:*:worker:*")).await?;
         // The leases of one consumer then share their rounds.
         keys.sort();
+        let read_queues: BTreeSet<_> = self
+            .context
+            .receivers()
+            .iter()
+            .filter(|receiver| matches!(receiver.kind, ReceiverKind::Reader(_)))
+            .map(|receiver| Rc::clone(&receiver.queue))
+            .collect();
         let may_be_abandoned = |lease: &Lease<'_>| {
-            let is_own = lease.owner == Some(&self.context.settings.owner);
-            let has_heartbeat = lease.consumer_and_number().is_some();
-            lease.expiry < seen_at || !(is_own || has_heartbeat)
+            if lease.consumer_and_number().is_some() {
+                // Only a consumer of the same queue can take this lease over, so nobody else needs to look at it.
+                lease.expiry < seen_at && read_queues.contains(lease.queue)
+            } else {
+                lease.expiry < seen_at || lease.owner != Some(&self.context.settings.owner)
+            }
         };
         let leases = keys
             .iter()

@@ -284,6 +284,12 @@ impl Broker {
                 }
                 Outcome::Polled(poll_result(&replies, asks_next_due))
             }
+            (Purpose::Search, reply)
+                if reply.is_error(RedisErrorKind::Loading)
+                    || reply.is_error(RedisErrorKind::Busy) =>
+            {
+                Outcome::Found(Vec::new())
+            }
             (Purpose::Search, reply) => {
                 if reply.is_forbidden() {
                     let consequence =

@@ -42,6 +42,11 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
             cause,
             is_full,
         } => on_replies_stalled(context, &replies, &cause, is_full),
+        Action::JobsParked(cause) => {
+            let line =
+                format!("every broker is full, so jobs are waiting in this process: {cause}");
+            context.log(Level::Warn, LogCode::JobsWait, line, 0);
+        }
         Action::Dequeued(bytes) => drop(context.mailbox.unsent_bytes.fetch_sub(bytes, Relaxed)),
         Action::Confirmed(id, messages) => on_confirmed(context, id, &messages),
         Action::Completed(messages) => {

@@ -97,6 +97,7 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
     let can_be_told = is_tracked || (is_awaited && !is_reply_queue(&key));
     let is_unobserved = !can_be_told && context.settings.routing.outbox_bytes.is_none();
     let message = Message {
+        may_be_parked: !is_tracked && call.is_none() && !is_reply_queue(&key),
         key: key.into(),
         packet: packet.into(),
         delay: delay.map(Box::new),

@@ -79,9 +79,24 @@ async fn serve(
                 let limit = context.settings.routing.reader_close_timeout();
                 timeout(limit, close(context, &receiver)).await.ok();
                 context.receivers.borrow_mut().remove(&id);
+                // The result must not overtake the receiver's last replies or events.
+                while context.mailbox.has_deliveries(id) {
+                    sleep(FLUSH_INTERVAL).await;
+                }
             }
         }
-        Request::Flush => flush(context, |router, _| router.is_flushed(ticket)).await,
+        Request::AwaitReceiver(id) => {
+            let receiver = context.receivers.borrow().get(&id).cloned();
+            if let Some(receiver) = receiver {
+                timeout(request_timeout, receiver.ready(context)).await.ok();
+            }
+        }
+        Request::Flush => loop {
+            match context.route(|router, now| router.poll_flush(ticket, now)) {
+                Some(waiting) => return Ok(waiting as u64),
+                None => sleep(FLUSH_INTERVAL).await,
+            }
+        },
         Request::CloseSender(sender) => {
             flush(context, |router, now| {
                 router.close_sender(sender, ticket, now)
@@ -222,7 +237,7 @@ pub(super) async fn shut_down(context: &Context, limit: Duration, is_error: bool
     let flushed = async {
         closed.await;
         flush(context, |router, _| {
-            router.is_flushed(u64::MAX) && context.unsettled_events.get() == 0
+            router.shut_down() && context.unsettled_events.get() == 0
         })
         .await;
     };

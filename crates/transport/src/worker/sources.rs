@@ -52,6 +52,7 @@ pub(super) fn on_source(context: &Rc<Context>, address: BrokerAddress, presence:
         }
         return;
     };
+    broker.has_left.set(presence.has_left_fleet());
     broker.server_name.replace(address.server_name);
     broker.uses_tls.set(address.uses_tls);
     broker.login.login.replace(address.login);

@@ -327,3 +327,16 @@ fn events_stay_with_a_settled_broker_until_it_hangs() {
     world.run(400);
     assert_eq!(pick(&mut world), Some(0));
 }
+
+#[test]
+fn a_channel_stays_put_while_a_new_process_discovers_the_fleet() {
+    let mut world = World::new(3, None);
+    let all_use_first = |world: &mut World| {
+        (0..30).all(|channel| broker_for_event(world, &channel.to_string()) == Some(0))
+    };
+    (1..3).for_each(|index| world.tell(index, StateInput::Disconnected));
+    assert!(all_use_first(&mut world));
+    (1..3).for_each(|index| world.tell(index, StateInput::Connected));
+    world.run(2000);
+    assert!(all_use_first(&mut world));
+}

@@ -72,7 +72,7 @@ impl World {
             padding: 0,
         };
         for index in 0..count {
-            world.route(|router, now| router.add_broker("broker".into(), now));
+            world.route(|router, now| router.add_broker(index.to_string().into(), now));
             world.identify(index);
             world.tell(index, StateInput::Connected);
         }

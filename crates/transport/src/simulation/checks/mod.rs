@@ -8,10 +8,12 @@
 //! | `losses.rs` | each message is done, or is a dead letter for a reason |
 //! | `repeats.rs` | each second run has a reason |
 //! | `times.rs` | each message is done in time |
+//! | `order.rs` | on a stable fleet, one publisher's events stay in order |
 //! | `memory.rs` | senders keep no more than their outbox counts |
 
 mod losses;
 mod memory;
+mod order;
 mod repeats;
 mod times;
 
@@ -54,7 +56,7 @@ pub(super) struct Report {
 pub(super) fn check_jobs(world: &World, dead_letters: &[JobId]) {
     let scenario = &world.scenario;
     let mut history = world.history.borrow_mut();
-    let mut violations = Vec::new();
+    let mut violations = order::check_order(&history);
     for (id, job) in history.jobs.iter().enumerate() {
         let problems = [
             losses::check_outcome(scenario, &history, job, dead_letters.contains(&id)),

@@ -131,6 +131,15 @@ fn may_be_resent(
     let may_have_moved = history.drains.iter().any(|drain| {
         job.sent_at <= drain.until && drain.from <= later.at && was_open_at(drain.from)
     });
+    // While the message was waiting, a poll could not tell how far the queue had moved.
+    let lost_sight_on = |broker| {
+        let waiting = job.sent_at + job.delay..earlier.at + POLL_TIME;
+        job.is_in_backlog
+            && history
+                .blind_polls
+                .iter()
+                .any(|(host, at)| *host == broker && waiting.contains(at))
+    };
     let explains = |outage: &Outage| {
         let is_its_broker = may_have_moved
             || outage.waiting.contains(&id)
@@ -141,12 +150,19 @@ fn may_be_resent(
         let missed_from = earlier.at.max(job.sent_at + job.delay);
         // Without LPOS, a service that has requeued a call cannot see it leave a backlog. docs/acl.md says so.
         let seems_waiting = missed_from + POLL_TIME > history.last_awake(job.sender, outage.from)
-            || (scenario.has_core_acl && job.is_in_backlog);
+            || (scenario.has_core_acl && job.is_in_backlog)
+            || lost_sight_on(outage.broker);
+        // Under core's ACL, a sender cannot search, and its copy of a call differs from the original.
+        let is_found_again = outage.is_clean_restart
+            && earlier.at.min(job.sent_at + job.delay) > outage.until + POLL_TIME
+            && job.sent_at + POLL_TIME < outage.from
+            && !(scenario.has_core_acl && job.kind == Kind::Call);
         // A service that requeues a message becomes a second sender of that message.
         let is_its_sender = outage
             .sender
             .is_none_or(|sender| sender == job.sender || job.is_in_backlog);
         is_its_broker
+            && !is_found_again
             && is_its_sender
             && job.sent_at <= outage.until
             && outage.from <= later.at

@@ -41,6 +41,11 @@ impl Process {
             Event::Published(_, payload) => {
                 let job = Packet::decode(&payload).job();
                 self.note_start(job, "");
+                self.world
+                    .history
+                    .borrow_mut()
+                    .received_events
+                    .push((self.pid, job));
                 self.note_done(job);
             }
             Event::Done(request, _) => drop(self.requests.borrow_mut().remove(&request)),

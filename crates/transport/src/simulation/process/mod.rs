@@ -342,8 +342,11 @@ impl Process {
                 round_keys: 8,
             };
         }
-        if let Some(Bug::ResendsAfter(time)) = scenario.bug {
-            settings.routing.resend_after = time;
+        match scenario.bug {
+            Some(Bug::ResendsAfter(time)) => settings.routing.resend_after = time,
+            Some(Bug::NeverSearches) => settings.routing.search_ahead = seconds(3600),
+            Some(Bug::MovesLaggingChannels) => settings.routing.slow_after = ms(10),
+            _ => {}
         }
         let has_events = Arc::new(Notify::new());
         let waker = Arc::clone(&has_events);

@@ -33,6 +33,7 @@ use super::scenario::{Cut, Host};
 use super::{ms, now};
 use crate::connection::args;
 use crate::resp::{Parser, Reply};
+use crate::scripts::POSITIONS;
 use crate::system::random;
 
 /// On a slow link, each direction adds this latency, and carries this many bytes in each ms.
@@ -365,7 +366,16 @@ impl Server {
                         .count() as i64,
                 )
             }
-            (b"EVAL", ..) => self.scripts.evaluate(request),
+            (b"EVAL", ..) => {
+                let reply = self.scripts.evaluate(request);
+                if request[1] == POSITIONS.code() && reply.items().contains(&Reply::Integer(-1)) {
+                    self.history
+                        .borrow_mut()
+                        .blind_polls
+                        .push((self.host, now()));
+                }
+                reply
+            }
             (name, ..) => {
                 self.pushes
                     .update(|count| count + usize::from(name == b"LPUSH"));

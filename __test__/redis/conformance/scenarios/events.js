@@ -1,0 +1,119 @@
+'use strict';
+
+// The order and completeness of events, and bursts that must not monopolize the event loop.
+
+const { scenario, times } = require('./lease-helpers.js');
+
+/** Two full batches, and the same again for those that arrive during the turn. */
+const MAX_CALLBACKS_PER_TURN = 256;
+
+function block(ms) {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+/** Returns a callback that works for a millisecond, and checks that timers get to run in between. */
+function slowCallback(world) {
+    let count = 0;
+    const timer = setInterval(() => (count = 0), 1);
+
+    world.defer(() => clearInterval(timer));
+    return () => {
+        block(1);
+        world.check('the event loop keeps turning', ++count <= MAX_CALLBACKS_PER_TURN);
+    };
+}
+
+async function subscribeInOrder(world) {
+    const queue = await world.queue();
+    let last = 0;
+
+    await queue.subscribe('News', event => {
+        world.check('events arrive in order', event.number === ++last);
+        world.receive(event);
+    });
+    return queue;
+}
+
+exports['events: a new subscriber covers the whole fleet once subscribe() resolves'] = scenario(
+    async world => {
+        const late = await world.fleet.add({ announce: false });
+
+        await world.announce(late.port, { interval: 1 });
+        const queue = world.createQueue('Work', { clusterManagers: [world.createManager()] });
+
+        await queue.start();
+        await queue.subscribe('News', world.receive);
+        for (const broker of world.fleet.brokers) {
+            await broker.call('PUBLISH', 'imq:News', JSON.stringify(world.message()));
+        }
+    },
+    { brokers: 1 },
+);
+
+exports['events: short pauses of a broker do not reorder them'] = scenario(
+    async (world, ...brokers) => {
+        const queue = await subscribeInOrder(world);
+
+        world.traffic(() => world.publish(queue));
+        for (const broker of [...brokers, ...brokers]) {
+            broker.freeze();
+            await world.flow(10);
+            broker.resume();
+            await world.flow(5);
+        }
+    },
+    // On a busy machine, a pause can outlast the 300 ms after which a broker counts as failed.
+    { manager: { routing: { slowAfter: 5000 } } },
+);
+
+exports['events: a subscriber reports a broker that dies, but not one that leaves'] = scenario(
+    async (world, leaving, dying) => {
+        const queue = await subscribeInOrder(world);
+        const cuts = () => world.manager.stats().failures.cutSubscriptions;
+
+        await leaving.leave();
+        await world.expect(
+            'it is leaving',
+            () => world.manager.stats().brokers[leaving.address].state === 'leaving',
+        );
+        await leaving.stop();
+        await world.dropped(leaving);
+        await dying.kill();
+        await world.dropped(dying);
+        world.check(`one cut is counted, not ${cuts()}`, cuts() === 1);
+        await world.publish(queue);
+    },
+    { brokers: 3 },
+);
+
+exports['events: a burst holds up neither timers nor calls'] = scenario(
+    async (world, broker) => {
+        const queue = await world.queue();
+        const client = await world.client();
+        const work = slowCallback(world);
+        const events = times(3000, () => JSON.stringify(world.message()));
+
+        await world.service();
+        await queue.subscribe('News', event => (work(), world.receive(event)));
+        await broker.call(
+            'EVAL',
+            'for _, event in ipairs(ARGV) do redis.call("PUBLISH", "imq:News", event) end',
+            0,
+            ...events,
+        );
+        await world.call(client);
+        world.check(`the call overtakes most events, not ${world.lost}`, world.lost > 1000);
+        await queue.unsubscribe();
+        world.check('unsubscribe() delivers the rest first', world.lost === 0);
+    },
+    { brokers: 1 },
+);
+
+exports['a burst of replies does not stall the event loop'] = scenario(async world => {
+    const work = slowCallback(world);
+
+    await world.serviceProcess();
+    const client = await world.client();
+
+    await Promise.all(times(3000, () => world.call(client).then(work)));
+});

@@ -1,0 +1,52 @@
+'use strict';
+
+const dns = require('node:dns');
+
+const { DISCOVERY_MS, advance, isPending, setUp } = require('./setup.js');
+const { aServer } = require('../../helpers/harness.js');
+
+const OPERATIONS = {
+    'clear()': queue => queue.clear(),
+    'queueLength()': queue => queue.queueLength(),
+    'ready()': (queue, manager) => queue.start().then(() => manager.ready()),
+    'subscribe()': queue => queue.subscribe('News', () => {}),
+};
+
+/** Checks that a promise is pending until something has happened, and then resolves. */
+async function expectToWaitFor(promise, happen) {
+    expect(await isPending(promise)).toBe(true);
+    await happen();
+    await advance(50);
+    expect(await isPending(promise)).toBe(false);
+}
+
+describe.each(Object.entries(OPERATIONS))('%s on a new manager', (_, operation) => {
+    it.each([
+        [1000, DISCOVERY_MS],
+        [3000, 3200],
+        [60_000, 5200],
+    ])('with heartbeats every %i ms waits for %i ms', async (timeout, expected) => {
+        const { createQueue, listener, manager } = setUp();
+        const done = operation(createQueue(), manager);
+
+        listener.adds({ ...aServer(2), timeout }).wake();
+        await advance(expected - 100);
+        await advance(50);
+        await expectToWaitFor(done, () => advance(50));
+    });
+
+    it('waits for the first DNS lookup', async () => {
+        const lookup = jest.spyOn(dns, 'lookup').mockImplementation(() => {});
+        const { createQueue, manager } = setUp({ brokers: ['dns+redis:6379'] });
+
+        await expectToWaitFor(operation(createQueue(), manager), () =>
+            lookup.mock.calls[0].at(-1)(null, [{ address: '10.0.0.1' }]),
+        );
+    });
+
+    it('does not wait with a fixed list', async () => {
+        const { createQueue, manager } = setUp({ brokers: ['redis:6379'] });
+
+        expect(await isPending(operation(createQueue(), manager))).toBe(false);
+    });
+});

@@ -1,0 +1,179 @@
+//! The events that are waiting for the user's event loop.
+//!
+//! Replies and published events (*deliveries*) can arrive by the thousand, and each one runs user code. So a turn of
+//! the event loop only gets a few, and receivers take turns. A burst then holds up neither timers and sockets, nor
+//! calls, jobs or other receivers.
+
+use std::collections::{HashMap, VecDeque};
+
+use crate::Event;
+
+/// A turn ends after about this many callbacks for deliveries, and as many for other events. It is the size of a full
+/// batch, so that the calls that follow from one turn fill a batch again.
+const CALLBACKS_PER_TURN: usize = 64;
+
+struct Delivery {
+    event: Event,
+    /// How many other events came first. A delivery never overtakes those: rpc only expects a reply once
+    /// [`Event::Accepted`] has resolved its `send()`.
+    others_before: usize,
+}
+
+#[derive(Default)]
+pub(crate) struct EventQueue {
+    /// By receiver. No entry is empty.
+    deliveries: HashMap<u32, VecDeque<Delivery>>,
+    /// The keys of `deliveries`, in the order in which they are served.
+    rotation: VecDeque<u32>,
+    others: VecDeque<Event>,
+    /// How many events were ever added to `others`.
+    others_added: usize,
+    pub(crate) published_bytes: usize,
+    pub(crate) reply_bytes: usize,
+}
+
+impl EventQueue {
+    pub(crate) fn push(&mut self, event: Event) {
+        let (Event::Published(receiver, _) | Event::Replies { receiver, .. }) = event else {
+            self.others_added += 1;
+            return self.others.push_back(event);
+        };
+        self.published_bytes += published_bytes(&event);
+        self.reply_bytes += reply_bytes(&event);
+        let queue = self.deliveries.entry(receiver).or_default();
+        if queue.is_empty() {
+            self.rotation.push_back(receiver);
+        }
+        queue.push_back(Delivery {
+            event,
+            others_before: self.others_added,
+        });
+    }
+
+    /// Appends the events for one turn.
+    pub(crate) fn take_turn(&mut self, events: &mut Vec<Event>) {
+        fill_turn(events, || self.others.pop_front());
+        fill_turn(events, || self.next_delivery());
+        if self.others.is_empty() {
+            self.others.shrink_to(CALLBACKS_PER_TURN);
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.others.is_empty() && self.rotation.is_empty()
+    }
+
+    pub(crate) fn has_deliveries(&self, receiver: u32) -> bool {
+        self.deliveries.contains_key(&receiver)
+    }
+
+    fn next_delivery(&mut self) -> Option<Event> {
+        let receiver = *self.rotation.front()?;
+        let queue = self.deliveries.get_mut(&receiver)?;
+        if queue.front()?.others_before > self.others_added - self.others.len() {
+            return None;
+        }
+        let event = queue.pop_front()?.event;
+        self.rotation.pop_front();
+        if queue.is_empty() {
+            self.deliveries.remove(&receiver);
+        } else {
+            self.rotation.push_back(receiver);
+        }
+        self.published_bytes -= published_bytes(&event);
+        self.reply_bytes -= reply_bytes(&event);
+        Some(event)
+    }
+}
+
+fn fill_turn(events: &mut Vec<Event>, mut next: impl FnMut() -> Option<Event>) {
+    let mut callbacks = 0;
+    while callbacks < CALLBACKS_PER_TURN
+        && let Some(event) = next()
+    {
+        callbacks += match &event {
+            Event::Replies { packets, .. } => packets.len(),
+            Event::Failed { tickets, .. } => tickets.len().max(1),
+            _ => 1,
+        };
+        events.push(event);
+    }
+}
+
+fn published_bytes(event: &Event) -> usize {
+    match event {
+        Event::Published(_, payload) => size_of::<Event>() + payload.len(),
+        _ => 0,
+    }
+}
+
+fn reply_bytes(event: &Event) -> usize {
+    match event {
+        Event::Replies { packets, .. } => packets
+            .iter()
+            .map(|packet| size_of::<Event>() + packet.len())
+            .sum(),
+        _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    fn replies(count: usize) -> Event {
+        Event::Replies {
+            receiver: 2,
+            endpoint: "a:1".into(),
+            packets: vec![Bytes::new(); count],
+        }
+    }
+
+    fn turns(events: impl IntoIterator<Item = Event>) -> Vec<Vec<Event>> {
+        let mut queue = EventQueue::default();
+        events.into_iter().for_each(|event| queue.push(event));
+        let mut turns = Vec::new();
+        while !queue.is_empty() {
+            let mut turn = Vec::new();
+            queue.take_turn(&mut turn);
+            turns.push(turn);
+        }
+        assert_eq!((queue.published_bytes, queue.reply_bytes), (0, 0));
+        turns
+    }
+
+    #[test]
+    fn every_reply_of_a_batch_counts_toward_the_turn() {
+        assert_eq!(
+            turns((0..10).map(|_| replies(CALLBACKS_PER_TURN))).len(),
+            10
+        );
+    }
+
+    #[test]
+    fn a_burst_of_events_holds_up_nothing_else() {
+        let burst = (0..1000).map(|_| Event::Published(1, Bytes::new()));
+        let turns = turns(burst.chain([replies(1), Event::TimedOut(7)]));
+
+        assert!(matches!(
+            turns[0][..3],
+            [
+                Event::TimedOut(7),
+                Event::Published(..),
+                Event::Replies { .. }
+            ]
+        ));
+    }
+
+    #[test]
+    fn a_reply_does_not_overtake_the_acceptance_of_its_call() {
+        let turns = turns((0..1000).map(Event::Accepted).chain([replies(1)]));
+
+        assert!(matches!(
+            turns.iter().flatten().last(),
+            Some(Event::Replies { .. })
+        ));
+    }
+}

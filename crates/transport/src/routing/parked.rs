@@ -1,0 +1,121 @@
+//! Holds jobs while every broker is full. This only applies with `atLeastOnce`.
+//!
+//! A refused message normally fails, so that its sender can back off. But a job without an error handler has nobody to
+//! report to, since its `send()` has already resolved. Such a job is *parked* until a broker has room.
+//!
+//! Once the parked jobs take up half of `maxOutboxBytes`, `send()` rejects new ones. The other half is for the jobs
+//! that were already on their way.
+
+use std::collections::VecDeque;
+use std::mem;
+use std::rc::Rc;
+use std::time::Duration;
+
+use imqueue_redis::RedisErrorKind;
+
+use super::message::Batch;
+use super::outbox::cost;
+use super::{Action, Message, Router, Time};
+
+/// The pause between attempts while the brokers stay full. It is short, because consumers make room all the time.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// How much one attempt writes: about 500 small jobs. While writes succeed, there is one attempt per tick.
+const ATTEMPT_BYTES: usize = 500_000;
+
+#[derive(Debug, Default)]
+pub(super) struct ParkedJobs {
+    pub(super) jobs: VecDeque<Rc<Message>>,
+    bytes: usize,
+    /// Whether a job was refused since the last attempt. Only the first refusal sets `retry_at`, or a steady flow of
+    /// new jobs would starve the parked ones.
+    was_refused: bool,
+    retry_at: Time,
+    /// The last error reply.
+    refusal: Option<String>,
+}
+
+impl Batch {
+    /// Whether the last broker to refuse this batch is out of memory or disk space.
+    pub(super) fn lacks_room(&self) -> bool {
+        matches!(
+            self.refusal.as_deref().map(RedisErrorKind::of),
+            Some(RedisErrorKind::OutOfMemory | RedisErrorKind::CannotSave)
+        )
+    }
+}
+
+impl Router {
+    /// Whether so many jobs are parked that new ones have to be rejected.
+    pub(crate) fn is_overflowing(&self) -> bool {
+        self.config
+            .outbox_bytes
+            .is_some_and(|limit| self.parked.bytes > limit / 2)
+    }
+
+    /// Takes the jobs that may wait out of a batch that all brokers have refused.
+    pub(super) fn park(&mut self, batch: &mut Batch, now: Time) {
+        let Some(limit) = self.config.outbox_bytes else {
+            return;
+        };
+        let parked = &mut self.parked;
+        let count_before = parked.jobs.len();
+        for message in mem::take(&mut batch.messages) {
+            if message.may_be_parked && parked.bytes < limit {
+                parked.bytes += cost(&message);
+                parked.jobs.push_back(message);
+            } else {
+                batch.messages.push(message);
+            }
+        }
+        if parked.jobs.len() > count_before && !mem::replace(&mut parked.was_refused, true) {
+            parked.retry_at = now + RETRY_DELAY;
+            parked.refusal.clone_from(&batch.refusal);
+            self.actions.push(Action::JobsParked(
+                batch.refusal.clone().unwrap_or_default(),
+            ));
+        }
+    }
+
+    /// Fails the new jobs whose `send()` can still reject.
+    pub(super) fn reject_overflow(&mut self, batches: &mut Vec<Batch>) {
+        batches.retain_mut(|batch| {
+            let jobs = batch.extract(|message| message.may_be_parked && message.is_awaited.get());
+            self.actions.push(Action::Dequeued(
+                jobs.iter().map(|job| job.packet.len()).sum(),
+            ));
+            self.fail_unwritten(jobs, 0, self.parked.refusal.clone());
+            !batch.messages.is_empty()
+        });
+    }
+
+    /// Offers some of the parked jobs to the brokers again.
+    pub(super) fn tick_parked(&mut self, now: Time) {
+        if !self.closing.is_empty() {
+            self.fail_parked(Self::is_closing_overdue);
+        }
+        if self.parked.jobs.is_empty() || now < self.parked.retry_at || !self.has_usable_broker(now)
+        {
+            return;
+        }
+        self.parked.was_refused = false;
+        let remaining_bytes = self.parked.bytes.saturating_sub(ATTEMPT_BYTES);
+        let mut jobs = Vec::new();
+        while self.parked.bytes > remaining_bytes
+            && let Some(job) = self.parked.jobs.pop_front()
+        {
+            self.parked.bytes -= cost(&job);
+            jobs.push(job);
+        }
+        let batches = self.batches(jobs, now);
+        self.retries.extend(batches);
+    }
+
+    pub(super) fn fail_parked(&mut self, matches: impl Fn(&Self, &Message) -> bool) {
+        let jobs = mem::take(&mut self.parked.jobs).into_iter();
+        let (failed, rest): (Vec<_>, Vec<_>) = jobs.partition(|job| matches(self, job));
+        self.parked.jobs = rest.into();
+        self.parked.bytes -= failed.iter().map(|job| cost(job)).sum::<usize>();
+        self.fail_unwritten(failed, 0, self.parked.refusal.clone());
+    }
+}

@@ -1,0 +1,40 @@
+//! Safety: on a stable fleet, one publisher's events reach each subscriber in order.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::simulation::history::{History, JobId};
+use crate::simulation::seconds;
+
+/// A channel returns to a restarted broker once `publishSettleTime` has passed.
+const SETTLE_TIME: Duration = seconds(8);
+
+pub(super) fn check_order(history: &History) -> Vec<(Option<JobId>, String)> {
+    let mut newest = BTreeMap::new();
+    let mut violations = Vec::new();
+    for &(subscriber, id) in &history.received_events {
+        let newest = newest
+            .entry((subscriber, history.jobs[id].sender_pid))
+            .or_insert(id);
+        if id < *newest && !may_have_moved(history, id, *newest) {
+            violations.push((
+                Some(id),
+                format!("Event {id} was overtaken by event {newest}"),
+            ));
+        }
+        *newest = id.max(*newest);
+    }
+    violations
+}
+
+/// Whether a broker failed, left or returned between two events. One that is only slow or full doesn't count.
+fn may_have_moved(history: &History, earlier: JobId, later: JobId) -> bool {
+    let outages = history
+        .outages
+        .iter()
+        .map(|outage| (outage.from, outage.until));
+    let drains = history.drains.iter().map(|drain| (drain.from, drain.until));
+    outages.chain(drains).any(|(from, until)| {
+        from <= history.jobs[later].sent_at && history.jobs[earlier].sent_at <= until + SETTLE_TIME
+    })
+}
