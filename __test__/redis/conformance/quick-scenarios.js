@@ -14,6 +14,7 @@ exports.QUICK_SCENARIOS = [
     'a new queue subscribes right after its start',
     'calls of a queue overlap',
     'events: those that wait for a connection keep their order',
+    'events: a new subscriber covers the whole fleet once subscribe() resolves',
     'from 3.6: packets in each format, and packets that are none',
     'discoveryOnly leaves the messages to core',
 
@@ -42,6 +43,7 @@ exports.QUICK_SCENARIOS = [
     'atLeastOnce: a broker with a backlog freezes',
     'atLeastOnce: the outbox is full',
     'atLeastOnce: a broker is killed with messages that a consumer has put back',
+    'jobs: a producer that floods full brokers gets errors, and loses nothing that was accepted',
     'calls: after a restart, a stock service answers the marked copies, plain',
     'calls: a restart repeats no call of another broker, and the client drops second replies',
     'calls: callTimeout holds while no broker works, with atLeastOnce',
