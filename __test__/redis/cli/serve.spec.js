@@ -92,12 +92,13 @@ scenario(
             keep({ close: () => child.kill() });
             return child;
         };
+
+        // No scan gets through this many keys in time. Writing them blocks Redis, so do it first.
+        await repeat(brokers[0], 200_000, '"set", i, ""');
         const [{ get }, pod, successor, sender] = [await serve(), start(), start(), start()];
         const work = async () => (await get('/queues.json?queue=Backlog')).Backlog;
         const hasIndex = async () => (await brokers[0].call('KEYS', '*:lease-index:*')).length;
 
-        // No scan gets through so many keys in time.
-        await repeat(brokers[0], 200_000, '"set", i, ""');
         await pod.call('work', { count, handler: 'hanging' });
         await waitFor(hasIndex);
         expect(await work()).toBe(0);
