@@ -92,6 +92,9 @@ const emitter = process;
  * @type {Set<ExitHooks>}
  */
 const exitHooks = new Set();
+/** Success, and the codes that shutdown libraries use after SIGINT and SIGTERM (128 + the signal). */
+const CLEAN_EXIT_CODES = new Set([0, 130, 143]);
+
 /**
  * When the exit stops waiting. `undefined` until the process exits.
  *
@@ -142,7 +145,7 @@ function onException() {
 
 /** Step 5 above. Node.js runs nothing asynchronous after `exit`, so each flush blocks. */
 function onExit(code = process.exitCode) {
-    const isError = Number(code ?? 0) !== 0;
+    const isError = !CLEAN_EXIT_CODES.has(Number(code ?? 0));
 
     if (exitDeadline === undefined) {
         exitDeadline = now() + EXIT_TIMEOUT_MS;

@@ -201,6 +201,7 @@ exports['leases: stock queues read what a dead worker has left'] = scenario(asyn
 const ORDERLY_ENDS = {
     SIGTERM: `process.kill(process.pid, 'SIGTERM');`,
     'process.exit(0)': 'process.exit(0);',
+    'process.exit(143), as exit-hook does': 'process.exit(143);',
     'an error after stop()': 'await queue.stop(); process.exit(1);',
     'the end of its event loop, after destroy()': 'await queue.destroy(); process.disconnect();',
 };
