@@ -113,17 +113,16 @@ class Discovery {
     }
 
     /** Uses a timer rather than the clock, so that a blocked event loop sees its heartbeats first. */
-    #endRoundAfter(/** @type {number} */ ms) {
-        this.#cancelRoundTimer = after(ms, () => {
+    #endRoundAfter(/** @type {number} */ ms, elapsed = 0) {
+        this.#cancelRoundTimer = after(ms - elapsed, () => {
             const interval = this.all().reduce(
                 (longest, { timeout }) => Math.max(longest, timeout),
                 0,
             );
-            const remaining =
-                this.#startedAt + Math.min(interval, MAX_ROUND_MS) + ROUND_MARGIN_MS - now();
+            const needed = Math.min(interval, MAX_ROUND_MS) + ROUND_MARGIN_MS;
 
-            if (remaining > 0) {
-                this.#endRoundAfter(remaining);
+            if (needed > ms) {
+                this.#endRoundAfter(needed, ms);
             } else {
                 this.#hasHeardAll = true;
             }

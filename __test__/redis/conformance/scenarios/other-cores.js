@@ -176,7 +176,8 @@ exports['from 3.6: packets in each format, and packets that are none'] = {
 
 exports['from 3.9: events avoid a frozen broker'] = {
     control: false,
-    inFlight: 10,
+    // To keep its order, a channel stays on a silent broker for `slowAfter`, which is 30 events here.
+    inFlight: 30 + 10,
     settleTimeout: 500,
     async run(world, broker) {
         const queue = await world.queue();
