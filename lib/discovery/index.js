@@ -113,8 +113,8 @@ class Discovery {
     }
 
     /** Uses a timer rather than the clock, so that a blocked event loop sees its heartbeats first. */
-    #endRoundAfter(/** @type {number} */ ms, elapsed = 0) {
-        this.#cancelRoundTimer = after(ms - elapsed, () => {
+    #endRoundAfter(/** @type {number} */ ms) {
+        this.#cancelRoundTimer = after(Math.max(this.#startedAt + ms - now(), 0), () => {
             const interval = this.all().reduce(
                 (longest, { timeout }) => Math.max(longest, timeout),
                 0,
@@ -122,7 +122,7 @@ class Discovery {
             const needed = Math.min(interval, MAX_ROUND_MS) + ROUND_MARGIN_MS;
 
             if (needed > ms) {
-                this.#endRoundAfter(needed, ms);
+                this.#endRoundAfter(needed);
             } else {
                 this.#hasHeardAll = true;
             }
