@@ -59,6 +59,17 @@ describe('a call', () => {
         expect(overloaded(lateTimeout).isLate(TIMEOUT, 4000, source, time)).toBe(false);
     });
 
+    it.each([
+        [3750, false],
+        [3751, true],
+    ])('is skipped if the wait hovers at %i ms after a late call: %p', (waitedMs, isSkipped) => {
+        const rule = new LateCalls();
+
+        rule.isLate(TIMEOUT, 5001, A, 0);
+        expect(rule.isLate(TIMEOUT, waitedMs, A, 999)).toBe(false);
+        expect(rule.isLate(TIMEOUT, waitedMs, A, 1000)).toBe(isSkipped);
+    });
+
     it('is not skipped because of stray late calls', () => {
         const rule = new LateCalls();
         const calls = [

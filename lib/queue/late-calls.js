@@ -10,6 +10,13 @@
  */
 const CATCH_UP_MS = 1000;
 
+/**
+ * After a late request, others that have used this share of their timeout show that the service is
+ * still behind. A backlog can hover just below the timeout, where nothing is skipped but every
+ * reply comes too late.
+ */
+const NEARLY_LATE = 0.75;
+
 /** Timeouts come from the network, so there can be any number of different ones. */
 const MAX_RUNS = 10_000;
 
@@ -53,7 +60,7 @@ function timeInQueue(sentAt, date, sinceEmptyMs) {
  */
 class LateCalls {
     /**
-     * The current run of late requests, by broker and timeout: when its first and last were skipped.
+     * The current run of late requests, by broker and timeout: when its first and last were seen.
      *
      * @type {Map<string, { first: number, last: number }>}
      */
@@ -74,16 +81,17 @@ class LateCalls {
         }
         const key = `${endpoint} ${timeout}`;
         const previous = this.#runs.get(key);
-        // A run ends when the queue is empty, or when nothing was skipped for a whole timeout.
+        // A run ends when the queue is empty, or when nothing has extended it for a whole timeout.
         const isOngoing =
             previous &&
             emptyAt <= previous.first &&
             time - previous.last <= Math.max(timeout, CATCH_UP_MS);
         const run = isOngoing ? previous : { first: time, last: time };
-        const isOverloaded = run.last - run.first >= CATCH_UP_MS;
+        const isStillBehind = isOngoing && waitedMs > NEARLY_LATE * timeout;
+        const isOverloaded = (isStillBehind ? time : run.last) - run.first >= CATCH_UP_MS;
         const isLate = waitedMs > (isOverloaded ? timeout / 2 : timeout);
 
-        if (isLate) {
+        if (isLate || isStillBehind) {
             this.#remember(key, { first: run.first, last: time });
         } else if (!isOngoing || (!isOverloaded && waitedMs <= timeout / 2)) {
             // In the second case, the late requests were strays, such as retries after a crash.
