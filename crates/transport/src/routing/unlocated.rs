@@ -112,65 +112,73 @@ impl Router {
         }
         self.search.asked.clear();
         for missing in Vec::from_iter(self.search.unlocated.drain(..).flatten()) {
-            let not_before = missing.since + self.config.down_within;
-            let origin = self.brokers.iter().position(|broker| {
-                missing.came_from(broker) && self.search.answered.contains(&broker.id)
-            });
-            // If the broker has been in the fleet all along, neither a drain nor a crash removed the message.
-            let steady_origin = origin.filter(|index| {
-                missing.loss != Some(Loss::Certain)
-                    && self.brokers[*index].presence_since < missing.since
-            });
-            // A drain's target can fail before a poll shows that the message has moved.
-            let earliest_move = missing.since.saturating_sub(self.config.down_within);
-            let is_target_away = self.has_outage_since(earliest_move);
-            let location = missing.message.location();
-            let moved_since = location.and_then(|location| location.may_have_moved_since);
-            match steady_origin {
-                _ if !missing.message.is_kept() => {}
-                // The broker is still loading its data, or has gone away again.
-                _ if origin.is_none() && !self.is_out_of_time(&missing, now) => {
-                    self.unlocated.push(UnlocatedMessage {
-                        not_before: now + self.config.poll_interval,
-                        ..missing
-                    });
-                }
-                // The drain's target may just be restarting.
-                None if missing.loss.is_none()
-                    && is_target_away
-                    && !self.is_last_chance(&missing, now) =>
-                {
-                    self.leave_to_drain(missing, now)
-                }
-                _ if moved_since.is_some_and(|since| self.has_loss_since(since)) => {
-                    self.rewrite(missing.message, origin, now)
-                }
-                // A drain may have moved this request into a list. `open_calls.rs` acts if the request is really lost.
-                _ if moved_since.is_some() => {}
-                None if missing.loss.is_none()
-                    && !is_target_away
-                    && !self.has_loss_since(earliest_move) =>
-                {
-                    self.leave_to_drain(missing, now)
-                }
-                None => self.rewrite(missing.message, origin, now),
-                // A drain may have moved the message, and its `down` may still be on its way. Search again later.
-                Some(_) if now < not_before => self.unlocated.push(UnlocatedMessage {
-                    not_before,
-                    ..missing
-                }),
-                // A consumer whose clock is ahead has already moved the message to the list.
-                Some(index) if missing.message.is_due_by(now + self.config.search_ahead) => {
-                    self.keep(index, &Batch::of(vec![missing.message], now), 0, now, now);
-                }
-                // `clear()` has deleted the message, or a clock that is far ahead has moved it. A request still stays
-                // in the outbox until its reply arrives.
-                Some(_) if missing.message.call.is_some() => {}
-                Some(_) => self.outbox.remove(&missing.message),
+            if missing.message.is_kept() {
+                self.on_not_found(missing, now);
             }
         }
         self.search.answered.clear();
         self.begin_search(now);
+    }
+
+    /// Decides what to do with a message that none of the searched brokers has.
+    fn on_not_found(&mut self, missing: UnlocatedMessage, now: Time) {
+        let origin = self.brokers.iter().position(|broker| {
+            missing.came_from(broker) && self.search.answered.contains(&broker.id)
+        });
+        if origin.is_none() && !self.is_out_of_time(&missing, now) {
+            // The broker is still loading its data, or has gone away again.
+            return self.search_again(missing, now + self.config.poll_interval);
+        }
+
+        // If the broker has been in the fleet all along, neither a drain nor a crash removed the message.
+        let steady_origin = origin.filter(|index| {
+            missing.loss != Some(Loss::Certain)
+                && self.brokers[*index].presence_since < missing.since
+        });
+        let was_drained = steady_origin.is_none() && missing.loss.is_none();
+        // A drain's target can fail before a poll shows that the message has moved.
+        let earliest_move = missing.since.saturating_sub(self.config.down_within);
+        let is_target_away = self.has_outage_since(earliest_move);
+        if was_drained && is_target_away && !self.is_last_chance(&missing, now) {
+            // The target may just be restarting.
+            return self.leave_to_drain(missing, now);
+        }
+
+        let location = missing.message.location();
+        if let Some(moved_since) = location.and_then(|location| location.may_have_moved_since) {
+            // A drain may have moved this request into a list. `open_calls.rs` handles any later loss.
+            if self.has_loss_since(moved_since) {
+                self.rewrite(missing.message, origin, now);
+            }
+        } else if let Some(index) = steady_origin {
+            self.on_gone_from_steady_broker(missing, index, now);
+        } else if was_drained && !is_target_away && !self.has_loss_since(earliest_move) {
+            self.leave_to_drain(missing, now);
+        } else {
+            self.rewrite(missing.message, origin, now);
+        }
+    }
+
+    fn on_gone_from_steady_broker(&mut self, missing: UnlocatedMessage, index: usize, now: Time) {
+        let down_by = missing.since + self.config.down_within;
+        if now < down_by {
+            // This may be a drain whose `down` is still on its way.
+            self.search_again(missing, down_by);
+        } else if missing.message.is_due_by(now + self.config.search_ahead) {
+            // A consumer whose clock is ahead has already moved the message to the list.
+            self.keep(index, &Batch::of(vec![missing.message], now), 0, now, now);
+        } else if missing.message.call.is_none() {
+            // `clear()` has deleted it, or a clock that is far ahead has moved it. Only a request stays in the outbox,
+            // until its reply arrives.
+            self.outbox.remove(&missing.message);
+        }
+    }
+
+    fn search_again(&mut self, missing: UnlocatedMessage, not_before: Time) {
+        self.unlocated.push(UnlocatedMessage {
+            not_before,
+            ..missing
+        });
     }
 
     /// A drain took this message, and nothing has been lost since. It's in transit, already due, or on a broker that we
