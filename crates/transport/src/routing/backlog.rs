@@ -95,6 +95,9 @@ pub(super) struct Backlog {
     pub(super) progress_at: Time,
     /// The messages that may be on their way to a consumer, each with the time at which we saw its pop.
     popped: VecDeque<(Time, Rc<Message>)>,
+    /// Diverted replies that have left the list, and when we noticed. A survey will tell whether their client took
+    /// them or a stock service's `cleanup` deleted them.
+    unverified: VecDeque<(Time, Rc<Message>)>,
     /// When the next poll is due. `None` while a poll is pending.
     pub(super) poll_at: Option<Time>,
 }
@@ -122,11 +125,27 @@ impl Backlog {
         self.entries.is_empty()
             && self.delayed.is_empty()
             && self.popped.is_empty()
+            && self.unverified.is_empty()
             && self.poll_at.is_some()
     }
 
     pub(super) fn is_stalled(&self, config: &Config) -> bool {
         !self.entries.is_empty() && self.polled_at >= self.progress_at + config.stalled_after
+    }
+
+    /// When the oldest unverified reply was found to be gone.
+    pub(super) fn unverified_since(&self) -> Option<Time> {
+        self.unverified.front().map(|(seen_at, _)| *seen_at)
+    }
+
+    /// Treats the unverified replies as popped by their client.
+    pub(super) fn accept_unverified(&mut self) {
+        self.popped.append(&mut self.unverified);
+    }
+
+    pub(super) fn take_unverified(&mut self) -> impl Iterator<Item = Rc<Message>> {
+        let replies = self.unverified.drain(..).map(|(_, reply)| reply);
+        replies.filter(|reply| reply.is_kept())
     }
 
     /// As many of the newest messages in the list as fit in a batch, oldest first.
@@ -167,7 +186,11 @@ impl Backlog {
         let listed = self.entries.into_iter().map(|entry| entry.message);
         let listed =
             listed.filter(move |message| loss == Loss::Certain || !may_have_started(message));
-        let popped = self.popped.into_iter().map(|(_, message)| message);
+        let popped = self
+            .popped
+            .into_iter()
+            .chain(self.unverified)
+            .map(|(_, message)| message);
         popped.chain(listed).chain(self.delayed)
     }
 
@@ -203,6 +226,7 @@ impl Backlog {
     /// Drops the messages that have left the outbox. A marker stays until the next poll, which still needs it.
     pub(super) fn prune(&mut self) {
         self.popped.retain(|(_, message)| message.is_kept());
+        self.unverified.retain(|(_, reply)| reply.is_kept());
         self.delayed.retain(|message| message.is_kept());
         self.entries.retain(|entry| entry.message.is_kept());
         if self.entries.is_empty() {
@@ -214,7 +238,11 @@ impl Backlog {
     #[cfg(test)]
     pub(super) fn messages(&self) -> impl Iterator<Item = &Rc<Message>> {
         let listed = self.entries.iter().map(|entry| &entry.message);
-        let popped = self.popped.iter().map(|(_, message)| message);
+        let popped = self
+            .popped
+            .iter()
+            .chain(&self.unverified)
+            .map(|(_, message)| message);
         listed.chain(popped).chain(&self.delayed)
     }
 
@@ -346,8 +374,12 @@ impl Backlog {
             .drain(..by_length.max(by_position))
             .map(|entry| entry.message);
         // A request stays in the outbox until its reply arrives.
-        let plain = taken.filter(|message| message.call.is_none());
-        self.popped.extend(plain.map(|message| (now, message)));
+        for message in taken.filter(|message| message.call.is_none()) {
+            match message.is_diverted.get() {
+                true => self.unverified.push_back((now, message)),
+                false => self.popped.push_back((now, message)),
+            }
+        }
     }
 
     /// The index that a delayed message has in the sorted set, among our own messages.

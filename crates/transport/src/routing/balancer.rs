@@ -171,8 +171,8 @@ impl Balancer {
         })
     }
 
-    /// For diverted replies: a broker where we've answered their client before. On one that it can't reach, a stock
-    /// service's `cleanup` could delete them before we move them.
+    /// For diverted replies: a broker where we've answered their client before. On one that it can't reach, they
+    /// would be late, and lost if this process exited before moving them.
     fn next_used_by_caller(
         &mut self,
         brokers: &[BrokerRecord],

@@ -124,7 +124,7 @@ impl BrokerRecord {
     }
 
     pub(super) fn note_caller(&mut self, reply_queue: &Rc<str>) {
-        if self.callers.len() >= MAX_CALLERS {
+        if self.callers.len() >= MAX_CALLERS && !self.callers.contains(reply_queue) {
             self.callers.clear();
         }
         self.callers.insert(Rc::clone(reply_queue));
@@ -191,10 +191,17 @@ impl BrokerRecord {
         backlogs.filter_map(|(name, backlog)| backlog.is_stalled(config).then_some(name))
     }
 
+    /// The queues that have unverified replies here, and since when.
+    pub(super) fn unverified_queues(&self) -> impl Iterator<Item = (&Rc<str>, Time)> {
+        let backlogs = self.backlogs.iter();
+        backlogs.filter_map(|(name, backlog)| Some((&name.queue, backlog.unverified_since()?)))
+    }
+
     /// The queues that may have lost their last reader on this broker, or may have one again.
     pub(super) fn queues_in_doubt(&self, config: &Config) -> impl Iterator<Item = &Rc<str>> {
         let stalled = self.stalled_backlogs(config).map(|name| &name.queue);
-        stalled.chain(&self.unread_queues)
+        let unverified = self.unverified_queues().map(|(queue, _)| queue);
+        stalled.chain(unverified).chain(&self.unread_queues)
     }
 
     pub(super) fn set_length(&mut self, key: &Rc<str>, length: u64, now: Time, config: &Config) {
@@ -213,5 +220,21 @@ impl BrokerRecord {
     pub(super) fn forget_old_lengths(&mut self, now: Time, config: &Config) {
         self.lengths
             .retain(|_, (_, at)| now < *at + config.length_ttl);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_set_of_callers_only_starts_over_for_a_new_client() {
+        let mut broker = BrokerRecord::new(0, "broker".into(), Time::ZERO);
+        for client in (0..MAX_CALLERS).chain([0]) {
+            broker.note_caller(&client.to_string().into());
+        }
+        assert_eq!(broker.callers.len(), MAX_CALLERS);
+        broker.note_caller(&"new".into());
+        assert_eq!(broker.callers, HashSet::from(["new".into()]));
     }
 }

@@ -13,7 +13,7 @@
 //!
 //! If the broker of a request does not work, the service *diverts* the reply to another broker. The client cannot
 //! know that. So the service then keeps the lease of the request until the client has taken the reply. If the client
-//! can't reach the broker that has a reply, the service moves it (`stranded.rs`).
+//! can't reach the broker that has a reply, the service moves or rewrites it (`survey.rs`).
 //!
 //! A request that still waits in its queue is also covered by `redelivery.rs`, which acts sooner. One that is
 //! scheduled for later is left to `unlocated.rs`.

@@ -4,6 +4,9 @@
 //! every broker who is connected (`tasks/survey.rs`). A queue is *unread* on a broker if it has no reader there, but
 //! has one elsewhere. The balancer then avoids that broker for that queue, and `stranded.rs` moves our messages off it.
 //!
+//! A diverted reply (`open_calls.rs`) triggers a survey too, when it leaves its list. If its queue turns out to be
+//! unread there, a stock service's `cleanup` has deleted the reply, so we write it again.
+//!
 //! Surveys are expensive for Redis. One survey serves all queues, and the more it costs, the longer its result is kept.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +15,8 @@ use std::time::Duration;
 
 use imqueue_redis::{ReaderStatus, Readers};
 
+use super::backlog::Backlog;
+use super::broker_record::BrokerRecord;
 use super::{Action, BrokerId, Router, Time};
 
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,6 +28,7 @@ const INTERVAL_PER_SENDER_AND_CONNECTION: Duration = Duration::from_micros(500);
 #[derive(Debug, Default)]
 pub(super) struct Surveys {
     is_running: bool,
+    started_at: Time,
     not_before: Time,
     results: BTreeMap<Rc<str>, SurveyResult>,
 }
@@ -31,6 +37,8 @@ pub(super) struct Surveys {
 #[derive(Debug)]
 struct SurveyResult {
     read_on: Vec<BrokerId>,
+    /// The brokers without a reader, unless the queue has none anywhere.
+    missing_on: Vec<BrokerId>,
     taken_at: Time,
     expires_at: Time,
 }
@@ -40,29 +48,67 @@ impl Surveys {
         let result = self.results.get(queue);
         result.is_some_and(|result| result.read_on.contains(&broker))
     }
+
+    /// Whether a recent survey found no sign that this broker is a dead end for the queue.
+    fn has_cleared(&self, queue: &str, broker: &BrokerRecord, now: Time) -> bool {
+        self.results.get(queue).is_some_and(|result| {
+            now < result.expires_at.max(result.taken_at + MIN_INTERVAL)
+                && broker.known_since <= result.taken_at
+                && !result.missing_on.contains(&broker.id)
+        })
+    }
 }
 
 impl Router {
     pub(super) fn tick_survey(&mut self, now: Time) {
+        for index in 0..self.brokers.len() {
+            self.settle_unverified_replies(index, now);
+        }
         if !self.surveys.is_running && now >= self.surveys.not_before && self.needs_survey(now) {
             self.surveys.is_running = true;
+            self.surveys.started_at = now;
             self.actions.push(Action::Survey);
         }
     }
 
+    /// Rewrites the replies that nobody on this broker could have taken, and releases those that a survey has cleared.
+    fn settle_unverified_replies(&mut self, index: usize, now: Time) {
+        let queues = self.brokers[index].unverified_queues();
+        for queue in Vec::from_iter(queues.map(|(queue, _)| Rc::clone(queue))) {
+            let is_cleared = self.connected_brokers().count() < 2
+                || self.surveys.has_cleared(&queue, &self.brokers[index], now);
+            let broker = &mut self.brokers[index];
+            let backlogs = broker.backlogs.iter_mut();
+            let backlogs =
+                backlogs.filter_map(|(name, backlog)| (name.queue == queue).then_some(backlog));
+            if is_cleared {
+                backlogs.for_each(Backlog::accept_unverified);
+            } else if broker.unread_queues.contains(&queue) {
+                let deleted = Vec::from_iter(backlogs.flat_map(Backlog::take_unverified));
+                for batch in self.batches(deleted, now) {
+                    let reason =
+                        "the replies vanished from a broker that their client doesn't read";
+                    self.redeliver(Some(index), batch.messages, 0, reason, now);
+                }
+            }
+        }
+    }
+
+    fn connected_brokers(&self) -> impl Iterator<Item = &BrokerRecord> {
+        let brokers = self.brokers.iter();
+        brokers.filter(|broker| broker.state.is_connected())
+    }
+
     pub(crate) fn needs_survey(&self, now: Time) -> bool {
-        let connected = || {
-            self.brokers
-                .iter()
-                .filter(|broker| broker.state.is_connected())
-        };
-        connected().count() > 1
-            && connected().any(|broker| {
-                broker.queues_in_doubt(&self.config).any(|queue| {
+        self.connected_brokers().count() > 1
+            && self.connected_brokers().any(|broker| {
+                let is_outdated = |queue: &Rc<str>| {
                     self.surveys.results.get(queue).is_none_or(|result| {
                         now >= result.expires_at || broker.known_since > result.taken_at
                     })
-                })
+                };
+                broker.unverified_queues().next().is_some()
+                    || broker.queues_in_doubt(&self.config).any(is_outdated)
             })
     }
 
@@ -97,11 +143,18 @@ impl Router {
                 broker.unread_queues.remove(&queue);
                 continue;
             }
-            // A broker that has only just joined has no readers either, so it takes a stalled backlog too.
+            // A broker that has only just joined has no readers either, so it takes a stalled backlog or a vanished
+            // reply too.
             let is_stalled = broker
                 .stalled_backlogs(&self.config)
                 .any(|name| name.queue == queue);
-            if is_stalled && !read_on.is_empty() && broker.unread_queues.insert(Rc::clone(&queue)) {
+            let has_lost_reply = broker
+                .unverified_queues()
+                .any(|(name, since)| *name == queue && since <= self.surveys.started_at);
+            if (is_stalled || has_lost_reply)
+                && !read_on.is_empty()
+                && broker.unread_queues.insert(Rc::clone(&queue))
+            {
                 self.actions
                     .push(Action::QueueUnread(broker.id, Rc::clone(&queue)));
             }
@@ -123,6 +176,7 @@ impl Router {
         let interval = intervals.max().filter(|_| is_conclusive);
         let result = SurveyResult {
             read_on,
+            missing_on: if is_down { Vec::new() } else { absent_on },
             taken_at: now,
             expires_at: now + interval.unwrap_or_default(),
         };
