@@ -40,7 +40,7 @@ class Fleet {
      */
     async broker({ announcer = 'sidecar', config = [], setup, ...options } = {}) {
         const env = { ...this.env, ...options.env };
-        const port = await freePort();
+        const port = options.port ?? (await freePort());
         const tls = env.IMQ_ANNOUNCER_TLS ? ['--port', '0', '--tls-port', String(port)] : [];
         const module = announcer === 'module' ? 'promoter.so' : null;
         const broker = this.keep(

@@ -1,5 +1,8 @@
 'use strict';
 
+const { randomUUID } = require('node:crypto');
+const { gzipSync } = require('node:zlib');
+
 const { ClusteredRedisQueue } = require('@imqueue/core');
 const { IMQDelay } = require('@imqueue/rpc');
 
@@ -7,11 +10,18 @@ const { RustUDPClusterManager } = require('../../../index.js');
 const { Calculator, CalculatorClient } = require('../../../scripts/workload/calculator.js');
 const { waitForReaders } = require('../../../scripts/workload/index.js');
 const { sleep, waitFor } = require('../../../scripts/workload/wait.js');
+const { freePort } = require('../../helpers/udp.js');
 const { exit, fill, ids, numbers, testFleet } = require('./fleet.js');
 
 const RESEND_AFTER_MS = 3000;
 const READERS = 4;
 const SILENT = { error() {}, info() {}, log() {}, warn() {} };
+
+const optionsFor = manager => ({
+    clusterManagers: [new RustUDPClusterManager({ atLeastOnce: true, logger: SILENT, ...manager })],
+    handleSignals: false,
+    logger: SILENT,
+});
 
 /** Keeps sending calls and jobs, half of them delayed, and counts how often each one runs. */
 async function startTraffic(fleet) {
@@ -19,18 +29,12 @@ async function startTraffic(fleet) {
     const runs = [];
     const calls = [];
     const warn = line => warnings.push(line);
-    const options = () => ({
-        clusterManagers: [
-            new RustUDPClusterManager({
-                atLeastOnce: true,
-                logger: { error: warn, info() {}, log() {}, warn },
-                port: fleet.port,
-                routing: { resendAfter: RESEND_AFTER_MS },
-            }),
-        ],
-        handleSignals: false,
-        logger: SILENT,
-    });
+    const options = () =>
+        optionsFor({
+            logger: { ...SILENT, error: warn, warn },
+            port: fleet.port,
+            routing: { resendAfter: RESEND_AFTER_MS },
+        });
     const run = number => sleep(50, (runs[number] += 1));
     const client = new CalculatorClient(options());
     const sender = new ClusteredRedisQueue('Sender', options());
@@ -73,7 +77,10 @@ testFleet(
         const [vanished, ...brokers] = await fleet.brokers(3);
         const traffic = await startTraffic(fleet);
         const retire = async broker => {
-            expect(await fleet.drain(broker)).toEqual(exit(0));
+            expect(await fleet.drain(broker)).toEqual({
+                code: 0,
+                log: expect.not.stringContaining('nobody reads'),
+            });
             await broker.close();
             await broker.sidecar.logged('cannot be reached');
             expect(broker.sidecar.lines.filter(line => /WARN|ERROR/.test(line))).toEqual([]);
@@ -115,24 +122,45 @@ testFleet('should prefer a target where the queue is read to one with more room'
     expect(await ids(read)).toEqual(numbers(100));
 });
 
+for (const [format, encode] of Object.entries({
+    gzip: packet => gzipSync(packet).toString('latin1'),
+    JSON: packet => packet,
+})) {
+    testFleet(`should split ${format} calls between clients that share no target`, async fleet => {
+        const [source, ...targets] = await fleet.brokers(3);
+        const due = Date.now() + 3_600_000;
+        const calls = targets.map((_, client) =>
+            numbers(50).map(message =>
+                encode(JSON.stringify({ id: randomUUID(), message, from: `C-${client}:client` })),
+            ),
+        );
+
+        for (const [client, target] of targets.entries()) {
+            await target.call('CLIENT', 'SETNAME', `imq:C-${client}:client:reader:pid:1:host:a`);
+        }
+        for (const number of numbers(50)) {
+            for (const packets of calls) {
+                await source.call('LPUSH', 'imq:A', packets[number]);
+                await source.call('ZADD', 'imq:A:delayed', due + number, packets[number]);
+            }
+        }
+        expect(await fleet.drain(source)).toEqual(exit(0));
+        for (const [client, target] of targets.entries()) {
+            expect(await target.call('LRANGE', 'imq:A', 0, -1)).toEqual(calls[client].toReversed());
+            expect(await target.call('ZRANGE', 'imq:A:delayed', 0, -1, 'WITHSCORES')).toEqual(
+                calls[client].flatMap((packet, number) => [packet, String(due + number)]),
+            );
+        }
+    });
+}
+
 testFleet('should keep calls and replies off a broker that their client lacks', async fleet => {
     const [source, lacked] = await fleet.brokers(2);
     const shared = await fleet.broker({ config: ['--maxmemory', '20mb'] });
-    const options = (...brokers) => ({
-        clusterManagers: [
-            new RustUDPClusterManager({
-                atLeastOnce: true,
-                logger: SILENT,
-                ...(brokers.length > 0 ? { brokers } : { port: fleet.port }),
-            }),
-        ],
-        handleSignals: false,
-        logger: SILENT,
-    });
     let hold;
     let release;
-    const service = new Calculator({ ...options(), beforeCall: () => hold });
-    const client = new CalculatorClient(options(source.address, shared.address));
+    const service = new Calculator({ ...optionsFor({ port: fleet.port }), beforeCall: () => hold });
+    const client = new CalculatorClient(optionsFor({ brokers: [source.address, shared.address] }));
     const calls = [];
 
     fleet.keep({ close: () => Promise.all([client.destroy(), service.destroy()]) });
@@ -159,7 +187,62 @@ testFleet('should keep calls and replies off a broker that their client lacks', 
     await waitFor(async () => (await source.call('EXISTS', 'imq:Calculator:delayed')) === 0);
     release();
     await Promise.all(calls);
-    expect(await drained).toEqual(exit(0));
+    expect(await drained).toEqual(exit(0, `${lacked.address}: nobody reads .*:client`));
     // A stock service's `cleanup` would delete any reply there.
     expect(await lacked.call('INFO', 'commandstats')).not.toMatch(/cmdstat_lpush/);
+});
+
+testFleet('should rewrite replies that are deleted on a broker their client lacks', async fleet => {
+    const source = await fleet.broker();
+    const warnings = [];
+    const handlers = [];
+    const service = new Calculator({
+        ...optionsFor({
+            logger: { ...SILENT, warn: line => warnings.push(line) },
+            port: fleet.port,
+        }),
+        beforeCall: () => new Promise(resolve => handlers.push(resolve)),
+    });
+    const port = await freePort();
+    const client = new CalculatorClient(
+        optionsFor({ brokers: [source.address, `127.0.0.1:${port}`] }),
+    );
+    const results = [];
+
+    fleet.keep({ close: () => Promise.all([client.destroy(), service.destroy()]) });
+    await Promise.all([service.start(), client.start()]);
+    for (const number of numbers(10)) {
+        client.double(number).then(
+            result => results.push(result),
+            () => {},
+        );
+    }
+    await waitFor(() => handlers.length === 10);
+
+    // The service has never answered this client on either of the new brokers.
+    const [shared, lacked] = await Promise.all([fleet.broker({ port }), fleet.broker()]);
+
+    await Promise.all([waitForReaders(shared, 2), waitForReaders(lacked, 1)]);
+    expect(await fleet.drain(source)).toEqual(exit(0));
+    await source.close();
+
+    let deleted = 0;
+
+    // One by one, so that the replies spread over the fleet.
+    for (const [index, finish] of handlers.slice().entries()) {
+        finish();
+        await waitFor(async () => {
+            // This is what a stock service's `cleanup` does.
+            for (const key of await lacked.call('KEYS', 'imq:*:client')) {
+                deleted += await lacked.call('DEL', key);
+            }
+            return results.length + deleted > index;
+        });
+    }
+    await waitFor(() => results.length === 10);
+    expect(deleted).toBeGreaterThan(0);
+    expect(handlers).toHaveLength(10);
+    expect(warnings).toContainEqual(
+        expect.stringMatching(`${lacked.address}: nobody reads .*:client`),
+    );
 });

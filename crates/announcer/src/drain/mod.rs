@@ -11,6 +11,7 @@
 //! from the source once its target confirms the write, so a failure can duplicate one batch but
 //! can't lose it.
 
+mod batch;
 mod error;
 mod keys;
 mod list;
@@ -22,7 +23,7 @@ mod target;
 mod turns;
 
 use std::cell::Cell;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::mem;
 use std::process::ExitCode;
 use std::rc::Rc;
@@ -153,6 +154,8 @@ struct Drain {
     checked_at: Instant,
     /// The queue that had the last turn. The next pass starts after this queue.
     last_turn: String,
+    /// The queues that had a reader on the source when the drain began.
+    read_queues: BTreeSet<String>,
 }
 
 impl Drain {
@@ -190,6 +193,7 @@ impl Drain {
             last_arrival: started_at,
             checked_at: started_at,
             last_turn: String::new(),
+            read_queues: BTreeSet::new(),
             options,
         })
     }
@@ -347,6 +351,13 @@ impl Drain {
         let clients = self.source.clients().await?;
         let stats = self.source.write_stats().await?;
         self.plan = Plan::new(keys, clients.as_deref(), &self.options.prefixes, reclaim);
+        if self.leaving_since.is_none() {
+            let readers = clients
+                .into_iter()
+                .flatten()
+                .filter(|client| client.is_reader);
+            self.read_queues = readers.map(|reader| reader.queue).collect();
+        }
         self.scan_time = began.elapsed();
         PROGRESS.set_length(self.moved() + self.plan.messages());
 
@@ -397,6 +408,7 @@ impl Drain {
             warn!("this Redis is still {cause}");
         }
         self.peers.check_all().await;
+        self.peers.warn_of_unread_queues(&self.read_queues);
         if is_drained {
             sleep(REPORT_TIME.min(self.deadline.saturating_duration_since(Instant::now()))).await;
         }

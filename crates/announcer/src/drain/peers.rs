@@ -1,6 +1,6 @@
 //! Keeps track of the other brokers: which brokers exist, which have failed, and how many messages each has received.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,20 +8,23 @@ use backon::ExponentialBackoff;
 use futures_util::future::join_all;
 use imqueue_membership::{Change, Signatures, Transport};
 use imqueue_redis::keys::printable;
-use imqueue_redis::{ConnectionAddr, ConnectionInfo, RedisErrorKind, backoff};
+use imqueue_redis::{ConnectionAddr, ConnectionInfo, ReaderStatus, RedisErrorKind, backoff};
 use imqueue_udp_net::{Level, Listener, ListenerOptions, StartError};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::batch::Batch;
 use super::keys::sender;
 use super::list::ListEntry;
 use super::plan::{Capacity, Fill, choose};
-use super::source::Batch;
-use super::target::{Target, TargetError};
+use super::target::{CHECK_TIMEOUT, Target, TargetError};
 use crate::log;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How long it can take consumers to find a new broker, and us to see them there.
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// Limits the sockets and the memory of a drain in a very large fleet.
 const MAX_CONNECTIONS: usize = 128;
@@ -40,6 +43,13 @@ pub(super) enum WriteOutcome {
     Retry,
     /// No broker can take the batch.
     NoRoom,
+}
+
+/// A target for a batch.
+struct Choice {
+    index: usize,
+    /// Whether every client with a call in the batch can get its reply there.
+    suits_all_callers: bool,
 }
 
 pub(super) struct Peer {
@@ -293,15 +303,43 @@ impl Peers {
         join_all(self.all.iter_mut().map(check)).await;
     }
 
+    fn targets(&self) -> impl Iterator<Item = &Target> {
+        self.all.iter().filter_map(|peer| peer.target.as_ref())
+    }
+
+    /// Names the targets that the readers of these queues are missing. Since the drain steers around them, no sender
+    /// may ever notice.
+    pub(super) fn warn_of_unread_queues(&self, queues: &BTreeSet<String>) {
+        let is_read = |queue: &&String| {
+            self.targets()
+                .any(|target| target.readers.status(queue) == ReaderStatus::Present)
+        };
+        for queue in queues.iter().filter(is_read) {
+            for peer in &self.all {
+                if let Some(target) = &peer.target
+                    && target.opened_at.elapsed() >= SETTLE_TIME
+                    // Without permission for `CLIENT LIST`, we don't even see our own connection.
+                    && target.readers.connections > 0
+                    && target.readers.status(queue) == ReaderStatus::Absent
+                {
+                    log::warn_once(&format!(
+                        "{}: nobody reads {queue} on this broker. Check that its consumers can discover and reach it",
+                        peer.info.addr
+                    ));
+                }
+            }
+        }
+    }
+
     /// The reply queues of the clients that may have calls in this batch, and that only reach some of the targets.
     fn partly_connected_callers(&self, batch: &Batch) -> HashSet<&str> {
-        let targets = || self.all.iter().filter_map(|peer| peer.target.as_ref());
-        let mut queues: HashSet<_> = targets()
+        let mut queues: HashSet<_> = self
+            .targets()
             .flat_map(|target| target.readers.reply_queues())
             .collect();
         queues.retain(|queue| {
-            targets().any(|target| target.has_reader_for(queue))
-                && !targets().all(|target| target.has_reader_for(queue))
+            self.targets().any(|target| target.has_reader_for(queue))
+                && !self.targets().all(|target| target.has_reader_for(queue))
         });
         let suffixes = batch
             .messages
@@ -315,29 +353,62 @@ impl Peers {
         queues
     }
 
-    /// The index of the best target that has room. A sender loses track of a moved message and can't rescue it, so
-    /// brokers where the queue has a reader come first. Best of all are those where the callers can get their replies.
-    fn best_target(&self, key: &str, batch: &Batch, fill: Fill) -> Option<usize> {
+    /// The best target that has room. A sender loses track of a moved message and can't rescue it, so brokers where
+    /// the queue has a reader come first. Best of all are those where the callers can get their replies.
+    fn best_target(&self, key: &str, batch: &Batch, fill: Fill) -> Option<Choice> {
+        let callers: Vec<_> = self.partly_connected_callers(batch).into_iter().collect();
         let best_that_reads = |keys: &[&str]| {
             let candidates = self.capacities().filter(|(index, _)| {
                 let peer = &self.all[*index];
                 let reads_all = |target: &Target| keys.iter().all(|key| target.has_reader_for(key));
                 !peer.refused_keys.contains(key) && peer.target.as_ref().is_some_and(reads_all)
             });
-            choose(candidates, batch.cost(), fill).map(|(index, _)| index)
+            choose(candidates, batch.cost(), fill).map(|(index, _)| Choice {
+                index,
+                suits_all_callers: callers.iter().all(|caller| keys.contains(caller)),
+            })
         };
-        let callers: Vec<_> = self.partly_connected_callers(batch).into_iter().collect();
         best_that_reads(&[&callers[..], &[key]].concat())
             .or_else(|| best_that_reads(&[key]))
             .or_else(|| best_that_reads(&callers))
             .or_else(|| best_that_reads(&[]))
     }
 
-    /// Tries to write a batch to the best broker.
+    /// Tries to write a batch to the best broker, or to several if its callers have none in common.
     pub(super) async fn write(&mut self, key: &str, batch: &Batch, fill: Fill) -> WriteOutcome {
-        let Some(index) = self.best_target(key, batch, fill) else {
-            return WriteOutcome::NoRoom;
-        };
+        match self.best_target(key, batch, fill) {
+            None => WriteOutcome::NoRoom,
+            Some(choice) if choice.suits_all_callers => {
+                self.write_to(choice.index, key, batch, fill).await
+            }
+            Some(_) => self.write_by_sender(key, batch, fill).await,
+        }
+    }
+
+    /// Giving up halfway duplicates the parts that are already written, so a part that fails quickly is retried here.
+    async fn write_by_sender(&mut self, key: &str, batch: &Batch, fill: Fill) -> WriteOutcome {
+        let retry_until = Instant::now() + CHECK_TIMEOUT;
+        let mut parts = batch.split_by_sender();
+        while let Some(part) = parts.last() {
+            let Some(choice) = self.best_target(key, part, fill) else {
+                return WriteOutcome::NoRoom;
+            };
+            match self.write_to(choice.index, key, part, fill).await {
+                WriteOutcome::Written => drop(parts.pop()),
+                outcome if Instant::now() >= retry_until => return outcome,
+                _ => {}
+            }
+        }
+        WriteOutcome::Written
+    }
+
+    async fn write_to(
+        &mut self,
+        index: usize,
+        key: &str,
+        batch: &Batch,
+        fill: Fill,
+    ) -> WriteOutcome {
         let peer = &mut self.all[index];
         let target = peer.target.as_mut().expect("only targets have a capacity");
         let result = match target.check().await {

@@ -9,9 +9,10 @@ use imqueue_redis::{ClientError, Connection, ConnectionInfo, ReaderStatus, Reade
 use redis::{InfoDict, Pipeline, cmd, pipe};
 use thiserror::Error;
 
+use super::batch::Batch;
 use super::keys::KeyType;
 use super::plan::{Capacity, timers};
-use super::source::{Batch, Phase, RESPONSE_TIMEOUT};
+use super::source::{Phase, RESPONSE_TIMEOUT};
 
 /// The timeout for connecting to a target and for a check. A write gets more time, because only giving up on a write
 /// can make duplicates.
@@ -42,6 +43,7 @@ pub(super) struct Target {
     pub(super) capacity: Capacity,
     pub(super) readers: Readers,
     readers_expire_at: Instant,
+    pub(super) opened_at: Instant,
 }
 
 impl Target {
@@ -57,6 +59,7 @@ impl Target {
             capacity: Capacity::default(),
             readers: Readers::default(),
             readers_expire_at: Instant::now(),
+            opened_at: Instant::now(),
         };
         target.check().await?;
         Ok(target)
