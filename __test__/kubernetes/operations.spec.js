@@ -30,7 +30,7 @@ it('drains, and logs it, when all broker pods are deleted', async () => {
     const follower = await namespace.follow(pods[0]);
 
     await workload.expectNoLoss(() => fleet.kubectl('delete', 'pods', ...pods));
-    await follower.logged(/moved/i);
+    await follower.logged(/is empty: \d+ messages were moved/);
 });
 
 it('rotates password and key, and a rollback keeps the new ones', async () => {
