@@ -1,8 +1,5 @@
 'use strict';
 
-const { randomUUID } = require('node:crypto');
-const { gzipSync } = require('node:zlib');
-
 const { ClusteredRedisQueue } = require('@imqueue/core');
 const { IMQDelay } = require('@imqueue/rpc');
 
@@ -121,38 +118,6 @@ testFleet('should prefer a target where the queue is read to one with more room'
     expect(await fleet.drain(source)).toEqual(exit(0));
     expect(await ids(read)).toEqual(numbers(100));
 });
-
-for (const [format, encode] of Object.entries({
-    gzip: packet => gzipSync(packet).toString('latin1'),
-    JSON: packet => packet,
-})) {
-    testFleet(`should split ${format} calls between clients that share no target`, async fleet => {
-        const [source, ...targets] = await fleet.brokers(3);
-        const due = Date.now() + 3_600_000;
-        const calls = targets.map((_, client) =>
-            numbers(50).map(message =>
-                encode(JSON.stringify({ id: randomUUID(), message, from: `C-${client}:client` })),
-            ),
-        );
-
-        for (const [client, target] of targets.entries()) {
-            await target.call('CLIENT', 'SETNAME', `imq:C-${client}:client:reader:pid:1:host:a`);
-        }
-        for (const number of numbers(50)) {
-            for (const packets of calls) {
-                await source.call('LPUSH', 'imq:A', packets[number]);
-                await source.call('ZADD', 'imq:A:delayed', due + number, packets[number]);
-            }
-        }
-        expect(await fleet.drain(source)).toEqual(exit(0));
-        for (const [client, target] of targets.entries()) {
-            expect(await target.call('LRANGE', 'imq:A', 0, -1)).toEqual(calls[client].toReversed());
-            expect(await target.call('ZRANGE', 'imq:A:delayed', 0, -1, 'WITHSCORES')).toEqual(
-                calls[client].flatMap((packet, number) => [packet, String(due + number)]),
-            );
-        }
-    });
-}
 
 testFleet('should keep calls and replies off a broker that their client lacks', async fleet => {
     const [source, lacked] = await fleet.brokers(2);

@@ -81,23 +81,44 @@ exports['one queue: calls leave a broker that the service lacks'] = scenario(
     AT_LEAST_ONCE,
 );
 
+/** Leaves ten calls on a broker that their client lacks. */
+async function strandCalls(world, read, unread) {
+    const client = await world.client(onlyOn(world, read));
+
+    times(10, () => world.call(client));
+    await world.expect('all wait', async () => (await read.call('LLEN', 'imq:Calculator')) === 10);
+    // This is what a drain does.
+    await unread.call(
+        'LPUSH',
+        'imq:Calculator',
+        ...(await read.call('RPOP', 'imq:Calculator', 10)),
+    );
+}
+
 exports['one queue: replies leave a broker that the client lacks'] = scenario(
     async (world, read, unread) => {
-        const client = await world.client(onlyOn(world, read));
-
-        times(10, () => world.call(client));
-        await world.expect(
-            'all wait',
-            async () => (await read.call('LLEN', 'imq:Calculator')) === 10,
-        );
-        // This is what a drain does.
-        await unread.call(
-            'LPUSH',
-            'imq:Calculator',
-            ...(await read.call('RPOP', 'imq:Calculator', 10)),
-        );
+        await strandCalls(world, read, unread);
         await world.service();
         await expectMove(world, unread, ':client');
+    },
+    AT_LEAST_ONCE,
+);
+
+exports['one queue: replies are sent again if a stock cleanup deletes them'] = scenario(
+    async (world, read, unread) => {
+        let runs = 0;
+
+        await strandCalls(world, read, unread);
+        await Promise.all([
+            world.service({ beforeCall: () => (runs += 1) }),
+            world.expect('replies to delete', async () => {
+                const [key] = await unread.call('KEYS', 'imq:*:client');
+
+                return key && unread.call('DEL', key);
+            }),
+        ]);
+        await expectMove(world, unread, ':client');
+        world.check('each runs once', runs === 10);
     },
     AT_LEAST_ONCE,
 );

@@ -1,7 +1,7 @@
 //! Recognizes @imqueue keys and messages. See `__test__/fixtures/keys.json` for examples from every
 //! version of core.
 
-use std::io::{BufReader, Cursor, Read};
+use std::io::{BufReader, Read};
 
 use flate2::read::GzDecoder;
 use imqueue_broker::drain::STAGED_PREFIX;
@@ -50,31 +50,23 @@ impl<'a> Layout<'a> {
 /// Whether an element is a packet, as "Messages in Redis" in docs/protocol.md describes it.
 pub(super) fn is_message(element: &[u8]) -> bool {
     match str::from_utf8(element) {
-        Ok(text) if text.starts_with('\x1f') => is_envelope(gunzip(text)),
+        Ok(text) if text.starts_with('\x1f') => {
+            let bytes: Vec<_> = text.chars().map(|character| character as u8).collect();
+            is_envelope(GzDecoder::new(&*bytes).take(MAX_MESSAGE_BYTES))
+        }
         // Only @imqueue writes `Z` before zstd in base64.
         Ok(text) => text.starts_with("ZKLUv/") || is_envelope(element),
         Err(_) => false,
     }
 }
 
-/// Core stores gzip data as one character per byte.
-fn gunzip(text: &str) -> impl Read {
-    let bytes: Vec<_> = text.chars().map(|character| character as u8).collect();
-    GzDecoder::new(Cursor::new(bytes)).take(MAX_MESSAGE_BYTES)
-}
-
-/// The name of the queue that sent a packet, or `None` if the packet is neither JSON nor gzip.
+/// The name of the queue that sent a packet, or `None` if the packet is compressed.
 pub(super) fn sender(packet: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
     struct Envelope {
         from: String,
     }
-    let envelope: Envelope = match str::from_utf8(packet).ok()? {
-        text if text.starts_with('\x1f') => {
-            serde_json::from_reader(BufReader::new(gunzip(text))).ok()?
-        }
-        text => serde_json::from_str(text).ok()?,
-    };
+    let envelope: Envelope = serde_json::from_slice(packet).ok()?;
     Some(envelope.from)
 }
 

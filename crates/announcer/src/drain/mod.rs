@@ -11,7 +11,6 @@
 //! from the source once its target confirms the write, so a failure can duplicate one batch but
 //! can't lose it.
 
-mod batch;
 mod error;
 mod keys;
 mod list;
@@ -407,6 +406,7 @@ impl Drain {
             };
             warn!("this Redis is still {cause}");
         }
+        self.peers.expire_readers();
         self.peers.check_all().await;
         self.peers.warn_of_unread_queues(&self.read_queues);
         if is_drained {

@@ -13,17 +13,17 @@ use imqueue_udp_net::{Level, Listener, ListenerOptions, StartError};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::batch::Batch;
 use super::keys::sender;
 use super::list::ListEntry;
 use super::plan::{Capacity, Fill, choose};
-use super::target::{CHECK_TIMEOUT, Target, TargetError};
+use super::source::Batch;
+use super::target::{Target, TargetError};
 use crate::log;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long it can take consumers to find a new broker, and us to see them there.
+/// How long it can take consumers to find a new broker.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// Limits the sockets and the memory of a drain in a very large fleet.
@@ -43,13 +43,6 @@ pub(super) enum WriteOutcome {
     Retry,
     /// No broker can take the batch.
     NoRoom,
-}
-
-/// A target for a batch.
-struct Choice {
-    index: usize,
-    /// Whether every client with a call in the batch can get its reply there.
-    suits_all_callers: bool,
 }
 
 pub(super) struct Peer {
@@ -303,6 +296,13 @@ impl Peers {
         join_all(self.all.iter_mut().map(check)).await;
     }
 
+    /// Makes the next check list the readers on all targets at once, so that the lists can be compared.
+    pub(super) fn expire_readers(&mut self) {
+        for target in self.all.iter_mut().filter_map(|peer| peer.target.as_mut()) {
+            target.readers_expire_at = Instant::now();
+        }
+    }
+
     fn targets(&self) -> impl Iterator<Item = &Target> {
         self.all.iter().filter_map(|peer| peer.target.as_ref())
     }
@@ -353,62 +353,29 @@ impl Peers {
         queues
     }
 
-    /// The best target that has room. A sender loses track of a moved message and can't rescue it, so brokers where
-    /// the queue has a reader come first. Best of all are those where the callers can get their replies.
-    fn best_target(&self, key: &str, batch: &Batch, fill: Fill) -> Option<Choice> {
-        let callers: Vec<_> = self.partly_connected_callers(batch).into_iter().collect();
+    /// The index of the best target that has room. A sender loses track of a moved message and can't rescue it, so
+    /// brokers where the queue has a reader come first. Best of all are those where the callers can get their replies.
+    fn best_target(&self, key: &str, batch: &Batch, fill: Fill) -> Option<usize> {
         let best_that_reads = |keys: &[&str]| {
             let candidates = self.capacities().filter(|(index, _)| {
                 let peer = &self.all[*index];
                 let reads_all = |target: &Target| keys.iter().all(|key| target.has_reader_for(key));
                 !peer.refused_keys.contains(key) && peer.target.as_ref().is_some_and(reads_all)
             });
-            choose(candidates, batch.cost(), fill).map(|(index, _)| Choice {
-                index,
-                suits_all_callers: callers.iter().all(|caller| keys.contains(caller)),
-            })
+            choose(candidates, batch.cost(), fill).map(|(index, _)| index)
         };
+        let callers: Vec<_> = self.partly_connected_callers(batch).into_iter().collect();
         best_that_reads(&[&callers[..], &[key]].concat())
             .or_else(|| best_that_reads(&[key]))
             .or_else(|| best_that_reads(&callers))
             .or_else(|| best_that_reads(&[]))
     }
 
-    /// Tries to write a batch to the best broker, or to several if its callers have none in common.
+    /// Tries to write a batch to the best broker.
     pub(super) async fn write(&mut self, key: &str, batch: &Batch, fill: Fill) -> WriteOutcome {
-        match self.best_target(key, batch, fill) {
-            None => WriteOutcome::NoRoom,
-            Some(choice) if choice.suits_all_callers => {
-                self.write_to(choice.index, key, batch, fill).await
-            }
-            Some(_) => self.write_by_sender(key, batch, fill).await,
-        }
-    }
-
-    /// Giving up halfway duplicates the parts that are already written, so a part that fails quickly is retried here.
-    async fn write_by_sender(&mut self, key: &str, batch: &Batch, fill: Fill) -> WriteOutcome {
-        let retry_until = Instant::now() + CHECK_TIMEOUT;
-        let mut parts = batch.split_by_sender();
-        while let Some(part) = parts.last() {
-            let Some(choice) = self.best_target(key, part, fill) else {
-                return WriteOutcome::NoRoom;
-            };
-            match self.write_to(choice.index, key, part, fill).await {
-                WriteOutcome::Written => drop(parts.pop()),
-                outcome if Instant::now() >= retry_until => return outcome,
-                _ => {}
-            }
-        }
-        WriteOutcome::Written
-    }
-
-    async fn write_to(
-        &mut self,
-        index: usize,
-        key: &str,
-        batch: &Batch,
-        fill: Fill,
-    ) -> WriteOutcome {
+        let Some(index) = self.best_target(key, batch, fill) else {
+            return WriteOutcome::NoRoom;
+        };
         let peer = &mut self.all[index];
         let target = peer.target.as_mut().expect("only targets have a capacity");
         let result = match target.check().await {

@@ -12,9 +12,8 @@ use thiserror::Error;
 use tracing::warn;
 use uuid::Uuid;
 
-use super::batch::Batch;
 use super::keys::{KeyType, is_message};
-use super::plan::{Key, Move, Origin};
+use super::plan::{Key, LEASE_OVERHEAD, Move, Origin, batch_cost};
 use crate::log;
 
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,6 +69,35 @@ impl Phase {
             Self::Planning => format!("{run_id}?"),
             Self::Leaving => run_id.to_owned(),
         }
+    }
+}
+
+/// The oldest messages of a staged key, oldest first, or the messages of several leases.
+pub(super) struct Batch {
+    pub(super) key_type: KeyType,
+    pub(super) messages: Vec<Vec<u8>>,
+    /// For delayed messages: when each is due, in ms since 1970.
+    pub(super) scores: Vec<String>,
+    /// The length of the key, including the messages of this batch.
+    pub(super) total: u64,
+    /// For the messages of leases: the key that gets each message on the target.
+    pub(super) destinations: Vec<String>,
+}
+
+impl Batch {
+    pub(super) fn len(&self) -> u64 {
+        self.messages.len() as u64
+    }
+
+    pub(super) fn cost(&self) -> u64 {
+        batch_cost(
+            self.key_type,
+            self.len(),
+            self.messages
+                .iter()
+                .map(|message| message.len() as u64)
+                .sum(),
+        ) + LEASE_OVERHEAD * self.destinations.len() as u64
     }
 }
 

@@ -9,10 +9,9 @@ use imqueue_redis::{ClientError, Connection, ConnectionInfo, ReaderStatus, Reade
 use redis::{InfoDict, Pipeline, cmd, pipe};
 use thiserror::Error;
 
-use super::batch::Batch;
 use super::keys::KeyType;
 use super::plan::{Capacity, timers};
-use super::source::{Phase, RESPONSE_TIMEOUT};
+use super::source::{Batch, Phase, RESPONSE_TIMEOUT};
 
 /// The timeout for connecting to a target and for a check. A write gets more time, because only giving up on a write
 /// can make duplicates.
@@ -42,7 +41,7 @@ pub(super) struct Target {
     /// The memory at the last check, plus the estimated cost of the writes since.
     pub(super) capacity: Capacity,
     pub(super) readers: Readers,
-    readers_expire_at: Instant,
+    pub(super) readers_expire_at: Instant,
     pub(super) opened_at: Instant,
 }
 

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
-use super::batch::Batch;
 use super::error::DrainError;
 use super::peers::WriteOutcome;
 use super::plan::{Key, MAX_LEASE_BATCH_LEN, Move, Origin};
+use super::source::Batch;
 use super::{Drain, Result};
 use crate::log::PROGRESS;
 

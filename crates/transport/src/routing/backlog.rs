@@ -95,8 +95,10 @@ pub(super) struct Backlog {
     pub(super) progress_at: Time,
     /// The messages that may be on their way to a consumer, each with the time at which we saw its pop.
     popped: VecDeque<(Time, Rc<Message>)>,
-    /// Diverted replies that have left the list, and when we noticed. A survey will tell whether their client took
-    /// them or a stock service's `cleanup` deleted them.
+    /// Whether this is the reply queue of a client that is known to read this broker.
+    pub(super) has_known_caller: bool,
+    /// Replies that have left the list, and when we noticed. A survey will tell whether their client took them or a
+    /// stock service's `cleanup` deleted them.
     unverified: VecDeque<(Time, Rc<Message>)>,
     /// When the next poll is due. `None` while a poll is pending.
     pub(super) poll_at: Option<Time>,
@@ -375,7 +377,8 @@ impl Backlog {
             .map(|entry| entry.message);
         // A request stays in the outbox until its reply arrives.
         for message in taken.filter(|message| message.call.is_none()) {
-            match message.is_diverted.get() {
+            let is_to_stranger = message.preferred_broker.is_some() && !self.has_known_caller;
+            match is_to_stranger || message.is_diverted.get() {
                 true => self.unverified.push_back((now, message)),
                 false => self.popped.push_back((now, message)),
             }

@@ -171,7 +171,7 @@ impl Balancer {
         })
     }
 
-    /// For diverted replies: a broker where we've answered their client before. On one that it can't reach, they
+    /// For diverted replies: a broker where we've seen their client. On one that it can't reach, they
     /// would be late, and lost if this process exited before moving them.
     fn next_used_by_caller(
         &mut self,

@@ -94,7 +94,7 @@ pub(super) struct BrokerRecord {
     pub(super) backlogs: BTreeMap<BacklogName, Backlog>,
     /// The queues that have readers, but none on this broker.
     pub(super) unread_queues: BTreeSet<Rc<str>>,
-    /// With an outbox: the reply queues of the clients that we have answered through this Redis.
+    /// With an outbox: the reply queues of the clients that a survey has seen on this Redis.
     pub(super) callers: HashSet<Rc<str>>,
 }
 

@@ -144,16 +144,14 @@ impl Router {
         if self.config.outbox_bytes.is_none() {
             return;
         }
-        let broker = &mut self.brokers[index];
-        let is_home = |reply: &Message| reply.preferred_broker == Some(broker.id);
+        let broker = self.brokers[index].id;
         for reply in messages
             .iter()
             .filter(|message| message.answers.get().is_some())
         {
-            reply.is_diverted.set(!is_home(reply));
-        }
-        if let Some(reply) = messages.first().filter(|reply| is_home(reply)) {
-            broker.note_caller(&reply.key);
+            reply
+                .is_diverted
+                .set(reply.preferred_broker != Some(broker));
         }
     }
 

@@ -40,6 +40,8 @@ impl Router {
         }
         self.locate(index, &batch.messages, now);
         let first = &batch.messages[0];
+        let has_known_caller =
+            first.preferred_broker.is_some() && self.brokers[index].callers.contains(&first.key);
         let backlogs = &mut self.brokers[index].backlogs;
         let mut name = BacklogName {
             queue: Rc::clone(&first.key),
@@ -59,6 +61,7 @@ impl Router {
         if first.delay.is_some() {
             backlog.add_delayed(Rc::clone(first));
         } else {
+            backlog.has_known_caller = has_known_caller;
             backlog.add(&batch.messages, length);
             backlog.release(length, sent_at, now, &self.config, &mut self.outbox);
         }

@@ -4,8 +4,10 @@
 //! every broker who is connected (`tasks/survey.rs`). A queue is *unread* on a broker if it has no reader there, but
 //! has one elsewhere. The balancer then avoids that broker for that queue, and `stranded.rs` moves our messages off it.
 //!
-//! A diverted reply (`open_calls.rs`) triggers a survey too, when it leaves its list. If its queue turns out to be
-//! unread there, a stock service's `cleanup` has deleted the reply, so we write it again.
+//! A reply may not last long enough to stall, because a stock service's `cleanup` deletes the queues of absent clients.
+//! So when a reply leaves its list, it stays *unverified* until a survey shows that its client reads that broker, and
+//! is written again otherwise. That takes one survey for each new client or broker, and one for diverted replies
+//! (`open_calls.rs`).
 //!
 //! Surveys are expensive for Redis. One survey serves all queues, and the more it costs, the longer its result is kept.
 
@@ -17,7 +19,7 @@ use imqueue_redis::{ReaderStatus, Readers};
 
 use super::backlog::Backlog;
 use super::broker_record::BrokerRecord;
-use super::{Action, BrokerId, Router, Time};
+use super::{Action, BrokerId, Presence, Router, Time};
 
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -75,8 +77,9 @@ impl Router {
     fn settle_unverified_replies(&mut self, index: usize, now: Time) {
         let queues = self.brokers[index].unverified_queues();
         for queue in Vec::from_iter(queues.map(|(queue, _)| Rc::clone(queue))) {
-            let is_cleared = self.connected_brokers().count() < 2
-                || self.surveys.has_cleared(&queue, &self.brokers[index], now);
+            let broker = &self.brokers[index];
+            let is_cleared =
+                !self.can_verify(broker, now) || self.surveys.has_cleared(&queue, broker, now);
             let broker = &mut self.brokers[index];
             let backlogs = broker.backlogs.iter_mut();
             let backlogs =
@@ -92,6 +95,14 @@ impl Router {
                 }
             }
         }
+    }
+
+    fn can_verify(&self, broker: &BrokerRecord, now: Time) -> bool {
+        let has_fleet = self.connected_brokers().count() > 1 || now < self.config.discovery_time;
+        // Almost all unverified replies have arrived, so they must not push other messages out of the outbox.
+        let has_room = self.config.outbox_bytes > Some(2 * self.outbox.stats.bytes);
+        // Once a broker is leaving, a client may take its reply and disconnect.
+        has_fleet && has_room && broker.state.presence() == Some(Presence::Up)
     }
 
     fn connected_brokers(&self) -> impl Iterator<Item = &BrokerRecord> {
@@ -119,11 +130,30 @@ impl Router {
         self.surveys
             .results
             .retain(|_, result| now < result.expires_at);
+        self.note_callers(answers);
 
         let brokers = self.brokers.iter();
         let queues = brokers.flat_map(|broker| broker.queues_in_doubt(&self.config));
         for queue in BTreeSet::from_iter(queues.cloned()) {
             self.judge_queue(queue, answers, now);
+        }
+    }
+
+    fn note_callers(&mut self, answers: &[(BrokerId, Readers)]) {
+        for broker in &mut self.brokers {
+            let mut callers = Vec::from_iter(
+                broker
+                    .unverified_queues()
+                    .map(|(queue, _)| Rc::clone(queue)),
+            );
+            // If a broker can't tell, assume the best rather than ask again for every reply.
+            if let Some((_, readers)) = answers.iter().find(|(id, _)| *id == broker.id) {
+                let is_there = |queue: &Rc<str>| readers.status(queue) != ReaderStatus::Absent;
+                callers.extend(readers.reply_queues().map(Rc::from));
+                callers.retain(is_there);
+                broker.callers.retain(is_there);
+            }
+            callers.iter().for_each(|queue| broker.note_caller(queue));
         }
     }
 

@@ -3,6 +3,7 @@
 mod open_calls;
 mod redelivery;
 mod simulation;
+mod survey;
 
 use std::time::Duration;
 
