@@ -191,6 +191,15 @@ impl BrokerRecord {
         backlogs.filter_map(|(name, backlog)| backlog.is_stalled(config).then_some(name))
     }
 
+    pub(super) fn backlogs_of(&mut self, queue: &Rc<str>) -> impl Iterator<Item = &mut Backlog> {
+        let name = |number| BacklogName {
+            queue: Rc::clone(queue),
+            number,
+        };
+        let backlogs = self.backlogs.range_mut(name(0)..=name(u32::MAX));
+        backlogs.map(|(_, backlog)| backlog)
+    }
+
     /// The queues that have unverified replies here, and since when.
     pub(super) fn unverified_queues(&self) -> impl Iterator<Item = (&Rc<str>, Time)> {
         let backlogs = self.backlogs.iter();

@@ -81,12 +81,12 @@ impl Router {
             let is_cleared =
                 !self.can_verify(broker, now) || self.surveys.has_cleared(&queue, broker, now);
             let broker = &mut self.brokers[index];
-            let backlogs = broker.backlogs.iter_mut();
-            let backlogs =
-                backlogs.filter_map(|(name, backlog)| (name.queue == queue).then_some(backlog));
             if is_cleared {
-                backlogs.for_each(Backlog::accept_unverified);
+                broker
+                    .backlogs_of(&queue)
+                    .for_each(Backlog::accept_unverified);
             } else if broker.unread_queues.contains(&queue) {
+                let backlogs = broker.backlogs_of(&queue);
                 let deleted = Vec::from_iter(backlogs.flat_map(Backlog::take_unverified));
                 for batch in self.batches(deleted, now) {
                     let reason =
