@@ -1,5 +1,7 @@
 'use strict';
 
+const { setImmediate } = require('node:timers/promises');
+
 const { sleep, waitForEvent } = require('../../scripts/workload/wait.js');
 const { collect, startListener } = require('./fixture.js');
 
@@ -87,12 +89,17 @@ describe('heartbeats of known brokers', () => {
             await fleet.sender.up(broker);
         }
         await fleet.fence();
+        // An earlier wakeup may have delivered the fence, leaving the fence's own wakeup still to
+        // come. The native thread queues it before reading the next heartbeat, and it then runs
+        // within one full turn of the event loop.
+        await repeatHeartbeats(brokers);
+        await setImmediate();
+        await setImmediate();
         const events = collect(fleet.manager);
         const before = fleet.manager.stats().discovery;
 
         for (let round = 0; round < 100; round += 1) {
-            await Promise.all(brokers.map(broker => fleet.sender.up(broker)));
-            await heard(before.ups + (round + 1) * brokers.length);
+            await repeatHeartbeats(brokers);
         }
 
         const after = fleet.manager.stats().discovery;
@@ -101,10 +108,13 @@ describe('heartbeats of known brokers', () => {
         expect(events).toEqual([]);
     });
 
-    /** Polls the counters. It cannot wait for an event, since there must not be any. */
-    async function heard(ups) {
+    /** Sends heartbeats and polls until they're counted, since there is no event to wait for. */
+    async function repeatHeartbeats(brokers) {
+        const ups = fleet.manager.stats().discovery.ups + brokers.length;
+
+        await Promise.all(brokers.map(broker => fleet.sender.up(broker)));
         while (fleet.manager.stats().discovery.ups < ups) {
-            await new Promise(resolve => setImmediate(resolve));
+            await setImmediate();
         }
     }
 
