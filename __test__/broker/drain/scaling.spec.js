@@ -119,6 +119,31 @@ testFleet('should prefer a target where the queue is read to one with more room'
     expect(await ids(read)).toEqual(numbers(100));
 });
 
+// Comparing an old list with a new one would blame a target for a consumer that has simply exited.
+testFleet('should base its warnings on reader lists from the same moment', async fleet => {
+    const config = ['--slowlog-log-slower-than', '0', '--slowlog-max-len', '10000'];
+    const [source, ...targets] = await fleet.brokers(2, { config });
+
+    await fill(source, 1);
+    const drained = fleet.drain(source);
+
+    await waitFor(() => targets[0].call('EXISTS', 'imq:A'));
+    // Lists are refreshed every two seconds, so targets that join at odd times are out of step.
+    for (let count = 0; count < 2; count += 1) {
+        await sleep(600);
+        targets.push(await fleet.broker({ config }));
+    }
+    expect(await drained).toEqual(exit(0));
+    for (const target of targets) {
+        const entries = await target.call('SLOWLOG', 'GET', 10_000);
+        const commands = entries.map(([, , , words]) => words.join(' ').toUpperCase());
+        // The log is newest first, and each check of a target starts with UNWATCH.
+        const lastCheck = commands.slice(0, commands.indexOf('UNWATCH') + 1);
+
+        expect(lastCheck).toContain('CLIENT LIST');
+    }
+});
+
 testFleet('should keep calls and replies off a broker that their client lacks', async fleet => {
     const [source, lacked] = await fleet.brokers(2);
     const shared = await fleet.broker({ config: ['--maxmemory', '20mb'] });
