@@ -1,5 +1,6 @@
 'use strict';
 
+const { JEST_WORKERS } = require('./__test__/helpers/ports.js');
 const { useOwnTmpdir } = require('./scripts/workload/own-tmpdir.js');
 
 useOwnTmpdir();
@@ -51,8 +52,7 @@ module.exports = {
     ],
     // Specs wait for events, not for time, but some start processes and servers.
     testTimeout: 30_000,
-    // Also with two cores, since specs wait most of the time.
-    maxWorkers: 3,
+    maxWorkers: JEST_WORKERS,
     // A worker writes its coverage when it exits.
     workerGracefulExitTimeout: 10_000,
 };

@@ -7,7 +7,7 @@ const { join } = require('node:path');
 const { Redis } = require('ioredis');
 
 const { findServer } = require('../../lib/testing/find-server.js');
-const { freePort } = require('../../lib/testing/ports.js');
+const { freePort } = require('./ports.js');
 const { monotonicNow, waitFor } = require('../../scripts/workload/wait.js');
 const { LoggedProcess } = require('./logged-process.js');
 

@@ -3,7 +3,7 @@
 const { execFile } = require('node:child_process');
 
 const { startFleet } = require('../../lib/testing/index.js');
-const { freePort } = require('../../lib/testing/ports.js');
+const { freePort } = require('./ports.js');
 const { LoggedProcess } = require('./logged-process.js');
 
 const COMMAND = [process.execPath, require.resolve('../../lib/cli/index.js')];

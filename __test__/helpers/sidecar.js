@@ -3,7 +3,7 @@
 const { once } = require('node:events');
 const { get } = require('node:http');
 
-const { freePort } = require('../../lib/testing/ports.js');
+const { freePort } = require('./ports.js');
 const { modulePath } = require('./broker.js');
 const { LoggedProcess } = require('./logged-process.js');
 

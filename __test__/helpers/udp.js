@@ -4,7 +4,7 @@ const dgram = require('node:dgram');
 const { once } = require('node:events');
 
 const { Announcer } = require('../../index.js');
-const { freePort } = require('../../lib/testing/ports.js');
+const { freePort } = require('./ports.js');
 
 /** Everything a test sends stays on this machine. */
 const LOOPBACK = '127.0.0.1';

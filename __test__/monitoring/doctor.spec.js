@@ -9,7 +9,7 @@ const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
 const { Redis } = require('ioredis');
 
-const { freePort } = require('../../lib/testing/ports.js');
+const { freePort } = require('../helpers/ports.js');
 const { startWorkload, waitForReaders } = require('../../scripts/workload/index.js');
 const { makeCertificates } = require('../helpers/kubernetes/certificates.js');
 const { waitFor } = require('../../scripts/workload/wait.js');

@@ -12,7 +12,7 @@ const { promisify } = require('node:util');
 
 const { SERVERS } = require('../../scripts/other-servers.js');
 const { findServer } = require('../../lib/testing/find-server.js');
-const { freePort } = require('../../lib/testing/ports.js');
+const { freePort } = require('../helpers/ports.js');
 const { startWorkload } = require('../../scripts/workload/index.js');
 const { QUICK_SYNC, replicate } = require('../helpers/replication.js');
 const { waitFor } = require('../../scripts/workload/wait.js');

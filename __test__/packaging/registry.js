@@ -6,7 +6,7 @@ const { join } = require('node:path');
 const { json } = require('node:stream/consumers');
 
 const { name } = require('../../package.json');
-const { freePort } = require('../../lib/testing/ports.js');
+const { freePort } = require('../helpers/ports.js');
 const { ServerProcess } = require('../../lib/testing/server-process.js');
 const { Project } = require('../helpers/project.js');
 

@@ -10,7 +10,7 @@ const { join, resolve } = require('node:path');
 const { createInterface } = require('node:readline');
 
 const { startFleet } = require('../../lib/testing/index.js');
-const { freePort } = require('../../lib/testing/ports.js');
+const { freePort } = require('../helpers/ports.js');
 const { reapOnExit } = require('../../lib/testing/reaper.js');
 const { runNode } = require('../helpers/run-node.js');
 const { coreVersion } = require('../../scripts/workload/imqueue.js');

@@ -10,7 +10,7 @@ const { once } = require('node:events');
  * The range to choose from. Linux uses higher ports for outgoing connections, which could take a
  * port that we have just found free.
  */
-const [MIN_PORT, MAX_PORT] = [10_000, 32_768];
+const PORT_RANGE = { start: 10_000, end: 32_768 };
 
 /**
  * The ports that were handed out. No port is given twice, because its first owner may bind the port
@@ -19,8 +19,8 @@ const [MIN_PORT, MAX_PORT] = [10_000, 32_768];
 const given = new Set();
 
 /** Finds a port that is free for both TCP (on the loopback interface) and UDP. */
-async function freePort() {
-    const { port, release } = await reservePort();
+async function freePort(range = PORT_RANGE) {
+    const { port, release } = await reservePort(range);
 
     await release();
     return port;
@@ -32,9 +32,9 @@ async function freePort() {
  *
  * @returns {Promise<{ port: number, release(): Promise<void> }>}
  */
-async function reservePort() {
+async function reservePort({ start, end } = PORT_RANGE) {
     for (;;) {
-        const port = randomInt(MIN_PORT, MAX_PORT);
+        const port = randomInt(start, end);
 
         if (given.has(port)) {
             continue;
@@ -66,4 +66,4 @@ async function close(socket) {
     await once(socket, 'close');
 }
 
-module.exports = { freePort, reservePort };
+module.exports = { PORT_RANGE, freePort, reservePort };

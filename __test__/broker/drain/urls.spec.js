@@ -4,7 +4,7 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freePort } = require('../../../lib/testing/ports.js');
+const { freePort } = require('../../helpers/ports.js');
 const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
 const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');
 const { allIds, exit, fill, ids, numbers, testFleet } = require('./fleet.js');

@@ -5,7 +5,7 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freePort } = require('../../../lib/testing/ports.js');
+const { freePort } = require('../../helpers/ports.js');
 const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
 const { monotonicNow, sleep, waitFor } = require('../../../scripts/workload/wait.js');
 const { createFixture } = require('../fixture.js');

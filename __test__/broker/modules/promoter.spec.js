@@ -6,6 +6,7 @@ const { join } = require('node:path');
 
 const { monotonicNow, sleep } = require('../../../scripts/workload/wait.js');
 const { modulePath, replicaOf } = require('../../helpers/broker.js');
+const { freePort } = require('../../helpers/ports.js');
 const { sign } = require('../../helpers/signature.js');
 const { AT_ONCE_MS, createFixture } = require('../fixture.js');
 const { describeServers } = require('../servers.js');
@@ -94,7 +95,7 @@ describeServers('the module promoter', server => {
     it('should announce a changed port', async () => {
         const broker = await fixture.redis({ env: { REDIS_BROADCAST_INTERVAL: '600' } });
         await fixture.recorder.up({ address: broker.address });
-        const other = broker.port === 65_535 ? 65_534 : broker.port + 1;
+        const other = await freePort();
         const since = monotonicNow();
         await broker.call('CONFIG', 'SET', 'port', String(other));
 

@@ -4,7 +4,7 @@ const { once } = require('node:events');
 const { connect } = require('node:net');
 const { pipeline } = require('node:stream');
 
-const { freePort } = require('../../../lib/testing/ports.js');
+const { freePort } = require('../../helpers/ports.js');
 const { monotonicNow, sleep, waitFor } = require('../../../scripts/workload/wait.js');
 const { replicaOf } = require('../../helpers/broker.js');
 const { startFakeTcpServer } = require('../../helpers/fake-tcp-server.js');

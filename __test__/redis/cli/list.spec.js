@@ -1,6 +1,6 @@
 'use strict';
 
-const { freePort } = require('../../../lib/testing/ports.js');
+const { freePort } = require('../../helpers/ports.js');
 const { RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
 const { TcpProxy } = require('../../helpers/tcp-proxy.js');
 

@@ -6,7 +6,7 @@ const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freePort } = require('../../../lib/testing/ports.js');
+const { freePort } = require('../../helpers/ports.js');
 const { runCli, withFleet } = require('../../helpers/cli.js');
 const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
 const { runNode } = require('../../helpers/run-node.js');

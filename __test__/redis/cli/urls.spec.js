@@ -7,7 +7,7 @@ const { join } = require('node:path');
 const { createServer } = require('node:tls');
 
 const { encode } = require('../../../lib/queue/packet.js');
-const { freePort } = require('../../../lib/testing/ports.js');
+const { freePort } = require('../../helpers/ports.js');
 const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
 const { waitFor } = require('../../../scripts/workload/wait.js');
 const { RunningCli, runCli, withFleet } = require('../../helpers/cli.js');

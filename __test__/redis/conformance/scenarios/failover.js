@@ -3,7 +3,7 @@
 // A primary and replica swapping roles, and servers that can't act as a primary. See
 // __test__/network/dns.spec.js for a name that moves.
 
-const { freePort } = require('../../../../lib/testing/ports.js');
+const { freePort } = require('../../../helpers/ports.js');
 const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
 const { QUICK_SYNC, failOver, replicate } = require('../../../helpers/replication.js');
 const { TcpProxy } = require('../../../helpers/tcp-proxy.js');

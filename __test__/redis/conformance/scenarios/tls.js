@@ -8,7 +8,7 @@ const { mkdtempSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freePort } = require('../../../../lib/testing/ports.js');
+const { freePort } = require('../../../helpers/ports.js');
 const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
 const { makeCertificates } = require('../../../helpers/kubernetes/certificates.js');
 

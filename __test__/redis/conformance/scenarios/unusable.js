@@ -2,7 +2,7 @@
 
 // A broker is announced, but cannot be used.
 
-const { freePort } = require('../../../../lib/testing/ports.js');
+const { freePort } = require('../../../helpers/ports.js');
 const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
 
 const fake = reply => async world => {
