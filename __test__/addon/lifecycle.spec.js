@@ -180,12 +180,10 @@ describe('the end of a process under a flood of announcements', () => {
                 }
                 if (adds > 1000) {
                     manager.destroy();
-                    setImmediate(() => {
-                        console.log(caught.length, new Set(caught).size);
-                        process.exit();
-                    });
                 }
             });
+            // Each exception interrupts the tick queue, so a batch of them can outlast a setImmediate.
+            process.on('exit', () => console.log(caught.length, new Set(caught).size));
         `);
         expect([code, stdout]).toEqual([0, '100 1\n']);
     });
