@@ -75,8 +75,8 @@ report() {
     [[ ! -f $results/failures ]] || cat "$results/failures"
     printf '\n##### all checks\n'
     cat "$results/summary"
-    # Often only the end of a log is kept, so name the failed tests once more.
-    [[ ! -f $results/failures ]] || grep -aE -A 3 '^  ● |^---- .* stdout ----$' "$results/failures" | head -n 40
+    # Often only the end of a log is kept, so repeat the failed tests and what they received.
+    [[ ! -f $results/failures ]] || grep -aE -A 14 '^  ● |^---- .* stdout ----$' "$results/failures" | grep -a . | head -n 60
     awk -v wall="$SECONDS" '
         { passed += $1; failed += $2; cpu += $3 }
         END {
