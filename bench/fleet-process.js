@@ -1,6 +1,6 @@
 'use strict';
 
-// Runs some of the managers of fleet.js, and answers its commands.
+// Runs a share of the managers for fleet.js, and responds to its commands.
 
 const { Calculator, CalculatorClient } = require('../scripts/workload/calculator.js');
 const { serveCommands } = require('../scripts/workload/command-process.js');

@@ -1,6 +1,6 @@
 'use strict';
 
-// A service or the client of latency.js.
+// A service or client process, started by latency.js.
 
 const { Calculator, CalculatorClient } = require('../scripts/workload/calculator.js');
 const { serveCommands } = require('../scripts/workload/command-process.js');

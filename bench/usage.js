@@ -1,6 +1,6 @@
 'use strict';
 
-// What processes and brokers use: CPU time and commands.
+// Measures process CPU time and counts Redis commands.
 
 const { readFileSync, readdirSync } = require('node:fs');
 

@@ -1,6 +1,6 @@
 'use strict';
 
-// Writes the examples of the tests to fuzz/corpus, for scripts/fuzz.sh to start with.
+// Seeds fuzz/corpus with the test examples, for scripts/fuzz.sh.
 
 const { mkdirSync, writeFileSync } = require('node:fs');
 const { join } = require('node:path');

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Runs the Rust tests of the crates under AddressSanitizer, leaks included:
+# Runs the crates' tests under AddressSanitizer, with leak detection:
 #
-#     scripts/asan.sh [ARGUMENT OF cargo test...]
+#     scripts/asan.sh [CARGO_TEST_ARGS...]
 #
-# Linux only. Builds into its own folder, since it uses other flags.
+# Linux only. Builds into its own folder, since it uses different flags.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -1,12 +1,12 @@
 'use strict';
 
-// Builds the files of a release for one system:
+// Builds the release artifacts for one target:
 //
 //     node scripts/build-release.js addon x86_64-unknown-linux-gnu
 //     node scripts/build-release.js broker x86_64-unknown-linux-musl
 //
-// Without a system, it builds for this machine. For Linux, it links with zig, which it installs
-// from PyPI. So the files run with glibc 2.17 or newer, which all Linux systems since 2014 have.
+// The target defaults to this machine. Linux builds are linked with zig (installed from PyPI), so
+// they run on glibc 2.17 or newer, which all Linux systems have had since 2014.
 
 const { execFileSync } = require('node:child_process');
 const { copyFileSync, existsSync, mkdirSync } = require('node:fs');

@@ -4,7 +4,7 @@
 #     bash scripts/like-macos.sh npx jest addon
 #
 # - The loopback interface has only 127.0.0.1 and ::1. On Linux, it has all of 127.0.0.0/8.
-# - The path of the temporary folder leads through a symbolic link.
+# - The temporary directory's path contains a symbolic link.
 #
 # The command runs in its own network namespace, so it can't download anything. Requires root.
 set -euo pipefail

@@ -5,9 +5,9 @@
 //
 //   npm run test:rust                             unoptimized: all but the long tests, and 8 seeds
 //   npm run test:simulation                       optimized: the long tests, and 50 seeds
-//   npm run test:simulation -- 1-1000             the long tests are left out, and these seeds run
+//   npm run test:simulation -- 1-1000             runs these seeds and skips the long tests
 //   npm run test:simulation -- 1-1000 --overlap   the faults overlap
-//   npm run test:simulation -- 417 --trace        prints each event and each command of Redis
+//   npm run test:simulation -- 417 --trace        prints every event and Redis command
 //
 // crates/transport/src/simulation/mod.rs explains the simulation.
 

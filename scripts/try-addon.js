@@ -5,8 +5,9 @@
 //
 //     node scripts/try-addon.js 127.0.0.1:6379
 //
-// The argument is a Redis without a password. IMQ_CORE_DIR may name a folder with another core and rpc.
-// The trials cover the code that differs between platforms: TCP, UDP, the resolver, and the ciphers.
+// The argument is the address of a Redis server with no password. Set IMQ_CORE_DIR to use a
+// different core and rpc. The checks cover the code that differs between platforms: TCP, UDP, the
+// resolver, and the ciphers.
 
 const assert = require('node:assert/strict');
 const { X509Certificate } = require('node:crypto');

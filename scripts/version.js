@@ -1,6 +1,6 @@
 'use strict';
 
-// Keeps the version equal in all files that have one:
+// Keeps the version in sync across all files that contain it:
 //
 //     node scripts/version.js 0.1.0-rc.1        # sets it everywhere
 //     node scripts/version.js --check [TAG]     # prints it, and fails if a file or the tag differs

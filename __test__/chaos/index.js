@@ -1,7 +1,7 @@
 'use strict';
 
-// `npm run test:chaos`: makes rpc calls during random faults, and checks docs/guarantees.md.
-// A seed repeats the faults and the calls, but not the timing of the machine.
+// `npm run test:chaos`: makes rpc calls during random faults, and checks docs/guarantees.md. A seed
+// reproduces the faults and the calls, but not their exact timing.
 
 const { fork } = require('node:child_process');
 const { once } = require('node:events');

@@ -1,7 +1,7 @@
 'use strict';
 
-// The promise of `skipLateCalls`, with three processes on three brokers. `bench -- overload` has
-// longer runs, and core as the control.
+// Tests the `skipLateCalls` guarantee with three processes on three brokers. `bench -- overload`
+// runs longer and uses core as the control.
 
 const { RECOMMENDED, runOverload } = require('../../scripts/workload/overload.js');
 

@@ -1,5 +1,5 @@
-//! Gives random bytes to the parser for Redis replies. The parser must not panic, must keep its limits, and must
-//! return the same replies however the bytes are split into reads.
+//! Feeds random bytes to the Redis reply parser. It must not panic, must stay within its limits,
+//! and must return the same replies however the bytes are split into reads.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-// The types that the files of lib/ share with each other and with the addon.
+// Types shared within lib/ and with the addon.
 
 import type { CircuitCause, SendError } from '../../index.js';
 import type { Source } from '../queue/late-calls.js';

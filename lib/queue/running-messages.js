@@ -3,7 +3,7 @@
 
 /**
  * A handler that has timed out may still reply, so its message is remembered. This limits the
- * memory for handlers that never end.
+ * memory used by handlers that never finish.
  */
 const MAX_TIMED_OUT = 10_000;
 

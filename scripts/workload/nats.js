@@ -1,7 +1,7 @@
 'use strict';
 
-// Carries the messages of rpc over NATS, as a yardstick for `bench -- calls`. NATS pushes each message
-// to a subscriber, and stores none. So this shows how fast rpc can be if its transport promises nothing.
+// Carries rpc messages over NATS, as a yardstick for `bench -- calls`. NATS pushes each message to
+// a subscriber without storing it, so this shows how fast rpc can be with no delivery guarantees.
 
 const { randomUUID } = require('node:crypto');
 

@@ -1,8 +1,8 @@
 'use strict';
 
 /**
- * What these brokers have been asked since their start, in sum. `commands` includes those that
- * scripts run. `roundTrips` counts the reads of Redis from its sockets, so a pipeline counts once.
+ * Totals the requests to these brokers since they started. `commands` includes those run by
+ * scripts. `roundTrips` counts Redis's socket reads, so a pipeline counts once.
  */
 async function countRequests(brokers) {
     const infos = await Promise.all(brokers.map(broker => broker.call('INFO', 'stats')));

@@ -1,4 +1,4 @@
-// Compiled, never run. Correct code of services must compile, and wrong code must not.
+// Compiled, never run. Valid usage must type-check, and invalid usage must not.
 
 import IMQ from '@imqueue/core';
 import {
@@ -23,18 +23,18 @@ async function announce(): Promise<string> {
 }
 export { announce };
 
-// @ts-expect-error an address has a port
+// @ts-expect-error `port` is required
 new Announcer({ host: '10.0.0.1' });
-// @ts-expect-error there is nothing to announce
+// @ts-expect-error the options are required
 new Announcer();
 // @ts-expect-error there is no such transport
 new Announcer({ ...options, transport: 'quic' });
-// @ts-expect-error a transport is a string of its own type
+// @ts-expect-error transport names are lowercase
 const transport: ClusterTransport = 'TLS';
 export { transport };
 
 IMQ.create('service', clusterOptions());
 IMQ.create('service', { ...clusterOptions({ atLeastOnce: true }, process.env), prefix: 'imq' });
 IMQ.create('service', clusterOptions({}, { DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER: 'a:1' }));
-// @ts-expect-error an environment has strings
+// @ts-expect-error environment variables must be strings
 clusterOptions({}, { DISABLE_CLUSTER_MANAGER: 1 });

@@ -1,4 +1,4 @@
-// Compiled, never run. Correct code of services must compile, and wrong code must not.
+// Compiled, never run. Valid usage must type-check, and invalid usage must not.
 
 import IMQ, { ClusteredRedisQueue, type ILogger, type IMQOptions } from '@imqueue/core';
 import {
@@ -15,7 +15,7 @@ import {
 
 declare const logger: ILogger;
 
-/** As pino declares its log functions. */
+/** The signature of pino's log methods. */
 interface LogFn {
     <T extends object>(obj: T, msg?: string, ...args: unknown[]): void;
     (obj: unknown, msg?: string, ...args: unknown[]): void;
@@ -23,7 +23,7 @@ interface LogFn {
 }
 declare const pino: { info: LogFn; warn: LogFn; error: LogFn };
 
-// A manager is what `clusterManagers` takes.
+// Core's `clusterManagers` option accepts our manager.
 const options: Partial<IMQOptions> = {
     clusterManagers: [new RustUDPClusterManager(), new UDPClusterManager({ port: 63001 })],
 };
@@ -40,15 +40,15 @@ const full: RustUDPClusterManagerOptions = {
 };
 new RustUDPClusterManager(full);
 new RustUDPClusterManager({ name: 'imq-broker', maxBrokers: 16, relay: false });
-// @ts-expect-error a port is a number
+// @ts-expect-error `port` must be a number
 new RustUDPClusterManager({ port: '63000' });
 // @ts-expect-error there is no such option
 new RustUDPClusterManager({ ports: 63000 });
-// @ts-expect-error a logger has three functions
+// @ts-expect-error a logger needs `info`, `warn` and `error`
 new RustUDPClusterManager({ logger: { log() {} } });
 new RustUDPClusterManager({ logger: console });
 new RustUDPClusterManager({ logger: pino });
-// @ts-expect-error a name is a string
+// @ts-expect-error `name` can't be a number
 new RustUDPClusterManager({ name: 7 });
 
 // Members.
@@ -68,13 +68,13 @@ const seen: number | undefined = info?.lastSeen;
 const stats: ClusterStats = manager.stats();
 const count: number = stats.discovery.rejected.interval + stats.outbox.evicted;
 export { any, chained, count, destroyed, each, listening, removed, removedToo, seen };
-// @ts-expect-error it is read only
+// @ts-expect-error read-only property
 manager.listening = true;
-// @ts-expect-error it is read only
+// @ts-expect-error read-only property
 manager.servers = [];
-// @ts-expect-error a cluster has functions
+// @ts-expect-error the `ICluster` methods are missing
 manager.init({});
-// @ts-expect-error it is protected, as in the original
+// @ts-expect-error protected, as in core
 void manager.clusters;
 
 // Events.

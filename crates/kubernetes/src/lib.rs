@@ -19,9 +19,10 @@
 //!
 //! # Which pods
 //!
-//! A pod counts if it has an address and has not finished. That includes a pod that is shutting down, whose service
-//! still works, and a pod that is not yet `Running`, whose service may already listen. An address that several pods
-//! share is reported once. A dual-stack pod has two addresses.
+//! A pod counts if it has an address and has not finished. That includes a pod that is shutting
+//! down, whose service still works, and a pod that is not yet `Running`, whose service may already
+//! be listening. An address that several pods share is reported once. A dual-stack pod has two
+//! addresses.
 //!
 //! # When the API fails
 //!

@@ -1,4 +1,4 @@
-//! Tests each fleet rule of `docs/protocol.md`.
+//! Tests each fleet rule in `docs/protocol.md`.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};

@@ -1,7 +1,8 @@
 //! How commands and events cross between the user's thread and the transport's thread.
 //!
-//! Waking a thread costs more than a message does. So mail is collected during one *turn* of the user's event loop,
-//! and the transport's thread takes the whole turn at once. The messages of one turn become one batch.
+//! Waking a thread costs more than a message does. So mail is collected during one *turn* of the
+//! user's event loop, and the transport's thread takes the whole turn at once. Messages sent in the
+//! same turn form one batch.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize};

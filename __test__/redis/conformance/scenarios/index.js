@@ -4,12 +4,12 @@
  * @typedef {object} Scenario
  * @property {(world: import('../world.js').World, ...brokers: object[]) => Promise<void>} run
  * @property {number} [brokers] - how many the fleet starts with; 2 by default
- * @property {string[]} [args] - of each Redis
- * @property {object} [manager] - options of the manager
+ * @property {string[]} [args] - arguments for each Redis server
+ * @property {object} [manager] - manager options
  * @property {Record<string, string>} [env] - environment variables
  * @property {number} [inFlight] - how many messages may be lost with a connection; none by default
  * @property {number} [settleTimeout] - how many ms to wait for the last message
- * @property {string} [beforeCore] - it expects what core refuses from this version on
+ * @property {string} [beforeCore] - only run on core versions older than this
  * @property {boolean} [control] - false if core's manager has nothing to compare
  */
 

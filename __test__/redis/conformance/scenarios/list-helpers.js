@@ -1,6 +1,6 @@
 'use strict';
 
-/** From now on, the queues of this world use a manager with only this list. */
+/** Makes this world's new queues use a manager with only the listed brokers. */
 function useList(world, brokers, options) {
     const manager = world.createManager({ brokers, port: undefined, ...options });
 

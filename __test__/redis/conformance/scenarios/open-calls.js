@@ -1,7 +1,8 @@
 'use strict';
 
 // An rpc client keeps each request until its reply arrives, or until its `callTimeout` has passed.
-// The simulation has the cases that take minutes, and __test__/broker/drain/under-load.spec.js those with a drain.
+// The simulation covers the cases that take minutes, and __test__/broker/drain/under-load.spec.js
+// covers drains.
 
 const { leases, scenario, times } = require('./lease-helpers.js');
 

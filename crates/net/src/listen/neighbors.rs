@@ -1,4 +1,4 @@
-//! Whether other processes listen on a port.
+//! Detects whether other processes are listening on a port.
 //!
 //! If the system cannot tell, [`others_listen`] returns true: copies that nobody needs cost little, but a process
 //! that misses heartbeats loses brokers.

@@ -1,4 +1,4 @@
-//! Receives the datagrams of a port, and detects gaps in which heartbeats may have been lost.
+//! Receives datagrams on a port, and detects gaps in which heartbeats may have been lost.
 
 use std::future;
 use std::io;

@@ -1,4 +1,4 @@
-//! What a handler and its reply do to a lease.
+//! Lease transitions triggered by a handler and its reply.
 //!
 //! A message is normally acknowledged once its handler has finished and a broker has confirmed each
 //! of its replies. If the process dies before then, the message runs again. There are a few

@@ -3,9 +3,10 @@
 //! Signals are handled in JavaScript (see `lib/native/process-end.js`). The transport sees at most
 //! two events:
 //!
-//! - **The stop.** `stop()` or `destroy()` of a queue closes its reader ([`LeaseTable::close_reader`]). Messages that
-//!   no handler has started are requeued. Running handlers continue, and their leases are still renewed. `handlers.rs`
-//!   decides about each handler that ends. From now on, the consumer's heartbeat says "stopped".
+//! - **The stop.** Calling `stop()` or `destroy()` on a queue closes its reader
+//!   ([`LeaseTable::close_reader`]). Messages that no handler has started are requeued. Running
+//!   handlers continue, and their leases are still renewed. `handlers.rs` decides what happens when
+//!   each one finishes. From then on, the consumer's heartbeat says "stopped".
 //! - **The exit.** `shut_down` in `worker/requests.rs` calls [`LeaseTable::abandon_handlers`], waits for the last
 //!   replies, and calls [`LeaseTable::close`].
 //!

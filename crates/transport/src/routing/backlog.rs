@@ -1,8 +1,8 @@
-//! Finds out which of our messages the consumers have taken, so that the outbox can discard their copies. A *backlog*
-//! holds our messages that may still be in one list of one broker.
+//! Finds out which of our messages the consumers have taken, so that the outbox can discard their
+//! copies. A *backlog* holds our messages that may still be in a given list on one broker.
 //!
-//! Consumers do not tell us what they take, so we poll the list. A list is first in, first out. If the list has the
-//! length L, only our last L messages can still be there.
+//! Consumers do not tell us what they take, so we poll the list. Lists are FIFO, so if the length
+//! is L, only our last L messages can still be there.
 //!
 //! That rule says little if other senders share a long list. Then each poll also locates our newest message, the
 //! *marker*. By the next poll, all older messages have moved as far as the marker has. Another sender's message would
@@ -16,8 +16,8 @@
 //! A poll searches only the two ends of a list (`poll_depth`). While the marker is in the middle of a longer list, only
 //! the length can release a message.
 //!
-//! Delayed messages wait in a sorted set, and enter the list in the order of their due dates. So delayed messages
-//! need a backlog of their own.
+//! Delayed messages wait in a sorted set, and enter the list as they come due, so they need their
+//! own backlog.
 
 use std::collections::VecDeque;
 use std::rc::Rc;

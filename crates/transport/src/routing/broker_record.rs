@@ -1,4 +1,4 @@
-//! What the router records about one broker. The connections of the broker are in `broker/`.
+//! What the router records about one broker. Its connections are in `broker/`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::rc::Rc;

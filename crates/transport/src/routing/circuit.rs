@@ -1,4 +1,4 @@
-//! The circuit breaker of one broker (Nygard, "Release It!").
+//! A per-broker circuit breaker (Nygard, "Release It!").
 
 use std::time::Duration;
 

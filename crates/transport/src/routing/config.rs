@@ -1,4 +1,4 @@
-//! The timings and limits of routing, each with the reason for its default.
+//! Routing timings and limits, each with the reason for its default.
 //!
 //! Users can set the timings that [`Config::timing`] names. `lib.rs` lists the retry delays of the other parts.
 

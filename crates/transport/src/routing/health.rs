@@ -1,26 +1,27 @@
 //! Judges the health of a broker. [`HealthMonitor::health`] is the only function that does so.
 //!
-//! A broker is judged by the oldest request that the broker has not answered, in two ways:
+//! A broker is judged by its oldest unanswered request, in two ways:
 //!
-//! - *Silence* is the time for which that request has made no progress. A large request is not silent while its
-//!   bytes flow.
-//! - *Lag* compares the broker with the rest of the fleet. If a request from 100 ms has its reply, a broker that
-//!   still owes the reply to a request from 70 ms lags by 30 ms. So a slow network counts against no broker.
+//! - *Silence* is how long that request has gone without progress. A large request isn't silent
+//!   while its bytes are still being transferred.
+//! - *Lag* compares the broker with the rest of the fleet. If a request sent at 100 ms has been
+//!   answered, a broker that has yet to answer one sent at 70 ms lags by 30 ms. This way, a slow
+//!   network doesn't count against any broker.
 //!
-//! The longer a broker fails to reply, the more the transport does about that. `failures.rs` and `redelivery.rs` have
-//! the exact consequences.
+//! The longer a broker fails to reply, the further the transport escalates. See `failures.rs` and
+//! `redelivery.rs` for details.
 //!
 //! | the broker | by default after | main consequence |
 //! | --- | --- | --- |
 //! | lags | a lag of 10 ms | The balancer prefers other brokers |
 //! | is slow | 300 ms plus a round trip, if another broker has answered a later request | The circuit breaker opens |
-//! | is suspect | a silence of 300 ms plus a round trip, which counts up to 1 s | The broker gets no redeliveries, and new messages only as the last resort |
-//! | is hung | a silence of 1 s plus a round trip | `stats()` says `hung`. With `atLeastOnce`, the messages go to another broker, if one works |
-//! | has missed its ping | a silence of 2 s, of a PING or any other request | The broker is dropped, if its heartbeats have stopped or have said `down` |
-//! | has timed out | a silence of 5 s | Without `atLeastOnce`, senders get `ERR_OUTCOME_UNKNOWN`. A new connection may replace the writer |
+//! | is suspect | 300 ms of silence plus a round trip (capped at 1 s) | The broker gets no redeliveries, and new messages only as a last resort |
+//! | is hung | 1 s of silence plus a round trip | `stats()` says `hung`. With `atLeastOnce`, the messages go to another broker, if one works |
+//! | has missed its ping | 2 s of silence on a PING or any other request | The broker is dropped if its heartbeats have stopped or have said `down` |
+//! | has timed out | 5 s of silence | Without `atLeastOnce`, senders get `ERR_OUTCOME_UNKNOWN`. A new connection may replace the writer |
 //!
-//! A single wait, such as that of `start()`, may have its own limit for the silence. Such a limit ends only that wait,
-//! and changes nothing about the broker.
+//! An individual wait, such as the one in `start()`, may have its own silence timeout. That timeout
+//! only ends the wait, and doesn't affect the broker's state.
 
 use std::time::Duration;
 

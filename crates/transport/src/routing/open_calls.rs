@@ -1,22 +1,23 @@
 //! Keeps an rpc call safe until its reply has arrived, even if a broker and a service die together.
 //!
-//! A request stays in the outbox until it is answered, or until its `callTimeout` has passed. A service replies
-//! on the broker of the request. So the request, its lease and its reply share one Redis, and the loss of that
-//! Redis affects only the calls that were written there.
+//! A request stays in the outbox until it is answered, or until its `callTimeout` has passed. A
+//! service replies on the broker that the request came from, so the request, its lease and its
+//! reply share one Redis. Losing it affects only the calls that were written there.
 //!
-//! | event | the calls of that Redis | the calls that a drain may have moved |
+//! | event | calls on that Redis | calls that a drain may have moved |
 //! | --- | --- | --- |
 //! | Another Redis replies at its address | are sent again | are sent again |
 //! | No reply could be read from it for `resend_after` | are sent again | are sent again |
 //! | A drain runs on it | may have moved | |
-//! | It ends after a successful drain | are left alone | are left alone |
+//! | It exits after a successful drain | are left alone | are left alone |
 //!
-//! If the broker of a request does not work, the service *diverts* the reply to another broker. The client cannot
-//! know that. So the service then keeps the lease of the request until the client has taken the reply. If the client
-//! can't reach the broker that has a reply, the service moves or rewrites it (`survey.rs`).
+//! If the request's broker is unavailable, the service *diverts* the reply to another one. The
+//! client can't know this, so the service holds the request's lease until the client has taken the
+//! reply. If the client can't reach the broker that has a reply, the service moves or rewrites it
+//! (`survey.rs`).
 //!
-//! A request that still waits in its queue is also covered by `redelivery.rs`, which acts sooner. One that is
-//! scheduled for later is left to `unlocated.rs`.
+//! A request that is still waiting in its queue is also covered by `redelivery.rs`, which acts
+//! sooner. One that is scheduled for later is left to `unlocated.rs`.
 
 use std::collections::{BTreeMap, HashSet};
 use std::rc::Rc;

@@ -1,8 +1,8 @@
-//! The outbox holds the copies of the messages that may have to be redelivered.
+//! The outbox holds copies of messages that may have to be redelivered.
 //!
-//! Above its limit, the outbox evicts the oldest copies. An evicted message is still delivered, unless its broker
-//! is lost. Large copies are evicted first: a few large messages must not cost thousands of small calls their
-//! protection.
+//! When the outbox exceeds its limit, it evicts the oldest copies. An evicted message is still
+//! delivered, unless its broker is lost. Large copies are evicted first: a few large messages must
+//! not cost thousands of small calls their protection.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;

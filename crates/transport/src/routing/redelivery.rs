@@ -1,6 +1,6 @@
-//! At-least-once delivery, with the option `atLeastOnce`. The router keeps a copy of each message until a consumer has
-//! taken the message, and writes the copy to another broker if the first is lost. This is "upstream backup" (Hwang et
-//! al., ICDE 2005).
+//! At-least-once delivery, enabled by the `atLeastOnce` option. The router keeps a copy of each
+//! message until a consumer has taken it, and writes the copy to another broker if the first is
+//! lost. This is "upstream backup" (Hwang et al., ICDE 2005).
 //!
 //! ```text
 //! send ──▶ write ── confirmed ──▶ backlog of its broker ── taken ──▶ done

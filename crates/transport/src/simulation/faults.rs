@@ -1,4 +1,4 @@
-//! How each fault happens, and by how much it may delay a quick message.
+//! Injects faults, and defines how long each one may delay a message with a fast handler.
 
 use std::rc::Rc;
 use std::time::Duration;

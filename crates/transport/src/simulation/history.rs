@@ -1,4 +1,4 @@
-//! What has happened in a run: to each message, by each fault, and as a readable trace.
+//! The record of a run: what happened to each message, what each fault did, and a readable trace.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};

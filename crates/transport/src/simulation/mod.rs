@@ -1,24 +1,25 @@
 //! Runs the whole transport under faults, in virtual time: one or two clients, two services and three brokers.
 //!
-//! A seed decides the settings, the messages and the faults, and repeats a run exactly. Each run checks both
-//! halves of the promise. *Safety*: nothing is lost, nothing runs twice without a reason, and nothing is left in
-//! Redis or in an outbox. *Liveness*: each call is answered in time, whatever happens to other calls.
+//! A seed determines the settings, messages and faults, so it reproduces a run exactly. Each run
+//! checks two properties. *Safety*: nothing is lost, nothing runs twice without a reason, and
+//! nothing is left in Redis or in an outbox. *Liveness*: each call is answered in time, whatever
+//! happens to other calls.
 //!
 //! ```sh
 //! npm run test:simulation -- 1-1000       # these seeds
 //! npm run test:simulation -- 1-1000 --overlap  # faults that overlap
-//! npm run test:simulation -- 417 --trace  # one seed, with each command of Redis
+//! npm run test:simulation -- 417 --trace  # one seed, printing every Redis command
 //! ```
 //!
 //! The transport and its Lua scripts are the real ones. The network is turmoil's, and the rest is a model:
 //!
-//! | file | what it has |
+//! | file | contents |
 //! | --- | --- |
 //! | `scenario.rs` | what a seed chooses, and which setting promises what under which fault |
-//! | `regressions/` | fixed scenarios, for faults that we once had |
-//! | `run.rs`, `world.rs` | the course of a run, and what its hosts share |
+//! | `regressions/` | scenarios that reproduce past bugs |
+//! | `run.rs`, `world.rs` | the phases of a run, and what its hosts share |
 //! | `faults.rs`, `drain.rs` | how each fault happens, and how long it may delay a call |
-//! | `process/`, `packet.rs` | stand-ins for `lib/` with rpc, and for the listener of heartbeats |
+//! | `process/`, `packet.rs` | stand-ins for `lib/` with rpc, and for the heartbeat listener |
 //! | `redis/` | the model of Redis, and its comparison with a real one |
 //! | `history.rs`, `checks/` | what has happened, and what must hold |
 //! | `planted.rs`, `bug.rs` | a planted bug for each check, to show that the check can fail |

@@ -1,4 +1,4 @@
-//! The messages of the simulation, in the format of core and rpc. The name of the method is the number of the job.
+//! Simulated messages, in the format that core and rpc use. The method name is the job number.
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;

@@ -1,4 +1,4 @@
-//! The course of a run: the start, traffic and faults, a time to settle, and the end.
+//! The phases of a run: startup, traffic and faults, a settling period, and shutdown.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

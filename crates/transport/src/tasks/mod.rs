@@ -2,16 +2,16 @@
 //!
 //! | file | what it does |
 //! | --- | --- |
-//! | `writer.rs` | keeps the one connection that all queues write to |
+//! | `writer.rs` | maintains the single connection that all queues write to |
 //! | `link.rs` | keeps the connection of one receiver, for `reader/` (messages) or `pubsub.rs` (events) |
 //! | `delivery.rs` | hands what was read to the event loop, or requeues it |
-//! | `lease_manager.rs` | does in Redis what the lease table decides |
+//! | `lease_manager.rs` | runs the lease table's steps in Redis |
 //! | `timer.rs` | moves delayed messages when they are due |
 //! | `sweep.rs` | cleans up after other processes |
 //! | `survey.rs` | asks all brokers which queues are being read |
 //! | `eviction.rs` | warns if Redis evicts keys |
 //! | `listed.rs` | tracks a broker's name in DNS |
-//! | `readiness.rs` | finds out whether a service can work |
+//! | `readiness.rs` | checks whether the transport is ready |
 
 mod delivery;
 mod eviction;

@@ -1,4 +1,4 @@
-//! The rules of routing, in virtual time. `PROPTEST_CASES` sets the number of random cases.
+//! Tests the routing rules in virtual time. `PROPTEST_CASES` sets the number of random cases.
 
 mod open_calls;
 mod redelivery;

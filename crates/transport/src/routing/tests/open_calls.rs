@@ -1,4 +1,4 @@
-//! The requests of rpc clients. No reply comes unless a test says so.
+//! Tests open rpc calls. No reply arrives unless a test says so.
 
 use super::simulation::World;
 use super::{DrainState, Failure, OUTBOX, Presence, StateInput};

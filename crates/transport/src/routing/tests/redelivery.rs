@@ -1,4 +1,4 @@
-//! With an outbox.
+//! Tests redelivery from the outbox.
 
 use super::simulation::World;
 use super::{Failure, Presence, StateInput};

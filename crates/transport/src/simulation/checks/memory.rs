@@ -1,4 +1,5 @@
-//! Safety: a sender keeps no message in memory that its outbox does not count, and keeps nothing in the end.
+//! Safety: a sender's outbox accounts for every message it holds in memory, and none remain at the
+//! end of a run.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

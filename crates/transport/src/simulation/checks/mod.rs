@@ -1,12 +1,13 @@
 //! What must hold after a run.
 //!
-//! If the setting promises that a fault loses nothing, there is no excuse for a lost message. Otherwise only the
-//! messages that the fault can hit are excused. `../planted.rs` shows that each check can fail.
+//! If the settings guarantee no loss under a fault, any lost message is a failure. Otherwise, only
+//! messages that the fault could have affected may be lost. `../planted.rs` shows that each check
+//! can fail.
 //!
 //! | file | what it checks |
 //! | --- | --- |
 //! | `losses.rs` | each message is done, or is a dead letter for a reason |
-//! | `repeats.rs` | each second run has a reason |
+//! | `repeats.rs` | no message runs again without a reason |
 //! | `times.rs` | each message is done in time |
 //! | `order.rs` | on a stable fleet, one publisher's events stay in order |
 //! | `memory.rs` | senders keep no more than their outbox counts |

@@ -1,4 +1,5 @@
-//! Safety: a message runs again only for a reason that docs/guarantees.md names, and never before its time.
+//! Safety: a message runs again only for a reason listed in docs/guarantees.md, and never runs
+//! before it is due.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tells a transport which brokers exist, as the listener of heartbeats or a list in the DNS does.
+//! Tells a transport which brokers exist, standing in for the heartbeat listener or a DNS list.
 
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};

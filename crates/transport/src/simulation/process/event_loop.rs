@@ -1,4 +1,4 @@
-//! What a process does with the events of its transport: it runs handlers, and sends their replies.
+//! Handles a process's transport events by running handlers and sending their replies.
 
 use std::future::pending;
 use std::rc::Rc;

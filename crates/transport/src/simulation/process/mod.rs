@@ -1,8 +1,8 @@
 //! A Node.js process with a real transport. This module stands in for `lib/`, and for rpc's service and client.
 //!
-//! Each process has a reply queue. A service also reads the queues `Work` and `Backlog`, and subscribes to `News`.
-//! This file has the start and the end of a process, and `event_loop.rs` has what happens between them.
-//! `discovery.rs` tells the process which brokers exist.
+//! Each process has a reply queue. A service also reads the queues `Work` and `Backlog`, and
+//! subscribes to `News`. This file handles startup and shutdown, and `event_loop.rs` handles
+//! everything in between. `discovery.rs` tells the process which brokers exist.
 
 mod discovery;
 mod event_loop;

@@ -1,6 +1,6 @@
 //! Compares the model with a real Redis: both get the same commands, and have to give the same replies.
 //!
-//! The real one is `redis-server` of the PATH, or the program that `REDIS_SERVER` names.
+//! Uses the `redis-server` on the PATH, or the binary specified by `REDIS_SERVER`.
 
 use std::cell::RefCell;
 use std::io::{Read, Write};

@@ -1,4 +1,4 @@
-//! The keys of the model, and the commands that read and change them.
+//! The model's keyspace, and the commands that read and modify it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

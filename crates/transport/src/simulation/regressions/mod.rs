@@ -1,5 +1,5 @@
-//! Fixed scenarios for faults that we once had. Each runs with heartbeats and with a list, with both usual values of
-//! `safeDeliveryTtl`, and with the real and with small limits.
+//! Regression scenarios. Each runs with both heartbeats and a list, both common values of
+//! `safeDeliveryTtl`, and both real and reduced limits.
 
 mod leases;
 mod redelivery;
