@@ -5,8 +5,8 @@
 
 /** How long a message travels, or a closed connection stays unnoticed, on a busy machine. */
 const IN_FLIGHT_MS = 500;
-/** A sender has written a message to another broker within this time. */
-const AT_LEAST_ONCEY_MS = 3000;
+/** How long a sender may take to redeliver a message through another broker. */
+const REDELIVERY_MS = 3000;
 /** Core uses a broker until its heartbeats have lapsed, and needs time to find it again. */
 const STOCK_LAG_MS = 8000;
 /** A broker can lapse if its heartbeats stop for this time. */
@@ -64,7 +64,7 @@ function findExcuse(history, call, { hasStock, atLeastOnce }) {
             return hits(who, ['kill'], { from, to: Infinity });
         }
         return isHit('broker', [...OUTAGES, 'slow'], around(end))
-            ? hits(who, ENDS, { from, to: end + AT_LEAST_ONCEY_MS })
+            ? hits(who, ENDS, { from, to: end + REDELIVERY_MS })
             : hits(who, ['kill'], { from, to: end + IN_FLIGHT_MS });
     };
 
