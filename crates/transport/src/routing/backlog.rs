@@ -34,7 +34,7 @@ pub(super) const UNKNOWN_POSITION: i64 = -1;
 /// How sure we are that a broker is gone.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Loss {
-    /// Its Redis has ended. The next one at that address may or may not have the same data.
+    /// Its Redis is gone. The next one at that address may or may not have the same data.
     Certain,
     /// The broker is silent or disconnected, and may come back with its messages.
     Suspected,
@@ -44,9 +44,9 @@ pub(super) enum Loss {
 #[derive(Debug)]
 pub(crate) struct Poll {
     pub(crate) key: Rc<str>,
-    /// The packets whose positions in the list are wanted.
+    /// The packets to locate in the list.
     pub(crate) packets: Vec<Bytes>,
-    /// How many messages to search for these packets at the back of the list, and at its front.
+    /// How many messages deep to search from the back and the front of the list, respectively.
     pub(crate) depths: (u64, u64),
     /// Whether to ask when the next delayed message is due.
     pub(crate) asks_next_due: bool,
@@ -60,10 +60,10 @@ pub(crate) struct PollResult {
     pub(crate) positions: Vec<i64>,
     /// The due date of the next delayed message, or `u64::MAX` if there is none.
     pub(crate) next_due: Option<u64>,
-    /// The size of the answer about the due date. Redis tells that date only together with the packet, which may be
-    /// large.
+    /// The size of the reply for `next_due`. Redis only returns the due date along with the packet,
+    /// which may be large.
     pub(crate) received_bytes: usize,
-    /// The length of the list. This is asked last, so it is the newest of the answers.
+    /// The length of the list. It is queried last, so it is the most recent of the results.
     pub(crate) length: Option<u64>,
     /// Whether the broker has become a replica. Nobody can pop from a replica, and its first sync deletes all of its
     /// data.
@@ -150,7 +150,7 @@ impl Backlog {
         replies.filter(|reply| reply.is_kept())
     }
 
-    /// As many of the newest messages in the list as fit in a batch, oldest first.
+    /// Returns the newest messages in the list, up to one batch, ordered oldest first.
     pub(super) fn newest_batch(&self, config: &Config) -> Vec<Rc<Message>> {
         let newest_first = self.entries.iter().rev().map(|entry| &entry.message);
         let mut batch = Vec::new();
@@ -175,10 +175,11 @@ impl Backlog {
         messages.iter().filter_map(take).collect()
     }
 
-    /// The messages to write again, now that the broker is lost.
+    /// Returns the messages to redeliver now that the broker is lost.
     ///
-    /// A request that no poll has seen waiting has probably reached its handler. If the broker is only silent, a copy
-    /// would run the call twice. So `open_calls.rs` decides about such a request.
+    /// A request that no poll has seen waiting has probably reached its handler. If the broker is
+    /// merely silent, a copy would run the call twice, so such requests are left to
+    /// `open_calls.rs`.
     pub(super) fn into_lost_messages(self, loss: Loss) -> impl Iterator<Item = Rc<Message>> {
         let may_have_started = move |message: &Message| {
             message
@@ -276,8 +277,8 @@ impl Backlog {
         }
     }
 
-    /// Takes the answers to a poll. Returns the delayed messages that have vanished before they were due. If the
-    /// result has a length, call [`release`](Self::release) afterwards.
+    /// Processes the result of a poll and returns the delayed messages that vanished before they
+    /// were due. If the result includes a length, call [`release`](Self::release) afterward.
     pub(super) fn on_poll_result(
         &mut self,
         result: &PollResult,
@@ -286,9 +287,9 @@ impl Backlog {
         config: &Config,
     ) -> Vec<Rc<Message>> {
         let newest = self.next_marker.take();
-        // The more a poll has cost, the later comes the next.
+        // The more expensive the poll, the longer we wait before the next one.
         let (back, front) = self.depths(config);
-        // The search for a packet that it does not find goes through both ends.
+        // An unsuccessful search scans both ends of the list.
         let scan_length =
             |(length, position): (u64, &i64)| length.saturating_sub((*position).max(0) as u64);
         let scanned = result
@@ -343,11 +344,11 @@ impl Backlog {
         early
     }
 
-    /// Discards the copies of the messages that consumers have taken. A command from `sent_at` has returned `length`
-    /// as the length of the list.
+    /// Discards the copies of messages that consumers have taken. `length` is the list length
+    /// returned by a command sent at `sent_at`.
     ///
-    /// Redis may die after a pop, and before the message has reached its consumer. So the outbox discards a
-    /// message only if Redis still replies `poll_interval` after we saw the pop.
+    /// Redis may die after a pop but before the message reaches its consumer, so the outbox only
+    /// discards a message if Redis is still responding `poll_interval` after we saw the pop.
     pub(super) fn release(
         &mut self,
         length: u64,
@@ -385,7 +386,7 @@ impl Backlog {
         }
     }
 
-    /// The index that a delayed message has in the sorted set, among our own messages.
+    /// Returns a delayed message's index in the sorted set, counting only our own messages.
     fn rank(&self, message: &Message) -> usize {
         let place = (score(message), &message.packet);
         self.delayed
@@ -398,8 +399,8 @@ impl Backlog {
             .rposition(|entry| Rc::ptr_eq(&entry.message, message))
     }
 
-    /// The marker now has this position, in a list of this length. Moves the entries up to the marker by the same
-    /// number of pops.
+    /// Given the marker's new `position` in a list of `length` messages, advances the entries up to
+    /// and including the marker by as many pops as the marker has moved.
     fn follow_marker(&mut self, position: i64, length: u64) {
         if position == UNKNOWN_POSITION {
             // Any number of messages may have been put in front of ours.

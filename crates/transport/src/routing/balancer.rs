@@ -20,9 +20,9 @@ enum Rank {
     CircuitOpen,
     /// Consumers may not read this broker: its heartbeats have stopped, or we cannot read replies there.
     PossiblyUnread,
-    /// Nobody reads the queue of this batch there.
+    /// Nobody reads the batch's queue on this broker.
     Unread,
-    /// The broker has announced `down` a while ago, and still works.
+    /// The broker announced `down` a while ago but is still working.
     Leaving,
     Suspect,
     /// The broker has no writer, or has just announced `down`.
@@ -140,7 +140,7 @@ impl Balancer {
         self.rank(broker, now) < Rank::Suspect
     }
 
-    /// Whether another broker would take the messages of the broker with this id.
+    /// Whether another broker could take over the messages of broker `id`.
     pub(super) fn has_alternative(
         &self,
         brokers: &[BrokerRecord],
@@ -153,9 +153,9 @@ impl Balancer {
             .any(|broker| broker.id != id && works(broker))
     }
 
-    /// For a batch of replies: the broker of their requests, unless that broker has failed or leaves. A slow broker
-    /// still gets the replies, because the client watches only that broker, and would not notice if another broker
-    /// lost them.
+    /// For a batch of replies, returns the broker that the requests came from, unless it has failed
+    /// or is leaving. A slow broker still gets the replies, because the client only watches that
+    /// broker and wouldn't notice if another one lost them.
     fn preferred(&self, brokers: &[BrokerRecord], batch: &Batch) -> Option<usize> {
         let id = batch
             .messages

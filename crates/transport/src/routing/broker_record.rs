@@ -67,11 +67,11 @@ pub(super) struct BrokerRecord {
     /// `host:port`, for the debug log.
     pub(super) endpoint: Arc<str>,
     pub(super) state: ConnectionState,
-    /// With an outbox: the Redis that the broker's last writer has reached.
+    /// The Redis that the broker's most recent writer connected to. Only set with an outbox.
     pub(super) redis: Option<RedisId>,
-    /// Whether each reply queue of this process is read on this broker.
+    /// Whether all of this process's reply queues are being read on this broker.
     pub(super) reads_replies: bool,
-    /// Whether the open calls of this broker were sent again, and we still cannot read replies there.
+    /// Whether this broker's open calls were resent and we still can't read replies from it.
     pub(super) is_unreadable: bool,
     /// When the source last changed its report on this broker.
     pub(super) presence_since: Time,
@@ -79,9 +79,9 @@ pub(super) struct BrokerRecord {
     pub(super) known_since: Time,
     /// When the broker last had a writer.
     pub(super) connected_at: Time,
-    /// When the broker last replied, or took bytes of the oldest request.
+    /// When the broker last replied or accepted more bytes of the oldest request.
     pub(super) progress_at: Time,
-    /// What the debug log has last said about the health of the broker.
+    /// The health status most recently written to the debug log.
     pub(super) logged_health: &'static str,
     pub(super) circuit: CircuitBreaker,
     pub(super) counters: Counters,
@@ -90,7 +90,7 @@ pub(super) struct BrokerRecord {
     pub(super) pending_bytes: usize,
     /// The length of each long queue, with the time of the measurement.
     lengths: HashMap<Rc<str>, (u64, Time)>,
-    /// The messages of the outbox that this broker may still have.
+    /// The outbox messages that may still be on this broker.
     pub(super) backlogs: BTreeMap<BacklogName, Backlog>,
     /// The queues that have readers, but none on this broker.
     pub(super) unread_queues: BTreeSet<Rc<str>>,
@@ -150,8 +150,8 @@ impl BrokerRecord {
         self.requests.front().map(|request| request.sent_at)
     }
 
-    /// For how long the broker has owed a reply without any progress, as of `time`. The bytes that a proxy may still
-    /// hold get extra time.
+    /// Returns how long a reply has been outstanding with no progress, as of `time`. Allows extra
+    /// time for bytes that a proxy may still be buffering.
     pub(super) fn silence(&self, time: Time, config: &Config) -> Duration {
         self.requests.front().map_or(Duration::ZERO, |oldest| {
             let held = oldest.bytes.min(config.proxy_bytes) as f64 / config.proxy_rate as f64;
@@ -174,7 +174,7 @@ impl BrokerRecord {
         self.pending_bytes >= config.window_bytes
     }
 
-    /// The batches that wait for a reply of this broker, oldest first, each with the time of its write.
+    /// Returns the batches awaiting a reply from this broker, oldest first, with their send times.
     pub(super) fn writes(&mut self) -> impl Iterator<Item = (Time, &mut Batch)> {
         self.requests
             .iter_mut()

@@ -20,7 +20,7 @@ pub enum CircuitState {
 pub enum Cause {
     /// A write got this error reply.
     Refused(String),
-    /// There was no reply in this time, while another broker was fast.
+    /// The broker didn't reply within this duration, while another broker was fast.
     Slow(Duration),
 }
 
@@ -28,7 +28,7 @@ pub enum Cause {
 /// detection.
 #[derive(Debug, Default)]
 pub(super) struct CircuitBreaker {
-    /// Why the circuit has opened. `None` while the circuit is closed.
+    /// Why the circuit opened, or `None` while it is closed.
     pub(super) cause: Option<Cause>,
     closed_at: Option<Time>,
     open_for: Duration,

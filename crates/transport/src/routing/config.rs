@@ -6,132 +6,148 @@ use std::time::Duration;
 
 /// The timings and limits of routing.
 ///
-/// A timeout for a reply measures silence, not duration: the timeout starts again whenever bytes leave or a reply
-/// comes. So a large message on a slow link does not time out. `health.rs` explains *lag*, *silence* and *hung*.
+/// Reply timeouts measure silence rather than total duration: they reset whenever bytes are sent or
+/// a reply arrives, so a large message on a slow link doesn't time out. See `health.rs` for the
+/// definitions of *lag*, *silence* and *hung*.
 ///
 /// The limits for opening or closing a receiver, for finding a broker for an event, and for a second publish are
 /// plain durations.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
-    /// How often the timeouts are checked, and how often a task that waits for a broker looks again. A timeout can be
-    /// two ticks late, so the default is well below `slow_after`.
+    /// How often timeouts are checked, and how often a task waiting for a broker checks again. A
+    /// timeout can fire two ticks late, so the default is well below `slow_after`.
     pub tick_interval: Duration,
-    /// An idle broker gets a PING after this time, so that its failure shows before a message is written there.
+    /// How long a broker may be idle before it gets a PING, so that a failure is detected before a
+    /// message is written to it.
     pub ping_interval: Duration,
 
-    /// A broker with this lag is skipped until the broker replies. To skip a broker costs nothing, so this is short.
+    /// A broker that lags by more than this is skipped until it replies. Skipping a broker costs
+    /// nothing, so the default is short.
     pub skip_after: Duration,
-    /// A broker with this lag gets an open circuit. The default outlasts one retransmission of TCP (200 ms).
+    /// The lag at which a broker's circuit opens. The default outlasts one TCP retransmission
+    /// (200 ms).
     pub slow_after: Duration,
-    /// After this silence plus a round trip, a broker is hung. With an outbox, its messages are then written to
-    /// another broker. A shorter time makes more duplicates, and a longer time makes calls wait.
+    /// A broker is considered hung once it has been silent for this long plus a round trip. With an
+    /// outbox, its messages are then written to another broker. A lower value causes more
+    /// duplicates, while a higher one keeps calls waiting.
     pub hung_after: Duration,
-    /// After this silence, a broker whose heartbeats have stopped is dropped. Two signs of a failure agree here, so
-    /// this is shorter than `write_timeout`.
+    /// A broker whose heartbeats have stopped is dropped once it has been silent for this long. Two
+    /// signals point to a failure in that case, so this is shorter than `write_timeout`.
     pub ping_timeout: Duration,
-    /// After this silence, the senders of unconfirmed messages get [`OutcomeUnknown`](crate::Failure::OutcomeUnknown).
-    /// Such an error may cause a duplicate, so the default outlasts the usual pauses of Redis, such as a fork.
+    /// How long a broker may be silent before unconfirmed messages fail with
+    /// [`OutcomeUnknown`](crate::Failure::OutcomeUnknown). That error can lead to a duplicate, so
+    /// the default outlasts typical Redis pauses, such as a fork.
     pub write_timeout: Duration,
-    /// After this silence, the connection for leases counts as broken. So does the connection of a reader or a
-    /// subscriber, if the broker still replies on the writer. The default leaves time for a new connection before a
-    /// consumer has missed five heartbeats.
+    /// How long the lease connection may be silent before it is considered broken. This also
+    /// applies to reader and subscriber connections if the broker still replies on the writer. The
+    /// default leaves time to reconnect before a consumer misses five heartbeats.
     pub read_timeout: Duration,
     /// How long `start()`, `stop()`, `clear()` and `cleanup` wait for a silent broker, and `publish()` for any
     /// broker. The default is longer than `discovery_time`.
     pub request_timeout: Duration,
-    /// How long a message waits while no broker takes any. The default outlasts a restart or a failover of Redis.
+    /// How long a message waits while no broker is accepting writes. The default outlasts a Redis
+    /// restart or failover.
     pub send_timeout: Duration,
-    /// Limits the memory during an outage. If no write has made progress for `write_timeout`, the waiting messages
-    /// beyond this many bytes fail at once.
+    /// Limits memory use during an outage. If no write has made progress for `write_timeout`,
+    /// waiting messages in excess of this many bytes fail immediately.
     pub max_waiting_bytes: usize,
-    /// A proxy may still hold bytes that have left this host. Silence starts when those bytes would have passed
-    /// at this many bytes a second.
+    /// The assumed throughput of a proxy, in bytes per second. A proxy may still be buffering bytes
+    /// that have left this host, so silence only counts once they would have drained at this rate.
     pub proxy_rate: usize,
-    /// The most bytes that a proxy is assumed to hold.
+    /// The maximum number of bytes that a proxy is assumed to buffer.
     pub proxy_bytes: usize,
 
-    /// Redis usually exits right after its `down`, so the broker gets no writes for this time. A Redis that still
-    /// works afterwards is better than no broker.
+    /// How long a broker gets no writes after announcing `down`, since Redis usually exits right
+    /// away. If it is still working after that, it is better than no broker at all.
     pub leaving_grace: Duration,
-    /// A new process has heard of all brokers after this time, since each broker announces itself once a second.
+    /// How long a new process needs to discover all brokers, each of which announces itself once a
+    /// second.
     pub discovery_time: Duration,
 
     /// How long a circuit stays open before one write tests the broker. The time doubles after each failed test.
     /// Each test can delay one batch, so the default keeps the tests seconds apart.
     pub open_for: Duration,
-    /// The limit of that doubling, so that a broker that has recovered soon gets its share again.
+    /// The cap on the doubling of `open_for`, so that a recovered broker soon gets its share again.
     pub max_open_for: Duration,
-    /// After a circuit has stayed closed for this time, its next opening lasts only `open_for` again. Until then, the
-    /// doubling goes on, so that a broker which stalls every few seconds is used less and less.
+    /// How long a circuit must stay closed before its backoff resets to `open_for`. Until then, the
+    /// backoff keeps doubling, so a broker that stalls every few seconds is used less and less.
     pub reset_after: Duration,
 
-    /// A queue with more messages is *long* on its broker. Its next batch goes to a broker with a shorter queue.
+    /// A queue with more than this many messages is *long* on its broker. Its next batch goes to a
+    /// broker with a shorter queue.
     pub long_queue: u64,
     /// How many brokers are compared for a long queue. If all senders compared all brokers, they would rush to one.
     pub choices: usize,
     /// How long the length of a queue is remembered. Consumers soon make an older length meaningless.
     pub length_ttl: Duration,
 
-    /// The most messages in one LPUSH. Larger batches would spread less evenly over the brokers.
+    /// The maximum number of messages per LPUSH. Larger batches would spread less evenly across the
+    /// brokers.
     pub batch_len: usize,
-    /// The most bytes in one LPUSH. A larger message goes alone.
+    /// The maximum number of bytes per LPUSH. A larger message is sent on its own.
     pub batch_bytes: usize,
     /// A broker with this many unconfirmed bytes gets no more, so that a faster broker can take the rest.
     pub window_bytes: usize,
 
-    /// The limit of the outbox. `None` means no `atLeastOnce`, and of the fields below, only `retry_after` then applies.
+    /// The size limit of the outbox. `None` means that `atLeastOnce` is off, in which case
+    /// `retry_after` is the only field below that applies.
     pub outbox_bytes: Option<usize>,
-    /// If a client could read no reply from a broker for this time, the client sends the open calls of that broker
-    /// again. The default outlasts a network cut of 10 s, and the 2 s that new connections can take afterwards.
+    /// If a client can't read replies from a broker for this long, it resends that broker's open
+    /// calls. The default outlasts a 10 s network partition plus the 2 s it can take to reconnect.
     pub resend_after: Duration,
     /// The time between two polls of a queue, and from the pop of a message until the outbox discards the message.
     /// A longer interval costs Redis less, but repeats more messages after a crash.
     pub poll_interval: Duration,
-    /// Polls slow down so that they send and receive at most this many bytes for each ms.
+    /// Polls are throttled to send and receive at most this many bytes per millisecond.
     pub poll_byte_rate: u64,
-    /// Polls slow down so that Redis scans at most this many messages for each ms.
+    /// Polls are throttled so that Redis scans at most this many messages per millisecond.
     pub poll_scan_rate: u64,
     /// A poll searches at most this many messages at each end of a queue. Redis needs about 1 ms for the default.
     pub poll_depth: u64,
     /// Replaces `poll_depth` for requeued messages. They are at the front, or behind the few that were requeued later.
     pub requeued_poll_depth: u64,
-    /// The most polls of one broker in one tick, so that a process with many queues causes no bursts.
+    /// The maximum number of polls per broker per tick, so that a process with many queues doesn't
+    /// cause bursts.
     pub poll_batch: usize,
     /// If a backlog doesn't move for this long, we check whether its queue has a reader. The default gives consumers
     /// time to hear the next heartbeat of a new broker.
     pub stalled_after: Duration,
-    /// The messages of a broker that stays disconnected for this time are written again. The default allows for
-    /// several attempts to connect.
+    /// How long a broker may stay disconnected before its messages are redelivered. The default
+    /// allows for several connection attempts.
     pub reconnect_within: Duration,
-    /// A delayed message whose broker is unknown is searched after this time, which is enough for a drain.
+    /// How long to wait before searching for a delayed message whose broker is unknown. The default
+    /// leaves enough time for a drain.
     pub search_after: Duration,
-    /// If the message is due earlier, the search begins this long before the message is due. A message that is
-    /// already due leaves the set of delayed messages, where the search looks.
+    /// If a message is due before `search_after` elapses, the search starts this long before its
+    /// due time. Once due, a message leaves the delayed set, which is where the search looks.
     pub search_ahead: Duration,
     /// A drain begins to move messages at most this long before we hear its `down`.
     pub down_within: Duration,
     /// The backoff after all brokers have refused a redelivery or a reply, or after a replica has refused twice.
     /// A full broker or a failover needs seconds to recover, so faster attempts would only add load.
     pub retry_after: Duration,
-    /// A message that is lost this often in a row may itself be the cause. Its next unconfirmed write fails.
+    /// A message that is lost this many times in a row may itself be the cause, so its next
+    /// unconfirmed write fails.
     pub max_losses: u32,
 }
 
 impl Config {
-    /// How long an event waits for a second broker, after no subscriber has got the event on the first. The
-    /// event already counts as published, so a slow broker is not worth the wait.
+    /// How long an event waits for a second broker after reaching no subscribers on the first. The
+    /// event already counts as published, so a slow broker isn't worth waiting for.
     pub(crate) fn second_publish_timeout(&self) -> Duration {
         self.slow_after
     }
 
-    /// How long a transport that shuts down waits for a silent broker to requeue leases. If the wait ends too
-    /// early, another consumer returns the messages about five seconds after the broker replies again.
+    /// How long a transport waits during shutdown for a silent broker to requeue leases. If it
+    /// gives up too early, another consumer returns the messages about five seconds after the
+    /// broker starts responding again.
     pub(crate) fn final_requeue_timeout(&self) -> Duration {
         self.slow_after
     }
 
-    /// How long a reader waits for a silent broker to requeue messages, before the messages go to another broker.
-    /// That can make duplicates, so the wait is short only if the user has accepted duplicates by `atLeastOnce`.
+    /// How long a reader waits for a silent broker to requeue messages before sending them to
+    /// another broker. This can create duplicates, so the wait is only short if the user has opted
+    /// in with `atLeastOnce`.
     pub(crate) fn requeue_timeout(&self) -> Duration {
         match self.outbox_bytes {
             Some(_) => self.hung_after,
@@ -139,17 +155,19 @@ impl Config {
         }
     }
 
-    /// How long a refused batch waits for a broker that is still connecting. The sender waits as for a write.
+    /// How long a refused batch waits for a broker that is still connecting. The sender waits as
+    /// long as it would for a write.
     pub(crate) fn untried_broker_timeout(&self) -> Duration {
         self.write_timeout
     }
 
-    /// How long `stop()` waits for a reader to requeue its messages. A requeue is a write, so it gets the time of one.
+    /// How long `stop()` waits for a reader to requeue its messages. A requeue is a write, so it
+    /// uses the write timeout.
     pub(crate) fn reader_close_timeout(&self) -> Duration {
         self.write_timeout
     }
 
-    /// A timing that users can set, by its name in the option `routing`.
+    /// Looks up a user-configurable timing by its name in the `routing` option.
     pub fn timing(&mut self, name: &str) -> Option<&mut Duration> {
         Some(match name {
             "skipAfter" => &mut self.skip_after,

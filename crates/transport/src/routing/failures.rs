@@ -20,7 +20,8 @@ use super::{
 };
 
 impl Router {
-    /// A broker has answered a write with an error, so the batch can go to another broker without a duplicate.
+    /// Handles an error reply to a write. The batch can go to another broker with no risk of
+    /// duplicates.
     pub(super) fn on_refused(&mut self, index: usize, mut batch: Batch, error: String, now: Time) {
         batch.messages.append(&mut batch.timed_out);
         if batch.messages.is_empty() {
@@ -31,8 +32,8 @@ impl Router {
         debug!(broker = %broker.endpoint, queue = %batch.key(), messages = batch.messages.len(), reason = error, "write refused");
         batch.since = now;
         if is_not_primary(&error) {
-            // The writer connects again, and may then reach the new primary. So this broker does not count as having
-            // refused the batch.
+            // The writer will reconnect and may reach the new primary, so this broker doesn't count
+            // as having refused the batch.
             if batch.awaits_primary_since.is_some() {
                 batch.retry_at = now + self.config.retry_after;
             }
@@ -85,7 +86,7 @@ impl Router {
             if !batch.refused_by.is_empty()
                 && let Some(refusal) = batch.refusal.clone()
             {
-                // Nobody can send a reply again, and its caller would wait for ever.
+                // Nobody can resend a failed reply, so its caller would wait forever.
                 let is_reply = is_reply_queue(batch.key()) && batch.messages[0].delay.is_none();
                 if is_reply
                     && !batch.is_forced
@@ -103,7 +104,7 @@ impl Router {
                         is_full: batch.is_forced,
                     });
                 }
-                // A redelivery or a reply gets a new round over all brokers, after a backoff.
+                // Redeliveries and replies try all brokers again after a backoff.
                 if batch.losses > 0 || batch.stalled_at.is_some() {
                     batch.retry_at = now + self.config.retry_after;
                     batch.is_forced = false;
@@ -116,9 +117,9 @@ impl Router {
         self.fail_or_keep_waiting(batch, now);
     }
 
-    /// Decides about each message of a batch that no broker can take now.
+    /// Decides whether each message fails or keeps waiting when no broker can take its batch.
     fn fail_or_keep_waiting(&mut self, mut batch: Batch, now: Time) {
-        // The sender of a refused request gets an error, so that the sender can back off.
+        // The sender of a refused request gets an error so that it can back off.
         let is_rejected =
             batch.losses == 0 && batch.stalled_at.is_none() && !batch.refused_by.is_empty();
         let waits_since = batch
@@ -150,7 +151,8 @@ impl Router {
         }
     }
 
-    /// Takes each request out of an unwritten batch whose caller has its reply, or has given up.
+    /// Removes requests from an unwritten batch if their callers already have a reply or have given
+    /// up.
     pub(super) fn fail_ended_calls(&mut self, batch: &mut Batch, now: Time) {
         if batch.messages.iter().any(|message| message.has_ended(now)) {
             let ended = batch.extract(|message| message.has_ended(now));
@@ -158,7 +160,8 @@ impl Router {
         }
     }
 
-    /// Applies [`fail_ended_calls`](Self::fail_ended_calls) to all batches that wait for their first write.
+    /// Applies [`fail_ended_calls`](Self::fail_ended_calls) to all batches awaiting their first
+    /// write.
     pub(super) fn drop_ended_calls(&mut self, now: Time) {
         for mut batch in mem::take(&mut self.waiting) {
             let bytes = batch.bytes();
@@ -227,7 +230,7 @@ impl Router {
         })
     }
 
-    /// Pings an idle broker, and draws the consequences that the table in `health.rs` lists.
+    /// Pings the broker if it is idle, and takes the actions listed in the table in `health.rs`.
     pub(super) fn act_on_health(&mut self, index: usize, now: Time) {
         let health = self.health_at(index);
         let broker = &mut self.brokers[index];
@@ -260,8 +263,9 @@ impl Router {
         }
     }
 
-    /// Fails the writes that a broker has not confirmed within `write_timeout`. A message in the outbox is spared
-    /// while its sender lives: that message waits for this broker, or goes to another.
+    /// Fails the writes that a broker hasn't confirmed within `write_timeout`. A message in the
+    /// outbox is exempt while its sender is alive: it either waits for this broker or goes to
+    /// another.
     fn time_out_writes(&mut self, index: usize) {
         let timeout = self.config.write_timeout;
         let deadline = self.balancer.monitor.previous_tick.saturating_sub(timeout);
@@ -310,8 +314,9 @@ impl Router {
         }
     }
 
-    /// The outcome of this write is unknown. The messages in the outbox are written again. The others fail, because
-    /// most such messages did arrive, and the user has not agreed to duplicates.
+    /// Handles a write with an unknown outcome. Outbox messages are redelivered, up to `max_losses`
+    /// times in a row. Other messages fail, because they probably arrived and the user hasn't opted
+    /// in to duplicates.
     pub(super) fn on_unknown(&mut self, index: usize, mut batch: Batch, cause: &str, now: Time) {
         if batch.losses < self.config.max_losses {
             self.redeliver(
@@ -337,8 +342,8 @@ impl Router {
         );
     }
 
-    /// Fails messages that no broker has now. If the messages were lost before, that earlier write may have arrived,
-    /// so their outcome is unknown.
+    /// Fails messages that aren't currently on any broker. If they were lost before, the earlier
+    /// write may have arrived, so their outcome is unknown.
     pub(super) fn fail_unwritten(
         &mut self,
         messages: Vec<Rc<Message>>,

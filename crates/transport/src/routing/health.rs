@@ -28,14 +28,15 @@ use std::time::Duration;
 use super::broker_record::BrokerRecord;
 use super::{Config, Time};
 
-/// The judgement on one broker, as in the table above. Users can set each threshold, so no field implies another.
+/// A broker's health, as defined in the table above. Each threshold is configurable, so no field
+/// implies another.
 ///
-/// The default is a broker that owes no reply.
+/// The default value describes a broker with no outstanding requests.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Health {
     pub(crate) lag: Duration,
     pub(crate) silence: Duration,
-    /// The silence minus the current round trip of the fleet.
+    /// The silence minus the fleet's current round-trip time.
     pub(crate) overdue: Duration,
     pub(crate) is_lagging: bool,
     pub(crate) is_slow: bool,
@@ -60,7 +61,7 @@ impl Health {
     }
 }
 
-/// Measures how fast the fleet replies, which is the yardstick for each single broker.
+/// Measures how fast the fleet replies, as a baseline for judging individual brokers.
 #[derive(Debug)]
 pub(super) struct HealthMonitor {
     config: Config,
@@ -70,8 +71,8 @@ pub(super) struct HealthMonitor {
     round_trip: Duration,
     /// A healthy broker has answered all requests that were sent before this time.
     due_before: Time,
-    /// Timeouts count up to the previous tick, not up to now. After a stall of this process, replies wait unread
-    /// in the sockets, and no broker is to blame for that.
+    /// Timeouts are measured up to the previous tick rather than the current time. If this process
+    /// stalls, replies sit unread in the sockets, which isn't the brokers' fault.
     pub(super) previous_tick: Time,
 }
 
@@ -86,7 +87,7 @@ impl HealthMonitor {
         }
     }
 
-    /// A broker has answered a request that was sent at `sent_at`.
+    /// Records a reply to a request that was sent at `sent_at`.
     pub(super) fn on_reply(&mut self, sent_at: Time, now: Time) {
         if sent_at >= self.newest_sent_at {
             self.newest_sent_at = sent_at;
@@ -95,7 +96,8 @@ impl HealthMonitor {
         }
     }
 
-    /// Each request that is older than one round trip becomes due. So lags also grow while no broker replies.
+    /// Marks all requests older than one round trip as due, so lag grows even while no broker is
+    /// replying.
     pub(super) fn advance(&mut self, now: Time) {
         self.due_before = self.due_before.max(now.saturating_sub(self.round_trip));
     }
@@ -133,7 +135,7 @@ mod tests {
     use super::super::broker_record::RequestKind;
     use super::*;
 
-    /// Judges a broker that has been silent for this time, in a fleet with this round trip.
+    /// Returns the health of a broker, given its silence and the fleet's round-trip time.
     fn judge(silence_ms: u64, round_trip_ms: u64) -> Health {
         let sent_at = Duration::from_millis(round_trip_ms);
         let mut monitor = HealthMonitor::new(Config::default());

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use super::{BrokerId, RedisId, Time};
 use crate::packet;
 
-/// The id in the packet of a request, which its reply names.
+/// The id in a request's packet, which the reply refers back to.
 pub(crate) type CallId = uuid::Uuid;
 
-/// An outgoing message. Its packet is the same on any broker, so a retry needs no new encoding.
+/// An outgoing message. Its packet is the same on every broker, so retries don't re-encode it.
 #[derive(Debug, Default)]
 pub(crate) struct Message {
     pub(crate) key: Rc<str>,
@@ -23,22 +23,22 @@ pub(crate) struct Message {
     pub(crate) call: Option<Box<Call>>,
     /// For a reply with `atLeastOnce`: the broker of its request. The client expects the reply there.
     pub(crate) preferred_broker: Option<BrokerId>,
-    /// The id of the queue that has sent the message.
+    /// The id of the queue that sent the message.
     pub(crate) sender: u32,
-    /// Identifies the message for its sender. A later message has a higher ticket. The transport's own messages have
-    /// 0.
+    /// Identifies the message to its sender. Later messages have higher tickets, and the
+    /// transport's own messages use 0.
     pub(crate) ticket: u64,
     /// Whether the sender still wants to learn the outcome of the message.
     pub(crate) is_tracked: Cell<bool>,
-    /// Whether a failure of the message could be reported to nobody. Such a message waits for a broker instead of
-    /// failing. With an outbox, this is always false.
+    /// Whether there is nobody to report a failure to. Such a message waits for a broker instead of
+    /// failing. Always false with an outbox.
     pub(crate) is_unobserved: bool,
     /// Whether this is a job without an error handler, which waits while all brokers are full. See `parked.rs`.
     pub(crate) may_be_parked: bool,
     /// For a reply: the id of the incoming message whose lease waits for this reply.
     pub(crate) answers: Cell<Option<u64>>,
-    /// Whether this is a *diverted* reply: a reply that was stored on another broker than its request. See
-    /// `open_calls.rs`.
+    /// Whether this is a *diverted* reply, meaning that it was stored on a different broker than
+    /// its request. See `open_calls.rs`.
     pub(crate) is_diverted: Cell<bool>,
     /// Whether the sender's `send()` waits for the first write of the message.
     pub(crate) is_awaited: Cell<bool>,
@@ -52,7 +52,7 @@ impl Message {
         self.outbox_slot.get().is_some()
     }
 
-    /// Whether consumers may take the message at this time. Only a delayed message can be not due.
+    /// Whether consumers may take the message at `time`. A message without a delay is always due.
     pub(super) fn is_due_by(&self, time: Time) -> bool {
         self.delay.as_ref().is_none_or(|delay| delay.due_at <= time)
     }
@@ -82,15 +82,15 @@ impl Message {
         self.is_answered() || deadline.is_some_and(|deadline| now >= deadline)
     }
 
-    /// The sender no longer waits in `send()`, so rpc starts the timer of its call now.
+    /// Starts the call's timer, as rpc does once the sender is no longer waiting in `send()`.
     pub(crate) fn start_call_timer(&self, now: Time) {
         if let Some(call) = &self.call {
             call.deadline.set(call.timeout.map(|timeout| now + timeout));
         }
     }
 
-    /// Makes the next copy of a request, with a higher mark. The copy takes over the place in the outbox, and the
-    /// duty to tell the sender of the outcome.
+    /// Creates the next copy of a request, with a higher mark. The copy takes over the outbox slot
+    /// and the responsibility for reporting the outcome to the sender.
     pub(super) fn hand_over_to_marked_copy(&self, call: &Call) -> Self {
         let call = Call {
             location: Cell::new(None),
@@ -111,7 +111,7 @@ impl Message {
     }
 }
 
-/// What the router knows about the call of a request.
+/// What the router knows about the call that a request belongs to.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(super) id: CallId,
@@ -159,7 +159,7 @@ pub(super) struct Batch {
     pub(super) messages: Vec<Rc<Message>>,
     /// When the batch was made, or was last refused or lost.
     pub(super) since: Time,
-    /// How often in a row a broker has lost the batch. Only messages in the outbox survive a loss.
+    /// How many times in a row the batch has been lost. Only messages in the outbox survive a loss.
     pub(super) losses: u32,
     /// The broker to try first, if the messages have no preference of their own.
     pub(super) preferred_broker: Option<BrokerId>,
@@ -170,7 +170,7 @@ pub(super) struct Batch {
     pub(super) retry_at: Time,
     /// Whether the next write forces these replies through, since all brokers were out of memory.
     pub(super) is_forced: bool,
-    /// Since when all brokers have refused these replies.
+    /// When these replies were first refused by every broker.
     pub(super) stalled_at: Option<Time>,
     /// The messages of this write that have timed out, and whose senders could not be told. If Redis refuses the
     /// write after all, as at the end of a long failover, these messages are written again.
@@ -199,7 +199,7 @@ impl Batch {
             .sum()
     }
 
-    /// Takes out the messages that match.
+    /// Removes and returns the matching messages.
     pub(super) fn extract(&mut self, matches: impl Fn(&Message) -> bool) -> Vec<Rc<Message>> {
         let messages = mem::take(&mut self.messages).into_iter();
         let (matching, rest) = messages.partition(|message| matches(message));

@@ -55,13 +55,13 @@ pub(crate) use router::Router;
 pub use state::Presence;
 pub(crate) use state::{ConnectionState, StateInput};
 
-/// The time since the router was made.
+/// The time elapsed since the router was created.
 pub(crate) type Time = std::time::Duration;
 
-/// Identifies a broker in the router. An id is never used again for another broker.
+/// Identifies a broker in the router. Ids are never reused.
 pub(crate) type BrokerId = u64;
 
-/// Names one run of a Redis server, under whichever address.
+/// Identifies one run of a Redis server, regardless of its address.
 pub(crate) type RedisId = u64;
 
 /// Why a message was not confirmed.
@@ -69,13 +69,14 @@ pub(crate) type RedisId = u64;
 pub enum Failure {
     /// The message was not written, so the user can send it again without a duplicate.
     NoBroker,
-    /// The message may have arrived, or may still arrive. An event that has waited in vain for a broker also fails in
-    /// this way, although it was not sent.
+    /// The message may have arrived, or may still arrive. An event that times out waiting for a
+    /// broker also fails this way, even though it was never sent.
     OutcomeUnknown,
 }
 
-/// What the owner of a router has to do, in the order of the list. Each of the first seven variants is one request to a
-/// broker, whose reply the owner reports by [`Router::on_reply`].
+/// An action for the router's owner to execute. Actions must be executed in order. Each of the
+/// first seven variants is one request to a broker, and the owner reports its reply with
+/// [`Router::on_reply`].
 #[derive(Debug)]
 pub(crate) enum Action {
     Write(BrokerId, Vec<Rc<Message>>),
@@ -88,28 +89,28 @@ pub(crate) enum Action {
     Ping(BrokerId),
     AskDrainState(BrokerId),
     Move(BrokerId, MoveStep, Vec<Rc<Message>>),
-    /// Asks all brokers for their readers. The owner reports the answers by [`Router::on_survey`].
+    /// Asks all brokers for their readers. The owner passes the answers to [`Router::on_survey`].
     Survey,
     /// This queue has readers, but none on this broker.
     QueueUnread(BrokerId, Rc<str>),
-    /// These messages go on waiting for a broker, in the outbox. Their `send()` may resolve.
+    /// These messages remain in the outbox, waiting for a broker. Their `send()` may resolve.
     KeptInOutbox(Vec<Rc<Message>>),
-    /// All brokers refuse these replies, which wait for a retry. If the brokers are full, only the end of a lease
-    /// makes room.
+    /// Every broker refused these replies, so they are waiting for a retry. If the brokers are
+    /// full, only ending a lease frees up room.
     RepliesStalled {
         replies: Vec<Rc<Message>>,
         cause: String,
         is_full: bool,
     },
-    /// Jobs are waiting for room, after this error reply.
+    /// Jobs are waiting for room. Contains the error reply that caused them to be parked.
     JobsParked(String),
-    /// This many bytes no longer wait for their first write.
+    /// This many bytes are no longer waiting for their first write.
     Dequeued(usize),
     Confirmed(BrokerId, Vec<Rc<Message>>),
     /// These messages have left the outbox for good: requests whose calls are over, and diverted replies that their
-    /// clients have taken.
+    /// clients have taken, as far as `survey.rs` can verify.
     Completed(Vec<Rc<Message>>),
-    /// This many open calls are sent again, because the Redis at this endpoint is lost.
+    /// This many open calls are being resent because the Redis at this endpoint was lost.
     Resent(Arc<str>, usize),
     Failed {
         messages: Vec<Rc<Message>>,
@@ -135,12 +136,13 @@ pub(crate) enum MoveStep {
     Remove,
 }
 
-/// How a broker has answered its oldest request.
+/// A broker's response to its oldest pending request.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// The write has succeeded. The number is the new length of the list, and has no meaning for a delayed message.
+    /// The write succeeded. Contains the new list length, which is meaningless for a delayed
+    /// message.
     Written(u64),
-    /// The write got this error reply, so Redis has surely not stored the messages.
+    /// The write failed with this error reply, so Redis definitely didn't store the messages.
     Refused(String),
     Polled(PollResult),
     Found(Vec<bool>),

@@ -32,16 +32,16 @@ use super::{Action, BrokerId, Message, Presence, RedisId, Router, Time};
 /// before its Redis may stop, so no drain goes unnoticed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A drain reports success a moment after its last scan, and does not move a request that arrives in between. So a
-/// request counts as moved only if the request is at least this much older than the report. A drain waits for 6 s
-/// without writes, so each moved request is.
+/// A drain reports success shortly after its last scan and misses any request that arrives in
+/// between, so a request only counts as moved if it predates the report by at least this much.
+/// Every moved request does, because a drain waits until there have been no writes for 6 s.
 const DRAIN_REPORT_TIME: Duration = Duration::from_secs(3);
 
 /// What the keys of `imq-announcer drain` say about a Redis.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum DrainState {
     Idle,
-    /// A drain runs, or has failed a moment ago.
+    /// A drain is running or has just failed.
     Moving,
     /// A drain has moved all messages.
     Done,
@@ -49,15 +49,16 @@ pub(crate) enum DrainState {
     Unknown,
 }
 
-/// One run of a Redis server. The router forgets a broker that is cut off, but must recognise its Redis afterwards.
+/// One run of a Redis server. The router forgets a broker that is cut off, but must still recognize
+/// its Redis afterward.
 #[derive(Debug, Default)]
 pub(super) struct RedisRun {
     endpoint: Arc<str>,
     unreadable_since: Option<Time>,
-    /// When the newest request was sent that this Redis has answered. A reply can wait in a socket while this process
-    /// is suspended, so the time of its arrival would prove nothing.
+    /// The send time of the newest request that this Redis has answered. A reply can sit in a
+    /// socket while this process is suspended, so its arrival time would prove nothing.
     answered_at: Option<Time>,
-    /// Whether the calls of this Redis were already sent again in the current outage.
+    /// Whether the calls on this Redis have already been resent during the current outage.
     is_given_up: bool,
     /// When this Redis last confirmed a request.
     written_at: Time,
@@ -69,14 +70,16 @@ pub(super) struct RedisRun {
 }
 
 impl RedisRun {
-    /// Whether a drain has moved all of our calls away, so that the end of this Redis loses nothing.
+    /// Whether a drain has moved all of our calls away, so that nothing is lost when this Redis
+    /// exits.
     fn is_emptied(&self) -> bool {
         self.is_drained && self.written_at + DRAIN_REPORT_TIME < self.undrained_at
     }
 }
 
 impl Router {
-    /// The writer of a broker has reached this Redis. Call this before the broker counts as connected.
+    /// Records which Redis a broker's writer has reached. Call this before marking the broker as
+    /// connected.
     pub(crate) fn identify(
         &mut self,
         id: BrokerId,
@@ -102,8 +105,8 @@ impl Router {
         let server = self.servers.entry(redis).or_default();
         server.endpoint = Arc::clone(endpoint);
 
-        // A process that was suspended has not seen its outage. But without a connection, it has looked dead, and
-        // `cleanup` may have deleted its replies.
+        // A suspended process doesn't notice its own outage. But with no connection it looked dead,
+        // so `cleanup` may have deleted its replies.
         let outage_began_at = server
             .answered_at
             .replace(now)
@@ -113,7 +116,7 @@ impl Router {
         }
     }
 
-    /// A broker has answered a request from this time.
+    /// Records that a broker answered a request sent at `sent_at`.
     pub(super) fn note_answer(&mut self, index: usize, sent_at: Time) {
         if let Some(server) = self.server_of(index) {
             server.answered_at = Some(sent_at);
@@ -124,7 +127,7 @@ impl Router {
         self.servers.get_mut(&self.brokers[index].redis?)
     }
 
-    /// Tells the router whether each reply queue of this process is read on a broker.
+    /// Tells the router whether all of this process's reply queues are being read on a broker.
     pub(crate) fn set_reads_replies(&mut self, id: BrokerId, reads_replies: bool) {
         if let Some(index) = self.index(id) {
             self.brokers[index].reads_replies = reads_replies;
@@ -156,7 +159,7 @@ impl Router {
         }
     }
 
-    /// A broker has confirmed these messages. Notes for each rpc request among them which Redis has the request.
+    /// Records which Redis holds each rpc request among these newly confirmed messages.
     pub(super) fn locate(&mut self, index: usize, messages: &[Rc<Message>], now: Time) {
         let Some(redis) = self.brokers[index].redis else {
             return;
@@ -223,7 +226,8 @@ impl Router {
         locations.any(|location| Some(location.redis) == broker.redis)
     }
 
-    /// Removes the matching requests from the outbox, since nobody waits for their replies any more.
+    /// Removes the matching requests from the outbox, since nobody is waiting for their replies
+    /// anymore.
     pub(super) fn close_calls(&mut self, matches: impl Fn(&Message) -> bool) {
         let closed = self.outbox.requests().filter(|request| matches(request));
         for request in Vec::from_iter(closed.cloned()) {
@@ -245,7 +249,7 @@ impl Router {
         }
     }
 
-    /// Gives up each Redis from which no reply could be read for `resend_after`.
+    /// Gives up on any Redis that we have been unable to read replies from for `resend_after`.
     fn watch_outages(&mut self, now: Time) {
         // If the readers fail on all brokers, a copy would fare no better than the first request.
         let is_any_read = self
@@ -319,7 +323,8 @@ impl Router {
         }
     }
 
-    /// Sends the calls again that were written to the `lost` Redis, or that the last loss may have hit after a drain.
+    /// Resends the calls that were written to the `lost` Redis, and those that a drain may have
+    /// exposed to the most recent loss.
     fn resend(&mut self, lost: Option<RedisId>, now: Time) {
         let Some((_, endpoint)) = self.last_loss.clone() else {
             return;

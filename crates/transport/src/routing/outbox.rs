@@ -11,7 +11,7 @@ use std::rc::Rc;
 use super::{CallId, Message};
 use crate::packet::without_mark;
 
-/// The memory that a message needs beside its packet, in bytes.
+/// The memory that a message uses in addition to its packet, in bytes.
 const OVERHEAD: usize = 800;
 
 /// A message that needs more memory than this counts as large.
@@ -29,14 +29,14 @@ pub struct OutboxStats {
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    /// The messages by their slot numbers, which rise with each new message.
+    /// The messages, keyed by a slot number that increases with each new message.
     messages: BTreeMap<u64, Rc<Message>>,
     next_slot: u64,
     large_slots: BTreeSet<u64>,
     /// The slots of the rpc requests.
     calls: HashMap<CallId, u64>,
-    /// The confirmed requests and diverted replies that have left the outbox since the last tick. A sender or a lease
-    /// waits to hear of their end.
+    /// The confirmed requests and diverted replies that have left the outbox since the last tick. A
+    /// sender or a lease is waiting for them to complete.
     closed: Vec<Rc<Message>>,
     pub(super) stats: OutboxStats,
 }
@@ -64,7 +64,8 @@ impl Outbox {
             let Some(victim) = slot.and_then(|slot| self.messages.get(slot)).cloned() else {
                 return;
             };
-            // Nobody will see its client take an evicted reply, so its lease has to last for the longest time.
+            // We won't see the client take an evicted reply, so its lease must be held for the
+            // maximum time.
             victim.is_diverted.set(false);
             self.remove(&victim);
             self.stats.evicted += 1;
@@ -120,7 +121,8 @@ impl Outbox {
     }
 }
 
-/// The memory that a message counts for. The mark is left out, so all copies of a request count the same.
+/// Returns the memory charged for a message. This excludes the mark, so all copies of a request
+/// cost the same.
 pub(super) fn cost(message: &Message) -> usize {
     OVERHEAD + without_mark(&message.packet).len()
 }

@@ -53,7 +53,7 @@ impl Router {
             .is_some_and(|limit| self.parked.bytes > limit / 2)
     }
 
-    /// Takes the jobs that may wait out of a batch that all brokers have refused.
+    /// Parks the eligible jobs from a batch that every broker has refused.
     pub(super) fn park(&mut self, batch: &mut Batch, now: Time) {
         let Some(limit) = self.config.outbox_bytes else {
             return;

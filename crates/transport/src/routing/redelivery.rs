@@ -22,7 +22,8 @@ use super::message::Batch;
 use super::{Action, BrokerId, ConnectionState, Message, Router, Time};
 use crate::packet;
 
-/// How often the timeout of a redelivered batch may double. Without a limit, a hung broker would keep a copy for minutes.
+/// How many times a redelivered batch's timeout may double. Without a limit, a hung broker would
+/// hold on to a copy for minutes.
 const MAX_TIMEOUT_DOUBLINGS: u32 = 3;
 
 impl Router {
@@ -47,7 +48,8 @@ impl Router {
             queue: Rc::clone(&first.key),
             number: u32::from(first.delay.is_some()),
         };
-        // A backlog must know the order of its messages. Rarely, a delayed message needs a further backlog for that.
+        // A backlog must know the order of its messages. In rare cases, this means that a delayed
+        // message needs an additional backlog.
         while backlogs
             .get(&name)
             .is_some_and(|backlog| !backlog.can_order(first, now))
@@ -142,8 +144,8 @@ impl Router {
         }
     }
 
-    /// Writes the confirmed messages again that this broker may still have. A delayed message that is not due soon
-    /// is searched for first (`unlocated.rs`).
+    /// Redelivers the confirmed messages that may still be on this broker. If a delayed message
+    /// isn't due soon, we search for it first (`unlocated.rs`).
     pub(super) fn lose_backlogs(&mut self, index: usize, loss: Loss, reason: &str, now: Time) {
         let broker = &mut self.brokers[index];
         if broker.backlogs.is_empty() {
@@ -167,8 +169,8 @@ impl Router {
         }
     }
 
-    /// Plans another write of messages that the broker at `index` may have lost. `losses` says how often the messages
-    /// were lost before, and `reason` is for the debug log.
+    /// Schedules redelivery of messages that the broker at `index` may have lost. `losses` is the
+    /// number of times they were lost before, and `reason` is for the debug log.
     pub(super) fn redeliver(
         &mut self,
         index: Option<usize>,
@@ -204,7 +206,8 @@ message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&m
             self.actions.push(Action::OutboxOverflowed(evicted));
         }
         self.advance_search(now);
-        // While no broker is connected, the fault may be in our own network. That time counts against no broker.
+        // If no broker is connected, our own network may be at fault, so that time doesn't count
+        // against any broker.
         let is_cut_off = !self
             .brokers
             .iter()
@@ -230,8 +233,8 @@ message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&m
         }
     }
 
-    /// Frees the packets that have left the outbox, for whatever reason. So the size of the outbox is the memory that
-    /// `atLeastOnce` takes.
+    /// Frees packets that have left the outbox for any reason, so that the outbox size reflects the
+    /// memory that `atLeastOnce` uses.
     pub(super) fn prune(&mut self) {
         self.unlocated.retain(|missing| missing.message.is_kept());
         for broker in &mut self.brokers {
@@ -239,7 +242,8 @@ message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&m
         }
     }
 
-    /// The messages that wait in backlogs or for a search, for the checks of the simulation.
+    /// Returns the messages that are in a backlog or awaiting a search. Used by the simulation's
+    /// checks.
     #[cfg(test)]
     pub(crate) fn remembered_messages(&self) -> impl Iterator<Item = &Rc<Message>> {
         let backlogs = self
@@ -263,7 +267,7 @@ message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&m
 
         let config = &self.config;
         let is_overdue = |batch: &Batch| {
-            // Copies slow each other down, so each copy gets twice the time of the last.
+            // Copies slow each other down, so each one gets twice as long as the last.
             let timeout = config.hung_after * (1 << batch.losses.min(MAX_TIMEOUT_DOUBLINGS));
             // A delayed message that is not due soon can wait longer for its confirmation.
             let is_urgent = batch.messages[0].is_due_by(now + config.search_ahead);
@@ -280,7 +284,7 @@ message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&m
         }
     }
 
-    /// Polls those backlogs of a broker whose polls are most overdue.
+    /// Polls a broker's most overdue backlogs.
     fn poll(&mut self, index: usize, now: Time) {
         let broker = &mut self.brokers[index];
         let due = broker.backlogs.iter().filter_map(|(name, backlog)| {

@@ -33,7 +33,7 @@ const MAX_OVERTAKEN_BATCHES: usize = 256;
 pub(crate) struct RoutingStats {
     pub(crate) broker: BrokerId,
     pub(crate) circuit: CircuitState,
-    /// How many requests wait for a reply.
+    /// The number of requests awaiting a reply.
     pub(crate) pending: usize,
     pub(crate) counters: Counters,
 }
@@ -47,9 +47,9 @@ pub(crate) struct Router {
     pub(super) brokers: Vec<BrokerRecord>,
     next_id: BrokerId,
     pub(super) balancer: Balancer,
-    /// The batches that wait for their first write, oldest first.
+    /// Batches awaiting their first write, oldest first.
     pub(super) waiting: VecDeque<Batch>,
-    /// The batches that a broker has refused or lost, and that wait for another write.
+    /// Batches that a broker refused or lost, waiting to be retried.
     pub(super) retries: Vec<Batch>,
     pub(super) parked: ParkedJobs,
     /// When any write last made progress.
@@ -59,8 +59,8 @@ pub(crate) struct Router {
     pub(super) is_shutting_down: bool,
     /// With an outbox: the last time that no broker was connected.
     pub(super) cut_off_at: Time,
-    /// Whether any broker has ever worked. Until then, a failure is probably a wrong setting, so messages fail
-    /// instead of waiting.
+    /// Whether any broker has ever worked. Until one has, a failure probably indicates a
+    /// misconfiguration, so messages fail instead of waiting.
     pub(crate) has_connected: bool,
     pub(super) outbox: Outbox,
     pub(super) reported_evicted: u64,
@@ -157,15 +157,15 @@ impl Router {
         self.write_waiting(now);
     }
 
-    /// A task has sent a request of its own on the writer. That request counts for the health of the broker, like any
-    /// other.
+    /// Records a request that a task sent directly on the writer. It counts toward the broker's
+    /// health like any other request.
     pub(crate) fn begin(&mut self, id: BrokerId, bytes: usize, now: Time) {
         if let Some(index) = self.index(id) {
             self.brokers[index].begin(RequestKind::Other, bytes, now);
         }
     }
 
-    /// Bytes of the oldest request have left, or bytes of its reply have come.
+    /// Records that part of the oldest request was sent, or that part of its reply was received.
     pub(crate) fn on_progress(&mut self, id: BrokerId, now: Time) {
         let Some(index) = self.index(id) else { return };
         let broker = &mut self.brokers[index];
@@ -179,7 +179,7 @@ impl Router {
         }
     }
 
-    /// The broker has answered its oldest request.
+    /// Handles a broker's reply to its oldest pending request.
     pub(crate) fn on_reply(&mut self, id: BrokerId, outcome: Outcome, now: Time) {
         self.on_progress(id, now);
         let Some(index) = self.index(id) else { return };
@@ -231,8 +231,8 @@ impl Router {
         self.write_waiting(now);
     }
 
-    /// The writer of a broker has closed. No byte of the newest `unsent` requests had left, so those requests can
-    /// safely be sent again.
+    /// Handles a broker's writer closing. No part of the newest `unsent` requests was transmitted,
+    /// so they are safe to retry.
     pub(crate) fn on_closed(&mut self, id: BrokerId, unsent: usize, cause: &str, now: Time) {
         if let Some(index) = self.index(id) {
             self.end_requests(index, unsent, cause, now);
@@ -278,7 +278,7 @@ impl Router {
         !is_busy
     }
 
-    /// The transport is about to end. Returns whether all messages are on a broker or have failed.
+    /// Begins shutdown. Returns whether every message has either reached a broker or failed.
     pub(crate) fn shut_down(&mut self) -> bool {
         self.is_shutting_down = true;
         !self.has_unsettled(|_| true) && self.moves().next().is_none()
@@ -357,8 +357,8 @@ impl Router {
             .any(|broker| self.balancer.is_usable(broker, now))
     }
 
-    /// Whether the broker must not be dropped: the broker may still have messages of the outbox, or no other broker
-    /// works.
+    /// Whether the broker must be kept, either because it may still hold outbox messages or because
+    /// no other broker works.
     pub(crate) fn is_needed(&self, id: BrokerId, now: Time) -> bool {
         let broker = self.index(id).map(|index| &self.brokers[index]);
         broker.is_some_and(|broker| !broker.backlogs.is_empty() || self.has_open_calls(broker))
@@ -376,7 +376,7 @@ impl Router {
             .pick_for_event(&self.brokers, channel, settle_time, tried, now)
     }
 
-    /// Whether a broker may get more bytes, although it has not confirmed the earlier ones.
+    /// Whether a broker can be sent more bytes before it confirms the earlier ones.
     pub(crate) fn has_room(&self, id: BrokerId) -> bool {
         self.index(id)
             .is_some_and(|index| !self.brokers[index].is_window_full(&self.config))
@@ -387,7 +387,7 @@ impl Router {
             .map_or(ConnectionState::Gone, |index| self.brokers[index].state)
     }
 
-    /// A broker that the router has forgotten owes no reply.
+    /// Returns a broker's health. A forgotten broker is treated as having no outstanding requests.
     pub(crate) fn health(&self, id: BrokerId) -> Health {
         self.index(id)
             .map_or_else(Health::default, |index| self.health_at(index))
@@ -423,7 +423,7 @@ impl Router {
         now: Time,
     ) -> Vec<Batch> {
         let mut batches: Vec<Batch> = Vec::new();
-        // For each destination: the index and the bytes of its newest batch.
+        // Maps each destination to the index and byte size of its newest batch.
         let mut newest = HashMap::<_, (usize, usize)>::new();
         for message in messages {
             let size = message.packet.len();

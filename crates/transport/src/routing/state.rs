@@ -11,17 +11,19 @@ pub enum Presence {
     /// The broker's heartbeats have stopped. New processes cannot find the broker, so it is the last resort for
     /// writes.
     Silent,
-    /// The DNS no longer has the broker. The broker is the last resort for writes, and is read until its queues are
-    /// empty.
+    /// The broker is no longer listed in DNS. It is a last resort for writes, and is read until its
+    /// queues are empty.
     Unlisted,
-    /// The broker has announced that it leaves the fleet. The broker is still read for as long as it replies.
+    /// The broker has announced that it is leaving the fleet. It is still read for as long as it
+    /// responds.
     Down,
     /// The broker must not be used any more, even if its Redis works.
     Banned,
 }
 
 impl Presence {
-    /// Whether all processes hear that the broker is gone. Heartbeats that stop may stop only for this process.
+    /// Whether all processes are told that the broker is gone. Missing heartbeats don't count,
+    /// since they may only affect this process.
     pub(crate) fn has_left_fleet(self) -> bool {
         !matches!(self, Self::Up | Self::Silent)
     }

@@ -123,7 +123,7 @@ impl Router {
             })
     }
 
-    /// A survey has ended. `answers` leaves out the brokers that could not tell.
+    /// Handles a completed survey. `answers` omits the brokers that couldn't list their readers.
     pub(crate) fn on_survey(&mut self, answers: &[(BrokerId, Readers)], now: Time) {
         self.surveys.is_running = false;
         self.surveys.not_before = now + MIN_INTERVAL;
@@ -173,8 +173,8 @@ impl Router {
                 broker.unread_queues.remove(&queue);
                 continue;
             }
-            // A broker that has only just joined has no readers either, so it takes a stalled backlog or a vanished
-            // reply too.
+            // A broker that just joined has no readers either, so we also require a stalled backlog
+            // or a vanished reply.
             let is_stalled = broker
                 .stalled_backlogs(&self.config)
                 .any(|name| name.queue == queue);

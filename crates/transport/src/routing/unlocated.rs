@@ -13,7 +13,7 @@ use super::broker_record::{BrokerRecord, RequestKind};
 use super::message::Batch;
 use super::{Action, BrokerId, ConnectionState, Message, Presence, Router, Time};
 
-/// The most messages in one search.
+/// The maximum number of messages per search.
 const MAX_SEARCH_LEN: usize = 200;
 
 #[derive(Debug)]
@@ -37,11 +37,11 @@ impl UnlocatedMessage {
     }
 }
 
-/// One question to all brokers. Only one search runs at a time.
+/// A query sent to all brokers. Only one search runs at a time.
 #[derive(Debug, Default)]
 pub(super) struct Search {
     id: u64,
-    /// The messages that are searched. An entry becomes `None` when a broker has the message.
+    /// The messages being searched for. An entry becomes `None` once it is found on a broker.
     unlocated: Vec<Option<UnlocatedMessage>>,
     /// The brokers that have not replied.
     asked: Vec<BrokerId>,

@@ -6,7 +6,7 @@ use super::ms;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Bug {
-    /// A client gives a broker up after this time, instead of 12 s.
+    /// A client gives up on a broker after this long instead of 12 s.
     ResendsAfter(Duration),
     /// Senders treat every scheduled message as due soon, so they never search for one.
     NeverSearches,
@@ -14,19 +14,20 @@ pub(super) enum Bug {
     NeverSurveys,
     /// A channel leaves its broker as soon as that broker lags.
     MovesLaggingChannels,
-    /// The model of Redis replaces the first text with the second in each script.
+    /// The Redis model replaces the first string with the second in every script.
     Script(&'static str, &'static str),
     /// A service never sends its own calls.
     DropsInnerCalls,
-    /// From this time, for half a second, the client drops its messages.
+    /// Processes drop their outgoing messages for half a second, starting at this time.
     Drops(Duration),
-    /// The same, but the client gets an error for each.
+    /// Like `Drops`, but the sender gets an error for each message.
     Rejects(Duration),
-    /// From this time, for half a second, the client sends each message twice, under two ids.
+    /// Processes send each message twice, with different ids, for half a second starting at this
+    /// time.
     SendsTwice(Duration),
     /// The client takes replies, but does not tell its transport.
     KeepsAnsweredCalls,
 }
 
-/// How long the bugs with a time last.
+/// The duration of bugs that have a start time.
 pub(super) const BUG_TIME: Duration = ms(500);

@@ -17,13 +17,13 @@ use super::world::{World, dead_letters_on};
 use super::{ms, now, seconds};
 use crate::connection::command;
 
-/// Leases are moved, and the drain is done, only after nothing has arrived for this time.
+/// The drain only moves leases and finishes once nothing has arrived for this long.
 const QUIET_PERIOD: Duration = seconds(6);
 
 /// In each pass, keys leave the source. They reach their target at the end of the pass.
 const PASS_TIME: Duration = ms(200);
 
-/// From the report of its success until the drain exits.
+/// The time between a drain reporting success and exiting.
 const REPORT_TIME: Duration = seconds(1);
 
 /// Drains a broker, and restarts it. After `limit`, the broker stops in the middle of a pass, and its data is lost.
@@ -89,7 +89,7 @@ async fn find_target<'a>(world: &'a World, key: &str) -> &'a Server {
     }
 }
 
-/// Takes the keys with messages out of the source.
+/// Removes and returns the source's keys that hold messages.
 fn stage(source: &Server, takes_leases: bool) -> Vec<(String, Value)> {
     let mut database = source.database.borrow_mut();
     let keys = database.collections().into_iter().map(|(key, _)| key);

@@ -14,32 +14,33 @@ use super::scenario::{
 use super::world::World;
 use super::{ms, now, seconds};
 
-/// A sender notices a silent broker, and writes its messages to another one.
+/// Time for a sender to notice a silent broker and write its messages to another one.
 const REDELIVERY_TIME: Duration = seconds(3);
 
-/// A sender notices that nobody reads a broker, and moves its messages.
+/// Time for a sender to notice that nobody reads a broker and move its messages.
 const MOVE_TIME: Duration = seconds(2);
 
-/// A client gives a silent broker up, and sends the open calls of that broker again.
+/// Time for a client to give up on a silent broker and resend that broker's open calls.
 const RESEND_TIME: Duration = seconds(14);
 
-/// After an outage: the next heartbeat of the broker, or the backoff of a connection.
+/// Time to reconnect after an outage. Covers the broker's next heartbeat or the connection backoff.
 const RECONNECT_TIME: Duration = seconds(4);
 
-/// A silent connection is replaced: the longest pop, `readTimeout`, and a check of its broker.
+/// Time to replace a silent connection: the longest pop, plus `readTimeout`, plus a broker check.
 const REPLACEMENT_TIME: Duration = seconds(8);
 
-/// Five crashes with their takeovers and backoffs.
+/// Time for five crashes, including their takeovers and backoffs.
 const POISON_TIME: Duration = seconds(160);
 
-/// Each sender has noticed that a broker is gone: its idle ping goes unanswered, and the broker is skipped.
+/// Time for every sender to notice that a broker is gone: the idle ping goes unanswered, and the
+/// broker is skipped.
 const NOTICE_TIME: Duration = ms(1500);
 
-/// Redis' setting `timeout`, after which it closes the connections of a suspended client.
+/// The Redis `timeout` setting, after which Redis closes a suspended client's connections.
 const IDLE_TIMEOUT: Duration = seconds(15);
 
 const UNSENT_TIME: Duration = ms(500);
-/// Before a power loss, the replies to pops are in transit for this time, as large messages on a slow link are.
+/// How long pop replies are in transit before a power loss, like large messages on a slow link.
 const TRANSIT_TIME: Duration = ms(150);
 const RESET_TIME: Duration = ms(400);
 
@@ -223,7 +224,7 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
     let until = now() + recovery;
     history.disturbances[index].until = until;
 
-    // What may make a message run twice.
+    // Record anything that could make a message run twice.
     let from = began_at;
     if matches!(fault, Fault::Drain(_) | Fault::FailedDrain(..)) {
         history.drains.push(Drain { from, until });
@@ -266,9 +267,10 @@ pub(super) async fn inject(processes: &Rc<Processes>, fault: Fault) {
     }
 }
 
-/// What a fault that begins now may do to messages. `Process` adds a disturbance of its own when it ends.
+/// Returns how a fault that starts now may affect messages. A `Process` adds its own disturbance
+/// when it ends.
 fn disturbance(scenario: &Scenario, fault: Fault) -> Disturbance {
-    // The second that the broker forgets has to pass first.
+    // The fault only takes effect after the one second of writes that the broker will lose.
     let from = now() + seconds(fault.forgets_last_second().into());
     let is_noticed_by_all = matches!(
         fault,
@@ -335,7 +337,8 @@ fn delays_beside_other_faults(scenario: &Scenario, fault: Fault) -> Disturbance 
     }
 }
 
-/// A host without power closes no connection. Its peers see only silence, until the host is back.
+/// Simulates a power loss. The host doesn't close its connections, so its peers see only silence
+/// until it comes back.
 async fn lose_power(
     processes: &Rc<Processes>,
     service: Option<Host>,
@@ -352,7 +355,7 @@ async fn lose_power(
         let process = service.map(|service| processes.newest(service));
         if let Some(process) = &process {
             process.program.set_frozen(true);
-            // Redis goes on serving the pops that the process has sent.
+            // Redis keeps serving the pops that the process already sent.
             process.note_end(End::Crash, seconds(1));
         }
         sleep(downtime).await;
@@ -374,7 +377,8 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
         delay_of_new,
         ..Disturbance::default()
     };
-    // A call that the client cannot tell from a running one waits until its broker is back, or is given up.
+    // A call that the client can't distinguish from a running one waits until the broker returns or
+    // the client gives up on it.
     let wait_for_broker = |duration: Duration| match scenario.keeps_copies() {
         true => RESEND_TIME.min(duration + RECONNECT_TIME),
         false => duration + RECONNECT_TIME,
@@ -405,7 +409,7 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
                 ..delays(wait, wait, none)
             }
         }
-        // Services go on replying to the requests of this broker there.
+        // Services keep replying on this broker to the requests that came from it.
         Fault::CutLink(CLIENT, .., duration) | Fault::RefuseClient(_, duration) => {
             let wait = wait_for_broker(duration);
             Disturbance {
@@ -413,7 +417,7 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
                 ..delays(wait, REDELIVERY_TIME, REDELIVERY_TIME)
             }
         }
-        // The client goes on writing there, until it gives the broker up.
+        // The client keeps writing to the broker until it gives up on it.
         Fault::RefuseReplyReader(_, duration) => {
             let wait = wait_for_broker(duration);
             delays(wait, wait, wait)
@@ -427,7 +431,7 @@ fn allowed_delays(scenario: &Scenario, fault: Fault) -> Disturbance {
                 REDELIVERY_TIME,
             )
         },
-        // The broker seems healthy, so it goes on getting messages that wait for a new reader.
+        // The broker looks healthy, so it keeps getting messages, which wait for a new reader.
         Fault::SwallowReplies(..) => delays(REPLACEMENT_TIME, REPLACEMENT_TIME, REPLACEMENT_TIME),
         Fault::BlockEventLoop(duration) => delays(duration, REQUEUE_TIME, REQUEUE_TIME),
         Fault::CutBroker(_, duration)
@@ -466,7 +470,7 @@ async fn during(duration: Duration, switch: impl Fn(bool)) {
     switch(false);
 }
 
-/// As TCP does, the link delivers all that it has held when it heals.
+/// Cuts or heals a link. As with TCP, any held data is delivered once the link heals.
 fn cut(world: &World, host: Host, broker: Host, directions: Cut, is_cut: bool) {
     match (directions, is_cut) {
         (Cut::Both, true) => turmoil::hold(host, broker),

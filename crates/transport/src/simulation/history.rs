@@ -10,18 +10,19 @@ use super::scenario::{CLIENT, Host, Work};
 use super::{Time, now};
 use crate::log_code::LogCode;
 
-/// The index of a job in the history. Its packet has this number.
+/// A job's index in the history. The job's packet carries this number.
 pub(super) type JobId = usize;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Kind {
-    /// An rpc call of a client. It is done when the client has the reply.
+    /// An rpc call made by a client. It is done when the client receives the reply.
     Call,
-    /// A call that a handler makes. Its caller may end, and is promised an answer only while it lives.
+    /// A call made by a handler. The caller may exit, and is only guaranteed a reply while it is
+    /// alive.
     InnerCall,
     /// A message without a reply. It is done when a handler has finished.
     Plain,
-    /// It is done when a subscriber has it.
+    /// A published event. It is done when a subscriber receives it.
     Event,
 }
 
@@ -31,7 +32,7 @@ pub(super) struct Job {
     pub(super) kind: Kind,
     pub(super) work: Work,
     pub(super) delay: Duration,
-    /// Of padding, in its packet and in that of its reply.
+    /// The number of padding bytes in the message's packet, and in its reply.
     pub(super) bytes: usize,
     /// Whether it goes to the queue that has a backlog.
     pub(super) is_in_backlog: bool,
@@ -42,15 +43,15 @@ pub(super) struct Job {
     pub(super) sent_at: Time,
     pub(super) runs: Vec<Run>,
     pub(super) done_at: Option<Time>,
-    /// How many replies its caller has got.
+    /// The number of replies that the caller has received.
     pub(super) replies: usize,
-    /// Whether one of them says that the request is a dead letter.
+    /// Whether any reply reported the request as a dead letter.
     pub(super) has_error_reply: bool,
     /// When its sender got an error from the transport, as when all brokers are full or dead.
     pub(super) rejected_at: Option<Time>,
 }
 
-/// A handler has begun.
+/// A single invocation of a handler.
 #[derive(Clone, Debug)]
 pub(super) struct Run {
     pub(super) at: Time,
@@ -72,7 +73,7 @@ pub(super) struct Interruption {
 }
 
 impl Interruption {
-    /// Whether the process of this run was interrupted after its start, or at that time.
+    /// Whether the run's process was interrupted at or after the start of the run.
     pub(super) fn hits(&self, run: &Run) -> bool {
         match self.ended_pid {
             Some(pid) => run.pid == pid,
@@ -87,7 +88,7 @@ pub(super) struct Drain {
     pub(super) until: Time,
 }
 
-/// Senders have lost a broker, for a moment or for good.
+/// A period in which senders lost a broker, either briefly or permanently.
 #[derive(Clone, Debug)]
 pub(super) struct Outage {
     pub(super) broker: Host,
@@ -95,11 +96,12 @@ pub(super) struct Outage {
     pub(super) sender: Option<Host>,
     pub(super) from: Time,
     pub(super) until: Time,
-    /// Whether the broker has restarted, or was away for 10 s or more. Only that may repeat a call that has started.
+    /// Whether the broker restarted or was unavailable for at least 10 s. Only such an outage may
+    /// repeat a call that has already started.
     pub(super) is_loss: bool,
     /// Whether the broker came back with all its data, while nothing else went wrong.
     pub(super) is_clean_restart: bool,
-    /// The backlog and the delayed messages that the broker had then.
+    /// The backlog and delayed messages that were on the broker when the outage began.
     pub(super) waiting: Vec<JobId>,
 }
 
@@ -133,23 +135,25 @@ pub(super) struct Disturbance {
     pub(super) broker: Option<Host>,
     /// The only host whose messages the fault may delay or lose.
     pub(super) only_sender: Option<Host>,
-    /// From this time on, senders avoid the fault. So even a weak setting loses no message that is sent later.
+    /// When senders start avoiding the fault. Messages sent after this aren't lost, even with weak
+    /// settings.
     pub(super) noticed_at: Time,
-    /// For a message whose handler had started when the fault began.
+    /// The allowed delay for a message whose handler had started when the fault began.
     pub(super) delay_of_started: Duration,
-    /// For a call that a broker had confirmed then, and that had not started.
+    /// The allowed delay for a call that was confirmed but not yet started when the fault began.
     pub(super) delay_of_confirmed: Duration,
-    /// For any other message that was on its way then.
+    /// The allowed delay for any other message that was in flight when the fault began.
     pub(super) delay_in_flight: Duration,
-    /// For a message that was sent later, while the fault lasted.
+    /// The allowed delay for a message sent while the fault was active.
     pub(super) delay_of_new: Duration,
     /// Whether the fault counts as a crash for the messages that it hits.
     pub(super) is_crash: bool,
-    /// Whether the setting of the run leaves these messages unprotected.
+    /// Whether the run's settings leave the affected messages unprotected.
     pub(super) may_lose: bool,
-    /// Whether even the safest setting protects only calls. A plain message has no reply that would prove its end.
+    /// Whether plain messages may be lost even with the safest settings. Unlike calls, they have no
+    /// reply to prove that they completed.
     pub(super) may_lose_plain: bool,
-    /// No setting protects an event.
+    /// Whether events may be lost. No setting protects them.
     pub(super) may_lose_events: bool,
 }
 
@@ -177,7 +181,7 @@ pub(super) struct History {
     pub(super) freezes: Vec<(Host, RangeInclusive<Time>)>,
     /// When the last call that blocks an event loop ends.
     pub(super) blocked_until: Time,
-    /// The periods whose writes a broker has forgotten in a restart.
+    /// The periods whose writes a broker lost in a restart.
     pub(super) forgotten_periods: Vec<RangeInclusive<Time>>,
     /// The polls that could not locate their marker, because it was in the middle of a long queue.
     pub(super) blind_polls: Vec<(Host, Time)>,
@@ -185,12 +189,12 @@ pub(super) struct History {
     pub(super) removals: Vec<(Host, Time)>,
     /// The events in their order of arrival, each with the pid of its subscriber.
     pub(super) received_events: Vec<(u32, JobId)>,
-    /// The codes of all lines in the logs of the transports.
+    /// Every code that a transport has logged.
     pub(super) log_codes: BTreeSet<LogCode>,
     pub(super) lines: Vec<Line>,
-    /// Each with the job that it is about.
+    /// The violations found, each with the job it concerns, if any.
     pub(super) violations: Vec<(Option<JobId>, String)>,
-    /// With `SIMULATION_TRACE`, each line and each command of Redis is printed at once.
+    /// Whether to print every line and Redis command immediately. Enabled by `SIMULATION_TRACE`.
     is_verbose: bool,
     digest: DefaultHasher,
 }
@@ -227,7 +231,7 @@ impl History {
         });
     }
 
-    /// For what is too frequent to keep. `summary` goes into the digest.
+    /// Traces something that happens too often to store. `summary` is hashed into the digest.
     #[expect(clippy::print_stdout, reason = "the user has asked for a trace")]
     pub(super) fn detail(&mut self, summary: impl Hash, text: impl FnOnce() -> String) {
         (now(), summary).hash(&mut self.digest);
@@ -243,7 +247,7 @@ impl History {
         }
     }
 
-    /// Whether the process that has sent a message has ended, or is ending. Only services do.
+    /// Whether the process that sent a message has exited or is exiting. Only applies to services.
     pub(super) fn has_sender_ended(&self, job: &Job) -> bool {
         self.interruptions
             .iter()
@@ -274,7 +278,7 @@ impl History {
         self.violations.push((job, text));
     }
 
-    /// Equal for two runs only if the same things have happened at the same times.
+    /// Returns a hash that only matches between runs if the same things happened at the same times.
     pub(super) fn digest(&self) -> u64 {
         self.digest.finish()
     }

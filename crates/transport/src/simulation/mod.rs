@@ -51,7 +51,8 @@ use self::scenario::Scenario;
 /// The time since the run began.
 type Time = Duration;
 
-/// The seeds without `SIMULATION_SEEDS`. They are few, since `npm test` runs them without optimization.
+/// The seeds to use if `SIMULATION_SEEDS` is unset. There are only a few, since `npm test` runs
+/// them unoptimized.
 const DEFAULT_SEEDS: &str = "1-8";
 const MAX_SHOWN_FAILURES: usize = 3;
 

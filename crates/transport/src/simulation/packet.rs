@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 use super::history::JobId;
 use crate::system::random;
 
-/// A packet as it was read.
+/// A decoded packet.
 #[derive(Deserialize)]
 pub(super) struct Packet {
     pub(super) id: String,

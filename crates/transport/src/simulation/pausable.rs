@@ -35,7 +35,8 @@ impl Pausable {
         .await;
     }
 
-    /// As SIGSTOP and SIGCONT do. Timers go on, and bytes wait in the sockets.
+    /// Freezes or resumes the program, like SIGSTOP and SIGCONT. Timers keep running, and bytes
+    /// queue up in the sockets.
     pub(super) fn set_frozen(&self, is_frozen: bool) {
         self.is_frozen.set(is_frozen);
         self.wake();

@@ -8,7 +8,8 @@ use super::bug::Bug;
 use super::scenario::{BROKERS, CLIENT, Cut, Data, Death, Fault, Miss, SERVICES, Scenario, Work};
 use super::{run, seconds};
 
-/// Whether a bug shows can depend on chance, such as on what a pop held when its connection broke.
+/// The number of seeds to try. Whether a bug shows up can depend on chance, such as what a pop was
+/// holding when its connection broke.
 const SEEDS: u64 = 6;
 
 fn expect_violation(scenario: Scenario, bug: Bug, text: &str) {
@@ -30,7 +31,8 @@ fn expect_violation(scenario: Scenario, bug: Bug, text: &str) {
     panic!("no violation says {text:?}: {violations:?}");
 }
 
-/// The fault begins 2.7 s after the start, while 18 calls of this length run.
+/// Returns a scenario in which the fault begins 2.7 s in, after 18 calls lasting `call_seconds`
+/// each have been sent.
 fn with_fault(fault: Fault, call_seconds: u64) -> Scenario {
     Scenario {
         special_calls: vec![Work::Takes(seconds(call_seconds)); 18],

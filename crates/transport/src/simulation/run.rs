@@ -23,16 +23,18 @@ use super::world::{Program, World};
 use super::{faults, ms, now, seconds};
 use crate::system::seed_random;
 
-/// A packet of the network takes one tick. A shorter tick costs time: each one runs each host.
+/// A network packet takes one tick to arrive. Shorter ticks slow down the simulation, since every
+/// tick runs every host.
 const TICK: Duration = ms(10);
 
-/// After the last fault, a run has this time beyond its longest handler. That is enough for all backoffs.
+/// The time a run gets to settle after the last fault, on top of the time allowed for its handlers.
+/// This covers all backoffs.
 const SETTLE_TIME: Duration = seconds(300);
 
-/// The handler of each call of the backlog takes this time.
+/// How long the handler takes for each backlog call.
 const BACKLOG_WORK: Duration = seconds(2);
 
-/// The handler of a quick call takes at most this time.
+/// The maximum handler duration for a quick call.
 const QUICK_WORK: Duration = ms(300);
 
 const LARGE_MESSAGE_BYTES: usize = 200_000;
@@ -110,7 +112,7 @@ pub(super) fn run(scenario: Scenario) -> Report {
     if let Err(error) = sim.run() {
         world.violate(format!("the run does not end: {error}"));
     }
-    // Each process refers to this list.
+    // Break the reference cycle: each process refers back to this list.
     processes.all.take();
     checks::report(&world, sim.elapsed())
 }
@@ -118,7 +120,7 @@ pub(super) fn run(scenario: Scenario) -> Report {
 /// Long enough for a restart, and for the 30 s after which a sender gives up on a broker.
 const SCHEDULED_DELAY: Duration = seconds(45);
 
-/// Runs on the host of the client, but outside of its process.
+/// Drives the scenario. Runs on the client's host, but outside the client process.
 struct Director {
     world: Rc<World>,
     processes: Rc<Processes>,
@@ -139,7 +141,7 @@ impl Director {
         spawn_local(checks::watch_memory(Rc::clone(&self.processes)));
         sleep(ms(500)).await;
         for work in &self.world.scenario.special_calls {
-            // Nobody can tell the caller of a packet that cannot be decoded.
+            // There is no way to identify the caller from an undecodable packet.
             let kind = if *work == Work::Undecodable {
                 Kind::Plain
             } else {
@@ -183,7 +185,7 @@ impl Director {
             }
         }
         stream.inspect(JoinHandle::abort);
-        // A little traffic goes on while messages are unfinished, to show that they hold up no other message.
+        // Keep light traffic flowing to show that unfinished messages don't hold up others.
         pause.set(seconds(2));
         let sent_so_far = self.world.history.borrow().jobs.len();
         let limit = self.longest_work() * 3
@@ -201,7 +203,7 @@ impl Director {
         self.world
             .wait_until(limit, || self.are_finished(usize::MAX) && is_quiet())
             .await;
-        // The samples of the memory are up to two seconds old.
+        // Memory samples can be up to two seconds old.
         sleep(seconds(2)).await;
         self.world
             .wait_until(limit, || self.kept_messages().is_empty())
@@ -216,7 +218,8 @@ impl Director {
         self.report_leftovers(true);
     }
 
-    /// A fault waits only for an earlier one that changes the same host.
+    /// Injects the faults concurrently. A fault only waits for earlier ones that affect the same
+    /// host.
     async fn inject_overlapping_faults(&self) {
         let busy_hosts = RefCell::new(BTreeSet::new());
         let inject = async |fault: Fault, start: Duration| {
@@ -227,7 +230,7 @@ impl Director {
             }
             busy_hosts.borrow_mut().extend(&hosts);
             faults::inject(&self.processes, fault).await;
-            // The supervisor of a process that has crashed needs this time.
+            // Give the supervisor time to restart a crashed process.
             sleep(ms(400)).await;
             busy_hosts.borrow_mut().retain(|host| !hosts.contains(host));
         };
@@ -240,7 +243,7 @@ impl Director {
         sleep(seconds(3)).await;
     }
 
-    /// Sends quick messages of each kind. `longest_pause` lies between two of them.
+    /// Sends quick messages of every kind, pausing for up to `longest_pause` between them.
     async fn send_traffic(self: Rc<Self>, longest_pause: Rc<Cell<Duration>>) {
         loop {
             let pause = between(
@@ -302,7 +305,8 @@ impl Director {
         durations.max().unwrap_or_default()
     }
 
-    /// Whether the first `count` messages are done or dead letters, as far as that is promised.
+    /// Whether the first `count` messages are done or dead-lettered, to the extent that this is
+    /// guaranteed.
     fn are_finished(&self, count: usize) -> bool {
         let history = self.world.history.borrow();
         let dead_letters = self.world.dead_letters();
@@ -327,7 +331,8 @@ impl Director {
             .collect()
     }
 
-    /// The keys that should be gone. The replies for a process that has ended are left to the option `cleanup`.
+    /// Returns the keys that should be gone by now. Replies to an exited service are left to the
+    /// `cleanup` option.
     fn leftovers(&self, have_all_ended: bool) -> Vec<String> {
         let processes = self.processes.all.borrow();
         let is_for_service = |key: &str| {
@@ -347,7 +352,8 @@ impl Director {
             let keys = broker.database.borrow().collections();
             for (key, length) in keys {
                 let is_expected = if is_lease_bookkeeping(&key) {
-                    // An index has the keys of pending pops. Its consumer is found by the heartbeats.
+                    // An index holds the keys of pending pops, and its consumer is found through
+                    // the heartbeats.
                     !have_all_ended && (key.contains(":lease-index:") || length <= living)
                 } else {
                     key.ends_with(DEAD_LETTER_SUFFIX) || is_for_service(&key)

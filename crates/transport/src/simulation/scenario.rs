@@ -11,10 +11,10 @@ pub(super) const BROKERS: [&str; 3] = ["broker0", "broker1", "broker2"];
 pub(super) const SERVICES: [&str; 2] = ["service0", "service1"];
 /// The client that faults hit.
 pub(super) const CLIENT: &str = "client";
-/// The calls of this client have to go on while the first client has a fault.
+/// A client whose calls must keep working while a fault affects the first client.
 pub(super) const SECOND_CLIENT: &str = "client2";
 
-/// The default of `maxOutboxBytes`, and a size for about five messages.
+/// The default `maxOutboxBytes`. The small size below fits about five messages.
 const OUTBOX_BYTES: usize = 64_000_000;
 const SMALL_OUTBOX_BYTES: usize = 5000;
 
@@ -26,7 +26,7 @@ pub(super) struct Scenario {
     pub(super) at_least_once: bool,
     /// Implied by `at_least_once`. On its own, this stands for core's `safeDelivery`.
     pub(super) has_leases: bool,
-    /// Otherwise the brokers are a list.
+    /// Whether brokers are discovered through heartbeats rather than from a list.
     pub(super) has_heartbeats: bool,
     /// Whether the brokers allow only the commands of core's published ACL.
     pub(super) has_core_acl: bool,
@@ -40,19 +40,21 @@ pub(super) struct Scenario {
     pub(super) has_second_client: bool,
     pub(super) lease_ttl: Duration,
     pub(super) handler_timeout: Duration,
-    /// These calls start before the first fault. Ordinary traffic flows beside them, from the start to the end.
+    /// Calls that start before the first fault. Ordinary traffic runs alongside them throughout.
     pub(super) special_calls: Vec<Work>,
-    /// So many calls are sent at the start to a second queue, where they have to wait for their turn.
+    /// The number of calls sent at startup to a second queue, where they have to wait their turn.
     pub(super) backlog: usize,
     /// This many jobs and calls are scheduled at the start, to run long after the first fault.
     pub(super) scheduled: usize,
     /// Whether the client publishes events in such quick succession that any detour reorders them.
     pub(super) has_event_stream: bool,
-    /// Each begins when the one before has healed, and its pause is over.
+    /// The faults, each followed by a pause. A fault begins once the previous one has healed and
+    /// its pause has elapsed.
     pub(super) faults: Vec<(Fault, Duration)>,
-    /// Then the pause counts from the beginning of the fault before, and each fault may delay a message for longer.
+    /// Whether faults overlap. If so, each pause is measured from the start of the preceding fault,
+    /// and each fault may delay a message for longer.
     pub(super) faults_overlap: bool,
-    /// Only for the tests of the checker.
+    /// The bug to plant. Only used to test the checker.
     pub(super) bug: Option<Bug>,
 }
 
@@ -81,7 +83,7 @@ impl Work {
     }
 }
 
-/// Which directions of a link carry nothing.
+/// Which directions of a link are blocked.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Cut {
     Both,
@@ -93,9 +95,9 @@ pub(super) enum Cut {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Death {
-    /// As by SIGKILL, or for want of memory.
+    /// The process is killed, as if by SIGKILL or the OOM killer.
     Killed,
-    /// As by `process.exit(1)`, which runs the exit hook.
+    /// The process calls `process.exit(1)`, which runs the exit hook.
     ExitWithError,
     /// A listener for uncaught exceptions calls `destroy()`, and then exits.
     ShutdownAfterException,
@@ -108,16 +110,17 @@ pub(super) enum Miss {
     Unreachable,
 }
 
-/// What a broker has after a restart.
+/// The data that survives a broker restart.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Data {
     All,
-    /// An append-only file can lack its last second.
+    /// An append-only file can lose the last second of writes.
     AllButLastSecond,
     Nothing,
 }
 
-/// The durations say how long a fault lasts. `faults.rs` has the details.
+/// A fault to inject. Unless noted otherwise, the duration is how long it lasts. See `faults.rs`
+/// for details.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Fault {
     Crash(Host, Death),
@@ -125,37 +128,42 @@ pub(super) enum Fault {
     CrashWithUnsentReplies(Host),
     /// A call that kills each process that handles it.
     Poison(Death),
-    /// Each service gets a new process, and the old one gets SIGTERM. The duration lies between two services.
+    /// Each service gets a new process, and the old one gets SIGTERM. The duration is the pause
+    /// between services.
     Rollout(Duration),
-    /// The same, but each old process gets SIGKILL after `destroy()`, as at the end of a grace period.
+    /// Like `Rollout`, but each old process gets SIGKILL after `destroy()`, as if its grace period
+    /// had expired.
     RolloutWithKill(Duration),
     FreezeProcess(Host, Duration),
     /// The client is frozen for so long that the brokers close its connections, as on a paused virtual machine.
     SuspendClient(Duration),
     BlockEventLoop(Duration),
-    /// The date of this host is wrong by so many ms, until the run ends.
+    /// The host's clock is off by this many milliseconds for the rest of the run.
     ClockSkew(Host, i64),
-    /// Between one process and one broker.
+    /// Cuts the link between one process and one broker.
     CutLink(Host, Host, Cut, Duration),
-    /// Between one broker and everybody.
+    /// Cuts one broker off from every process.
     CutBroker(Host, Duration),
     FreezeBroker(Host, Duration),
     SlowBroker(Host, Duration),
     FullBroker(Host, Duration),
     /// For a moment, the broker closes each connection instead of replying.
     ResetConnections(Host),
-    /// A firewall forgets the open connections that have this part in their names, and swallows their replies.
+    /// A firewall forgets the open connections whose names contain this string, and swallows their
+    /// replies.
     SwallowReplies(Host, &'static str),
-    /// The broker closes the connections for leases, and accepts no new connection.
+    /// The broker closes the lease connections and refuses new connections.
     MaxClients(Host, Duration),
     RestartBroker(Host, Data, Duration),
-    /// As a restart, but no connection is closed until the host is back, and the last pops reach no consumer.
+    /// Like a restart, but connections aren't closed until the host is back, and the last pops
+    /// never reach a consumer.
     PowerLoss(Host, Data, Duration),
-    /// One host has this service and this broker, and loses power.
+    /// A host running both this service and this broker loses power.
     LoseHost(Host, Host, Data, Duration),
     /// A firewall rejects the connections between the client and this broker. Heartbeats still arrive.
     RefuseClient(Host, Duration),
-    /// The broker closes the connection on which the client reads replies, and accepts no new one.
+    /// The broker closes the connection that the client reads replies on, and refuses new
+    /// connections.
     RefuseReplyReader(Host, Duration),
     /// The broker is drained, stops, and starts again.
     Drain(Host),
@@ -166,8 +174,8 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    /// Whether the processes of the services keep their heartbeats, and all handlers get to their end.
-    /// Then no crash may be counted, and no long handler may run twice.
+    /// Whether service processes keep sending heartbeats and all handlers run to completion. If so,
+    /// no crash may be counted, and no long handler may run twice.
     pub(super) fn spares_handlers(self) -> bool {
         !self.ends_process()
             && !matches!(self, Self::FreezeProcess(host, _) | Self::CutLink(host, ..) if host != CLIENT)
@@ -194,7 +202,7 @@ impl Fault {
         self.hosts().into_iter().find(|host| BROKERS.contains(host))
     }
 
-    /// The only process that loses a broker, or that stands still.
+    /// The process that loses a broker or is frozen, if the fault affects only one.
     pub(super) fn only_process(self) -> Option<Host> {
         match self {
             Self::CutLink(host, ..) | Self::FreezeProcess(host, _) => Some(host),
@@ -205,7 +213,8 @@ impl Fault {
         }
     }
 
-    /// If senders lose a broker: whether that counts as its loss.
+    /// Returns whether the outage counts as a loss of the broker, or `None` if the fault causes no
+    /// outage.
     pub(super) fn outage(self) -> Option<bool> {
         match self {
             Self::RestartBroker(..)
@@ -228,7 +237,7 @@ impl Fault {
         matches!(self, Self::RestartBroker(_, Data::All, downtime) if downtime < seconds(25))
     }
 
-    /// The hosts that it changes. Two faults that overlap never share one.
+    /// The hosts that the fault affects. Overlapping faults never share a host.
     pub(super) fn hosts(self) -> Vec<Host> {
         match self {
             Self::Poison(_) | Self::Rollout(_) | Self::RolloutWithKill(_) => SERVICES.into(),
@@ -256,7 +265,8 @@ impl Fault {
         }
     }
 
-    /// Redis itself then repeats what was popped in that second.
+    /// Whether the broker loses its last second of writes. Redis itself then redelivers whatever
+    /// was popped in that second.
     pub(super) fn forgets_last_second(self) -> bool {
         matches!(
             self,
@@ -304,7 +314,7 @@ impl Fault {
             35..39 => Self::RestartBroker(broker, data, duration),
             39..42 => Self::PowerLoss(broker, data, duration),
             42..48 => Self::LoseHost(service, broker, data, duration),
-            // Rarely, that lasts for longer than `cleanup` waits.
+            // Occasionally, make this last longer than `cleanup` waits.
             48 if random.u8(..5) == 0 => Self::RefuseClient(broker, seconds(75)),
             48 => Self::RefuseClient(broker, duration),
             49 => Self::RefuseReplyReader(broker, 2 * duration),
@@ -325,7 +335,7 @@ impl Fault {
 }
 
 impl Scenario {
-    /// The setting that the README recommends, with ordinary traffic and no fault.
+    /// The settings that the README recommends, with ordinary traffic and no faults.
     pub(super) fn recommended(seed: u64) -> Self {
         Self {
             seed,
@@ -400,7 +410,7 @@ impl Scenario {
         scenario
     }
 
-    /// The recommended setting, with two to five faults that begin within seconds of each other.
+    /// The recommended settings, with two to five faults that begin within seconds of each other.
     pub(super) fn random_with_overlaps(seed: u64) -> Self {
         let random = &mut Rng::with_seed(seed.rotate_left(32));
         let count = random.u8(2..=5);
@@ -417,7 +427,8 @@ impl Scenario {
         }
     }
 
-    /// Whether this setting promises that the fault loses no call. docs/guarantees.md is the source.
+    /// Whether these settings guarantee that no call is lost to the fault, according to
+    /// docs/guarantees.md.
     pub(super) fn is_safe_against(&self, fault: Fault) -> bool {
         match fault {
             Fault::FreezeProcess(..)

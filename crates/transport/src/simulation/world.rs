@@ -20,7 +20,7 @@ use super::redis::Server;
 use super::scenario::{Data, Host, Scenario};
 use super::{ms, now, seconds};
 
-/// Each service runs one of its messages at a time.
+/// A queue from which each service handles only one message at a time.
 pub(super) const BACKLOG_QUEUE: &str = "imq:Backlog";
 
 pub(super) type Program = LocalBoxFuture<'static, ()>;
@@ -30,15 +30,16 @@ pub(super) struct World {
     pub(super) history: Rc<RefCell<History>>,
     pub(super) random: RefCell<Rng>,
     pub(super) brokers: Vec<Rc<Server>>,
-    /// By host, in ms.
+    /// Each host's clock skew, in milliseconds.
     pub(super) clock_skews: BTreeMap<Host, Rc<Cell<i64>>>,
-    /// The hosts of a process and of a broker whose heartbeats do not reach that process.
+    /// The (process host, broker host) pairs where the broker's heartbeats don't reach the process.
     pub(super) cuts: RefCell<BTreeSet<(Host, Host)>>,
-    /// By broker: the hosts that don't hear that it's up.
+    /// For each broker, the hosts that aren't told that it's up.
     pub(super) undiscovered: RefCell<BTreeMap<Host, &'static [Host]>>,
-    /// Those that a broker has lost with its data. No sender keeps a copy of a dead letter.
+    /// Dead letters that were lost along with a broker's data. Senders keep no copies of dead
+    /// letters.
     pub(super) deleted_dead_letters: RefCell<Vec<JobId>>,
-    /// By host: starts a program there.
+    /// A channel per host for starting programs on it.
     pub(super) launchers: BTreeMap<Host, mpsc::UnboundedSender<Program>>,
 }
 
@@ -74,7 +75,7 @@ impl World {
             .ok();
     }
 
-    /// Tokio would hide a panic in a task of the simulation.
+    /// Runs a task and records any panic as a violation, since Tokio would otherwise swallow it.
     pub(super) async fn guard(&self, task: impl Future<Output = ()>) {
         if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
             self.violate(format!(
@@ -95,8 +96,9 @@ impl World {
             .collect()
     }
 
-    /// The delayed messages and the calls in the backlog queue, of this broker or of all brokers. A call of the backlog
-    /// that is in no list, and has not started, counts too: a service without a free slot is requeuing that call.
+    /// Returns the delayed messages and backlog calls on `host`, or on all brokers if it is `None`.
+    /// This includes backlog calls that haven't started and aren't in any list, since a service
+    /// with no free slot is requeuing them.
     pub(super) fn waiting_jobs(&self, host: Option<Host>) -> Vec<JobId> {
         let listed = self.listed_jobs(None);
         let history = self.history.borrow();

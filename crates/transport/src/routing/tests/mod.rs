@@ -156,7 +156,7 @@ fn a_write_that_makes_progress_may_take_any_time() {
 fn short_queues_are_preferred() {
     let mut world = World::new(3, None);
     world.brokers[0].pops = 0;
-    // Nine make it long, and one more measures it every 250 ms.
+    // Nine messages make the queue long, and then one more probes its length every 250 ms.
     assert!(world.load(2000)[0] <= 9 + 8);
 }
 

@@ -27,7 +27,7 @@ fn a_busy_sender_keeps_each_message_for_a_poll_interval_after_its_pop() {
     world.load(2000);
     world.restart(0);
     world.run(100);
-    // 200 ms are 40 messages.
+    // 200 ms of traffic is 40 messages.
     assert!(
         (40..=45).contains(&world.consumed(2)),
         "{}",

@@ -19,17 +19,18 @@ pub(super) struct Fate {
 
 #[derive(Default)]
 pub(super) struct Redis {
-    /// With the time at which each was sent. `Err` is a write of so many messages by another sender.
+    /// Pending commands and their send times. `Err(n)` is a write of `n` messages by another
+    /// sender.
     commands: VecDeque<(u64, Result<Action, usize>)>,
     pub(super) delayed: Vec<Rc<Message>>,
-    /// Oldest first. `None` is a message of another sender.
+    /// The queued messages, oldest first. `None` is a message from another sender.
     pub(super) list: VecDeque<Option<Rc<Message>>>,
     /// The error reply to each write.
     pub(super) refusal: Option<&'static str>,
     pub(super) is_frozen: bool,
     pub(super) forbids_scripts: bool,
     pub(super) latency: u64,
-    /// Whether bytes flow while a command waits for its latency.
+    /// Whether bytes keep flowing while a command is delayed by `latency`.
     pub(super) shows_progress: bool,
     /// How many messages its consumers take in a step.
     pub(super) pops: usize,
@@ -47,7 +48,7 @@ pub(super) struct World {
     /// Where the next messages go.
     pub(super) queue: &'static str,
     pub(super) is_unobserved: bool,
-    /// So many bytes are added to each plain message.
+    /// The number of padding bytes added to each plain message.
     pub(super) padding: usize,
 }
 
@@ -79,7 +80,7 @@ impl World {
         world
     }
 
-    /// A new Redis runs at the address of this broker.
+    /// Tells the router that a new Redis is running at this broker's address.
     fn identify(&mut self, index: usize) {
         let endpoint = index.to_string().into();
         let redis = self.now * 1000 + index as u64;
@@ -131,7 +132,7 @@ impl World {
         self.send_many(1, None);
     }
 
-    /// In one turn of the event loop.
+    /// Sends `count` messages in a single turn of the event loop.
     pub(super) fn send_many(&mut self, count: usize, delay: Option<i64>) {
         let queue = self.queue;
         let is_unobserved = self.is_unobserved;
@@ -153,7 +154,7 @@ impl World {
         self.call_at(None, timeout);
     }
 
-    /// The same, for a request that is due at this time.
+    /// Like `call`, but the request is due at `due_at`.
     pub(super) fn call_at(&mut self, due_at: Option<u64>, timeout: Option<u64>) {
         let number = self.fates.len();
         let call = Call::new(
@@ -178,7 +179,7 @@ impl World {
         self.route(|router, _| router.on_answered(CallId::from_u128(number as u128)));
     }
 
-    /// Their writes arrive right after our last one.
+    /// Simulates writes from other senders, which arrive right after our last one.
     pub(super) fn others_send(&mut self, index: usize, count: usize) {
         self.brokers[index]
             .commands
@@ -189,12 +190,12 @@ impl World {
         self.run_with(time, |_| {})
     }
 
-    /// With 200 messages a second.
+    /// Like `run`, but sends 200 messages per second.
     pub(super) fn load(&mut self, time: u64) -> Vec<u64> {
         self.run_with(time, Self::send)
     }
 
-    /// Lets time pass. Returns how many messages each broker has confirmed meanwhile.
+    /// Advances the clock and returns how many messages each broker confirmed in that time.
     pub(super) fn run_with(&mut self, time: u64, mut each_step: impl FnMut(&mut Self)) -> Vec<u64> {
         let written = |world: &Self| {
             Vec::from_iter((0..world.brokers.len()).map(|index| world.counters(index).written))
@@ -227,7 +228,7 @@ impl World {
         stats.map(|row| row.counters).unwrap_or_default()
     }
 
-    /// How many messages were consumed so often.
+    /// Returns how many messages were consumed exactly `times` times.
     pub(super) fn consumed(&self, times: u32) -> usize {
         self.fates
             .iter()
@@ -242,7 +243,8 @@ impl World {
         }
     }
 
-    /// Closes the writer. Redis has run so many of the pending commands, and the last `unsent` have not left.
+    /// Closes the writer. Redis runs the first `executed` pending commands, and the last `unsent`
+    /// are never transmitted.
     pub(super) fn disconnect(&mut self, index: usize, executed: usize, unsent: usize) {
         let mut commands = mem::take(&mut self.brokers[index].commands);
         commands.retain(|(_, command)| command.is_ok());

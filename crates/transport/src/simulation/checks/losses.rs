@@ -43,7 +43,7 @@ pub(in crate::simulation) fn is_promised(
         && !faults_met(scenario, history, job).0.iter().any(is_exposed)
 }
 
-/// A message is done, or is a dead letter for a reason.
+/// Checks that a message either completed or was dead-lettered for a valid reason.
 pub(super) fn check_outcome(
     scenario: &Scenario,
     history: &History,

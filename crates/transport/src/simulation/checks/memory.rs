@@ -16,14 +16,16 @@ use crate::simulation::{now, seconds};
 
 const SAMPLE_INTERVAL: Duration = seconds(1);
 
-/// A router frees such a message within 250 ms. A process that is frozen between two samples shows it twice.
+/// A router frees a message within 250 ms after it leaves the outbox. If the process is frozen
+/// between two samples, the message shows up in both.
 const MAX_SIGHTINGS: usize = 2;
 
-/// What the transports have said about their memory.
+/// What a transport has reported about its memory use.
 #[derive(Default)]
 struct Watch {
     question: Option<mpsc::Receiver<Stats>>,
-    /// In how many samples in a row each message was remembered, although it had left the outbox.
+    /// The number of consecutive samples in which each message was still held after leaving the
+    /// outbox.
     sightings: BTreeMap<(u64, Mark), usize>,
 }
 
@@ -60,7 +62,8 @@ pub(in crate::simulation) async fn watch_memory(processes: Rc<Processes>) {
     }
 }
 
-/// What a process still keeps of its messages, beyond the calls that it waits for. `None` if that is nothing.
+/// Describes the messages that a process still holds beyond its open calls, or returns `None` if
+/// there are none.
 pub(in crate::simulation) fn kept_messages(
     processes: &Processes,
     process: &Process,

@@ -43,17 +43,17 @@ pub(super) struct Report {
     pub(super) duration: Duration,
     pub(super) digest: u64,
     pub(super) log_codes: BTreeSet<LogCode>,
-    /// How many calls have got an error from the transport instead of a reply.
+    /// The number of calls that got a transport error instead of a reply.
     pub(super) rejected_calls: usize,
     /// The kind of each message that is lost without an error, whether or not the setting allows that.
     pub(super) losses: Vec<Kind>,
     pub(super) dead_letters: usize,
     pub(super) violations: Vec<String>,
-    /// The scenario, the violations, and the trace that belongs to the first of them.
+    /// The scenario, the violations, and the trace of the first violation.
     pub(super) failure: Option<String>,
 }
 
-/// Checks each message. `dead_letters` has a job once for each of its dead letters.
+/// Checks every message. A job appears in `dead_letters` once for each of its dead letters.
 pub(super) fn check_jobs(world: &World, dead_letters: &[JobId]) {
     let scenario = &world.scenario;
     let mut history = world.history.borrow_mut();
@@ -76,7 +76,7 @@ pub(super) fn check_jobs(world: &World, dead_letters: &[JobId]) {
     history.violations.extend(violations);
 
     let is_orderly = |fault: Fault| fault.spares_handlers() || fault.is_rollout();
-    // Without `atLeastOnce`, a fault of a broker can make a reply fail. That counts as a crash.
+    // Without `atLeastOnce`, a broker fault can make a reply fail, which counts as a crash.
     let may_count = |fault| !is_orderly(fault) || !scenario.is_safe_against(fault);
     let crashes: usize = world
         .brokers
@@ -153,7 +153,7 @@ fn describe_failure(scenario: &Scenario, history: &History) -> String {
     text.push_str("\nThe faults, the logs, and the message of the first violation:\n");
     let mut shown = BTreeSet::new();
     let lines = history.lines.iter().filter(|line| match line.job {
-        // As the real logger does, this leaves out a line that repeats.
+        // Skip repeated lines, as the real logger does.
         None => shown.insert((&line.text, line.at.as_secs() / 10)),
         job => job == violations[0].0,
     });

@@ -10,7 +10,8 @@ use crate::simulation::history::{History, Job, JobId, Kind, Outage, Run};
 use crate::simulation::scenario::{Fault, Scenario, Work};
 use crate::simulation::{Time, ms};
 
-/// A sender may take this time to see that a message has left a backlog. Until then, the message counts as waiting.
+/// How long a sender may take to notice that a message has left a backlog. Until then, the message
+/// counts as waiting.
 const POLL_TIME: Duration = ms(600);
 
 /// A lease is deleted within this time of the answer. A diverted reply holds its lease for two polls.
@@ -19,7 +20,7 @@ const ACKNOWLEDGEMENT_TIME: Duration = ms(600);
 /// A diverted reply that a full outbox has forgotten holds its lease for a minute.
 const FORGOTTEN_REPLY_TIME: Duration = ms(61_000);
 
-/// The round trips of moving one batch of stranded messages.
+/// The time for the round trips that move one batch of stranded messages.
 const MOVE_TIME: Duration = ms(60);
 
 pub(super) fn check_runs(scenario: &Scenario, history: &History, id: JobId) -> Option<String> {
@@ -30,7 +31,7 @@ pub(super) fn check_runs(scenario: &Scenario, history: &History, id: JobId) -> O
         let mut earlier_runs = job.runs[..position].iter();
         earlier_runs.any(|earlier| may_repeat(scenario, history, id, earlier, &job.runs[position]))
     };
-    // Dates are rounded to whole ms.
+    // Timestamps are rounded to whole milliseconds.
     let is_early = |run: &Run| run.at + ms(2) < job.sent_at + job.delay;
     let has_skew = scenario.has_fault(|fault| matches!(fault, Fault::ClockSkew(..)));
 
@@ -85,12 +86,13 @@ fn may_repeat(
         || (scenario.at_least_once && may_be_resent(scenario, history, id, earlier, later))
 }
 
-/// When the lease of a run has ended at the latest. The acknowledgement waits while its broker is disturbed.
+/// Returns the latest time at which a run's lease can end. The acknowledgment is delayed while a
+/// fault affects its broker.
 fn acknowledged_at(scenario: &Scenario, history: &History, job: &Job, run: &Run) -> Time {
     let Some(done_at) = job.done_at else {
         return Time::MAX;
     };
-    // Another copy may have been answered before this run has ended.
+    // Another copy may have been answered before this run ended.
     let ended_at = done_at.max(run.at + job.work.duration().unwrap_or_default());
     let mut time = ended_at + ACKNOWLEDGEMENT_TIME;
     for fault in &history.disturbances {
@@ -119,8 +121,9 @@ pub(super) fn may_time_out(scenario: &Scenario, work: Work) -> bool {
     scenario.exceeds_timeout(work) || scenario.has_fault(is_prolonged)
 }
 
-/// Whether the sender had a reason to write this message again. Only an outage of the message's own broker is one,
-/// and after a drain the loss of any broker. A short outage may repeat only a message that was still waiting.
+/// Whether the sender had a valid reason to resend this message: an outage of the message's own
+/// broker or, after a drain, the loss of any broker. A short outage may only repeat a message that
+/// was still waiting.
 fn may_be_resent(
     scenario: &Scenario,
     history: &History,

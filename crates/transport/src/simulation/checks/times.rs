@@ -7,7 +7,7 @@ use crate::simulation::history::{Disturbance, History, Job, Kind};
 use crate::simulation::scenario::{BROKERS, Scenario, Work};
 use crate::simulation::{ms, seconds};
 
-/// Without a fault, a call takes at most this time beside its handler.
+/// The maximum time a call may take in the absence of faults, excluding its handler.
 const QUICK: Duration = ms(1700);
 
 /// A pop that was pending when a fault began can take a message for this much longer.
@@ -30,8 +30,8 @@ pub(super) fn allowed_time(scenario: &Scenario, history: &History, job: &Job) ->
     faults_met(scenario, history, job).1
 }
 
-/// The faults that a message may meet in its allowed time, and that time. A message that is late must not earn
-/// anything from the faults that it meets only because it is late.
+/// Returns the faults that a message may encounter within its allowed time, along with that time. A
+/// late message gets no allowance for faults that it only encounters because it is late.
 pub(super) fn faults_met<'a>(
     scenario: &Scenario,
     history: &'a History,

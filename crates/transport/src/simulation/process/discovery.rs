@@ -13,10 +13,10 @@ use crate::{BrokerAddress, Command, HeartbeatAge, Presence};
 
 const HEARTBEAT_INTERVAL: Duration = seconds(1);
 
-/// The interval, and the default of `aliveTimeoutCorrection`.
+/// The heartbeat interval plus the default `aliveTimeoutCorrection`.
 const LAPSE_TIME: Duration = seconds(6);
 
-/// Runs for one broker in one process.
+/// Reports changes in one broker's presence to one process.
 pub(super) async fn follow(process: Rc<Process>, broker: Rc<Server>) {
     let world = &process.world;
     let has_heartbeats = world.scenario.has_heartbeats;

@@ -17,7 +17,8 @@ use crate::simulation::scenario::Work;
 use crate::simulation::{ms, now, seconds};
 use crate::{Command, Event, HandlerOutcome, Outgoing};
 
-/// Ends the handler whose inner call a weak setting has lost. The inner call has checks of its own.
+/// Ends a handler whose inner call was lost under weak settings. The inner call is checked
+/// separately.
 const CALL_TIMEOUT: Duration = seconds(200);
 
 impl Process {
@@ -82,7 +83,7 @@ impl Process {
         }
     }
 
-    /// As `lib/native/dispatcher.js` does.
+    /// Dispatches a batch to handlers, mirroring `lib/native/dispatcher.js`.
     async fn dispatch(self: Rc<Self>, batch: u64, broker: Arc<str>, packets: Vec<Bytes>) {
         self.turn().await;
         let began_at = now();
@@ -102,7 +103,7 @@ impl Process {
             .command(Command::Dispatched { batch, is_fast });
     }
 
-    /// As `lib/queue/reader.js` and rpc's client do.
+    /// Handles a reply, mirroring `lib/queue/reader.js` and the rpc client.
     fn take_reply(&self, reply: &Packet) {
         let scenario = &self.world.scenario;
         if scenario.at_least_once
@@ -142,7 +143,7 @@ impl Process {
         // While the other service is blocked too, nobody can take a call.
         let wait = REQUEUE_TIME + history.blocked_until.min(until).saturating_sub(from);
         history.blocked_until = history.blocked_until.max(until);
-        // The fault `BlockEventLoop` accounts only for the first run of its call.
+        // The `BlockEventLoop` fault only accounts for the first run of its call.
         if history.jobs[job].runs.len() > 1 {
             history.disturbances.push(Disturbance {
                 from,

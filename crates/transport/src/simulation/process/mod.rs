@@ -42,20 +42,20 @@ const SUBSCRIBER: u32 = 3;
 const BACKLOG_READER: u32 = 4;
 const SENDER: u32 = 1;
 
-/// After SIGTERM, rpc exits after this time.
+/// How long rpc waits after SIGTERM before exiting.
 const SHUTDOWN_TIMEOUT: Duration = seconds(1);
 /// As in `lib/native/process-end.js`.
 const EXIT_TIMEOUT: Duration = seconds(1);
-/// A process that has crashed is replaced after this time.
+/// The delay before a crashed process is replaced.
 const RESTART_DELAY: Duration = ms(300);
 
 /// Five missed heartbeats, the second in which the first one was due, and the round trips.
 pub(super) const TAKEOVER_TIME: Duration = seconds(7);
 
-/// A message that a blocked event loop has not started reaches another process.
+/// Time for a message to reach another process when a blocked event loop can't start it.
 pub(super) const REQUEUE_TIME: Duration = ms(2500);
 
-/// After this time, the brokers know that the connections of a dead process are closed.
+/// Time for the brokers to notice that a dead process's connections are closed.
 const CLOSE_TIME: Duration = ms(100);
 
 /// `destroy()` has to end within this time, whatever the brokers do.
@@ -74,7 +74,7 @@ pub(super) enum End {
 /// The processes of a run.
 pub(super) struct Processes {
     pub(super) world: Rc<World>,
-    /// All that ever ran, oldest first.
+    /// Every process started so far, oldest first.
     pub(super) all: RefCell<Vec<Rc<Process>>>,
 }
 
@@ -109,7 +109,7 @@ impl Processes {
             .collect()
     }
 
-    /// The first client sends a message.
+    /// Sends a message from the first client.
     pub(super) fn send(&self, job: Job) -> JobId {
         self.newest(CLIENT).send_job(job)
     }
@@ -122,21 +122,21 @@ pub(super) struct Process {
     pub(super) program: Pausable,
     pub(super) reply_queue: String,
     pub(super) pid: u32,
-    /// The last sample of `checks/memory.rs`.
+    /// The latest sample taken by `checks/memory.rs`.
     pub(super) stats: RefCell<Stats>,
-    /// From its first moment on its host.
+    /// Set as soon as the process starts running on its host.
     transport: RefCell<Option<Rc<Transport>>>,
     /// What the director wants done inside this process.
     tasks: mpsc::UnboundedSender<LocalBoxFuture<'static, ()>>,
-    /// When the last of its handlers ends that take a fixed time.
+    /// When the last of its fixed-duration handlers finishes.
     pub(super) busy_until: Cell<Time>,
     blocked_until: Cell<Time>,
     is_destroyed: Cell<bool>,
-    /// While the exit hook runs, no handler does.
+    /// Whether the process is exiting. Handlers don't run during the exit hook.
     is_exiting: Cell<bool>,
     last_ticket: Cell<u64>,
     requests: RefCell<BTreeMap<u64, oneshot::Sender<()>>>,
-    /// By ticket: the messages whose sender has an error handler.
+    /// The messages whose sender has an error handler, keyed by ticket.
     sent_jobs: RefCell<BTreeMap<u64, JobId>>,
     inner_calls: RefCell<BTreeMap<JobId, oneshot::Sender<()>>>,
 }
@@ -426,7 +426,7 @@ impl Process {
         self.transport().end_turn();
     }
 
-    /// Begins at once. The result resolves when the transport has answered.
+    /// Sends the request immediately. The returned receiver resolves once the transport answers.
     fn request(&self, request: Request) -> oneshot::Receiver<()> {
         let (waiting, answered) = oneshot::channel();
         let id = self.next_ticket();
@@ -445,7 +445,7 @@ impl Process {
             .await;
             self.request(Request::CloseSender(SENDER)).await.ok();
         };
-        // A blocked event loop cannot see the end.
+        // A blocked event loop can't observe the completion.
         let blocked_time = self.blocked_until.get().saturating_sub(now());
         if timeout(DESTROY_LIMIT + blocked_time, destroyed)
             .await
@@ -495,7 +495,8 @@ impl Process {
         pending().await
     }
 
-    /// The messages that this process has now may run again, or may be lost without leases.
+    /// Records that the process is ending. The messages it holds may run again or, without leases,
+    /// be lost.
     pub(super) fn note_end(&self, end: End, pops_end_after: Duration) {
         let (from, until, is_crash) = (now(), now() + pops_end_after, end == End::Crash);
         let delay = if end == End::Orderly {

@@ -42,7 +42,7 @@ struct Fixture {
     model: Server,
 }
 
-/// A client of both.
+/// A client connected to both the model and the real Redis.
 struct Pair<'a> {
     model: &'a Server,
     model_id: ClientId,
@@ -108,7 +108,7 @@ impl Drop for Fixture {
 }
 
 impl Pair<'_> {
-    /// Returns the reply of both.
+    /// Sends a command to both servers, asserts that they agree, and returns the reply.
     fn compare(&mut self, request: &Cmd) -> Reply {
         let real = normalize(self.ask_real(request));
         let shown = Vec::from_iter(args(request).map(String::from_utf8_lossy));
@@ -120,7 +120,7 @@ impl Pair<'_> {
         real
     }
 
-    /// Sends a pop that blocks in both.
+    /// Sends a pop that blocks on both servers.
     fn block(&mut self, request: &Cmd, observer: &mut Pair<'_>) {
         let mut blocked = || {
             observer
@@ -141,7 +141,7 @@ impl Pair<'_> {
         }
     }
 
-    /// Compares the next event, or the reply to the pop that has blocked.
+    /// Compares the next event, or the reply to a blocked pop.
     fn compare_push(&mut self) -> Reply {
         let real = self.read_real();
         assert_eq!(self.model_pushes.try_recv().as_ref(), Ok(&real));
@@ -175,7 +175,7 @@ impl Pair<'_> {
     }
 }
 
-/// Keeps only the kind of an error. Its text differs between the versions of Redis.
+/// Reduces an error to its kind, since the text varies between Redis versions.
 fn normalize(reply: Reply) -> Reply {
     let kind = reply.error().and_then(|error| {
         ["OOM", "WRONGTYPE"]
@@ -311,7 +311,7 @@ fn commands_and_scripts_do_the_same_as_in_a_real_redis() {
                 .iter()
                 .filter_map(Reply::text)
                 .map(String::from);
-            // The timers of retries expire, and the clock of the model stands still here.
+            // Retry timers expire in the real Redis, but the model's clock doesn't advance here.
             std::collections::BTreeSet::from_iter(names.filter(|name| !name.ends_with(":ttl")))
         };
         assert_eq!(

@@ -33,7 +33,7 @@ pub(in crate::simulation) struct Database {
     keys: BTreeMap<Bytes, Value>,
     /// Whether it has reached `maxmemory`.
     pub(in crate::simulation) is_full: bool,
-    /// For the expiry of keys.
+    /// The current time, used to expire keys.
     pub(super) now: Duration,
 }
 
@@ -83,7 +83,7 @@ impl Database {
         }
     }
 
-    /// A blocking pop does not block here, and replies with nil.
+    /// Executes a command. A blocking pop returns nil here instead of blocking.
     pub(super) fn execute(&mut self, request: &[Bytes]) -> Reply {
         if self.is_full && may_add_data(&request[0]) {
             return Reply::Error("OOM command not allowed when used memory > 'maxmemory'.".into());
@@ -196,7 +196,7 @@ impl Database {
         Ok(reply)
     }
 
-    /// Makes an empty list if the key does not exist.
+    /// Returns the list at `key`, creating an empty one if the key doesn't exist.
     fn list(&mut self, key: &Bytes) -> Result<&mut VecDeque<Bytes>, Refusal> {
         match self.entry(key, Value::List(VecDeque::new())) {
             Value::List(list) => Ok(list),
@@ -301,7 +301,8 @@ fn range(list: &VecDeque<Bytes>, first: &[u8], last: &[u8]) -> VecDeque<Bytes> {
         .collect()
 }
 
-/// The arguments are `NX` or `XX`, and then pairs of a score and a member. Returns how many members are new.
+/// Implements ZADD. Takes an optional `NX` or `XX` followed by score-member pairs, and returns the
+/// number of new members.
 fn add_members(members: &mut BTreeMap<Bytes, f64>, args: &[Bytes]) -> usize {
     let (condition, pairs) = args.split_at(args.len() % 2);
     let before = members.len();
@@ -327,7 +328,7 @@ fn range_by_score(members: &BTreeMap<Bytes, f64>, args: &[Bytes]) -> Reply {
         .map(|at| number(&args[at + 2]) as usize);
     let has_scores = args.iter().any(|argument| argument == "WITHSCORES");
     let mut found = Vec::from_iter(members.iter().filter(|(_, score)| scores.contains(score)));
-    // The sort is stable, so members with the same score stay in the order of their bytes.
+    // The sort is stable, so members with equal scores stay in lexicographic order.
     found.sort_by(|left, right| left.1.total_cmp(right.1));
     found.truncate(limit.unwrap_or(usize::MAX));
     let with_score = |(member, score): (&Bytes, &f64)| {
@@ -338,7 +339,7 @@ fn range_by_score(members: &BTreeMap<Bytes, f64>, args: &[Bytes]) -> Reply {
     texts(found.into_iter().flat_map(with_score))
 }
 
-/// Of the patterns of SCAN, the simulation needs only `*`.
+/// Matches a key against a SCAN pattern. The simulation only needs the `*` wildcard.
 fn is_match(pattern: &[u8], key: &[u8]) -> bool {
     match pattern.split_first() {
         None => key.is_empty(),

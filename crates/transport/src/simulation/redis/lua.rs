@@ -13,9 +13,10 @@ use crate::resp::Reply;
 pub(super) struct Scripts {
     lua: Lua,
     compiled: RefCell<HashMap<Bytes, Function>>,
-    /// After its first write, a script may go on although Redis is full.
+    /// Whether the script has written yet. After its first write, it may continue even if Redis is
+    /// full.
     has_written: Rc<Cell<bool>>,
-    /// A text to replace in each script, and its replacement.
+    /// A string to replace in every script, and its replacement.
     pub(super) change: Cell<Option<(&'static str, &'static str)>>,
 }
 

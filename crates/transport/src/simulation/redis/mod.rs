@@ -36,11 +36,11 @@ use crate::resp::{Parser, Reply};
 use crate::scripts::{POSITIONS, REMOVE_STRANDED};
 use crate::system::random;
 
-/// On a slow link, each direction adds this latency, and carries this many bytes in each ms.
+/// The added latency and the throughput of a slow link, in each direction.
 const SLOW_LATENCY: Duration = ms(100);
 const SLOW_BYTES_PER_MS: usize = 1000;
 
-/// How often a connection looks whether its one-way cut has healed.
+/// How often a connection checks whether its one-way cut has healed.
 const CUT_POLL_INTERVAL: Duration = ms(50);
 
 const MAX_COMMAND_BYTES: usize = 512 << 20;
@@ -56,7 +56,7 @@ struct Client {
     is_muted: bool,
     /// Its commands never arrive.
     is_ignored: bool,
-    /// For events, and for the reply to a blocking pop. To drop it closes the connection.
+    /// Delivers events and replies to blocking pops. Dropping it closes the connection.
     pushes: mpsc::UnboundedSender<Reply>,
 }
 
@@ -68,7 +68,8 @@ pub(super) struct Server {
     pub(super) is_leaving: Cell<bool>,
     pub(super) drops_replies: Cell<bool>,
     pub(super) refuses_connections: Cell<bool>,
-    /// The host whose connections carry nothing in one direction. As TCP does, they deliver all when the cut heals.
+    /// The host whose connections are blocked in one direction. As with TCP, everything is
+    /// delivered once the cut heals.
     pub(super) one_way_cut: Cell<Option<(IpAddr, Cut)>>,
     /// How many LPUSH commands its clients have sent.
     pub(super) pushes: Cell<usize>,
@@ -79,7 +80,7 @@ pub(super) struct Server {
     run_id: Cell<u64>,
     last_client_id: Cell<ClientId>,
     clients: RefCell<BTreeMap<ClientId, Client>>,
-    /// The blocking pops that wait, oldest first.
+    /// The pending blocking pops, oldest first.
     blocked: RefCell<VecDeque<(ClientId, Vec<Bytes>)>>,
 }
 
@@ -108,17 +109,17 @@ impl Server {
         }
     }
 
-    /// Plants a bug: replaces a text in each script.
+    /// Plants a bug by replacing `text` in every script.
     pub(super) fn change_scripts(&self, text: &'static str, replacement: &'static str) {
         self.scripts.change.set(Some((text, replacement)));
     }
 
-    /// Its current process.
+    /// Returns the broker's current process.
     pub(super) fn program(&self) -> Rc<Pausable> {
         Rc::clone(&self.program.borrow())
     }
 
-    /// A new process, which has to run on the host of this broker.
+    /// Returns a new server process, which must be run on this broker's host.
     pub(super) fn start(self: &Rc<Self>) -> impl Future<Output = ()> + use<> {
         self.program.take();
         self.run_id.set(random());
@@ -147,7 +148,7 @@ impl Server {
         }
     }
 
-    /// The elements of all lists whose keys have this end.
+    /// Returns the elements of all lists whose keys end with `suffix`.
     pub(super) fn lists_ending_with(&self, suffix: &str) -> Vec<Bytes> {
         self.database
             .borrow()
@@ -170,7 +171,7 @@ impl Server {
         self.clients.borrow().iter().map(line).collect()
     }
 
-    /// Runs a command of a program that has no simulated connection.
+    /// Runs a command on behalf of a program that has no simulated connection.
     pub(super) fn execute_for_tool(&self, command: &Cmd) {
         let request = Vec::from_iter(args(command).map(Bytes::copy_from_slice));
         let reply = self.database.borrow_mut().execute(&request);
@@ -280,7 +281,8 @@ impl Server {
                 count = socket.read_buf(&mut input), if !is_cut(Cut::ToBroker) => {
                     let count = count.ok().filter(|count| *count > 0)?;
                     if self.is_slow.get() {
-                        // What else has arrived meanwhile has had the same latency.
+                        // Only add latency to the first part. Data that arrived in the meantime has
+                        // already incurred it.
                         let is_first_part = input.len() == count && parser.reply_bytes() == 0;
                         sleep(SLOW_LATENCY * u32::from(is_first_part) + ms((count / SLOW_BYTES_PER_MS) as u64)).await;
                     }
@@ -402,7 +404,7 @@ impl Server {
         }
     }
 
-    /// As Redis does after each command, this gives new elements to the pops that have waited longest.
+    /// Hands new elements to the longest-waiting pops, as Redis does after each command.
     fn serve_blocked(&self) {
         let clients = self.clients.borrow();
         self.blocked.borrow_mut().retain(|(id, request)| {

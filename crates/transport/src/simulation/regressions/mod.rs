@@ -10,7 +10,8 @@ use super::scenario::{BROKERS, CLIENT, Cut, Data, Death, Fault, Miss, SERVICES, 
 use super::{ms, run, seconds};
 use crate::log_code::LogCode;
 
-/// `expected_log` has codes that some process has to log, and `forbidden_log` those that none may log.
+/// Each code in `expected_log` must be logged by some process, and no process may log a code in
+/// `forbidden_log`.
 #[derive(Default)]
 struct Case {
     calls: Vec<Work>,
