@@ -216,21 +216,24 @@ testFleet('should rewrite replies that are deleted on a broker their client lack
     expect(await fleet.drain(source)).toEqual(exit(0));
     await source.close();
 
-    let deleted = 0;
+    /** Deletes the client's queue, as a stock service's `cleanup` does. Returns whether it existed. */
+    async function cleanUp() {
+        const keys = await lacked.call('KEYS', 'imq:*:client');
 
-    // One by one, so that the replies spread over the fleet.
-    for (const [index, finish] of handlers.slice().entries()) {
-        finish();
-        await waitFor(async () => {
-            // This is what a stock service's `cleanup` does.
-            for (const key of await lacked.call('KEYS', 'imq:*:client')) {
-                deleted += await lacked.call('DEL', key);
-            }
-            return results.length + deleted > index;
-        });
+        return keys.length > 0 && (await lacked.call('DEL', ...keys)) > 0;
     }
-    await waitFor(() => results.length === 10);
-    expect(deleted).toBeGreaterThan(0);
+
+    // Force the replies onto `lacked`. Once the service finds the client on `shared`, it stays there.
+    await shared.call('ACL', 'SETUSER', 'default', '-lpush');
+    for (const finish of handlers) {
+        finish();
+    }
+    await waitFor(cleanUp);
+    await shared.call('ACL', 'SETUSER', 'default', '+lpush');
+    await waitFor(async () => {
+        await cleanUp();
+        return results.length === 10;
+    });
     expect(handlers).toHaveLength(10);
     expect(warnings).toContainEqual(
         expect.stringMatching(`${lacked.address}: nobody reads .*:client`),
