@@ -25,7 +25,8 @@ for (const [concurrency, safeDelivery] of [
                 await Promise.all(brokers.map(broker => world.push(broker, 100)));
                 await queue.on('message', () => new Promise(end => ends.push(end))).start();
                 for (let ended = 0; ended < 90; ended += 1) {
-                    await world.expect('all slots are used, and the rest waits', isSaturated, 2000);
+                    // A slow pop may hold its message for 2 s (`SLOW_BROKER_GRACE`) before requeuing it.
+                    await world.expect('all slots are used, and the rest waits', isSaturated, 4000);
                     if (ended === 45) {
                         await queue.stop();
                         await queue.start();
