@@ -99,7 +99,9 @@ for (const [encoding, options] of Object.entries({ plain: {}, gzip: { useGzip: t
 
 exports['calls: a restart repeats no call of another broker, and the client drops second replies'] =
     scenario(async (world, broker, other) => {
-        const ends = await waitingService(world);
+        // A service redelivers any call that it has just requeued, so keep its count separate.
+        const clusterManagers = [world.own(world.createManager())];
+        const ends = await waitingService(world, { clusterManagers });
         const client = await connectedClient(world);
 
         client.on('double', () => world.check('rpc gets no second reply', false));
@@ -111,7 +113,9 @@ exports['calls: a restart repeats no call of another broker, and the client drop
         await broker.kill();
         await broker.start();
         await world.expect('the copies are leased', async () => {
-            return (await leases(world)).length === 10;
+            const areResent = world.manager.stats().outbox.redelivered >= affected;
+
+            return areResent && (await leases(world)).length >= 10;
         });
         const { redelivered } = world.manager.stats().outbox;
 
