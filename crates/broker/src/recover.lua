@@ -1,7 +1,7 @@
--- Puts the messages that a drain has staged back into their queues. `recover_args` in drain.rs describes the reply.
+-- Requeues the messages that a drain staged. `recover_args` in drain.rs describes the reply.
 local lock, index, prefix, cursor = KEYS[1], KEYS[2], ARGV[1], ARGV[2]
 
--- The error of `redis.call` would not name the command.
+-- Errors from `redis.call` don't say which command failed.
 local function call(command, ...)
   local reply = redis.pcall(command, ...)
   if type(reply) == 'table' and reply.err then
@@ -14,8 +14,8 @@ if call('EXISTS', lock) == 1 then
   return { cursor, '0' }
 end
 
--- If the queue has got new messages since it was staged, the two keys are merged: the shorter key moves into the longer
--- key. Redis does not roll a failed script back, so each message is copied first and deleted afterwards.
+-- If the queue has received messages since it was staged, merge the shorter key into the longer one.
+-- Redis doesn't roll back a failed script, so each message is copied before it's deleted.
 local function merge_lists(staged, queue)
   if call('LLEN', queue) <= call('LLEN', staged) then
     while call('RPOPLPUSH', queue, staged) do end
@@ -52,8 +52,8 @@ local function restore(staged, queue)
     end
   end
   if kind == 'zset' then
-    -- While the key was staged, the timers of due messages fired without effect. So set new timers. The second timer is
-    -- for services that need some seconds to come back.
+    -- Timers that fired while the key was staged had no effect, so set new ones. The second timer is
+    -- for services that take a few seconds to come back.
     for _, seconds in ipairs({ 1, 10 }) do
       call('SET', queue:gsub(':delayed$', '') .. ':recovered-' .. seconds .. ':ttl', '', 'EX', seconds)
     end
@@ -69,8 +69,8 @@ for _, key in ipairs(page[2]) do
 end
 table.sort(keys)
 
--- Restore the newest key first, so that the messages of each older key go in front. An error with one key does not stop
--- the other keys.
+-- Restore the newest key first, so that older messages end up in front. An error on one key doesn't affect
+-- the others.
 local total, failure = 0, nil
 for position = #keys, 1, -1 do
   local key = keys[position]

@@ -2,7 +2,7 @@
 local lock, leaving, index, drained = unpack(KEYS)
 local steps = {}
 
--- The error of `redis.call` would not name the command.
+-- Errors from `redis.call` don't say which command failed.
 local function call(command, ...)
   local reply = redis.pcall(command, ...)
   if type(reply) == 'table' and reply.err then
@@ -20,7 +20,7 @@ local function allow_writes_when_full()
   call('SREM', index, '')
 end
 
--- Takes or renews the lock, and publishes the state of the drain. Returns 0 if another drain has the lock.
+-- Takes or renews the lock, and publishes the drain's state. Returns 0 if another drain holds the lock.
 function steps.lock(token, ttl, state)
   if (call('GET', lock) or token) ~= token then
     return 0
@@ -53,11 +53,11 @@ function steps.scan(cursor, measure)
   for _, key in ipairs(page[2]) do
     local kind = call('TYPE', key).ok
     if kind == 'list' or kind == 'zset' then
-      -- A staged key needs no sample, because the drain recognizes its name. One lease speaks for all leases of its
-      -- queue, or the reply would hold a thousand messages.
+      -- A staged key needs no sample, because the drain recognizes its name. Only one lease is sampled per
+      -- queue, or the reply could contain a thousand messages.
       local group = key:match('^.*:worker:%x+%-') and key:match('^(.*:worker:)') or key
       local needs_sample = key:find(lock, 1, true) ~= 1 and not has_sample[group]
-      -- Returns an element only if the element may be a packet, so that the data of other applications stays in Redis.
+      -- Only return elements that look like packets, so that other applications' data never leaves Redis.
       local function packet(position)
         local text = needs_sample and call(kind == 'list' and 'LRANGE' or 'ZRANGE', key, position, position)[1]
         return text and (text:find('^{"id":"') or text:find('^[\31Z]')) and text or ''
@@ -82,7 +82,7 @@ function steps.stage(key, staged)
   end
 end
 
--- Stages leases, and reads them, until their messages exceed `max_bytes`. The other arguments are pairs of a key and its
+-- Stages and reads leases until their messages exceed `max_bytes`. The other arguments are pairs of a key and its
 -- staged name. Returns a message for each lease so far, or false if the lease has ended or was renewed since the scan.
 function steps.take_leases(max_bytes, ...)
   local names, budget, messages = { ... }, tonumber(max_bytes), {}
@@ -108,8 +108,8 @@ function steps.drop_leases(...)
   call('SREM', index, ...)
 end
 
--- Reads the oldest messages within both limits, but at least one message. The size of an element is unknown until the
--- element is read, so the loop reads a few elements at a time. Returns the length of the key, the messages and the
+-- Reads the oldest messages within both limits, but always at least one. An element's size is unknown until
+-- it's read, so the loop reads a few at a time. Returns the key's length, the messages and the
 -- scores, all as if the oldest `skip` messages were gone.
 function steps.read(key, kind, skip, max_len, max_bytes)
   local total, messages, scores = math.max(0, length(key, kind) - skip), {}, {}
@@ -141,7 +141,7 @@ function steps.read(key, kind, skip, max_len, max_bytes)
 end
 
 -- Deletes the messages that `read` has returned. A staged key only shrinks, so the same length means the same messages.
--- The check of the length thus keeps a late or repeated request from deleting other messages.
+-- Checking the length prevents a late or repeated request from deleting other messages.
 function steps.trim(key, kind, total, count)
   if length(key, kind) ~= tonumber(total) then
     return

@@ -1,19 +1,19 @@
 -- Dead-letters a message that `retry.lua` has given up on, and atomically notifies its rpc client.
 --
--- KEYS[1]  the index of the consumer
+-- KEYS[1]  the consumer's lease index
 -- KEYS[2]  the queue
 -- KEYS[3]  its dead letters
 -- KEYS[4]  the lease
--- KEYS[5]  only for an rpc request: the reply queue of its client
--- ARGV[1]  the reply with the error
--- Returns  { 0 } if the lease is gone, or { 1 }
+-- KEYS[5]  the client's reply queue (rpc requests only)
+-- ARGV[1]  the error reply
+-- Returns  { 0 } if the lease is gone, otherwise { 1 }
 local index, queue, dead_letters, lease, reply_queue = unpack(KEYS)
 
--- This write changes nothing, but lets the rest of the script run on a full Redis.
+-- This no-op write lets the rest of the script run even if Redis is full.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 local packet = redis.call('LMOVE', lease, dead_letters, 'LEFT', 'LEFT')
 redis.call('ZADD', index, 'XX', 0, lease)
--- Removes what was given this score above. That stands in for ZREM, which core's ACL lacks.
+-- Core's ACL doesn't allow ZREM, so members are marked with this score above and removed here.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 if not packet then
   return { 0 }

@@ -1,22 +1,22 @@
 -- Moves leased messages back to their queue or to the dead letters, without counting a crash.
 --
--- KEYS[1]    the index of the consumer
--- KEYS[2]    the list
+-- KEYS[1]    the consumer's lease index
+-- KEYS[2]    the destination list
 -- KEYS[3..]  the leases
 -- ARGV[1]    the byte limit
--- ARGV[2]    the end of the list that gets them. RIGHT is the front of a queue
+-- ARGV[2]    which end of the list to push to. RIGHT is the front of a queue
 -- ARGV[3]    `remove` the leases from the index, or `keep` them there because a pop may still fill them
 -- Returns    for each lease up to the limit: 1 if it had a message, or 0
 local index, list = KEYS[1], KEYS[2]
 local room, outcomes = tonumber(ARGV[1]), {}
 
--- This write changes nothing, but lets the rest of the script run on a full Redis.
+-- This no-op write lets the rest of the script run even if Redis is full.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 for position = 3, #KEYS do
   local lease = KEYS[position]
   local outcome = 0
 
-  -- The lease of a reply queue holds a whole batch, with the newest reply on the left. No batch is this long.
+  -- A reply queue's lease holds a whole batch, with the newest reply on the left. No batch is this long.
   for _ = 1, 1000 do
     local packet = redis.call('LMOVE', lease, list, 'LEFT', ARGV[2])
     if not packet then break end
@@ -28,6 +28,6 @@ for position = 3, #KEYS do
   outcomes[#outcomes + 1] = outcome
   if room <= 0 then break end
 end
--- Removes what was given this score above. That stands in for ZREM, which core's ACL lacks.
+-- Core's ACL doesn't allow ZREM, so members are marked with this score above and removed here.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 return outcomes

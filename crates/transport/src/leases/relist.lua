@@ -1,15 +1,15 @@
 -- Makes a lease discoverable by ensuring that it's indexed and its consumer has a heartbeat. If the
 -- consumer is dead, the heartbeat won't change, which triggers a normal takeover.
 --
--- KEYS[1]  the index of the consumer
--- KEYS[2]  the heartbeats of its queue
+-- KEYS[1]  the consumer's lease index
+-- KEYS[2]  the queue's heartbeats
 -- KEYS[3]  the lease. If it has ended since it was seen, nothing is written
--- ARGV[1]  the id of the consumer
--- ARGV[2]  the number of the lease
+-- ARGV[1]  the consumer ID
+-- ARGV[2]  the lease number
 -- Returns  an empty array
 local index, heartbeats, lease = KEYS[1], KEYS[2], KEYS[3]
 
--- This write changes nothing, but lets the rest of the script run on a full Redis.
+-- This no-op write lets the rest of the script run even if Redis is full.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 if redis.call('EXISTS', lease) == 1 then
   redis.call('ZADD', heartbeats, 'NX', 1, ARGV[1])

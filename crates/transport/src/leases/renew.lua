@@ -1,7 +1,7 @@
 -- Renews leases by renaming them, since the expiry is part of the key. Stock services requeue
 -- expired leases, whereas our own consumers are judged only by their heartbeats.
 --
--- KEYS[1]    the index of the consumer
+-- KEYS[1]    the consumer's lease index
 -- KEYS[2..]  for each lease: its key, and its new key
 -- ARGV[1]    the byte limit
 -- ARGV[2..]  for each lease: its number, which is its score in the index
@@ -9,7 +9,7 @@
 local index = KEYS[1]
 local room, outcomes = tonumber(ARGV[1]), {}
 
--- This write changes nothing, but lets the rest of the script run on a full Redis.
+-- This no-op write lets the rest of the script run even if Redis is full.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 for position = 1, #ARGV - 1 do
   local old, new = KEYS[2 * position], KEYS[2 * position + 1]
@@ -23,6 +23,6 @@ for position = 1, #ARGV - 1 do
   room = room - #(packet or '')
   if room <= 0 then break end
 end
--- Removes what was given this score above. That stands in for ZREM, which core's ACL lacks.
+-- Core's ACL doesn't allow ZREM, so members are marked with this score above and removed here.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 return outcomes

@@ -3,7 +3,7 @@
 -- A message may have caused the crash, or just been running alongside the one that did. A random
 -- backoff separates them, so that only the culprit reaches the limit and becomes a dead letter.
 --
--- KEYS[1]    the index of the consumer
+-- KEYS[1]    the consumer's lease index
 -- KEYS[2]    the queue
 -- KEYS[3]    its delayed messages
 -- KEYS[4..]  the leases
@@ -19,7 +19,7 @@ local index, queue, delayed = KEYS[1], KEYS[2], KEYS[3]
 local room, now, count_ttl = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3]
 local outcomes = {}
 
--- The longest backoff after the first, second, third and fourth crash, in ms. The fifth makes a dead letter.
+-- The longest backoff after the first, second, third and fourth crash, in ms. The fifth dead-letters the message.
 -- The first retry is immediate, since most crashes have nothing to do with the message. The later ranges grow
 -- fourfold, so that even long handlers are unlikely to run together each time.
 local MAX_BACKOFF = { 0, 5000, 20000, 80000 }
@@ -46,11 +46,11 @@ local function retry(lease, packet, random)
   return 1
 end
 
--- This write changes nothing, but lets the rest of the script run on a full Redis.
+-- This no-op write lets the rest of the script run even if Redis is full.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 for position = 4, #KEYS do
   local lease = KEYS[position]
-  -- This reads the lease, and leaves it as it is. Core's ACL has no LINDEX.
+  -- Read the lease without changing it. Core's ACL doesn't allow LINDEX.
   local packet = redis.call('LMOVE', lease, lease, 'LEFT', 'LEFT')
   local outcome = packet and retry(lease, packet, tonumber(ARGV[position])) or 0
 
@@ -61,6 +61,6 @@ for position = 4, #KEYS do
   room = room - #(packet or '')
   if room <= 0 then break end
 end
--- Removes what was given this score above. That stands in for ZREM, which core's ACL lacks.
+-- Core's ACL doesn't allow ZREM, so members are marked with this score above and removed here.
 redis.call('ZREMRANGEBYSCORE', index, 0, 0)
 return outcomes

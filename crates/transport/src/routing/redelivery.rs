@@ -180,9 +180,14 @@ impl Router {
         now: Time,
     ) {
         if let Some(first) = messages.first() {
-            debug!(from = index.map(|index| field::display(&self.brokers[index].endpoint)), queue = %first.key, messages = messages.len(),                 reason,
-message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&message.packet))),
-                "redelivering");
+            debug!(
+                from = index.map(|index| field::display(&self.brokers[index].endpoint)),
+                queue = %first.key,
+                messages = messages.len(),
+                reason,
+                message_ids = ?Vec::from_iter(messages.iter().filter_map(|message| packet::id(&message.packet))),
+                "redelivering"
+            );
             if let Some(index) = index {
                 self.brokers[index].counters.redelivered += messages.len() as u64;
             }

@@ -3,7 +3,7 @@
 -- KEYS[1]  the queue
 -- KEYS[2]  a key that does not exist
 -- ARGV     the packets, newest first
--- Returns  how many of them, from the first, were found. It stops early if they are buried under many other messages,
+-- Returns  how many were found, counting from the first. It stops early if they are buried under many other messages,
 --          so that neither script blocks Redis for long
 local MAX_DEPTH, MAX_SCANNED = 200000, 50000
 local found, scanned = 0, 0

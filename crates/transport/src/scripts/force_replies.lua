@@ -1,4 +1,4 @@
--- Adds rpc replies although Redis is full, unless their client has stopped reading.
+-- Adds rpc replies even if Redis is full, unless their client has stopped reading.
 --
 -- KEYS[1]  the reply queue
 -- KEYS[2]  a key that does not exist

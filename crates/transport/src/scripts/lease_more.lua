@@ -1,12 +1,12 @@
--- The same as `pop_more.lua`, but each message moves into a lease.
+-- Like `pop_more.lua`, but moves each message into a lease.
 --
 -- KEYS[1]    the queue
--- KEYS[2..]  the empty keys of the leases. A reply queue gives the same key for each message
--- ARGV[1]    the limit of bytes
--- Returns    the packets, oldest first. They fill the first keys
+-- KEYS[2..]  empty lease keys. Reply queues use the same key for every message
+-- ARGV[1]    the byte limit
+-- Returns    the packets, oldest first. The lease keys are filled in order
 --
--- A full Redis refuses this script. The reader then forces the entries of its index, and after those
--- single pops, through even_if_full.lua.
+-- Redis rejects this script when it's full. The reader then uses even_if_full.lua to write its index
+-- entries and pop messages one at a time.
 local room = tonumber(ARGV[1])
 local taken = {}
 

@@ -3,12 +3,12 @@
 --
 -- KEYS[1]  the sorted set of delayed messages
 -- KEYS[2]  the queue
--- ARGV[1]  the current date, in ms since 1970
--- Returns  an empty text and the score of the next delayed message, or an empty array if there is none
+-- ARGV[1]  the current Unix time in ms
+-- Returns  an empty string and the score of the next delayed message, or an empty array if there is none
 local delayed, queue = KEYS[1], KEYS[2]
 local now, room = tonumber(ARGV[1]), 1000000
 
--- This write changes nothing, but lets the rest of the script run on a full Redis.
+-- This no-op write lets the rest of the script run even if Redis is full.
 redis.call('ZREMRANGEBYSCORE', delayed, 1, 0)
 for count = 0, 500 do
   local packet, score = unpack(redis.call('ZRANGEBYSCORE', delayed, '-inf', '+inf', 'WITHSCORES', 'LIMIT', 0, 1))
@@ -17,10 +17,10 @@ for count = 0, 500 do
   elseif tonumber(score) > now or count == 500 or room <= 0 then
     return { '', score }
   end
-  -- Redis does not roll a script back, so the message is copied before it is removed.
+  -- Redis doesn't roll back scripts, so the message is copied before it is removed.
   redis.call('LPUSH', queue, packet)
   redis.call('ZADD', delayed, '-inf', packet)
-  -- Removes what was given this score above. That stands in for ZREM, which core's ACL lacks.
+  -- Core's ACL doesn't allow ZREM, so members are marked with this score above and removed here.
   redis.call('ZREMRANGEBYSCORE', delayed, '-inf', '-inf')
   room = room - #packet
 end

@@ -1,10 +1,10 @@
--- Pops several messages, and stops once their total size has reached a limit. A plain RPOP of many large
--- messages would need their size once more in Redis, and could exceed the limit for the output of a client.
+-- Pops messages until it reaches a count or size limit. A plain RPOP of many large
+-- messages would double their memory use in Redis, and could exceed the client output buffer limit.
 --
 -- KEYS[1]  the queue
 -- KEYS[2]  a key that does not exist. Core's ACL has no RPOP, so the messages are moved there and then deleted
--- ARGV[1]  the most messages
--- ARGV[2]  the limit of bytes
+-- ARGV[1]  the maximum number of messages
+-- ARGV[2]  the byte limit
 -- Returns  the packets, oldest first
 local queue, bin = KEYS[1], KEYS[2]
 local count, room = tonumber(ARGV[1]), tonumber(ARGV[2])

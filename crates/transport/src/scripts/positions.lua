@@ -2,11 +2,11 @@
 -- This is a script so that no sender writes between LLEN and LPOS. A full Redis would refuse MULTI.
 --
 -- KEYS[1]    the queue
--- KEYS[2]    the flag of remove_stranded.lua. A removal shifts positions just like a pop, so they are withheld then
--- ARGV[1]    how many messages to search at the back, where senders push. 0 leaves the back out
+-- KEYS[2]    the flag set by remove_stranded.lua. Removals look like pops, so positions are withheld while it's set
+-- ARGV[1]    how many messages to search at the back, where senders push. 0 skips the back
 -- ARGV[2]    how many messages to search at the front, where consumers pop
 -- ARGV[3..]  the packets
--- Returns    for each packet: after how many pops it is taken, 0 if it is not in the queue, or -1 if it may be in the
+-- Returns    for each packet: its 1-based position from the front, 0 if it is not queued, or -1 if it may be in the
 --            part that was not searched, or if its position is withheld
 local queue, back, front = KEYS[1], tonumber(ARGV[1]), tonumber(ARGV[2])
 local length = redis.call('LLEN', queue)
