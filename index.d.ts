@@ -94,9 +94,9 @@ export interface RustUDPClusterManagerOptions {
      *
      * @remarks
      * Credentials in a URL apply to that broker only, and override both {@link credentials} and the
-     * queue's own. Percent-encode any special characters in them. They never appear in logs, errors
-     * or statistics. `rediss://` enables TLS for the broker, but `redis://` doesn't disable a
-     * queue's `tls` option. Only database 0 is supported.
+     * queue's own. Percent-encode any special characters in them. Correctly encoded credentials
+     * never appear in logs, errors or statistics. `rediss://` enables TLS for the broker, but
+     * `redis://` doesn't disable a queue's `tls` option. Only database 0 is supported.
      *
      * Two addresses for the same Redis server count as one broker. Unreachable brokers are retried
      * indefinitely, and a failed DNS lookup never removes a broker. When an address disappears from

@@ -46,7 +46,13 @@ describe('an entry of a list of brokers', () => {
         ['redis://cache?auth=hun@ter2', 'redis://***'],
         ['dns+redis://:hunter2@cache', 'dns+redis://***@cache'],
         ['app:hunter2@cache:1', '***@cache:1'],
-        ['redis://app:123,hunter2,x@cache', '***@cache'],
+        ['redis://app:123,hunter2,x@cache', 'redis://***@cache'],
+        ['redis://app:@hun%,://ter2@cache', 'redis://***@cache'],
+        ['redis://app:1,hun://ter2@cache', 'redis://***@cache'],
+        ['redis://cache?auth=x,hun@ter2', 'redis://***'],
+        ['redis://cache,password=hun@ter2', 'redis://***'],
+        ['cache:6380,password=x,hun@ter2', '***'],
+        ['redis://:hunter2@cache:0, REDIS://:hunter2@other', 'redis://***@cache:0'],
         ['cache:6380,password=hunter2,ssl=True', 'password=***'],
         ['cache:6380,password=hun@ter2', '***'],
         ['cache:1:hunter2', 'cache:1:***'],
@@ -56,7 +62,7 @@ describe('an entry of a list of brokers', () => {
     });
 
     it('should show no part of any password', () => {
-        const pieces = fc.array(fc.constantFrom('QQ', ...',@/?#:%= 1[\n'), { minLength: 1 });
+        const pieces = fc.array(fc.constantFrom('QQ', '://', ...',@/?#:%= 1[\n'), { minLength: 1 });
 
         fc.assert(
             fc.property(pieces, fc.constantFrom('', '/3', ':0'), (parts, end) => {

@@ -27,6 +27,7 @@ const REDIS_PORT = 6379;
 
 const HOST_NAME = /^(?![\d.]+$)[\w-]+(\.[\w-]+)*\.?$/;
 const URL_SCHEME = /^rediss?:\/\//i;
+const COMMA_BEFORE_URL = /,\s*(?=rediss?:\/\/)/i;
 const URL_PARTS =
     /^(?<scheme>rediss?):\/\/(?:(?<login>[^/?#]*)@)?(?<address>[^/?#@]*)(?:\/(?<database>\d*))?$/i;
 
@@ -126,7 +127,7 @@ function withoutSecrets(/** @type {string} */ text) {
     const loginEnd = rest.lastIndexOf('@');
 
     // The "@" may be a part of a password in the query, or in a piece of a connection string.
-    if ((scheme ? /\?.*=.*@/s : /=.*@/s).test(rest)) {
+    if ((scheme ? /[?,].*=.*@/s : /=.*@/s).test(rest)) {
         return `${scheme}***`;
     }
     const address = rest.slice(loginEnd + 1).replace(/([?#=]).*/s, '$1***');
@@ -179,12 +180,15 @@ function readBrokerList(text, label) {
         .replace(/[\s,]+$/, '')
         .split(',')
         .map(entry => entry.trim());
-    // A comma in a password cuts a URL into pieces. The error shows the last piece, since only
-    // there the "@" marks where the password ends.
-    const lastPiece = texts.findLast(entry => entry.includes('@') && !entry.includes('://'));
 
-    if (lastPiece) {
-        throw badEntry(entryLabel, URL_FORM, lastPiece);
+    // An unencoded comma splits a password into pieces that can look like anything, so they have to
+    // be redacted together. The password may extend to the last "@" before the next Redis URL.
+    for (const section of text.split(COMMA_BEFORE_URL)) {
+        const [splitEntry] = /^[^,]*,.*@[^,]*/s.exec(section) ?? [];
+
+        if (splitEntry) {
+            throw badEntry(entryLabel, URL_FORM, splitEntry);
+        }
     }
     texts.forEach(entry => parseEntry(entry, entryLabel));
     checkEntries(texts, label);

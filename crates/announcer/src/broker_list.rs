@@ -24,12 +24,8 @@ pub(crate) fn parse(list: &str) -> Result<Vec<ListEntry>, String> {
     }
     let parse_piece = |(index, piece): (usize, &&str)| {
         parse_entry(piece).map_err(|problem| {
-            // A comma in a password cuts a URL into pieces. The last of these pieces has the `@`.
-            let following = pieces[index + 1..]
-                .iter()
-                .take_while(|later| !later.contains("://"));
-            let (entry, problem) = match following.filter(|later| later.contains('@')).last() {
-                Some(end) => (without_login(&format!("{piece},{end}")), EXPECTED.into()),
+            let (entry, problem) = match rejoin_split_entry(&pieces, index) {
+                Some(entry) => (without_login(&entry), EXPECTED.into()),
                 None => (without_login(piece), problem),
             };
             format!("entry {}, {entry:?}: {problem}", index + 1)
@@ -42,6 +38,27 @@ pub(crate) fn parse(list: &str) -> Result<Vec<ListEntry>, String> {
         .collect::<Result<_, _>>()?;
     refuse_contradictions(&entries)?;
     Ok(entries)
+}
+
+/// Returns the whole entry if the piece at `index` may be part of a password with an unencoded comma.
+///
+/// Such pieces can look like anything, so they have to be redacted together. The password may extend to the last `@`
+/// before the next Redis URL.
+fn rejoin_split_entry(pieces: &[&str], index: usize) -> Option<String> {
+    let is_url = |at: &usize| as_redis_url(pieces[*at]).is_some();
+    let start = (0..=index).rfind(is_url).unwrap_or(0);
+    let next_url = (index + 1..pieces.len())
+        .find(is_url)
+        .unwrap_or(pieces.len());
+    let end = (index..next_url).rfind(|&at| pieces[at].contains('@'))?;
+    (start < end).then(|| pieces[start..=end].join(","))
+}
+
+/// Returns `text` with a lowercase scheme, if it starts with `redis://` or `rediss://`.
+fn as_redis_url(text: &str) -> Option<String> {
+    let (scheme, rest) = text.split_once("://")?;
+    let scheme = scheme.to_lowercase();
+    matches!(&*scheme, "redis" | "rediss").then(|| format!("{scheme}://{rest}"))
 }
 
 /// Refuses a list with two different logins or schemes for one broker. Otherwise the order of the list would decide
@@ -63,10 +80,8 @@ fn refuse_contradictions(entries: &[ListEntry]) -> Result<(), String> {
 
 /// Parses one entry. The error does not repeat the entry, which may contain a password.
 fn parse_entry(text: &str) -> Result<ListEntry, String> {
-    if let Some((scheme, rest)) = text.split_once("://")
-        && let scheme @ ("redis" | "rediss") = &*scheme.to_lowercase()
-    {
-        return parse_url(&format!("{scheme}://{rest}"));
+    if let Some(url) = as_redis_url(text) {
+        return parse_url(&url);
     }
     let name = text.strip_prefix("dns+");
     let (host, port) = host_and_port(name.unwrap_or(text), REDIS_PORT).or(Err(EXPECTED))?;
@@ -125,8 +140,8 @@ pub(crate) fn without_login(text: &str) -> String {
         _ => return text.into(),
     };
     let (login, place) = match rest.rsplit_once('@') {
-        // The `@` may be inside a query such as `?password=`.
-        Some((login, _)) if login.contains('?') && login.contains('=') => {
+        // The `@` may be inside a query such as `?password=`, or a connection string's `,password=`.
+        Some((login, _)) if login.contains(['?', ',']) && login.contains('=') => {
             return format!("{scheme}***");
         }
         Some((_, place)) => ("***@", place),
@@ -224,6 +239,8 @@ mod tests {
         for list in [
             "b:6380,password=SECRET",
             "b:6380,password=x@SECRET",
+            "b:6380,password=x,y@SECRET",
+            "redis://b,password=x@SECRET",
             "b:1:SECRET",
         ] {
             let error = parse(list).err().unwrap();
@@ -241,7 +258,7 @@ mod tests {
 
     #[test]
     fn shows_no_part_of_a_password() {
-        let separators = ["", ",", "@", "/", "#", "?", ":", " ", "%", "]"];
+        let separators = ["", ",", "@", "/", "#", "?", ":", " ", "%", "]", "=", "://"];
         let forms = [
             "redis://me:PASSWORD@b:99999",
             "rediss://:PASSWORD@b/3",
