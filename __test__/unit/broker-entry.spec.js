@@ -61,6 +61,12 @@ describe('an entry of a list of brokers', () => {
         expect(errorOf(() => readBrokerList(text, 'x'))).not.toMatch(/hun|ter2|1234/);
     });
 
+    it('should mention the scheme when redaction hides it', () => {
+        expect(() => readBrokerList('redis://a:1,valkey://me:pw@b:2', 'x')).toThrow(
+            /@b:2'.*starts with redis:\/\//,
+        );
+    });
+
     it('should show no part of any password', () => {
         const pieces = fc.array(fc.constantFrom('QQ', '://', ...',@/?#:%= 1[\n'), { minLength: 1 });
 

@@ -44,6 +44,9 @@ const ANY_FORM =
 const URL_FORM =
     'a URL like redis://user:password@host:port, without a query.' +
     ' Percent-encode the characters % / ? # and the comma in a password';
+const SPLIT_ENTRY_ADVICE =
+    'The hidden part contains a comma, so it may span several entries.' +
+    ' Check that each entry with credentials starts with redis:// or rediss://';
 
 /**
  * Parses one entry, which is an address or a URL.
@@ -187,7 +190,7 @@ function readBrokerList(text, label) {
         const [splitEntry] = /^[^,]*,.*@[^,]*/s.exec(section) ?? [];
 
         if (splitEntry) {
-            throw badEntry(entryLabel, URL_FORM, splitEntry);
+            throw badEntry(entryLabel, URL_FORM, splitEntry, SPLIT_ENTRY_ADVICE);
         }
     }
     texts.forEach(entry => parseEntry(entry, entryLabel));

@@ -11,6 +11,8 @@ use crate::drain::{ListEntry, Login};
 
 const EXPECTED: &str = "expected host:port, dns+name:port, redis://user:password@host:port or rediss://... \
                         Percent-encode the user and the password: a comma is %2C";
+const SPLIT_ENTRY_ADVICE: &str = "The hidden part contains a comma, so it may span several entries. \
+                                  Check that each entry with credentials starts with redis:// or rediss://";
 
 /// Parses a list with commas. The error names the first bad entry.
 pub(crate) fn parse(list: &str) -> Result<Vec<ListEntry>, String> {
@@ -25,7 +27,10 @@ pub(crate) fn parse(list: &str) -> Result<Vec<ListEntry>, String> {
     let parse_piece = |(index, piece): (usize, &&str)| {
         parse_entry(piece).map_err(|problem| {
             let (entry, problem) = match rejoin_split_entry(&pieces, index) {
-                Some(entry) => (without_login(&entry), EXPECTED.into()),
+                Some(entry) => (
+                    without_login(&entry),
+                    format!("{EXPECTED}. {SPLIT_ENTRY_ADVICE}"),
+                ),
                 None => (without_login(piece), problem),
             };
             format!("entry {}, {entry:?}: {problem}", index + 1)
@@ -246,6 +251,12 @@ mod tests {
             let error = parse(list).err().unwrap();
             assert!(!error.contains("SECRET"), "{error}");
         }
+    }
+
+    #[test]
+    fn mentions_the_scheme_when_redaction_hides_it() {
+        let error = parse("redis://a:1,valkey://me:pw@b:2").err().unwrap();
+        assert!(error.contains("starts with redis://"), "{error}");
     }
 
     #[test]

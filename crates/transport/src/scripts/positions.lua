@@ -3,7 +3,7 @@
 --
 -- KEYS[1]    the queue
 -- KEYS[2]    the flag set by remove_stranded.lua. Removals look like pops, so positions are withheld while it's set
--- ARGV[1]    how many messages to search at the back, where senders push. 0 skips the back
+-- ARGV[1]    how many messages to search at the back, where senders push. 0 skips the back and ignores the flag
 -- ARGV[2]    how many messages to search at the front, where consumers pop
 -- ARGV[3..]  the packets
 -- Returns    for each packet: its 1-based position from the front, 0 if it is not queued, or -1 if it may be in the
