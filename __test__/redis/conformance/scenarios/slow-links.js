@@ -2,15 +2,24 @@
 
 // All brokers are healthy, but traffic exceeds their bandwidth.
 
+const { startSlowLink } = require('../../../helpers/slow-link.js');
+
 const MBIT = 125_000;
+
+async function brokerBehindSlowLink(world, rate) {
+    const broker = await world.fleet.add({ announce: false });
+    const link = await startSlowLink(broker, rate);
+
+    world.defer(link.close);
+    await world.announce(link.port);
+    return broker;
+}
 
 /** Returns a started queue, whose errors are problems. Its consumer is beside the brokers. */
 async function overSlowLinks(world, rates) {
-    const remotes = await Promise.all(rates.map(() => world.remoteBroker()));
-    const brokers = remotes.map(({ broker }) => broker);
+    const brokers = await Promise.all(rates.map(rate => brokerBehindSlowLink(world, rate)));
     const queue = await world.queue({ brokers, name: 'Sender' });
 
-    remotes.forEach(({ proxy }, index) => (proxy.uplink = rates[index]));
     return {
         queue,
         send: bytes =>
