@@ -376,13 +376,14 @@ it('has no hook that stays after it has run', () => {
 });
 
 it.each([
-    ['refuses a fleet that holds too much', [[55, 55, 55, 55]], 1],
-    ['counts silent brokers with the average of the others', [[55, 55, null, null]], 1],
-    ['asks again if it finds no broker, or gets no answer', [[], [null], [55, 55, 55, 55]], 1],
-    ['keeps its best answer', [[55, 55, 55, null], []], 1],
-    ['passes a fleet that fits', [[40, 40, 40, null]], 0],
-    ['passes a fleet that never answers', [[null, null, null, null]], 0],
-])('has a capacity hook that %s', (_, mebibytesByAttempt, exitCode) => {
+    ['rejects a fleet that holds too much', [[55, 55, 55, 55]], 1, 'about 220 MiB'],
+    ['assumes average usage for unresponsive brokers', [[55, 55, null, null]], 1, 'about 220 MiB'],
+    ['retries if no broker is found or responds', [[], [null], [55, 55, 55, 55]], 1, '4 of 4'],
+    ['uses the most complete attempt', [[55, 55, 55, null], []], 1, '3 of 4'],
+    ['passes a fleet that fits', [[40, 40, 40, null]], 0, 'room for 163 MiB'],
+    ['reports a skipped check if no broker responds', [[null, null, null, null]], 0, 'Skipped'],
+    ['reports a skipped check if no broker is found', [[]], 0, 'Skipped'],
+])('has a capacity hook that %s', (_, mebibytesByAttempt, exitCode, output) => {
     const [job] = ofKind(render('redis.maxmemory=64mb,autoscaling.maxReplicas=3'), 'Job');
     const [program, ...args] = job.spec.template.spec.containers[0].command;
     const cwd = newFolder();
@@ -394,7 +395,7 @@ it.each([
     cpSync(join(__dirname, '../fixtures/scripted-cli.js'), join(cwd, 'lib/cli/index.js'));
     expect(spawnSync(program, args, { cwd, encoding: 'utf8' })).toMatchObject({
         status: exitCode,
-        stdout: expect.stringContaining('room for 163 MiB'),
+        stdout: expect.stringContaining(output),
     });
 });
 

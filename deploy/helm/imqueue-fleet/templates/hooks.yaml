@@ -20,7 +20,7 @@ spec:
 ---
 # The autoscaler stops all brokers above maxReplicas at once, so this hook rejects an upgrade or
 # rollback if the messages wouldn't fit. It tries each broker three times, then assumes average
-# usage for it. If no broker responds, the check passes so that you can repair the fleet.
+# usage for it. If no broker responds, the check is skipped so that you can repair the fleet.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -56,12 +56,16 @@ spec:
                     [brokers, answering] = [found, answered];
                   }
                 }
+                if (answering.length === 0) {
+                  console.log("Skipped the capacity check because no broker responded.");
+                  process.exit(0);
+                }
                 const size = {{ ternary .Values.autoscaling.maxReplicas "brokers.length" .Values.autoscaling.enabled }};
                 const room = Math.floor(0.85 * size * {{ include "fleet.mebibytes" .Values.redis.maxmemory }});
                 const average = answering.reduce((sum, broker) => sum + broker.usedBytes / answering.length, 0);
                 const used = Math.ceil(average * brokers.length / 2 ** 20);
-                console.log(`${answering.length} of ${brokers.length} brokers answered. All hold about ${used} MiB. This revision has room for ${room} MiB.`);
+                console.log(`${answering.length} of ${brokers.length} brokers responded. The fleet holds about ${used} MiB, and this revision has room for ${room} MiB.`);
                 if (used > room) {
-                  console.log("After a refused rollback, roll back to the revision that runs. Until then, Helm refuses upgrades.");
+                  console.log("If this was a rollback, Helm will refuse upgrades until you roll back to the running revision.");
                   process.exit(1);
                 }'

@@ -23,7 +23,7 @@
 {{- else if gt $min (int .autoscaling.maxReplicas) }}
   {{- fail (printf "autoscaling.minReplicas (%v) is above autoscaling.maxReplicas (%v)." $min .autoscaling.maxReplicas) }}
 {{- else if gt (int .autoscaling.targetMemoryPercent) $safePercent }}
-  {{- fail (printf "With %v brokers, autoscaling.targetMemoryPercent must be at most %v, so that one can leave." $min $safePercent) }}
+  {{- fail (printf "With %v brokers, autoscaling.targetMemoryPercent must be at most %v, to leave room for draining one of them." $min $safePercent) }}
 {{- else if lt $maxmemory 64 }}
   {{- fail (printf "redis.maxmemory is %s. It must be at least 64mb." .redis.maxmemory) }}
 {{- else if gt $maxmemory (mul 50 .drainTimeout) }}
