@@ -18,14 +18,14 @@ env:
   CARGO_TERM_COLOR: always
 
 jobs:
-  # Everything that decides whether a change lands, as on a fresh Debian. The script installs what it needs.
+  # Runs all required checks on a fresh Debian system. The script installs what it needs.
   gate:
     name: .ci/run ${{ inputs.checks }}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
       image: rust:1.95.0-bookworm
-      # Tests make network namespaces.
+      # Tests create network namespaces.
       options: --privileged
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -63,7 +63,7 @@ jobs:
           curl -fsSL https://get.helm.sh/helm-v3.19.0-linux-amd64.tar.gz | tar -xz -C "$RUNNER_TEMP"
           sudo install "$RUNNER_TEMP/linux-amd64/helm" /usr/local/bin/helm3
       - name: Install the Metrics Server
-        # The kubelet of kind signs its own certificate.
+        # kind's kubelet uses a self-signed certificate.
         run: |
           kubectl apply -f https://github.com/kubernetes-sigs/metrics-server/releases/download/v0.8.0/components.yaml
           kubectl -n kube-system patch deployment metrics-server --type=json \
@@ -127,7 +127,7 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-      # Not the action of cargo-deny, which is reported to fail beside a rust-toolchain.toml.
+      # Avoids the cargo-deny action, which reportedly fails in projects with a rust-toolchain.toml.
       - run: cargo install --locked cargo-deny@^0.19
       - run: cargo deny --workspace --locked check advisories
 
@@ -137,7 +137,7 @@ jobs:
     timeout-minutes: 30
     container: node:24.19.0-alpine
     env:
-      # A library that Node.js loads must not bring a C library of its own.
+      # A Node.js addon must not link libc statically.
       RUSTFLAGS: -C target-feature=-crt-static
     steps:
       - run: apk add --no-cache bash build-base git rustup

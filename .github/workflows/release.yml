@@ -52,7 +52,7 @@ jobs:
           LOGIN: ${{ secrets.REGISTRY_USER }}
           PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
         run: |
-          echo "${REGISTRY:?set this variable of the repository to HOST/OWNER}"
+          echo "${REGISTRY:?set this repository variable to HOST/OWNER}"
           docker login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
 
   tests:
@@ -94,7 +94,7 @@ jobs:
           if-no-files-found: error
           overwrite: true
 
-  # Each file that goes to npm first carries real calls on its own platform.
+  # Tests each binary with real calls on its own platform before it's published.
   calls:
     name: Calls with ${{ matrix.target }}
     needs: addon
@@ -119,11 +119,11 @@ jobs:
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 24
-      # The checkout then has this binary, and no other one.
+      # Makes this the only binary in the checkout.
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           name: bindings-${{ matrix.target }}
-      # Each of these three starts a Redis on port 6379.
+      # Each of these three starts Redis on port 6379.
       - if: runner.os == 'Linux'
         run: sudo apt-get update && sudo apt-get install --yes redis-server && sudo systemctl start redis-server
       - if: runner.os == 'macOS'

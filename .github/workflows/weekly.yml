@@ -1,4 +1,4 @@
-# Looks for rare faults, for longer than anybody wants to wait for a change.
+# Looks for rare bugs with tests that are too slow to run on every change.
 name: Weekly
 
 on:
