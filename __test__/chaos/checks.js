@@ -112,7 +112,7 @@ function checkCalls(cluster, settings) {
 
     for (const call of history.calls.values()) {
         const violate = text => history.violate(`${call.name} ${text}`, call);
-        const [{ at: sentAt, delay }] = call.sent;
+        const [{ at: sentAt, date: sentDate, delay }] = call.sent;
 
         if (call.answered.length === 0 && living.includes(call.client)) {
             const excuse = findExcuse(history, call, settings);
@@ -133,7 +133,8 @@ function checkCalls(cluster, settings) {
         if (call.answered.some(({ isRight }) => !isRight)) {
             violate('got a wrong answer');
         }
-        if (call.started.some(({ at }) => at < sentAt + delay - ROUNDING_MS)) {
+        // Delays follow the wall clock, which can move relative to the monotonic one.
+        if (delay > 0 && call.started.some(({ date }) => date < sentDate + delay - ROUNDING_MS)) {
             violate('ran before its delay had passed');
         }
         if (meetsNoFault(history, call)) {

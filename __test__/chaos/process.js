@@ -29,7 +29,7 @@ function print(event, details) {
 function startService(options) {
     let running = 0;
     const beforeCall = async ({ args: [{ call, work }] }) => {
-        print('started', { call, running: ++running });
+        print('started', { call, date: Date.now(), running: ++running });
         await (work && sleep(work));
         print('finished', { call, running: --running });
     };
@@ -54,7 +54,7 @@ async function startClient(options) {
                 ? random.between(1, isLong ? LONG_WORK_MS : SHORT_WORK_MS)
                 : 0;
 
-        print('sent', { call, delay, work });
+        print('sent', { call, date: Date.now(), delay, work });
         client.double({ call, number, work }, ...(delay ? [new rpc.IMQDelay(delay)] : [])).then(
             answer => print('answered', { call, isRight: answer === 2 * number }),
             error => print('rejected', { call, code: error.code, text: error.message }),
