@@ -23,18 +23,25 @@ const EXIT_TIMEOUT_MS = 10_000;
 const WRITE =
     /^\+(\S+) \[0 ([^:\]]+)\S* "(lpush|rpush|zadd|del)" "imq:(Calculator|[^"]+:client)(?::delayed|:worker:[^"]+)?"/i;
 
+/** For each direction: an nft chain that drops all packets, or only those of one peer. */
+const CHAINS = {
+    in: peer => dropChain('input', 'iifname eth0', peer && `ip saddr ${peer.address}`),
+    out: peer => dropChain('output', 'oifname eth0', peer && `ip daddr ${peer.address}`),
+};
+
 /**
  * Brokers, services and clients, each on its own host. Such a member has a `name`, a `role`, a
  * `host` and a `process`. What they do goes into the history.
  */
 class Cluster {
-    /** Clients of @imqueue/rpc write files to `TMPDIR`. */
-    #directory = makeTmpdir('chaos');
     #lan;
     #processes = [];
     #settings;
+    /** The environment of announcers, services and clients. rpc clients write files to `TMPDIR`. */
+    env = { TMPDIR: makeTmpdir('chaos') };
     /** All members that ever started. */
     members = [];
+    redisConfig = ['--protected-mode', 'no'];
 
     constructor(hosts, settings, history) {
         this.#lan = new Lan(hosts);
@@ -56,20 +63,22 @@ class Cluster {
             await this.startRedis(member);
             await this.announcer(member, 'broadcast').waitForLog('announced at');
         } else {
-            await this.#startNode(member);
+            await this.startNode(member);
         }
         return member;
     }
 
-    /** MONITOR tells which broker had a call. It uses the Unix socket, which no fault cuts. */
     async startRedis(broker) {
-        const config = ['--protected-mode', 'no'];
-        const within = this.#lan.within(broker.host);
+        const [config, within] = [this.redisConfig, this.within(broker)];
 
         broker.process = new RedisProcess({ config, module: null, port: 6379, within });
         this.#processes.push(broker.process);
         await broker.process.waitForLog('Ready to accept connections');
+        this.monitor(broker);
+    }
 
+    /** MONITOR tells which broker had a call. It uses the Unix socket, which no fault cuts. */
+    monitor(broker) {
         const input = connect(join(broker.process.dir, 'redis.sock'));
 
         input.write('MONITOR\r\n');
@@ -83,11 +92,27 @@ class Cluster {
         return this.#start(broker, [modulePath('imq-announcer'), ...args]);
     }
 
+    /** The command prefix that runs a program on a member's host. */
+    within({ host }) {
+        return this.#lan.within(host);
+    }
+
     /** Runs a command on the host of a member, and resolves with its output. */
-    async exec({ host }, ...line) {
-        const [command, ...args] = [...this.#lan.within(host), ...line];
+    async exec(member, ...line) {
+        const [command, ...args] = [...this.within(member), ...line];
 
         return (await promisify(execFile)(command, args)).stdout;
+    }
+
+    /** Drops the packets of a member's host: all of them, or only those to and from `peer`. */
+    async cut(member, { directions = ['in', 'out'], peer } = {}) {
+        const chains = directions.map(direction => CHAINS[direction](peer)).join(' ');
+
+        await this.exec(member, 'nft', `table ip cut { ${chains} }`);
+    }
+
+    async heal(member) {
+        await this.exec(member, 'nft', 'delete table ip cut');
     }
 
     /** Sends a signal, after which the process must exit. */
@@ -107,7 +132,7 @@ class Cluster {
         this.members.forEach(member => (member.hasEnded = true));
         await Promise.all(this.#processes.map(child => child.close()));
         await this.#lan.close();
-        rmSync(this.#directory, { force: true, recursive: true });
+        rmSync(this.env.TMPDIR, { force: true, recursive: true });
     }
 
     #noteWrite({ name }, line) {
@@ -125,7 +150,7 @@ class Cluster {
         }
     }
 
-    async #startNode(member) {
+    async startNode(member) {
         const { host, name, role } = member;
         const concurrency = role === 'service' && host % 2 === 0 ? CONCURRENCY : undefined;
         const settings = JSON.stringify({ ...this.#settings, concurrency, name, role });
@@ -141,8 +166,7 @@ class Cluster {
     }
 
     #start(member, line) {
-        const options = { env: { TMPDIR: this.#directory }, within: this.#lan.within(member.host) };
-        const child = new LoggedProcess(line, options);
+        const child = new LoggedProcess(line, { env: this.env, within: this.within(member) });
 
         this.#processes.push(child);
         return child.on('line', text => {
@@ -155,6 +179,10 @@ class Cluster {
             }
         });
     }
+}
+
+function dropChain(hook, ...matches) {
+    return `chain ${hook} { type filter hook ${hook} priority 0; ${matches.join(' ')} drop; };`;
 }
 
 exports.Cluster = Cluster;

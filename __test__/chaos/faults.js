@@ -16,11 +16,6 @@ const KINDS = {
     service: ['kill', 'kill', 'redeploy', 'redeploy', 'freeze', 'cut', 'slow'],
 };
 
-const DROP = {
-    in: 'chain inbound { type filter hook input priority 0; iifname eth0 drop; };',
-    out: 'chain outbound { type filter hook output priority 0; oifname eth0 drop; };',
-};
-
 /**
  * Each fault resolves when it has healed: with the member that replaces its victim, if there is one.
  * `during` notes in the history when the victim was hit.
@@ -50,11 +45,9 @@ const FAULTS = {
 
     cut: ({ cluster, directions, during, member, ms }) =>
         during(async () => {
-            const chains = directions.map(direction => DROP[direction]).join(' ');
-
-            await cluster.exec(member, 'nft', `table ip cut { ${chains} }`);
+            await cluster.cut(member, { directions });
             await sleep(ms);
-            await cluster.exec(member, 'nft', 'delete table ip cut');
+            await cluster.heal(member);
         }),
 
     /** A token bucket, since not every kernel has netem. The load fills it, so packets queue up. */

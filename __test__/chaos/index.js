@@ -10,6 +10,7 @@ const { Option, program } = require('commander');
 const ensureRedis = require('../../lib/testing/ensure-redis.js');
 const { coreVersion } = require('../../scripts/workload/imqueue.js');
 const { noNamespaces } = require('../helpers/skip-if.js');
+const { parseNumber } = require('./parse-number.js');
 
 const MODES = {
     default: { atLeastOnce: false },
@@ -30,12 +31,6 @@ async function runSeed(seed, { mode = seed % 3 === 0 ? 'default' : 'atLeastOnce'
 
 function addToTotals(counts) {
     Object.entries(counts).forEach(([name, count]) => (totals[name] = (totals[name] ?? 0) + count));
-}
-
-function parseNumber(text) {
-    return /^[1-9]\d*$/.test(text)
-        ? Number(text)
-        : program.error(`expected a positive integer, but got "${text}"`);
 }
 
 function parseSeeds(text) {
