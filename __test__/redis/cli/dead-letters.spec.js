@@ -12,7 +12,7 @@ const HOSTILE = '\x1b[2J\x9b\u202e';
 function scenario(title, test) {
     const withList = ({ brokers, fleet, keep }) => {
         const options = () => ['--brokers', brokers.map(({ address }) => address)];
-        const run = args => runCli([...args, ...options()]);
+        const run = (args, how) => runCli([...args, ...options()], how);
         const start = args => keep(new RunningCli([...args, ...options()]));
 
         return test({ brokers, fleet, keep, run, start });
@@ -114,6 +114,23 @@ scenario(
         expect(await oldestFirst(a, QUEUE)).toEqual(packets);
     },
 );
+
+scenario('should list large dead letters in little memory', async ({ brokers: [a], run }) => {
+    const large = encode({ id: 'large', message: 'x'.repeat(5_000_000), from: 'Shop' }, {});
+    const env = { NODE_OPTIONS: '--max-old-space-size=64' };
+
+    await a.call(
+        'EVAL',
+        'for i = 1, 20 do redis.call("lpush", KEYS[1], ARGV[1]) end',
+        1,
+        DEAD,
+        large,
+    );
+    await a.call('CONFIG', 'SET', 'client-output-buffer-limit', 'normal 16mb 0 0');
+    expect(await run(['dead-letters'], { env })).toEqual(
+        exit(0, /(Orders +large .*\n){20}Found 20 /),
+    );
+});
 
 scenario('should not requeue again what dies meanwhile', async ({ brokers: [a], keep, run }) => {
     const redis = new Redis(a.address);

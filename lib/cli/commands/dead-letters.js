@@ -12,7 +12,11 @@ exports.run = async (/** @type {import('../options.js').Settings} */ settings) =
     const deadLetters = [];
     const result = await visitDeadLetters(settings, async (list, place) => {
         for await (const letter of deadLetters.length < limit ? list.read() : []) {
-            if (deadLetters.push({ ...place, ...describe(letter) }) === limit) {
+            const { base64, message, ...summary } = describe(letter);
+            // Messages may be large, and the table only shows their method.
+            const content = json ? { message, base64 } : { message: { method: message?.method } };
+
+            if (deadLetters.push({ ...place, ...summary, ...content }) === limit) {
                 break;
             }
         }

@@ -11,9 +11,6 @@ const { DEAD_SUFFIX } = require('./keys.js');
 const { Observer } = require('./observer.js');
 const { error } = require('./problems.js');
 
-/** How many messages one round trip handles. The number is small, because messages may be large. */
-const BATCH = 20;
-
 /** Requeues the dead letter ARGV[1], or else the oldest. Returns 0 if that dead letter is gone. */
 const REQUEUE = `${LUA_CALL}
 local dead, queue, missing = unpack(KEYS)
@@ -29,7 +26,7 @@ return call('LREM', dead, -1, letter)`;
 
 /**
  * The dead letters of one queue on one broker. Dead letters that arrive after `length` was read are
- * left alone.
+ * left alone. Each round trip handles one dead letter, because it may be megabytes long.
  */
 class DeadLetterList {
     #connection;
@@ -53,12 +50,8 @@ class DeadLetterList {
      * @returns {AsyncGenerator<Buffer>}
      */
     async *read() {
-        for (let start = -this.length; start < 0; start += BATCH) {
-            yield* await this.#connection.range(
-                this.#keys[0],
-                start,
-                Math.min(start + BATCH, 0) - 1,
-            );
+        for (let index = -this.length; index < 0; index++) {
+            yield* await this.#connection.range(this.#keys[0], index, index);
         }
     }
 
@@ -68,9 +61,8 @@ class DeadLetterList {
      */
     async *requeue(/** @type {string | undefined} */ id) {
         if (id === undefined) {
-            for (let rest = this.length; rest > 0; rest -= BATCH) {
-                const moves = Array.from({ length: Math.min(rest, BATCH) }, () => this.#move());
-                yield (await Promise.all(moves)).filter(Boolean).length;
+            for (let rest = this.length; rest > 0; rest--) {
+                yield await this.#move();
             }
             return;
         }
