@@ -121,6 +121,26 @@ scenario(
     },
 );
 
+scenario(
+    'should count the leases of 1,000 pods with one command for each',
+    async ({ brokers: [a], serve }) => {
+        const countCommands = async () => {
+            const stats = await a.call('INFO', 'commandstats');
+            const calls = [...stats.matchAll(/_(?:zrange|zcard|exists):calls=(\d+)/g)];
+
+            return calls.reduce((sum, [, count]) => sum + Number(count), 0);
+        };
+
+        await repeat(a, 1000, '"zadd", "imq:Orders:lease-heartbeats", 1, i');
+        await repeat(a, 1000, '"zadd", "imq:Orders:lease-index:" .. i, 1, "lease:" .. i');
+        await repeat(a, 700, '"set", "lease:" .. i, ""');
+        const { get } = await serve();
+
+        expect(await get('/queues.json?queue=Orders')).toEqual({ Orders: 700 });
+        expect(await countCommands()).toBeLessThan(1200);
+    },
+);
+
 scenario('should be read-only, and refuse a foreign Host', async ({ serve }) => {
     const { url } = await serve();
 

@@ -46,3 +46,14 @@ it('names everyone who lacks it when it is required', () => {
         warningAbout('client c'),
     ]);
 });
+
+it('checks 3,000 clients on 50 brokers without blocking for seconds', () => {
+    const clients = Array.from({ length: 3000 }, (_, id) =>
+        reader(`imq:0a1b-${id}:client`)('a', true),
+    );
+    const readers = Array.from({ length: 50 }, () => clients).flat();
+    const before = process.cpuUsage();
+
+    expect(new Set(checkDeliveryModes(readers, false)).size).toBe(1);
+    expect(process.cpuUsage(before).user / 1e6).toBeLessThan(2);
+});

@@ -57,6 +57,28 @@ describe('the model, in virtual time', () => {
         expect(problems(3000)).toEqual(['error missedBroker']);
     });
 
+    it('should not blame a deploy for lists of consumers that were taken at different times', () => {
+        // A new pod replaces the old one every 5 s, and the brokers are listed in turns.
+        for (let now = 0; now <= 60_000; now += 1000) {
+            if (now % 7000 === 0) {
+                const broker = now % 14_000 === 0 ? a : b;
+                broker.polled({ ...reading(3, `pod-${Math.floor(now / 5000)}`), asOf: now }, now);
+            }
+            expect(problems(now)).toEqual([]);
+        }
+    });
+
+    it('should name only the broker that a consumer keeps missing during a deploy', () => {
+        [0, 14_000].forEach(now => {
+            a.polled({ ...reading(0, 'x', `old-${now}`), asOf: now }, now);
+            b.polled({ ...reading(0, `new-${now}`), asOf: now }, now);
+            fleet.update(now);
+        });
+        expect(fleet.update(14_000).problems).toMatchObject([
+            { message: `has consumers that are not reading from ${b.address}` },
+        ]);
+    });
+
     it('should show a lost broker and an abandoned queue for ten minutes', () => {
         fleet.update(0);
         a.polled(reading(0), 0);

@@ -153,6 +153,7 @@ class ObservedBroker {
             'connected_clients',
         ].map(field => (info?.[field] ? Number(info[field]) : null));
         const isCounted = found && !found.gap && found.queues.every(key => counts?.has(key));
+        const waiting = this.#sum(queueCounts => queueCounts.waiting);
         let fault = this.isExpelled ? { code: removed, message: EXPELLED[removed] } : reading.fault;
 
         // A Redis that evicts keys is always at its limit, and still takes writes.
@@ -172,8 +173,8 @@ class ObservedBroker {
             connections,
             received: received(reading),
             rate: this.#rate,
-            waiting: isCounted ? this.#sum(({ waiting }) => waiting) : null,
-            atLeast: { waiting: this.#sum(({ waiting }) => waiting) },
+            waiting: isCounted ? waiting : null,
+            atLeast: { waiting },
         };
     }
 
@@ -225,7 +226,9 @@ function distinct(/** @type {ObservedBroker[]} */ brokers) {
     const primaries = brokers.filter(({ reading }) => reading.isWritable);
 
     return brokers.filter(
-        broker => kept.has(broker) && !primaries.some(primary => isStandbyOf(primary, broker)),
+        broker =>
+            kept.has(broker) &&
+            !(broker.reading.fault && primaries.some(primary => isStandbyOf(primary, broker))),
     );
 }
 

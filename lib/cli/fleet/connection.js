@@ -171,6 +171,14 @@ class Connection {
      */
     execute = (command, ...args) => {
         const [name, ...words] = command.toLowerCase().split(' ');
+        const { stream } = this.client;
+
+        // A poll sends hundreds of commands at once. One write for each would cost more than the
+        // commands themselves.
+        if (!stream.writableCorked) {
+            stream.cork();
+            process.nextTick(() => stream.uncork());
+        }
         return this.#settle(this.client.call(name, ...words, ...args), command);
     };
 

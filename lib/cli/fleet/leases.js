@@ -22,9 +22,6 @@ const { now } = require('../../util/time.js');
  * @typedef {Holder & { silentMs: number }} SilentHolder - has given no sign of life for `silentMs`
  */
 
-/** Bounds the memory, and the commands of a poll. */
-const MAX_HOLDERS = 1000;
-
 /** How many keys of each index `countLeases` looks up. */
 const CHECKED_KEYS = 1000;
 
@@ -41,10 +38,7 @@ class LeaseHolders {
         const id = `${queue} ${consumer}`;
         const holder = this.byId.get(id) ?? { consumer, count: 0, owner, queue };
 
-        if (
-            (consumer || expiry < Date.now()) &&
-            (holder.count > 0 || this.byId.size < MAX_HOLDERS)
-        ) {
+        if (consumer || expiry < Date.now()) {
             holder.count += 1;
             this.byId.set(id, holder);
         }
@@ -67,17 +61,25 @@ class LeaseWatch {
     }
 
     /**
-     * Returns the holders that are not known to be alive, and that still have leases.
+     * Returns the holders that are not known to be alive, by the key of their queue.
      *
      * @param {LeaseHolders} holders
      * @param {(queue: string) => boolean} isRead - whether a queue has a consumer on this broker. A
      *     stock service that reads a queue also returns its expired leases
-     * @returns {Promise<SilentHolder[]>}
+     * @returns {Promise<Map<string, SilentHolder[]>>}
      */
     async findSilent({ byId }, isRead) {
         const heartbeats = await this.#readHeartbeats([...byId.values()]);
         const before = this.#seen;
-        const silent = [];
+        /** @type {Map<string, SilentHolder[]>} */
+        const silent = new Map();
+        const recounts = [];
+        const add = (/** @type {SilentHolder} */ holder) => {
+            const others = silent.get(holder.queue) ?? [];
+
+            others.push(holder);
+            silent.set(holder.queue, others);
+        };
 
         this.#seen = new Map();
         for (const [id, holder] of byId) {
@@ -92,11 +94,16 @@ class LeaseWatch {
             const silentMs = now() - seen.since;
 
             this.#seen.set(id, seen);
-            if (!seen.hasChanged || silentMs > HEARTBEAT_GAP_MS) {
-                silent.push(this.#recount(holder).then(count => ({ ...holder, count, silentMs })));
+            if (silentMs > HEARTBEAT_GAP_MS) {
+                recounts.push(
+                    this.#recount(holder).then(count => ({ ...holder, count, silentMs })),
+                );
+            } else if (!seen.hasChanged) {
+                add({ ...holder, silentMs });
             }
         }
-        return (await Promise.all(silent)).filter(({ count }) => count > 0);
+        (await Promise.all(recounts)).filter(({ count }) => count > 0).forEach(add);
+        return silent;
     }
 
     /** Returns the heartbeats of the queues of these holders, by the id of each holder. */
@@ -144,19 +151,22 @@ class LeaseWatch {
  * @returns {Promise<number>} rejects if Redis refuses a command
  */
 async function countLeases({ execute }, queue) {
-    const countOf = async (/** @type {string} */ consumer) => {
-        const index = `${queue}:lease-index:${consumer}`;
-        const [size, newest] = await Promise.all([
-            execute('ZCARD', index),
-            execute('ZRANGE', index, -CHECKED_KEYS, -1),
-        ]);
-        const unchecked = Math.max(0, size - CHECKED_KEYS);
-
-        return unchecked + (newest.length > 0 ? await execute('EXISTS', ...newest) : 0);
-    };
     const consumers = await execute('ZRANGE', `${queue}:lease-heartbeats`, 0, -1);
+    const indexes = consumers.map(async (/** @type {string} */ consumer) => {
+        const index = `${queue}:lease-index:${consumer}`;
+        const newest = await execute('ZRANGE', index, -CHECKED_KEYS, -1);
+        const size = newest.length < CHECKED_KEYS ? 0 : await execute('ZCARD', index);
 
-    return (await Promise.all(consumers.map(countOf))).reduce((sum, count) => sum + count, 0);
+        return { newest, unchecked: Math.max(0, size - CHECKED_KEYS) };
+    });
+    const parts = await Promise.all(indexes);
+    const keys = parts.flatMap(({ newest }) => newest);
+    let count = parts.reduce((sum, { unchecked }) => sum + unchecked, 0);
+
+    while (keys.length > 0) {
+        count += await execute('EXISTS', ...keys.splice(-CHECKED_KEYS));
+    }
+    return count;
 }
 
 module.exports = { LeaseHolders, LeaseWatch, countLeases };

@@ -3,6 +3,7 @@
 
 const { list } = require('../format.js');
 const { distinct } = require('./broker.js');
+const { Durations } = require('./durations.js');
 const { inConnectionName, isReplyQueue } = require('./keys.js');
 const {
     STALLED_SECONDS,
@@ -21,6 +22,16 @@ const RETENTION_MS = 10 * 60_000;
 /** The services of this host need up to 2 s to relay unicast heartbeats to a new listener. */
 const RELAY_MS = 2300;
 const FOLLOW_MS = 1300;
+
+const TOTALS = /** @type {const} */ ([
+    'consumers',
+    'waiting',
+    'delayed',
+    'due',
+    'overdue',
+    'dead',
+    'leased',
+]);
 
 /** 10.0.0.9 comes before 10.0.0.10. */
 const { compare } = new Intl.Collator('en', { numeric: true });
@@ -45,8 +56,7 @@ class Fleet {
     #listens;
     /** When each queue last had a consumer. @type {Map<string, number>} */
     #consumedAt = new Map();
-    /** Since when each symptom is seen. @type {Map<string, number>} */
-    #symptoms = new Map();
+    #symptoms = new Durations();
     #prefix;
     #startedAt;
 
@@ -105,17 +115,29 @@ class Fleet {
         const shown = named.slice(0, MAX_QUEUES).sort(compare);
         const isDiscovered = this.isDiscovered(now);
 
-        this.queues = [...shown, ...keys.filter(isReplyQueue).slice(0, MAX_QUEUES)];
-        const symptoms = [
-            ...all.flatMap(broker => [...brokerSymptoms(broker, this.#prefix, now)]),
-            ...this.queues.flatMap(key => [...queueSymptoms(key, this.nameOf(key), live)]),
-        ];
+        // A large broker's consumers are listed rarely. A queue's symptom has only lasted until the
+        // oldest reading, or else a pod that starts between two lists would seem to miss a broker.
+        const asOf = Math.min(now, ...live.map(({ reading }) => reading.asOf ?? now));
+        const durations = this.#symptoms.next(now);
+        /** @type {import('./problems.js').HasLasted} */
+        const hasLasted = (id, ms) => durations.hasLasted(id, ms, asOf);
+
+        this.#symptoms = durations;
+        this.queues = [...shown, ...keys.filter(isReplyQueue)];
+        const ofBrokers = all.flatMap(broker => [...brokerSymptoms(broker, this.#prefix, now)]);
+        const ofQueues = this.queues.flatMap(key => [
+            ...queueSymptoms(key, this.nameOf(key), live, hasLasted),
+        ]);
+
         if (isDiscovered && all.every(({ removed }) => removed)) {
-            symptoms.push(
+            ofBrokers.push(
                 error('nothingHeard', 'No broker is announced. Run `doctor` to find out why'),
             );
         }
-        const problems = this.#confirm(symptoms, now);
+        const problems = errorsFirst([
+            ...confirm(ofBrokers, (id, ms) => durations.hasLasted(id, ms, now)),
+            ...confirm(ofQueues, hasLasted),
+        ]);
         const unknown = live.flatMap(broker =>
             gapsOf(broker, shown).map(gap => `${broker.address} ${gap}`),
         );
@@ -123,16 +145,14 @@ class Fleet {
         if (!isDiscovered || live.length === 0) {
             unknown.push(this.awaited);
         }
-        if (keys.length > this.queues.length) {
-            unknown.push(`only ${this.queues.length} of ${keys.length} queues are counted`);
+        if (named.length > shown.length) {
+            unknown.push(`only ${shown.length} of ${named.length} queues are counted`);
         }
         const queues = shown.map(key => ({
             name: this.nameOf(key),
-            ...totals(key, isDiscovered ? live : []),
-            atLeast: totals(key, live, 'some'),
-            brokers: live.map(broker => ({ address: broker.address, ...totals(key, [broker]) })),
+            ...totals(key, live, isDiscovered),
         }));
-        const hasPending = problems.length < symptoms.length;
+        const hasPending = problems.length < ofBrokers.length + ofQueues.length;
 
         return { brokers: all.map(broker => broker.view()), queues, problems, hasPending, unknown };
     }
@@ -147,9 +167,26 @@ class Fleet {
         const realKeys = new Map(
             [...this.#consumedAt.keys(), ...found].map(key => [inConnectionName(key), key]),
         );
-        const consumed = brokers
-            .flatMap(({ reading }) => [...(reading.consumers?.keys() ?? [])])
-            .map(name => realKeys.get(name) ?? name);
+        /**
+         * For each queue with a consumer, the number of brokers on which exactly one consumer is
+         * reading.
+         *
+         * @type {Map<string, number>}
+         */
+        const soleReaders = new Map();
+        const lists = brokers.flatMap(({ reading }) => reading.consumers ?? []);
+
+        for (const consumers of lists) {
+            consumers.forEach((readers, name) => {
+                const isSole = readers.length === 1 && readers[0].idle < 2;
+                soleReaders.set(name, (soleReaders.get(name) ?? 0) + Number(isSole));
+            });
+        }
+        // Each rpc client has a reply queue, which needs no attention if only that client reads it,
+        // on every broker.
+        const consumed = [...soleReaders]
+            .filter(([name, count]) => !isReplyQueue(name) || count < lists.length)
+            .map(([name]) => realKeys.get(name) ?? name);
 
         realKeys.forEach((key, name) => key !== name && this.#consumedAt.delete(name));
         consumed.filter(key => !isReplyQueue(key)).forEach(key => this.#consumedAt.set(key, now));
@@ -158,32 +195,7 @@ class Fleet {
                 this.#consumedAt.delete(key);
             }
         }
-        // Each rpc client has a reply queue. A reply queue needs no count if exactly one client
-        // reads the queue on each broker.
-        const isRead = (/** @type {string} */ key) =>
-            brokers.every(
-                ({ reading: { consumers } }) =>
-                    !consumers ||
-                    consumers
-                        .get(inConnectionName(key))
-                        ?.every(({ idle }, index) => index === 0 && idle < 2),
-            );
-        const counted = [...new Set(consumed)].filter(key => !(isReplyQueue(key) && isRead(key)));
-
-        return [...new Set([...counted, ...this.#consumedAt.keys(), ...found])];
-    }
-
-    #confirm(/** @type {import('./problems.js').Symptom[]} */ symptoms, /** @type {number} */ now) {
-        const before = this.#symptoms;
-
-        this.#symptoms = new Map();
-        const problems = symptoms.flatMap(({ forMs = 0, ...problem }) => {
-            const id = `${problem.code} ${problem.subject}`;
-            const since = before.get(id) ?? now;
-            this.#symptoms.set(id, since);
-            return now - since >= forMs ? [problem] : [];
-        });
-        return errorsFirst(problems);
+        return [...new Set([...consumed, ...this.#consumedAt.keys(), ...found])];
     }
 
     /**
@@ -194,6 +206,16 @@ class Fleet {
         const name = key.slice(this.#prefix.length);
         return key.startsWith(this.#prefix) && !name.includes(':') ? name : key;
     }
+}
+
+/** Returns the symptoms that have lasted long enough to be problems. */
+function confirm(
+    /** @type {import('./problems.js').Symptom[]} */ symptoms,
+    /** @type {import('./problems.js').HasLasted} */ hasLasted,
+) {
+    return symptoms.flatMap(({ forMs = 0, ...problem }) =>
+        hasLasted(`${problem.code} ${problem.subject}`, forMs) ? [problem] : [],
+    );
 }
 
 /** What is not known about a broker. */
@@ -212,34 +234,54 @@ function gapsOf(/** @type {ObservedBroker} */ { reading }, /** @type {string[]} 
 
 /**
  * @param {string} key
- * @param {ObservedBroker[]} brokers
- * @param {'every' | 'some'} needed - how many parts of a sum must be known
- * @returns {import('./types.js').Totals}
+ * @param {ObservedBroker[]} live
+ * @param {boolean} isDiscovered - whether these are all the brokers
+ * @returns {Omit<import('./types.js').QueueView, 'name'>}
  */
-function totals(key, brokers, needed = 'every') {
-    const readings = brokers.map(({ reading }) => reading);
-    const sum = (
-        /** @type {(reading: ObservedBroker['reading']) => number | undefined} */ read,
-    ) => {
-        const known = readings.flatMap(reading => read(reading) ?? []);
-        const isEnough =
-            known.length > 0 && (needed === 'some' || known.length === readings.length);
-        return isEnough ? known.reduce((total, part) => total + part) : null;
-    };
-    const owners = readings
-        .flatMap(({ consumers }) => consumers?.get(inConnectionName(key)) ?? [])
-        .filter(({ idle }) => idle < STALLED_SECONDS)
-        .map(({ owner }) => owner);
+function totals(key, live, isDiscovered) {
+    const name = inConnectionName(key);
+    const allOwners = new Set();
+    const brokers = live.map(({ address, reading: { consumers, counts, found } }) => {
+        const {
+            dead = null,
+            delayed = null,
+            due = null,
+            overdue = null,
+            waiting = null,
+        } = counts?.get(key) ?? {};
+        const leased = found?.leases ? (found.leases.get(key) ?? 0) : null;
+        const owners = new Set();
 
-    return {
-        consumers: sum(({ consumers }) => consumers?.size) === null ? null : new Set(owners).size,
-        waiting: sum(({ counts }) => counts?.get(key)?.waiting),
-        delayed: sum(({ counts }) => counts?.get(key)?.delayed),
-        due: sum(({ counts }) => counts?.get(key)?.due),
-        overdue: sum(({ counts }) => counts?.get(key)?.overdue),
-        dead: sum(({ counts }) => counts?.get(key)?.dead),
-        leased: sum(({ found }) => found?.leases && (found.leases.get(key) ?? 0)),
-    };
+        for (const { idle, owner } of consumers?.get(name) ?? []) {
+            if (idle < STALLED_SECONDS) {
+                owners.add(owner);
+                allOwners.add(owner);
+            }
+        }
+        return {
+            address,
+            consumers: consumers ? owners.size : null,
+            waiting,
+            delayed,
+            due,
+            overdue,
+            dead,
+            leased,
+        };
+    });
+    const [exact, atLeast] = /** @type {import('./types.js').Totals[]} */ ([{}, {}]);
+
+    for (const field of TOTALS) {
+        const known = brokers.map(part => part[field]).filter(count => count !== null);
+        const sum =
+            field === 'consumers'
+                ? allOwners.size
+                : known.reduce((total, count) => total + count, 0);
+
+        atLeast[field] = known.length > 0 ? sum : null;
+        exact[field] = isDiscovered && known.length === live.length ? atLeast[field] : null;
+    }
+    return { ...exact, atLeast, brokers };
 }
 
 exports.Fleet = Fleet;

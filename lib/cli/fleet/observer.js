@@ -11,6 +11,7 @@ const { UsageError } = require('../options.js');
 const { ObservedBroker, distinct } = require('./broker.js');
 const { Fleet } = require('./model.js');
 const { BrokerPoller, OVERDUE_MS } = require('./poller.js');
+const { Turns } = require('./turns.js');
 
 /**
  * @typedef {import('../options.js').Settings & { isEager?: boolean }} ObserverOptions - `isEager`
@@ -18,6 +19,16 @@ const { BrokerPoller, OVERDUE_MS } = require('./poller.js');
  */
 
 const POLL_MS = 1000;
+
+/**
+ * The share of the time that taking snapshots may use. One of 50 brokers and 100 queues takes over
+ * 100 ms, and the dashboard's pod has half a CPU.
+ */
+const SNAPSHOT_SHARE = 0.1;
+
+/** How many brokers get the heavy commands of a poll, or of a request, at the same time. */
+const BROKERS_AT_ONCE = { poll: 4, request: 10 };
+
 const DEFAULT_WAIT_SECONDS = 15;
 const DEFAULT_LOOKUP_SECONDS = 5;
 
@@ -37,6 +48,9 @@ class Observer extends EventEmitter {
     #ownEntries;
     /** @type {Map<ObservedBroker, { poller: BrokerPoller, running?: Promise<void> }>} */
     #polls = new Map();
+    #nextSnapshotAt = 0;
+    #isSettled = false;
+    #turns = new Turns(BROKERS_AT_ONCE.poll);
     /** @type {InstanceType<typeof UDPClusterManager>[]} */
     #lists = [];
     /** The text of the last change. @type {WeakMap<ObservedBroker, string>} */
@@ -56,7 +70,7 @@ class Observer extends EventEmitter {
         );
         this.fleet = new Fleet(prefix, now(), listens);
         this.fleet.unresolved = new Set(entries.map(({ shown }) => shown));
-        /** The latest state of the fleet, which is at most a second old. */
+        /** The latest state of the fleet, which is a second old unless the fleet is large. */
         this.snapshot = this.fleet.update(now());
         /** The manager that listens for heartbeats, if the command listens at all. */
         this.manager = listens ? this.#follow({ keyFile, name, port }) : undefined;
@@ -70,8 +84,10 @@ class Observer extends EventEmitter {
             this.#lists.push(manager.on('add', server => this.#listed(server, entry)));
         }
         setInterval(() => {
-            this.#refresh();
-            this.emit('tick');
+            if (!this.#isSettled) {
+                this.#refresh(now() >= this.#nextSnapshotAt);
+                this.emit('tick');
+            }
         }, POLL_MS);
     }
 
@@ -118,17 +134,12 @@ class Observer extends EventEmitter {
     async count() {
         // The first poll finds the queues, and the second poll counts their messages.
         await this.#refresh();
-        // While we waited for a slow broker, the timer may have started polls that do not know the
-        // queues of that broker.
-        await Promise.all([...this.#polls.values()].map(({ running }) => running));
-        await this.#refresh();
-        this.snapshot = this.fleet.update(now());
-        return this.snapshot;
+        return this.#recount();
     }
 
     /**
      * Returns a fresh snapshot, after a limited wait for each pending symptom to end or to become a
-     * problem.
+     * problem. Polling then stops, so that it doesn't compete with the checks of `doctor`.
      */
     async settle() {
         await this.count();
@@ -138,6 +149,11 @@ class Observer extends EventEmitter {
         ) {
             await sleep(50);
         }
+        // Polling a large fleet takes seconds, so the snapshot may be from early in the wait.
+        if (this.snapshot.hasPending) {
+            await this.#recount();
+        }
+        this.#isSettled = true;
         return this.snapshot;
     }
 
@@ -178,10 +194,14 @@ class Observer extends EventEmitter {
         if (live.length === 0 || !this.fleet.isDiscovered(now())) {
             throw new Error(this.fleet.awaited);
         }
+        // Each request has its own turns, so that a broker that hangs can't hold up the polls.
+        const turns = new Turns(BROKERS_AT_ONCE.request);
         const counts = live.map(([{ address }, { poller }]) =>
-            poller.countWork(keys).catch(error => {
-                throw new Error(`${address} ${error.message}`);
-            }),
+            turns
+                .take(() => poller.countWork(keys))
+                .catch(error => {
+                    throw new Error(`${address} ${error.message}`);
+                }),
         );
         return (await Promise.all(counts)).reduce((sum, count) => sum + count);
     }
@@ -239,9 +259,24 @@ class Observer extends EventEmitter {
         this.#poll(broker);
     }
 
-    /** Takes a snapshot, and starts the next polls. */
-    #refresh() {
+    /** Returns a snapshot from polls that start after this call. */
+    async #recount() {
+        // While we waited for a slow broker, the timer may have started polls that do not know the
+        // queues of that broker.
+        await Promise.all([...this.#polls.values()].map(({ running }) => running));
+        await this.#refresh();
         this.snapshot = this.fleet.update(now());
+        return this.snapshot;
+    }
+
+    /** Takes a snapshot, and starts the next polls. */
+    #refresh(takesSnapshot = true) {
+        if (takesSnapshot) {
+            const start = now();
+
+            this.snapshot = this.fleet.update(start);
+            this.#nextSnapshotAt = start + (now() - start) / SNAPSHOT_SHARE;
+        }
         for (const [broker, { poller, running }] of this.#polls) {
             if (
                 !running &&
@@ -261,7 +296,10 @@ class Observer extends EventEmitter {
      */
     #poll(/** @type {ObservedBroker} */ broker) {
         const poll = this.#polls.get(broker) ?? {
-            poller: new BrokerPoller(broker.endpoint, this.#settings),
+            poller: new BrokerPoller(broker.endpoint, this.#settings, {
+                brokers: this.fleet.brokers,
+                turns: this.#turns,
+            }),
         };
         const mayConnect = !broker.removed || broker.removed === 'unheard';
 

@@ -7,27 +7,21 @@ const { lookup } = require('node:dns/promises');
 const { probeTcp } = require('./probe-tcp.js');
 const { now } = require('../../util/time.js');
 const { BrokerError, Connection, fallback, timeoutMeans } = require('./connection.js');
+const { listClients } = require('./consumers.js');
 const {
     inConnectionName,
     DEAD_SUFFIX,
     DRAIN_INDEX,
     DRAIN_LOCK,
-    parseConnectionName,
+    isReplyQueue,
     parseKey,
 } = require('./keys.js');
 const { LeaseWatch, countLeases } = require('./leases.js');
 const { Scanner } = require('./scanner.js');
 
+/** @typedef {import('./consumers.js').Clients} Clients */
 /** @typedef {import('./types.js').Counts} Counts */
 /** @typedef {Awaited<ReturnType<Scanner['advance']>>} Found */
-
-/**
- * @typedef {object} Consumer
- * @property {string} owner - the process of the consumer
- * @property {number} idle - seconds in which the consumer has sent no command
- * @property {boolean} [isAtLeastOnce] - whether the consumer's manager has `atLeastOnce` set
- * @property {boolean} [isAtLimit] - whether the consumer waits for a free slot of its `concurrency`
- */
 
 /**
  * The result of one poll. A field is missing if its value is unknown.
@@ -35,14 +29,17 @@ const { Scanner } = require('./scanner.js');
  * @typedef {object} Reading
  * @property {import('./types.js').Fault} [fault] - why the broker cannot be read, or refuses writes
  * @property {number} [pingMs] - present if the broker can be read
+ * @property {number} [lagMs] - how much of `pingMs` may be due to our own event loop being busy
  * @property {boolean} [isWritable]
  * @property {boolean} [isDraining]
  * @property {Record<string, string>} [info] - the fields of INFO
  * @property {Found} [found]
  * @property {Map<string, Counts>} [counts] - by the key of the queue
- * @property {Map<string, Consumer[]>} [consumers] - by `inConnectionName` of the queue's key
- * @property {import('./leases.js').SilentHolder[]} [silentHolders] - the holders of leases that are
- *     not known to be alive
+ * @property {Clients['consumers']} [consumers]
+ * @property {Clients['channels']} [channels]
+ * @property {Map<string, import('./leases.js').SilentHolder[]>} [silentHolders] - the holders of
+ *     leases that are not known to be alive, by the key of the queue
+ * @property {number} [asOf] - when the consumers or the counts were read, whichever is older
  * @property {string[]} [refusals] - the commands that Redis refused
  */
 
@@ -58,6 +55,21 @@ const STEPS = { poll: 4, eager: 10_000 };
  */
 const OVERDUE_MS = 7000;
 
+/**
+ * The pause between two CLIENT LIST commands, whose cost grows with the connections. Redis needs
+ * about 2 µs for each connection, so `serve` takes 0.1% of its time.
+ */
+const LIST_PAUSE = {
+    poll: { ms: 1500, msPerConnection: 2 },
+    eager: { ms: 0, msPerConnection: 0.5 },
+};
+
+/**
+ * How many queues are counted per second, on average. The first limit protects Redis, and the
+ * second protects this process.
+ */
+const COUNTS_PER_SECOND = { broker: 200, fleet: 1000 };
+
 /** @typedef {{ connection: Connection, leases: LeaseWatch, scanner: Scanner }} Session */
 
 /** Polls one broker, and changes no data there. */
@@ -69,13 +81,17 @@ class BrokerPoller {
     /** @type {Reading} */
     #last = {};
     #countedAt = 0;
-    #listed = { at: 0, connections: 0 };
+    #listed = { at: 0, size: 0 };
+    #shared;
 
     /**
      * @param {import('./connection.js').Endpoint} endpoint
      * @param {import('./observer.js').ObserverOptions} settings
+     * @param {{ brokers: Map<string, unknown>, turns: import('./turns.js').Turns }} shared - what
+     *     the pollers of all brokers have in common
      */
-    constructor(endpoint, settings) {
+    constructor(endpoint, settings, shared) {
+        this.#shared = shared;
         this.#endpoint = endpoint;
         this.#settings = settings;
     }
@@ -183,9 +199,7 @@ class BrokerPoller {
             refusals.push(error.message);
             return undefined;
         };
-        const start = now();
-        await connection.ping();
-        const pingMs = now() - start;
+        const { lagMs, pingMs } = await timePing(connection);
         const info = await readInfo(connection).catch(timeoutMeans('no long reply')).catch(refused);
 
         // Valkey calls the field `server_mode`.
@@ -194,23 +208,45 @@ class BrokerPoller {
         }
         const steps = isEager && !scanner.last ? STEPS.eager : STEPS.poll;
         const found = await scanner.advance(steps).catch(refused);
-        let { consumers, counts } = this.#last;
+        const { turns } = this.#shared;
+        let { channels, consumers, counts, silentHolders } = this.#last;
 
-        // To limit the load on Redis, count at most 200 queues a second, on average.
-        if (isEager || !counts || start - this.#countedAt > 5 * queues.length) {
-            this.#countedAt = start;
-            counts = await countMessages(connection, queues, found).catch(refused);
-        }
-        const connections = Number(info?.connected_clients ?? 0);
-        if (isEager || !consumers || this.#isListStale(connections, counts)) {
-            this.#listed = { at: start, connections };
-            consumers = await listConsumers(connection).catch(refused);
+        if (!consumers || this.#isListStale()) {
+            const clients = await turns.take(() => {
+                this.#listed.at = now();
+                return listClients(connection).catch(refused);
+            });
+            ({ channels, consumers } = clients ?? {});
+            this.#listed.size = clients?.size ?? 0;
         }
         const isRead = (/** @type {string} */ queue) =>
             consumers?.has(inConnectionName(queue)) ?? true;
-        const silentHolders =
-            found && (await leases.findSilent(found.holders, isRead).catch(refused));
-        const reading = { consumers, counts, found, info, pingMs, refusals, silentHolders };
+        // There may be thousands of reply queues, and a client keeps its own queue empty.
+        const counted = queues.filter(
+            key => !isReplyQueue(key) || !isRead(key) || found?.queues.includes(key),
+        );
+
+        if (isEager || !counts || (found && !silentHolders) || this.#areCountsStale(counted)) {
+            await turns.take(async () => {
+                this.#countedAt = now();
+                counts = await countMessages(connection, counted, found).catch(refused);
+                silentHolders =
+                    found && (await leases.findSilent(found.holders, isRead).catch(refused));
+            });
+        }
+        const asOf = Math.min(this.#listed.at, this.#countedAt);
+        const reading = {
+            asOf,
+            channels,
+            consumers,
+            counts,
+            found,
+            info,
+            lagMs,
+            pingMs,
+            refusals,
+            silentHolders,
+        };
 
         // The write comes last, because a write that hangs blocks the connection.
         return {
@@ -220,16 +256,21 @@ class BrokerPoller {
         };
     }
 
-    /**
-     * Whether to send CLIENT LIST again, whose cost grows with the connections. A new list is
-     * urgent only if the number of connections has changed, or if messages wait.
-     */
-    #isListStale(/** @type {number} */ connections, /** @type {Reading['counts']} */ counts) {
-        const isUrgent =
-            connections !== this.#listed.connections ||
-            [...(counts?.values() ?? [])].some(({ waiting }) => waiting > 0);
+    #isListStale() {
+        const { ms, msPerConnection } = LIST_PAUSE[this.#settings.isEager ? 'eager' : 'poll'];
 
-        return now() - this.#listed.at > (isUrgent ? 1500 : 10_000) + 2 * connections;
+        return now() - this.#listed.at > ms + msPerConnection * this.#listed.size;
+    }
+
+    #areCountsStale(/** @type {string[]} */ queues) {
+        // Reply queues are left out here, because they aren't counted on every broker.
+        const inFleet = queues.filter(key => !isReplyQueue(key)).length * this.#shared.brokers.size;
+        const seconds = Math.max(
+            queues.length / COUNTS_PER_SECOND.broker,
+            inFleet / COUNTS_PER_SECOND.fleet,
+        );
+
+        return now() - this.#countedAt > 1000 * seconds;
     }
 }
 
@@ -242,6 +283,18 @@ function isStandby(/** @type {Reading} */ { fault }) {
 function toFault(/** @type {unknown} */ error) {
     const { code, message } = error instanceof BrokerError ? error : new BrokerError(error);
     return { code, message };
+}
+
+async function timePing(/** @type {Connection} */ connection) {
+    const start = now();
+    let lagMs = Infinity;
+
+    // Even a prompt reply may have to wait for the next turn of the event loop.
+    setImmediate(() => setImmediate(() => (lagMs = now() - start)));
+    await connection.ping();
+    const pingMs = now() - start;
+
+    return { lagMs: Math.min(lagMs, pingMs), pingMs };
 }
 
 /**
@@ -268,38 +321,6 @@ function isDraining(/** @type {Connection} */ { execute }) {
 async function readInfo(/** @type {Connection} */ { execute }) {
     const text = (await Promise.all([execute('INFO'), execute('INFO', 'commandstats')])).join('\n');
     return Object.fromEntries([...text.matchAll(/^(\w+):(.*)/gm)].map(([, ...pair]) => pair));
-}
-
-async function listConsumers(/** @type {Connection} */ { execute }) {
-    const text = await execute('CLIENT LIST');
-
-    // Services also work on a Redis that refuses to name connections. The consumers are then
-    // unknown, not absent. On such a Redis, the command below throws.
-    if (!text.includes(':pid:') && / name= .* cmd=(b?rpop|b?lmove|lpush|zadd)\b/.test(text)) {
-        await execute('CLIENT SETNAME', '');
-    }
-    const clients = text.matchAll(/ name=(\S+) .*?idle=(\d+) flags=(\w+)(?:.*? cmd=(\S+))?/g);
-    /** @type {Map<string, Consumer[]>} */
-    const consumers = new Map();
-    const outboxOwners = new Set(text.match(/(?<=:writer\+outbox:)pid:\S+/g));
-
-    for (const [, name, idle, flags, command] of clients) {
-        const client = parseConnectionName(name);
-        if (client?.channel === 'reader') {
-            const list = consumers.get(client.queue) ?? [];
-            list.push({
-                // The flag "b" means that the connection is blocked, and so waits for a message.
-                idle: flags.includes('b') ? 0 : Number(idle),
-                // A process can have a second manager without leases, whose readers use RPOP.
-                isAtLeastOnce: outboxOwners.has(client.owner) && !command?.endsWith('rpop'),
-                // Our reader sends LLEN every second while waiting for a free slot.
-                isAtLimit: command === 'llen',
-                owner: client.owner,
-            });
-            consumers.set(client.queue, list);
-        }
-    }
-    return consumers;
 }
 
 /**

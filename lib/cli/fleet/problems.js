@@ -15,6 +15,11 @@ const { inConnectionName, isReplyQueue } = require('./keys.js');
  */
 
 /**
+ * @typedef {(id: string, ms: number) => boolean} HasLasted - records that something is true now,
+ *     and tells whether it has been true for `ms`
+ */
+
+/**
  * How long most symptoms must last to become a problem. For example, consumers need a moment to
  * connect to a new broker.
  */
@@ -106,7 +111,7 @@ function* brokerSymptoms(broker, prefix, now) {
             address,
         );
     }
-    if (pingMs && pingMs > SLOW_PING_MS) {
+    if (pingMs && pingMs - (reading.lagMs ?? 0) > SLOW_PING_MS) {
         yield {
             ...warning('slow', `answers in ${Math.round(pingMs)} ms`, address),
             forMs: CONFIRM_MS,
@@ -121,51 +126,74 @@ function* brokerSymptoms(broker, prefix, now) {
  * @param {string} key - the key of the queue
  * @param {string} name
  * @param {ObservedBroker[]} brokers - the brokers that are not lost
+ * @param {HasLasted} hasLasted
  * @returns {Generator<Symptom>}
  */
-function* queueSymptoms(key, name, brokers) {
+function* queueSymptoms(key, name, brokers, hasLasted) {
+    const listedAs = inConnectionName(key);
     const parts = brokers.map(({ address, reading, removed }) => ({
         address,
         isUp: !removed,
-        consumers: reading.consumers && (reading.consumers.get(inConnectionName(key)) ?? []),
+        consumers: reading.consumers && (reading.consumers.get(listedAs) ?? []),
         // The messages of a draining broker are not counted, because the drain moves those
         // messages.
-        ...(!reading.isDraining && reading.counts?.get(key)),
+        counts: reading.isDraining ? undefined : reading.counts?.get(key),
     }));
     const sum = (/** @type {'waiting' | 'due' | 'overdue' | 'dead'} */ field, where = parts) =>
-        where.reduce((total, part) => total + (part[field] ?? 0), 0);
+        where.reduce((total, { counts }) => total + (counts?.[field] ?? 0), 0);
     const owners = (where = parts, minIdle = 0) => {
-        const consumers = where.flatMap(part => part.consumers ?? []);
-        return [
-            ...new Set(consumers.filter(({ idle }) => idle >= minIdle).map(({ owner }) => owner)),
-        ];
+        /** @type {Set<string>} */
+        const found = new Set();
+
+        for (const { consumers } of where) {
+            consumers?.forEach(({ idle, owner }) => idle >= minIdle && found.add(owner));
+        }
+        return found;
     };
     const addresses = (where = parts) => list(where.map(part => part.address));
-    const all = owners();
+    const all = [...owners()];
     const up = parts.filter(part => part.isUp && part.consumers);
-    const unread = parts.filter(
-        part => part.consumers?.length === 0 && (part.waiting || part.overdue),
-    );
-    const missed = up.filter(part => owners([part]).length < all.length);
+    const hasMessages = (/** @type {(typeof parts)[0]} */ part) =>
+        part.consumers?.length === 0 && (part.counts?.waiting || part.counts?.overdue);
+    const lacking = parts
+        .filter(part => part.consumers && (part.isUp || hasMessages(part)))
+        .map(part => {
+            const present = owners([part]);
+            return { part, absent: all.filter(owner => !present.has(owner)) };
+        })
+        .filter(({ absent }) => absent.length > 0);
+    // During a deploy, some consumer is always missing somewhere, but never the same one for long.
+    const missed = lacking
+        .filter(
+            ({ absent, part }) =>
+                absent.filter(owner => hasLasted(`${part.address} ${key} ${owner}`, CONFIRM_MS))
+                    .length > 0,
+        )
+        .map(({ part }) => part);
+    const unread = (all.length > 0 ? missed : parts).filter(hasMessages);
 
+    if (lacking.length > 0 && missed.length === 0) {
+        yield { ...warning('missedBroker', 'may be missing a broker', name), forMs: Infinity };
+    }
     if (isReplyQueue(key) && all.length > 1) {
         const message = `is the reply queue of several clients, which take each other's replies: ${list(all)}`;
         yield { ...error('sharedReplyQueue', message, name), forMs: CONFIRM_MS };
     }
     if (unread.length > 0) {
         const messages = plural(sum('waiting', unread) + sum('overdue', unread), 'message');
-        const problem =
-            all.length > 0
-                ? error(
-                      'missedBroker',
-                      `has ${messages} but no consumer on ${addresses(unread)}`,
-                      name,
-                  )
-                : error('noConsumer', `has ${messages} but no consumer`, name);
-        yield { ...problem, forMs: CONFIRM_MS };
+
+        yield all.length > 0
+            ? error('missedBroker', `has ${messages} but no consumer on ${addresses(unread)}`, name)
+            : {
+                  ...error('noConsumer', `has ${messages} but no consumer`, name),
+                  forMs: CONFIRM_MS,
+              };
     } else if (missed.length > 0) {
-        const message = `has consumers that are not reading from ${addresses(missed)}`;
-        yield { ...warning('missedBroker', message, name), forMs: CONFIRM_MS };
+        yield warning(
+            'missedBroker',
+            `has consumers that are not reading from ${addresses(missed)}`,
+            name,
+        );
     } else if (all.length === 0 && up.length > 0 && sum('dead') === 0) {
         yield { ...warning('noConsumer', 'has no consumer', name), forMs: CONFIRM_MS };
     } else if (sum('waiting') > LONG_BACKLOG) {
@@ -186,8 +214,8 @@ function* queueSymptoms(key, name, brokers) {
     }
     // For the next two symptoms, Redis itself tells the duration. Each symptom stays pending until
     // that duration reaches its limit.
-    if (owners(up, 2).length > 0) {
-        const stalled = owners(up, STALLED_SECONDS);
+    if (owners(up, 2).size > 0) {
+        const stalled = [...owners(up, STALLED_SECONDS)];
         const message = `has a consumer that stopped reading: ${list(stalled)}`;
         yield {
             ...error('stalledConsumer', message, name),
@@ -204,12 +232,12 @@ function* queueSymptoms(key, name, brokers) {
  * The symptom stays pending until each holder has shown a heartbeat, or has been silent for long
  * enough.
  *
- * @type {typeof queueSymptoms}
+ * @type {(key: string, name: string, brokers: ObservedBroker[]) => Generator<Symptom>}
  */
 function* orphanedLeases(key, name, brokers) {
-    const silent = brokers
-        .flatMap(({ reading }) => (reading.isDraining ? [] : (reading.silentHolders ?? [])))
-        .filter(({ queue }) => queue === key);
+    const silent = brokers.flatMap(({ reading }) =>
+        reading.isDraining ? [] : (reading.silentHolders?.get(key) ?? []),
+    );
     const dead = silent.filter(({ silentMs }) => silentMs >= ORPHANED_MS);
     const count = dead.reduce((total, holder) => total + holder.count, 0);
     const owners = [...new Set(dead.flatMap(({ owner }) => owner ?? []))];

@@ -20,6 +20,12 @@ const {
  */
 const MAX_QUEUES = 1000;
 
+/**
+ * The most lease holders, and the most staged keys, that one scan remembers. Both grow with the
+ * number of connections, so this is twice the default `maxclients`.
+ */
+const MAX_ENTRIES = 20_000;
+
 const KEYS_PER_STEP = 1000;
 
 /**
@@ -33,7 +39,8 @@ const LEASES_VALID_MS = 30_000;
  */
 class Scan {
     startedAt = now();
-    isTruncated = false;
+    /** Which limit was exceeded, if any. @type {string | undefined} */
+    gap;
     /** The number of leases, by queue. @type {Map<string, number>} */
     queues = new Map();
     holders = new LeaseHolders();
@@ -42,9 +49,16 @@ class Scan {
     /** What a key holds, for each key whose name does not show that. @type {Map<string, string>} */
     inspected = new Map();
 
-    hasRoom(/** @type {Map<string, unknown> | Set<string>} */ map, /** @type {string} */ key) {
-        const hasRoom = map.size < MAX_QUEUES || map.has(key);
-        this.isTruncated ||= !hasRoom;
+    /**
+     * @type {(entries: Map<string, unknown> | Set<string>, key: string, limit?: number,
+     *     what?: string) => boolean}
+     */
+    hasRoom(entries, key, limit = MAX_QUEUES, what = 'queues or lists') {
+        const hasRoom = entries.size < limit || entries.has(key);
+
+        if (!hasRoom) {
+            this.gap ??= `has more than ${limit} ${what}`;
+        }
         return hasRoom;
     }
 }
@@ -79,7 +93,7 @@ class Scanner {
         }
         const { last } = this;
         const scans = last ? [last, this.#current] : [this.#current];
-        const isFresh = last && !last.isTruncated && now() - last.startedAt < LEASES_VALID_MS;
+        const isFresh = last && !last.gap && now() - last.startedAt < LEASES_VALID_MS;
 
         return {
             queues: scans.flatMap(({ queues }) => [...queues.keys()]),
@@ -87,9 +101,7 @@ class Scanner {
             leases: isFresh ? last.queues : undefined,
             holders: (last ?? this.#current).holders,
             /** Why queues may be missing. */
-            gap: last
-                ? last.isTruncated && `has more than ${MAX_QUEUES} queues or lists`
-                : 'is still being scanned for queues without a consumer',
+            gap: last ? last.gap : 'is still being scanned for queues without a consumer',
         };
     }
 
@@ -115,7 +127,7 @@ class Scanner {
         const scan = this.#current;
         const { role, queue } = parseKey(key, type) ?? {};
 
-        if (role === 'staged' && scan.hasRoom(scan.staged, key)) {
+        if (role === 'staged' && scan.hasRoom(scan.staged, key, MAX_ENTRIES, 'staged keys')) {
             scan.staged.add(key);
         }
         if (!queue || (isReplyQueue(queue) && role !== 'dead')) {
@@ -133,7 +145,10 @@ class Scanner {
 
         if (isOurs && !isStray && scan.hasRoom(scan.queues, queue)) {
             scan.queues.set(queue, (scan.queues.get(queue) ?? 0) + Number(role === 'lease'));
-            if (role === 'lease') {
+            if (
+                role === 'lease' &&
+                scan.hasRoom(scan.holders.byId, key, MAX_ENTRIES, 'lease holders')
+            ) {
                 scan.holders.add(queue, parseLease(key));
             }
         }

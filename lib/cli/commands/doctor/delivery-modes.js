@@ -8,7 +8,7 @@ const { isReplyQueue } = require('../../fleet/keys.js');
 const { warning } = require('../../fleet/problems.js');
 const { list } = require('../../format.js');
 
-/** @typedef {import('../../fleet/poller.js').Consumer} Consumer */
+/** @typedef {import('../../fleet/consumers.js').Consumer} Consumer */
 
 /** By rpc's convention, a client of `Orders` reads replies from `OrdersClient-HOST-N:client`. */
 const CLIENT_SUFFIX = /Client-[^:]+-\d+:client$/;
@@ -21,6 +21,7 @@ const CLIENT_SUFFIX = /Client-[^:]+-\d+:client$/;
  */
 function* checkDeliveryModes(readers, isRequired) {
     const services = groupByService(readers);
+    const queues = new Set(readers.map(([key]) => key));
     const isUsed = readers.some(([, consumers]) => consumers.some(one => one.isAtLeastOnce));
 
     if (readers.length === 0) {
@@ -35,11 +36,7 @@ function* checkDeliveryModes(readers, isRequired) {
                 `is used without atLeastOnce by ${list(unprotected)}`,
                 key,
             );
-        } else if (
-            isUsed &&
-            !isRequired &&
-            !readers.some(([read]) => read === key && !isReplyQueue(key))
-        ) {
+        } else if (isUsed && !isRequired && (!queues.has(key) || isReplyQueue(key))) {
             yield 'some clients could not be matched with a service: pass --at-least-once to check them';
         }
     }

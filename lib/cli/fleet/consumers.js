@@ -1,0 +1,99 @@
+// @ts-check
+'use strict';
+
+// Finds a broker's consumers by their connection names.
+
+const { parseConnectionName } = require('./keys.js');
+
+/**
+ * @typedef {object} Consumer
+ * @property {string} owner - the process of the consumer
+ * @property {number} idle - seconds in which the consumer has sent no command
+ * @property {boolean} [isAtLeastOnce] - whether the consumer's manager has `atLeastOnce` set
+ * @property {boolean} [isAtLimit] - whether the consumer waits for a free slot of its `concurrency`
+ */
+
+/**
+ * @typedef {object} Clients
+ * @property {Map<string, Consumer[]>} consumers - by `inConnectionName` of the queue's key
+ * @property {Set<string>} channels - the kinds of connections in use, such as `leases`
+ * @property {number} size - the number of connections
+ */
+
+/** The consumers of the broker that was listed last. @type {Clients['consumers']} */
+let latest = new Map();
+
+/** @returns {Promise<Clients>} */
+async function listClients(/** @type {import('./connection.js').Connection} */ { execute }) {
+    const text = await execute('CLIENT LIST');
+
+    // Services also work on a Redis that refuses to name connections. The consumers are then
+    // unknown, not absent. On such a Redis, the command below throws.
+    if (!text.includes(':pid:') && / name= .* cmd=(b?rpop|b?lmove|lpush|zadd)\b/.test(text)) {
+        await execute('CLIENT SETNAME', '');
+    }
+    const lines = text.matchAll(/ name=(\S*) .*?idle=(\d+) flags=(\w+)(?:.*? cmd=(\S+))?/g);
+    /** @type {Clients} */
+    const clients = { channels: new Set(), consumers: new Map(), size: 0 };
+    const outboxOwners = new Set(text.match(/(?<=:writer\+outbox:)pid:\S+/g));
+
+    for (const [, name, idle, flags, command] of lines) {
+        const client = parseConnectionName(name);
+
+        clients.size += 1;
+        if (client && !clients.channels.has(client.channel)) {
+            clients.channels.add(intern(client.channel));
+        }
+        if (client?.channel === 'reader') {
+            const consumer = {
+                // The flag "b" means that the connection is blocked, and so waits for a message.
+                idle: flags.includes('b') ? 0 : Number(idle),
+                // A process can have a second manager without leases, whose readers use RPOP.
+                isAtLeastOnce: outboxOwners.has(client.owner) && !command?.endsWith('rpop'),
+                // Our reader sends LLEN every second while waiting for a free slot.
+                isAtLimit: command === 'llen',
+                owner: intern(client.owner),
+            };
+            const others = clients.consumers.get(client.queue);
+
+            if (others) {
+                others.push(consumer);
+            } else {
+                clients.consumers.set(intern(client.queue), [consumer]);
+            }
+        }
+    }
+    // Most queues have the same consumers on every broker, so one copy is enough.
+    for (const [queue, consumers] of clients.consumers) {
+        const other = latest.get(queue);
+
+        if (
+            other?.length === consumers.length &&
+            other.every((one, index) => isSame(one, consumers[index]))
+        ) {
+            clients.consumers.set(queue, other);
+        }
+    }
+    latest = clients.consumers;
+    return clients;
+}
+
+/** @type {(a: Consumer, b: Consumer) => boolean} */
+function isSame(a, b) {
+    return (
+        a.owner === b.owner &&
+        a.idle === b.idle &&
+        a.isAtLeastOnce === b.isAtLeastOnce &&
+        a.isAtLimit === b.isAtLimit
+    );
+}
+
+/**
+ * Returns V8's shared copy of a string. A substring would keep the whole CLIENT LIST reply in
+ * memory, which is megabytes for each broker.
+ */
+function intern(/** @type {string} */ text) {
+    return Object.keys({ __proto__: null, [text]: true })[0];
+}
+
+exports.listClients = listClients;
