@@ -162,6 +162,12 @@ it('gives all pods the usual values', () => {
     expect(images).toContain(`team/imqueue-cli:${version}@sha256:1`);
 });
 
+it('accepts more connections than 1,000 pods with 20 rpc clients each open', () => {
+    const [redis] = brokersOf(render('')).spec.template.spec.containers;
+
+    expect(Number(/--maxclients (\d+)/.exec(redis.command[2])[1])).toBeGreaterThan(23_000);
+});
+
 it('gives the dashboard only the user of users.acl', () => {
     const objects = render('dashboard.enabled=true');
     const [, rules] = /DASHBOARD_PASSWORD (.*)/.exec(

@@ -26,7 +26,7 @@ redis:
   image: redis:7.4.12-bookworm
   # Message capacity per broker, in mb or gb.
   maxmemory: 256mb
-  # Extra Redis arguments, such as [--maxclients, "40000"].
+  # Extra Redis arguments, such as [--loglevel, warning].
   extraArgs: []
   # Memory defaults to 1.5 times maxmemory (twice with persistence), plus 64 MiB for `drain`.
   resources:

@@ -99,7 +99,7 @@ spec:
               +llen +lindex +zcard +zcount +zrange '(~imq:doctor:* +lpushx)'
               {{- end }}
               --maxmemory {{ .Values.redis.maxmemory }} --maxmemory-policy noeviction
-              --save '' --notify-keyspace-events Ex --tcp-keepalive 15
+              --save '' --notify-keyspace-events Ex --tcp-keepalive 15 --maxclients 40000
               {{- if $persistent }}
               --dir /data --appendonly yes --aof-use-rdb-preamble no
               {{- end }}
