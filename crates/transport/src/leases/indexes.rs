@@ -5,6 +5,7 @@
 //! page.
 
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Bound;
 use std::rc::Rc;
 
@@ -30,7 +31,9 @@ impl LeaseTable {
         };
         heartbeats.retain(|(consumer, _)| *consumer != self.consumer_id);
         let peers = work.peers.entry(Rc::clone(queue)).or_default();
-        let mut dead = peers.observe(heartbeats);
+        let hasher = BuildHasherDefault::<DefaultHasher>::new();
+        let random = hasher.hash_one((&self.consumer_id, self.heartbeats_sent));
+        let mut dead = peers.observe(heartbeats, random as u32);
 
         work.queued
             .retain(|step| step.queue != *queue || !peers.is_alive(&step.consumer));

@@ -3,12 +3,25 @@
 //! A heartbeat is a number that changes every second. Rather than compare clocks, we read it once a
 //! second and declare the consumer dead after five unchanged reads. Nothing is read while the
 //! broker is unreachable, so an outage doesn't count against any consumer.
+//!
+//! If all consumers of a large service did that, Redis's work would grow with the square of their
+//! number. So they sample instead: each takes two reads five heartbeats apart, and then pauses for
+//! a random time. Between them, they still start several such checks every second.
 
 use std::collections::BTreeMap;
 use std::mem;
 
 /// Five seconds outlast a reconnect, and are short enough for a caller that waits for the retry.
 const MAX_MISSED_HEARTBEATS: u32 = 5;
+
+/// With at least this many peers, a consumer samples their heartbeats.
+const MANY_PEERS: u32 = 25;
+
+/// The longest pause between checks is one heartbeat for this many peers.
+const PEERS_PER_PAUSED_HEARTBEAT: u32 = 5;
+
+/// Limits the pause, in heartbeats, so that the last survivors of a large service don't stay blind for long.
+const MAX_PAUSE: u32 = 60;
 
 /// The score of a consumer in the sorted set of heartbeats.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -45,37 +58,103 @@ impl Peer {
 
 /// The other consumers of one queue, by their ids.
 #[derive(Debug, Default)]
-pub(super) struct Peers(BTreeMap<String, Peer>);
+pub(super) struct Peers {
+    by_id: BTreeMap<String, Peer>,
+    /// How many of our own heartbeats we've sent since the last read, and after how many the next read is due.
+    since_read: u32,
+    read_after: u32,
+}
 
 impl Peers {
+    /// Counts one of our own regular heartbeats. Returns whether to read the others' with it.
+    pub(super) fn is_read_due(&mut self) -> bool {
+        self.since_read += 1;
+        self.since_read >= self.read_after
+    }
+
     /// Takes the heartbeats that Redis has now. Returns the dead consumers, each with its last heartbeat.
     pub(super) fn observe(
         &mut self,
         heartbeats: Vec<(String, ConsumerHeartbeat)>,
+        random: u32,
     ) -> Vec<(String, ConsumerHeartbeat)> {
-        let before = mem::take(&mut self.0);
+        let before = mem::take(&mut self.by_id);
+        let elapsed = mem::take(&mut self.since_read).max(1);
         let mut dead = Vec::new();
         for (id, last) in heartbeats {
             let missed = match before.get(&id) {
-                Some(peer) if peer.last == last => peer.missed + 1,
+                Some(peer) if peer.last == last => peer.missed + elapsed,
                 _ => 0,
             };
             let peer = Peer { last, missed };
             if peer.is_dead() {
                 dead.push((id.clone(), last));
             }
-            self.0.insert(id, peer);
+            self.by_id.insert(id, peer);
         }
+        let count = self.by_id.len() as u32;
+        // During a takeover, we need to notice right away if the consumer comes back.
+        self.read_after = if count < MANY_PEERS || !dead.is_empty() {
+            1
+        } else if elapsed == MAX_MISSED_HEARTBEATS {
+            let longest = (count / PEERS_PER_PAUSED_HEARTBEAT).min(MAX_PAUSE);
+            MAX_MISSED_HEARTBEATS + random % (longest - MAX_MISSED_HEARTBEATS + 1)
+        } else {
+            MAX_MISSED_HEARTBEATS
+        };
         dead
     }
 
     /// Whether this consumer has a heartbeat, and has not missed too many.
     pub(super) fn is_alive(&self, id: &str) -> bool {
-        self.0.get(id).is_some_and(|peer| !peer.is_dead())
+        self.by_id.get(id).is_some_and(|peer| !peer.is_dead())
     }
 
     /// Starts the count of missed heartbeats again.
     pub(super) fn forget(&mut self, id: &str) {
-        self.0.remove(id);
+        self.by_id.remove(id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a service in which one consumer dies at `death`. Returns the number of reads per second
+    /// before that, and how many seconds the others took to notice.
+    fn run_service(consumers: usize, death: i64) -> (i64, i64) {
+        let mut all = Vec::from_iter((1..consumers).map(|_| Peers::default()));
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut reads = 0;
+        for second in 1.. {
+            for peers in &mut all {
+                if !peers.is_read_due() {
+                    continue;
+                }
+                reads += i64::from(second > death - 20 && second <= death);
+                let heartbeats = (1..consumers).map(|id| {
+                    let count = if id == 1 { second.min(death) } else { second };
+                    (id.to_string(), ConsumerHeartbeat(count))
+                });
+                if let [(id, _), ..] = &peers.observe(heartbeats.collect(), random.u32(..))[..] {
+                    assert_eq!(id, "1");
+                    return (reads / 20, second - death);
+                }
+            }
+            assert!(second < death + 60, "nobody noticed");
+        }
+        unreachable!()
+    }
+
+    #[test]
+    fn a_large_service_notices_a_death_as_fast_as_a_small_one_with_few_reads() {
+        for consumers in [2, 25, 26, 100, 1000] {
+            let (reads_per_second, seconds) = run_service(consumers, 40);
+            assert!(
+                reads_per_second < 70,
+                "{consumers}: {reads_per_second} reads"
+            );
+            assert!((5..=6).contains(&seconds), "{consumers}: {seconds} s");
+        }
     }
 }

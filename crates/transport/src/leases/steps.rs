@@ -371,7 +371,8 @@ impl LeaseTable {
             work.listed.insert(Rc::clone(&key));
             tasks.push((Rc::clone(&key), Task::SendHeartbeat(heartbeat)));
             // A consumer that has crashed takes over from nobody, for the reason that `abandon_handlers` gives.
-            if is_regular && !queue.has_crashed {
+            let peers = work.peers.entry(Rc::clone(&key)).or_default();
+            if is_regular && !queue.has_crashed && peers.is_read_due() {
                 tasks.push((Rc::clone(&key), Task::ReadHeartbeats));
             }
             if is_audit {
