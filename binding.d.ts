@@ -70,6 +70,8 @@ export declare class Transport {
    * heartbeats. A listed broker has none.
    */
   setBroker(broker: BrokerOptions, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned', listener?: Listener): void
+  /** Reports that the first round of discovery is over. */
+  discoveryFinished(): void
   /** Answers `onCredentialsWanted`, with a login or with the reason why there is none. */
   provideCredentials(id: number, result: string | LoginOptions): void
   /**
@@ -224,6 +226,8 @@ export interface LoginOptions {
 
 /** How a queue is read. Times are in ms. */
 export interface ReadOptions {
+  /** The `sender` that this queue passes to `send`. */
+  sender: number
   /** The prefix of all keys. */
   prefix: string
   /** The TTL of a lease. Without it, messages are not leased. */

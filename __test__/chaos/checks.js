@@ -7,8 +7,9 @@ const { ALL, OUTAGES, around, findExcuse } = require('./excuses.js');
 
 /** A process has a reader, a writer, and a connection for its leases. */
 const CONNECTIONS_PER_BROKER = 3;
-/** The bookkeeping of leases, the counts of crashes, and the election of stock services. */
-const PERMANENT_KEY = /:lease-heartbeats$|:(lease-index|crashes):[^:]+$|:watch:lock$/;
+/** The bookkeeping of leases and readers, the counts of crashes, and the locks of elections. */
+const PERMANENT_KEY =
+    /:(lease-heartbeats|reader-presence|sweeper|watch:lock)$|:(lease-index|crashes):[^:]+$/;
 /** A call that meets no fault starts within this time, whatever happens to other calls. */
 const START_WITHIN_MS = 2000;
 /** The calls of a killed service are answered within this time. */

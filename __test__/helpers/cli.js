@@ -11,7 +11,7 @@ const COMMAND = [process.execPath, require.resolve('../../lib/cli/index.js')];
 /** Runs the command line to its end, inside the command `within`. Gives `code`, `stdout` and `stderr`. */
 function runCli(args, { cwd, env, within = [] } = {}) {
     const [program, ...rest] = [...within, ...COMMAND, ...args];
-    const options = { cwd, env: { ...process.env, ...env }, timeout: 60_000 };
+    const options = { cwd, env: { ...process.env, ...env }, maxBuffer: 2 ** 24, timeout: 60_000 };
 
     return new Promise(resolve => {
         execFile(program, rest, options, (error, stdout, stderr) => {

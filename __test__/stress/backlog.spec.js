@@ -146,7 +146,7 @@ it('should move 100,000 messages of several senders off an unread broker, in sho
     });
 });
 
-it('should spend under 2% of a core on surveys while 100 senders wait for a service', () => {
+it('should spend under 2% of a core on lookups and polls while 100 senders wait for a service', () => {
     const periodMs = 20_000;
 
     return withFleet({ brokers: 2 }, async world => {
@@ -161,10 +161,14 @@ it('should spend under 2% of a core on surveys while 100 senders wait for a serv
             await world.brokers[0].call('CONFIG', 'RESETSTAT');
             await Promise.all(senders.map(sender => sender.send('Down', {})));
             await sleep(periodMs);
-            const { calls, meanMs } = await commandStats(world.brokers[0], 'client\\|list');
+            const commands = ['exists', 'eval', 'info', 'llen'];
+            const stats = await Promise.all(
+                commands.map(name => commandStats(world.brokers[0], name)),
+            );
+            const busyMs = stats.reduce((sum, { calls, meanMs }) => sum + calls * meanMs, 0);
 
-            expect(calls).toBeGreaterThanOrEqual(100);
-            expect((calls * meanMs) / periodMs).toBeLessThan(0.02);
+            expect(stats[0].calls).toBeGreaterThanOrEqual(1000);
+            expect(busyMs / periodMs).toBeLessThan(0.02);
         } finally {
             await Promise.all(senders.map(sender => sender.destroy()));
         }

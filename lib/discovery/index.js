@@ -109,6 +109,14 @@ class Discovery {
         }
     }
 
+    /** Calls a function once `isSettled` is true. Unlike `settled()`, this lets the process exit. */
+    async onSettled(/** @type {() => void} */ callback) {
+        while (!this.isSettled) {
+            await sleep(SETTLE_POLL_MS);
+        }
+        callback();
+    }
+
     /** Uses a timer rather than the clock, so that a blocked event loop sees its heartbeats first. */
     #endRoundAfter(/** @type {number} */ ms) {
         this.#cancelRoundTimer = after(Math.max(this.#startedAt + ms - now(), 0), () => {

@@ -6,7 +6,7 @@ const { setImmediate } = require('node:timers');
 
 /** @typedef {import('./load.js').Binding} Binding */
 /** @typedef {import('../../binding.js').Environment} Environment */
-/** @typedef {{ fetchEvents(): boolean }} Wrapper - `fetchEvents` returns whether more events are left */
+/** @typedef {{ fetchEvents(isWakeup: boolean): boolean }} Wrapper - `fetchEvents` returns whether more events are left */
 
 /**
  * Connects the native thread with the event loop of this JavaScript thread.
@@ -112,7 +112,7 @@ class NativeBridge {
         // If a fetch is scheduled, leave the events to that fetch. Otherwise a stream of wakeups
         // would leave no time for timers and sockets.
         if (!this.#isFetchScheduled) {
-            this.#fetchEvents();
+            this.#fetchEvents(true);
         }
     }
 
@@ -120,11 +120,11 @@ class NativeBridge {
      * Lets each wrapper fetch a limited number of events. The rest follows in the next turn of the
      * event loop, so a busy wrapper cannot starve another one.
      */
-    #fetchEvents() {
+    #fetchEvents(isWakeup = false) {
         let hasMore = false;
         for (const wrapper of [...this.#wrappers]) {
             try {
-                hasMore = wrapper.fetchEvents() || hasMore;
+                hasMore = wrapper.fetchEvents(isWakeup) || hasMore;
             } catch (error) {
                 // The other wrappers still get their events now. This wrapper continues in the next
                 // turn.

@@ -11,6 +11,7 @@ const { callUser, inEmptyContext } = require('../util/user-code.js');
 const { ENDING_ADVICE, watchProcessEnd } = require('./process-end.js');
 const { DeferredEvents } = require('./deferred-events.js');
 const { Dispatcher } = require('./dispatcher.js');
+const { TurnQuota } = require('./turn-quota.js');
 const { withErrorCode } = require('../util/codes.js');
 
 /** @import { Receiver, TransportSink } from './types.js' */
@@ -96,6 +97,9 @@ class Transport {
     #holds = { lease: 0, queue: 0, request: 0 };
     #isEndOfTurnScheduled = false;
     #owner;
+    #quota = new TurnQuota();
+    /** The replies that were fetched in this turn. @type {(() => void)[]} */
+    #replies = [];
     /**
      * What to call if a running handler exceeds `handlerTimeout`, by the id of its message.
      *
@@ -301,17 +305,34 @@ class Transport {
         this.#receivers.delete(receiver.id);
     }
 
-    /** The bridge calls this. Returns whether to call it again in the next turn. */
-    fetchEvents() {
+    /**
+     * The bridge calls this. Returns whether to call it again in the next turn.
+     *
+     * @param {boolean} [isWakeup] - whether native code made this call, rather than an immediate
+     */
+    fetchEvents(isWakeup = false) {
         this.#hasRunHandlers = false;
+        const hasMore = this.#quota.run(this.#handleBatch, this.#scheduleReplies);
+
+        // Event handlers run right here. Node.js would keep waking us for more without ever getting
+        // to its timers, so ask the bridge to come back in the next turn instead.
+        return hasMore || (isWakeup && this.#hasRunHandlers);
+    }
+
+    #handleBatch = () => {
         const hasMore = this.native.takeEvents(this.#deferredSink);
 
         // The dispatcher runs each message in an immediate, which inherits from this context.
         inEmptyContext(() => this.#events.deliver());
-        // Event handlers run right here. Node.js would keep waking us for more without ever getting
-        // to its timers, so ask the bridge to come back in the next turn instead.
-        return hasMore || this.#hasRunHandlers;
-    }
+        return hasMore;
+    };
+
+    /** Each reply gets an immediate, and with it an async context of its own. */
+    #scheduleReplies = () => {
+        if (this.#replies.length > 0) {
+            inEmptyContext(() => this.#replies.splice(0).forEach(receive => setImmediate(receive)));
+        }
+    };
 
     /**
      * Tells the native transport when this turn of the event loop has ended. The transport can then
@@ -370,9 +391,8 @@ class Transport {
         onReplies: (receiver, endpoint, packets) => {
             const reader = this.#receivers.get(receiver);
 
-            // Each immediate has an async context of its own.
             for (const packet of packets) {
-                setImmediate(() => reader?.receiveReply?.(packet, endpoint));
+                this.#replies.push(() => reader?.receiveReply?.(packet, endpoint));
             }
         },
         onAvailable: isAvailable => (this.isAvailable = isAvailable),

@@ -444,7 +444,10 @@ class Queue {
 
         debug('queue %s: starts reading, with %j', this.#key, settings);
         const ready = transport.openReceiver(receiver, requestId =>
-            transport.native.read(requestId, receiver.id, this.#key, settings),
+            transport.native.read(requestId, receiver.id, this.#key, {
+                ...settings,
+                sender: this.#id,
+            }),
         );
 
         return { receiver, ready };

@@ -38,7 +38,7 @@ const DEFAULT_HANDLER_TIMEOUT_MS = 30 * 60_000;
  * @param {QueueOptions} options
  * @param {{ concurrency?: number, handlerTimeout?: number, isAtLeastOnce: boolean,
  *     skipLateCalls: boolean }} managerOptions
- * @returns {import('../../binding.js').ReadOptions}
+ * @returns {Omit<import('../../binding.js').ReadOptions, 'sender'>}
  */
 function readerSettings(options, { concurrency, handlerTimeout, isAtLeastOnce, skipLateCalls }) {
     const leaseTtl = toMs(options.safeDeliveryTtl, DEFAULT_LEASE_TTL_MS);

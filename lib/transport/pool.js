@@ -291,6 +291,7 @@ class TransportPool {
         debug('transport of the queue %s: opened', firstQueue);
         this.#transports.set(login, transport);
         this.#discovery.all().forEach(server => transport.setBroker(server, 'up'));
+        this.#discovery.onSettled(() => transport.native.discoveryFinished());
         return transport;
     }
 

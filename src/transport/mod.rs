@@ -92,6 +92,12 @@ impl Transport {
         Ok(())
     }
 
+    /// Reports that the first round of discovery is over.
+    #[napi(catch_unwind)]
+    pub fn discovery_finished(&self) {
+        self.command(Command::DiscoveryFinished);
+    }
+
     /// Answers `onCredentialsWanted`, with a login or with the reason why there is none.
     #[napi(catch_unwind)]
     pub fn provide_credentials(&self, id: i64, result: Either<String, LoginOptions>) {
@@ -209,6 +215,7 @@ impl Transport {
     #[napi(catch_unwind)]
     pub fn read(&self, request: i64, receiver: u32, queue: String, options: ReadOptions) {
         let options = QueueOptions {
+            sender: options.sender,
             prefix: options.prefix,
             lease_ttl: options.lease_ttl.map(duration),
             concurrency: options.concurrency.map(|limit| limit as usize),

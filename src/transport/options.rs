@@ -55,6 +55,8 @@ pub struct TlsOptions {
 #[napi(object, object_to_js = false)]
 #[derive(Debug)]
 pub struct ReadOptions {
+    /// The `sender` that this queue passes to `send`.
+    pub sender: u32,
     /// The prefix of all keys.
     pub prefix: String,
     /// The TTL of a lease. Without it, messages are not leased.

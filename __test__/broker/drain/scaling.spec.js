@@ -7,7 +7,6 @@ const { RustUDPClusterManager } = require('../../../index.js');
 const { Calculator, CalculatorClient } = require('../../../scripts/workload/calculator.js');
 const { waitForReaders } = require('../../../scripts/workload/index.js');
 const { sleep, waitFor } = require('../../../scripts/workload/wait.js');
-const { freePort } = require('../../helpers/udp.js');
 const { exit, fill, ids, numbers, testFleet } = require('./fleet.js');
 
 const RESEND_AFTER_MS = 3000;
@@ -113,38 +112,52 @@ testFleet('should prefer a target where the queue is read to one with more room'
     const [source] = await fleet.brokers(2);
     const read = await fleet.broker({ config: ['--maxmemory', '20mb'] });
 
-    await read.call('CLIENT', 'SETNAME', 'imq:A:reader:pid:1:host:worker');
+    await read.call('SET', 'imq:A:reader-presence', '');
     await fill(source, 100);
     expect(await fleet.drain(source)).toEqual(exit(0));
     expect(await ids(read)).toEqual(numbers(100));
 });
 
-// Comparing an old list with a new one would blame a target for a consumer that has simply exited.
-testFleet('should base its warnings on reader lists from the same moment', async fleet => {
-    const config = ['--slowlog-log-slower-than', '0', '--slowlog-max-len', '10000'];
-    const [source, ...targets] = await fleet.brokers(2, { config });
+testFleet('should warn of a target where a queue is unread, and of no other', async fleet => {
+    const [source, read, unread] = await fleet.brokers(3);
 
-    await fill(source, 1);
-    const drained = fleet.drain(source);
+    await source.call('CLIENT', 'SETNAME', 'imq:A:reader:pid:1:host:worker');
+    await read.call('SET', 'imq:A:reader-presence', '');
+    const { code, log } = await fleet.drain(source);
 
-    await waitFor(() => targets[0].call('EXISTS', 'imq:A'));
-    // Lists are refreshed every two seconds, so targets that join at odd times are out of step.
-    for (let count = 0; count < 2; count += 1) {
-        await sleep(600);
-        targets.push(await fleet.broker({ config }));
-    }
-    expect(await drained).toEqual(exit(0));
-    for (const target of targets) {
-        const entries = await target.call('SLOWLOG', 'GET', 10_000);
-        const commands = entries.map(([, , , words]) => words.join(' ').toUpperCase());
-        // The log is newest first, and each check of a target starts with UNWATCH.
-        const lastCheck = commands.slice(0, commands.indexOf('UNWATCH') + 1);
-
-        expect(lastCheck).toContain('CLIENT LIST');
-    }
+    expect(code).toBe(0);
+    expect(log.match(/\S+ nobody reads \S+/g)).toEqual([`${unread.address}: nobody reads imq:A`]);
 });
 
-testFleet('should keep calls and replies off a broker that their client lacks', async fleet => {
+testFleet('should use a target whose ACL forbids looking up presence keys', async fleet => {
+    const source = await fleet.broker();
+    const target = await fleet.broker({ setup: ['ACL', 'SETUSER', 'default', '-exists'] });
+
+    await fill(source, 100);
+    expect(await fleet.drain(source)).toEqual(exit(0));
+    expect(await ids(target)).toEqual(numbers(100));
+});
+
+testFleet(
+    'should recognize many queues of large messages without loading them all at once',
+    async fleet => {
+        const [source, target] = await fleet.brokers(2);
+        const queues = numbers(20).map(number => `shop:Reports${number}`);
+        const memory = async field =>
+            Number(new RegExp(`${field}:(\\d+)`).exec(await source.call('INFO', 'memory'))[1]);
+
+        for (const key of queues) {
+            await fill(source, 1, { key, size: 5_000_000 });
+        }
+        const before = await memory('used_memory');
+
+        expect(await fleet.drain(source)).toEqual(exit(0));
+        expect(await target.call('EXISTS', ...queues)).toBe(20);
+        expect((await memory('used_memory_peak')) - before).toBeLessThan(50_000_000);
+    },
+);
+
+testFleet('should lose no call if a target is a broker that the client lacks', async fleet => {
     const [source, lacked] = await fleet.brokers(2);
     const shared = await fleet.broker({ config: ['--maxmemory', '20mb'] });
     let hold;
@@ -176,66 +189,8 @@ testFleet('should keep calls and replies off a broker that their client lacks', 
 
     await waitFor(async () => (await source.call('EXISTS', 'imq:Calculator:delayed')) === 0);
     release();
-    await Promise.all(calls);
-    expect(await drained).toEqual(exit(0, `${lacked.address}: nobody reads .*:client`));
-    // A stock service's `cleanup` would delete any reply there.
-    expect(await lacked.call('INFO', 'commandstats')).not.toMatch(/cmdstat_lpush/);
-});
-
-testFleet('should rewrite replies that are deleted on a broker their client lacks', async fleet => {
-    const source = await fleet.broker();
-    const warnings = [];
-    const handlers = [];
-    const service = new Calculator({
-        ...optionsFor({
-            logger: { ...SILENT, warn: line => warnings.push(line) },
-            port: fleet.port,
-        }),
-        beforeCall: () => new Promise(resolve => handlers.push(resolve)),
-    });
-    const port = await freePort();
-    const client = new CalculatorClient(
-        optionsFor({ brokers: [source.address, `127.0.0.1:${port}`] }),
-    );
-    const results = [];
-
-    fleet.keep({ close: () => Promise.all([client.destroy(), service.destroy()]) });
-    await Promise.all([service.start(), client.start()]);
-    for (const number of numbers(10)) {
-        client.double(number).then(
-            result => results.push(result),
-            () => {},
-        );
-    }
-    await waitFor(() => handlers.length === 10);
-
-    // The service has never answered this client on either of the new brokers.
-    const [shared, lacked] = await Promise.all([fleet.broker({ port }), fleet.broker()]);
-
-    await Promise.all([waitForReaders(shared, 2), waitForReaders(lacked, 1)]);
-    expect(await fleet.drain(source)).toEqual(exit(0));
-    await source.close();
-
-    /** Deletes the client's queue, as a stock service's `cleanup` does. Returns whether it existed. */
-    async function cleanUp() {
-        const keys = await lacked.call('KEYS', 'imq:*:client');
-
-        return keys.length > 0 && (await lacked.call('DEL', ...keys)) > 0;
-    }
-
-    // Force the replies onto `lacked`. Once the service finds the client on `shared`, it stays there.
-    await shared.call('ACL', 'SETUSER', 'default', '-lpush');
-    for (const finish of handlers) {
-        finish();
-    }
-    await waitFor(cleanUp);
-    await shared.call('ACL', 'SETUSER', 'default', '+lpush');
-    await waitFor(async () => {
-        await cleanUp();
-        return results.length === 10;
-    });
-    expect(handlers).toHaveLength(10);
-    expect(warnings).toContainEqual(
-        expect.stringMatching(`${lacked.address}: nobody reads .*:client`),
-    );
+    expect(await Promise.all(calls)).toEqual(numbers(30).map(call => 2 * Math.floor(call / 3)));
+    expect(await drained).toEqual(exit(0));
+    // The calls did go there, so their replies had to be moved.
+    expect(await lacked.call('INFO', 'commandstats')).toMatch(/cmdstat_lrem/);
 });

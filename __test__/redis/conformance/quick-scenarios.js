@@ -59,6 +59,8 @@ exports.QUICK_SCENARIOS = [
     'backlogs: a pop without a lease that loses its connection is logged',
     'late calls: they leave nothing behind, and a delayed call runs, with atLeastOnce and a limit',
     'one queue: calls leave a broker that the service lacks',
+    'busy process: takes several 5 MB replies per turn',
+    'fleet cost: a scheduled job does not wake every sender and every reader',
     'flush() rejects with the failures since the last one',
     'limits: a flood of events leaves time for timers',
     'limits: the log counts each failed message, also at process.exit()',

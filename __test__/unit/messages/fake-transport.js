@@ -38,6 +38,7 @@ class FakeTransport {
 
     claimReply = jest.fn(() => true);
     close = jest.fn();
+    discoveryFinished = jest.fn();
     dispatched = jest.fn();
     endTurn = jest.fn();
     notReadyReason = jest.fn(() => null);

@@ -20,6 +20,7 @@ describe('read settings', () => {
     const DEFAULTS = {
         handlerTimeout: 1_800_000,
         prefix: 'imq',
+        sender: expect.any(Number),
         sweepInterval: 5000,
         watchesLength: false,
     };

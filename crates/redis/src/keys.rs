@@ -13,6 +13,9 @@ pub const DELAYED_SUFFIX: &str = ":delayed";
 /// A queue's key plus this suffix is the list of the queue's dead letters.
 pub const DEAD_LETTER_SUFFIX: &str = ":dead-letters";
 
+/// How every [`sweeper_key`] ends.
+pub const SWEEPER_SUFFIX: &str = ":sweeper";
+
 /// The channel in the [`ClientName`] of a writer with `atLeastOnce`. Core only looks at how it starts.
 pub const OUTBOX_WRITER: &str = "writer+outbox";
 
@@ -37,6 +40,16 @@ pub fn dead_letter_key(queue: &str) -> String {
 /// A flag that exists for a few seconds after a sender has removed messages from the middle of a queue.
 pub fn removal_key(queue: &str) -> String {
     format!("{queue}:recent-removal")
+}
+
+/// A key that exists on a broker while a consumer with `atLeastOnce` reads the queue there.
+pub fn presence_key(queue: &str) -> String {
+    format!("{queue}:reader-presence")
+}
+
+/// A lock held by the one process that sweeps a broker. Processes whose sweeps differ have a different `settings_hash`.
+pub fn sweeper_key(prefix: &str, settings_hash: u64) -> String {
+    format!("{prefix}:{settings_hash:016x}{SWEEPER_SUFFIX}")
 }
 
 /// A key for write commands that must change nothing. The key never exists outside of a script.
@@ -154,8 +167,6 @@ pub struct ClientName {
     pub queue: String,
     /// Whether the connection pops the messages of that queue.
     pub is_reader: bool,
-    /// Whether this is the writer of a process with `atLeastOnce`.
-    pub has_outbox: bool,
     /// The process that opened the connection.
     pub owner: String,
 }
@@ -173,7 +184,6 @@ impl ClientName {
         Some(Self {
             queue: queue.to_owned(),
             is_reader: channel == "reader",
-            has_outbox: channel == OUTBOX_WRITER,
             owner: owner.to_owned(),
         })
     }

@@ -5,7 +5,6 @@ mod connection;
 mod error_kind;
 mod info;
 pub mod keys;
-mod readers;
 mod tls;
 
 pub use connection::{
@@ -13,5 +12,4 @@ pub use connection::{
 };
 pub use error_kind::RedisErrorKind;
 pub use info::{ConnectionAddr, ConnectionInfo, InvalidUrl, Password, REDIS_PORT, RedisUrl};
-pub use readers::{ReaderStatus, Readers};
 pub use tls::{Tls, TlsError, TlsOptions, TlsPem, describe_tls_error};

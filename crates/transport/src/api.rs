@@ -38,6 +38,8 @@ pub struct Settings {
 /// How a queue is read.
 #[derive(Debug)]
 pub struct QueueOptions {
+    /// The [`Outgoing::sender`] of this queue's own messages, which links a reply queue to its calls.
+    pub sender: u32,
     /// The first part of all keys, such as `imq`, without the colon.
     pub prefix: String,
     /// `None` without leases. Otherwise the time after a renewal at which a stock service may requeue a
@@ -182,6 +184,8 @@ pub enum Command {
     /// The *source* of brokers (heartbeats, a list or the DNS) reports on a broker. If the source reports `Up` for a
     /// known broker, the transport checks the connection to that broker.
     Source(BrokerAddress, Presence),
+    /// The first round of discovery is over, so the source has reported the whole fleet.
+    DiscoveryFinished,
     /// Answers [`Event::Messages`]: the event loop starts no more messages of this batch. The rest of the batch is
     /// requeued. The reader takes its next batch from that broker only after this command.
     Dispatched {

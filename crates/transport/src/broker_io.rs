@@ -62,7 +62,7 @@ impl Broker {
     ) -> io::Result<(Connection, Option<String>)> {
         let mut addresses = self.resolver.addresses().await?;
         let queue = &context.settings.first_queue;
-        // The name tells `doctor` and other senders whether this process uses `atLeastOnce`.
+        // The name tells `doctor` whether this process uses `atLeastOnce`.
         let role = match context.settings.routing.outbox_bytes {
             Some(_) => OUTBOX_WRITER,
             None => "writer",
@@ -169,18 +169,18 @@ impl Broker {
         replies.pop().ok_or(ExecuteError::Unknown)
     }
 
-    /// Waits for a writer, and runs a command that adds to this list. If Redis is out of memory, the command is
-    /// forced through: its data has just left the same Redis.
-    pub(crate) async fn move_data(
+    /// Waits for a writer, and runs a command on a key of this queue, even if Redis is out of memory. Only for commands
+    /// that add very little, or whose data has just left the same Redis.
+    pub(crate) async fn execute_even_if_full(
         &self,
         context: &Context,
-        list: &str,
+        queue: &str,
         command: &Cmd,
     ) -> Result<Reply, ExecuteError> {
         self.connected(context).await;
         match self.execute_one(context, command).await? {
             reply if reply.is_out_of_memory() => {
-                self.execute_one(context, &even_if_full(list, command))
+                self.execute_one(context, &even_if_full(queue, command))
                     .await
             }
             reply => Ok(reply),

@@ -66,6 +66,8 @@ pub(crate) struct Context {
     pub(crate) last_failure: RefCell<Option<String>>,
     /// Dropping these senders releases the callers of `shut_down_now`.
     pub(crate) shutdown_waiters: RefCell<Vec<mpsc::Sender<()>>>,
+    /// Cancelled by [`Command::DiscoveryFinished`](crate::Command::DiscoveryFinished).
+    pub(crate) discovery_finished: CancellationToken,
     /// Cancelled when the transport's thread may drop all tasks of this transport.
     pub(crate) ended: CancellationToken,
 }
@@ -95,6 +97,7 @@ impl Context {
             forbidden_commands: RefCell::default(),
             last_failure: RefCell::default(),
             shutdown_waiters: RefCell::default(),
+            discovery_finished: CancellationToken::new(),
             ended: CancellationToken::new(),
         })
     }

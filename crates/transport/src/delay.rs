@@ -4,36 +4,30 @@
 //! The script is safe to run from many processes concurrently. The sender runs it when a message is
 //! due (`tasks/timer.rs`), and readers also run it in case the sender has exited.
 
-use std::cell::Cell;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 
 use imqueue_redis::keys::delayed_key;
-use redis::Cmd;
+use redis::{Cmd, ToRedisArgs};
 use tokio::sync::Notify;
 
 use crate::connection::command;
 use crate::resp::Reply;
-use crate::scripts::MOVE_DUE;
+use crate::scripts::{MOVE_DUE, NEXT_DUE};
 use crate::system::unix_millis;
 
-/// Asks when the next delayed message is due. The reply includes the whole packet. So a caller that will ask again
-/// soon should give the `latest` date that matters, in ms since 1970.
-pub(crate) fn ask_next_due(queue: &str, latest: Option<u64>) -> Cmd {
-    let latest = latest.map_or("+inf".into(), |date| date.to_string());
-    command(
-        "ZRANGEBYSCORE",
-        (
-            delayed_key(queue),
-            "-inf",
-            latest,
-            "WITHSCORES",
-            "LIMIT",
-            0,
-            1,
-        ),
-    )
+/// Asks for the first delayed message in a range of scores. The reply includes the whole packet.
+pub(crate) fn first_between(queue: &str, min: impl ToRedisArgs, max: impl ToRedisArgs) -> Cmd {
+    let options = ("WITHSCORES", "LIMIT", 0, 1);
+    command("ZRANGEBYSCORE", (delayed_key(queue), min, max, options))
 }
 
-/// Moves the due messages into the queue. The reply has the same form as the reply to [`ask_next_due`].
+/// Asks when the next delayed message is due, unless that's after `latest`. The reply leaves out the packet.
+pub(crate) fn ask_next_due(queue: &str, latest: u64) -> Cmd {
+    NEXT_DUE.eval(delayed_key(queue), latest)
+}
+
+/// Moves the due messages into the queue. Read the reply with [`next_due`] and [`has_moved_none`].
 pub(crate) fn move_due(queue: &str) -> Cmd {
     MOVE_DUE.eval((delayed_key(queue), queue), unix_millis())
 }
@@ -58,10 +52,14 @@ pub(crate) fn next_due(reply: &Reply) -> Option<u64> {
     }
 }
 
+/// Whether [`move_due`] found only messages that aren't due yet.
+pub(crate) fn has_moved_none(reply: &Reply) -> bool {
+    reply.items().first() == Some(&Reply::Integer(0))
+}
+
 /// The due dates of the delayed messages that we have sent to one queue on one broker, in ms since 1970.
 #[derive(Default)]
 pub(crate) struct Timer {
-    pub(crate) first: Cell<u64>,
-    pub(crate) last: Cell<u64>,
+    pub(crate) due_times: RefCell<BTreeSet<u64>>,
     pub(crate) changed: Notify,
 }

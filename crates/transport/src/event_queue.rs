@@ -1,16 +1,16 @@
 //! The events that are waiting for the user's event loop.
 //!
-//! Replies and published events (*deliveries*) can arrive by the thousand, and each one runs user code. So a turn of
-//! the event loop only gets a few, and receivers take turns. A burst then holds up neither timers and sockets, nor
-//! calls, jobs or other receivers.
+//! Replies and published events (*deliveries*) can arrive by the thousand, and each one runs user code. So the event
+//! loop takes them in small batches, in which receivers take turns. A burst then holds up neither calls and jobs, nor
+//! other receivers. `lib/native/turn-quota.js` decides how many batches one turn of the event loop takes.
 
 use std::collections::{HashMap, VecDeque};
 
 use crate::Event;
 
-/// A turn ends after about this many callbacks for deliveries, and as many for other events. It is the size of a full
-/// batch, so that the calls that follow from one turn fill a batch again.
-const CALLBACKS_PER_TURN: usize = 64;
+/// A batch ends after about this many callbacks for deliveries, and as many for other events. It matches the size of a
+/// full write, so that the calls that follow from one batch fill a write again.
+const CALLBACKS_PER_BATCH: usize = 64;
 
 struct Delivery {
     event: Event,
@@ -50,12 +50,12 @@ impl EventQueue {
         });
     }
 
-    /// Appends the events for one turn.
-    pub(crate) fn take_turn(&mut self, events: &mut Vec<Event>) {
-        fill_turn(events, || self.others.pop_front());
-        fill_turn(events, || self.next_delivery());
+    /// Appends the events of one batch.
+    pub(crate) fn take_batch(&mut self, events: &mut Vec<Event>) {
+        fill_batch(events, || self.others.pop_front());
+        fill_batch(events, || self.next_delivery());
         if self.others.is_empty() {
-            self.others.shrink_to(CALLBACKS_PER_TURN);
+            self.others.shrink_to(CALLBACKS_PER_BATCH);
         }
     }
 
@@ -86,9 +86,9 @@ impl EventQueue {
     }
 }
 
-fn fill_turn(events: &mut Vec<Event>, mut next: impl FnMut() -> Option<Event>) {
+fn fill_batch(events: &mut Vec<Event>, mut next: impl FnMut() -> Option<Event>) {
     let mut callbacks = 0;
-    while callbacks < CALLBACKS_PER_TURN
+    while callbacks < CALLBACKS_PER_BATCH
         && let Some(event) = next()
     {
         callbacks += match &event {
@@ -131,23 +131,23 @@ mod tests {
         }
     }
 
-    fn turns(events: impl IntoIterator<Item = Event>) -> Vec<Vec<Event>> {
+    fn batches(events: impl IntoIterator<Item = Event>) -> Vec<Vec<Event>> {
         let mut queue = EventQueue::default();
         events.into_iter().for_each(|event| queue.push(event));
-        let mut turns = Vec::new();
+        let mut batches = Vec::new();
         while !queue.is_empty() {
-            let mut turn = Vec::new();
-            queue.take_turn(&mut turn);
-            turns.push(turn);
+            let mut batch = Vec::new();
+            queue.take_batch(&mut batch);
+            batches.push(batch);
         }
         assert_eq!((queue.published_bytes, queue.reply_bytes), (0, 0));
-        turns
+        batches
     }
 
     #[test]
-    fn every_reply_of_a_batch_counts_toward_the_turn() {
+    fn every_reply_of_a_batch_counts_toward_the_limit() {
         assert_eq!(
-            turns((0..10).map(|_| replies(CALLBACKS_PER_TURN))).len(),
+            batches((0..10).map(|_| replies(CALLBACKS_PER_BATCH))).len(),
             10
         );
     }
@@ -155,10 +155,10 @@ mod tests {
     #[test]
     fn a_burst_of_events_holds_up_nothing_else() {
         let burst = (0..1000).map(|_| Event::Published(1, Bytes::new()));
-        let turns = turns(burst.chain([replies(1), Event::TimedOut(7)]));
+        let batches = batches(burst.chain([replies(1), Event::TimedOut(7)]));
 
         assert!(matches!(
-            turns[0][..3],
+            batches[0][..3],
             [
                 Event::TimedOut(7),
                 Event::Published(..),
@@ -169,10 +169,10 @@ mod tests {
 
     #[test]
     fn a_reply_does_not_overtake_the_acceptance_of_its_call() {
-        let turns = turns((0..1000).map(Event::Accepted).chain([replies(1)]));
+        let batches = batches((0..1000).map(Event::Accepted).chain([replies(1)]));
 
         assert!(matches!(
-            turns.iter().flatten().last(),
+            batches.iter().flatten().last(),
             Some(Event::Replies { .. })
         ));
     }

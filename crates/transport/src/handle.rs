@@ -94,7 +94,7 @@ impl Transport {
         self.0.end_turn();
     }
 
-    /// Returns the events for one turn, and whether more are left. The waker is not called again for the events
+    /// Returns the next batch of events, and whether more are left. The waker is not called again for the events
     /// that are left.
     pub fn take_events(&self) -> (Vec<Event>, bool) {
         self.0.take_events()

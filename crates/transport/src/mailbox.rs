@@ -158,13 +158,13 @@ impl Mailbox {
         (self.waker)();
     }
 
-    /// The events for one turn, and whether more are left.
+    /// The next batch of events, and whether more are left.
     pub(crate) fn take_events(&self) -> (Vec<Event>, bool) {
         let mut to_event_loop = lock(&self.to_event_loop);
         let confirmed = mem::take(&mut to_event_loop.confirmed);
         let mut events =
             Vec::from_iter((!confirmed.is_empty()).then_some(Event::Confirmed(confirmed)));
-        to_event_loop.events.take_turn(&mut events);
+        to_event_loop.events.take_batch(&mut events);
         (events, !to_event_loop.events.is_empty())
     }
 

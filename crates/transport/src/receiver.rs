@@ -29,6 +29,8 @@ pub(crate) struct Receiver {
     pub(crate) start_timeout: RefCell<StartTimeout>,
     /// Whether the log has already suggested `concurrency: 1`.
     pub(crate) has_advised: Cell<bool>,
+    /// Whether the receiver has tried every broker, so that it can write its presence key.
+    pub(crate) may_announce: Cell<bool>,
 }
 
 /// Connects one receiver with one run of one Redis. A link outlives its connections, which `tasks/link.rs` reopens.

@@ -9,12 +9,11 @@ const { setFlagsFromString } = require('node:v8');
 const { runInNewContext } = require('node:vm');
 
 const { sleep } = require('../../../../scripts/workload/wait.js');
-const { SAFE, leases, scenario, times } = require('./lease-helpers.js');
+const { SAFE, block, leases, scenario, times } = require('./lease-helpers.js');
 
 const MB = 1_000_000;
 
 const packetOf = message => JSON.stringify({ from: 'Other', id: randomUUID(), message });
-const block = ms => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 const hasLogged = (world, code) => world.warnings.some(line => line.includes(code));
 
 exports['backlogs: four queues read large messages at once, on a slow link'] = {

@@ -2,14 +2,10 @@
 
 // The order and completeness of events, and bursts that must not monopolize the event loop.
 
-const { scenario, times } = require('./lease-helpers.js');
+const { block, scenario, times } = require('./lease-helpers.js');
 
 /** Two full batches, and the same again for those that arrive during the turn. */
 const MAX_CALLBACKS_PER_TURN = 256;
-
-function block(ms) {
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
-}
 
 /** Returns a callback that works for a millisecond, and checks that timers get to run in between. */
 function slowCallback(world) {
@@ -105,6 +101,24 @@ exports['events: a burst holds up neither timers nor calls'] = scenario(
         world.check(`the call overtakes most events, not ${world.lost}`, world.lost > 1000);
         await queue.unsubscribe();
         world.check('unsubscribe() delivers the rest first', world.lost === 0);
+    },
+    { brokers: 1 },
+);
+
+exports['events: a burst does not stall timers if its handlers work after an await'] = scenario(
+    async (world, broker) => {
+        const work = slowCallback(world);
+        const events = times(2000, () => JSON.stringify(world.message()));
+        const script =
+            'for _, event in ipairs(ARGV) do redis.call("PUBLISH", "imq:News", event) end';
+
+        await (
+            await world.queue()
+        ).subscribe('News', async event => {
+            world.receive(await event);
+            work();
+        });
+        await broker.call('EVAL', script, 0, ...events);
     },
     { brokers: 1 },
 );

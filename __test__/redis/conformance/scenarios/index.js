@@ -33,6 +33,8 @@ exports.SCENARIOS = {
     ...require('./jobs.js'),
     ...require('./one-queue.js'),
     ...require('./events.js'),
+    ...require('./busy-process.js'),
+    ...require('./fleet-cost.js'),
     ...require('./flow-control.js'),
     ...require('./lists.js'),
     ...require('./logins.js'),

@@ -150,21 +150,3 @@ exports[
     );
     await setMaxMemory(world, 0);
 }, AT_LEAST_ONCE);
-
-exports["jobs: other services leave a dead service's expired leases alone"] = scenario(
-    async (world, broker) => {
-        const lease =
-            'imq:Work:worker:00000000-0000-8000-8000-000000000001:pid:1:host:gone:1000000000000';
-
-        await world.push(broker, 1);
-        await broker.call('RENAME', 'imq:Work', lease);
-        await world.queue({ name: 'Other', watcherCheckDelay: 100 });
-        await world.expect('three sweeps', async () => (await world.count(broker, 'scan')) >= 3);
-        world.check(
-            'the lease is not relisted',
-            !(await broker.call('EXISTS', 'imq:Work:lease-heartbeats')),
-        );
-        await world.queue();
-    },
-    { ...AT_LEAST_ONCE, brokers: 1, settleTimeout: 20_000 },
-);

@@ -12,12 +12,16 @@ const CORE_ACL =
         .split(/\s+/)
         .map(command => `+${command}`);
 
+const block = ms => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 const scenario = (run, more) => ({ control: false, run, ...more });
 const times = (count, action) => Array.from({ length: count }, action);
 const keys = async (world, pattern) =>
     (await Promise.all(world.fleet.brokers.map(broker => broker.call('KEYS', pattern)))).flat();
 
+/** All keys except the presence keys and the sweeper's lock, which expire within seconds. */
+const lastingKeys = async world =>
+    (await keys(world, '*')).filter(key => !/:(reader-presence|sweeper)$/.test(key));
 const leases = world => keys(world, '*:worker:*');
 const crashCounts = world => keys(world, '*:crashes:*');
 
-module.exports = { CORE_ACL, SAFE, crashCounts, keys, leases, scenario, times };
+module.exports = { CORE_ACL, SAFE, block, crashCounts, keys, lastingKeys, leases, scenario, times };

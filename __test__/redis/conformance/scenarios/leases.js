@@ -11,6 +11,7 @@ const {
     SAFE,
     crashCounts,
     keys,
+    lastingKeys,
     leases,
     scenario,
     times,
@@ -61,7 +62,7 @@ for (const [how, { name, send, prepare }] of Object.entries({
         }
         await world.destroy(queue);
         await world.expect('only the counts of crashes are left, which expire', async () =>
-            (await keys(world, '*')).every(key => key.includes(':crashes:')),
+            (await lastingKeys(world)).every(key => key.includes(':crashes:')),
         );
     });
 }
@@ -227,7 +228,7 @@ for (const [end, source] of Object.entries(ORDERLY_ENDS)) {
                 );
                 world.check(
                     'with no lease, and no crash',
-                    String(await keys(world, '*')) === 'imq:Work',
+                    String(await lastingKeys(world)) === 'imq:Work',
                 );
                 await world.queue(SAFE);
             },
@@ -266,7 +267,7 @@ exports['leases: Redis accepts no more connections right after start()'] = scena
         await world.push(admin, 200);
         await world.expect('all are handled', () => world.lost === 0);
         await world.destroy(queue, 3000);
-        world.check('no key is left', (await admin.dbsize()) === 0);
+        await world.expect('no key is left', async () => (await admin.dbsize()) === 0, 15_000);
     },
     { brokers: 1, manager: { concurrency: 5 } },
 );
@@ -320,7 +321,7 @@ exports['leases: a job that ends within the grace of SIGTERM does not run again'
         );
 
         await once(child.on('message', world.receive), 'exit');
-        world.check('no key is left', (await keys(world, '*')).length === 0);
+        world.check('no key is left', (await lastingKeys(world)).length === 0);
     },
     { brokers: 1 },
 );

@@ -5,13 +5,12 @@
 const { once } = require('node:events');
 
 const { TcpProxy } = require('../../../helpers/tcp-proxy.js');
-const { scenario, times } = require('./lease-helpers.js');
+const { block, scenario, times } = require('./lease-helpers.js');
 
 const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };
 /** About 3 s, plus time for a busy machine. */
 const MOVE_TIMEOUT_MS = 6000;
 
-const block = ms => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 const waiting = broker => broker.call('LLEN', 'imq:Work');
 const logged = (world, code) => world.warnings.filter(line => line.includes(`[${code}]`));
 
@@ -36,34 +35,67 @@ async function expectMove(world, broker, queue) {
     world.check(`a warning: ${world.warnings}`, logged(world, 'queueUnread').some(isAboutIt));
 }
 
-async function waitForSurveys(world, broker, count) {
-    const surveys = () => world.count(broker, 'client\\|list');
-    const goal = (await surveys()) + count;
+/** Waits until a sender has looked for presence keys this many more times. */
+async function waitForLookups(world, broker, count) {
+    const lookups = async () =>
+        (await broker.call('SLOWLOG', 'GET', -1)).filter(([, , , words]) =>
+            words.join(' ').startsWith('EXISTS imq:Work:reader-presence'),
+        ).length;
 
-    await world.expect('surveys', async () => (await surveys()) >= goal, 20_000);
+    await broker.call('CONFIG', 'SET', 'slowlog-log-slower-than', 0);
+    await broker.call('CONFIG', 'SET', 'slowlog-max-len', 5000);
+    await broker.call('SLOWLOG', 'RESET');
+    await world.expect('lookups', async () => (await lookups()) >= count, 20_000);
 }
 
-for (const [kind, startWorker] of Object.entries({
-    our: (world, broker) => world.queue(onlyOn(world, broker)),
-    'a stock': (world, { host, port }) => world.stockQueue('Work', { cluster: [{ host, port }] }),
-})) {
-    exports[`one queue: jobs leave a broker that ${kind} worker lacks, until it is read`] =
-        scenario(async (world, read, unread) => {
-            await startWorker(world, read);
-            const sender = await world.queue({ name: 'Sender' });
-
-            await spread(world, sender, 20);
-            await spread(world, sender, 20, 500);
-            await expectMove(world, unread, 'imq:Work');
-            await world.expect('no copy is left', async () => (await waiting(unread)) === 0);
-            await spread(world, sender, 20);
-            world.check('new jobs avoid it', (await waiting(unread)) === 0);
-
-            await startWorker(world, unread);
-            world.traffic(() => world.send(sender));
-            await world.used(unread);
-        }, AT_LEAST_ONCE);
+async function expectNoMove(world, brokers) {
+    await waitForLookups(world, brokers[0], 10);
+    for (const broker of brokers) {
+        world.check('no removal', (await world.count(broker, 'lrem')) === 0);
+    }
+    world.check('no warning', logged(world, 'queueUnread').length === 0);
 }
+
+/** Starts a worker whose only slot stays busy until the returned function is called. */
+async function startBusyWorker(world) {
+    let finish;
+    const busy = new Promise(resolve => (finish = resolve));
+
+    await world
+        .createQueue()
+        .on('message', () => busy)
+        .start();
+    return finish;
+}
+
+exports['one queue: jobs leave a broker that the worker lacks, until it is read'] = scenario(
+    async (world, read, unread) => {
+        await world.queue(onlyOn(world, read));
+        const sender = await world.queue({ name: 'Sender' });
+
+        await spread(world, sender, 20);
+        await spread(world, sender, 20, 500);
+        await expectMove(world, unread, 'imq:Work');
+        await world.expect('no copy is left', async () => (await waiting(unread)) === 0);
+        await spread(world, sender, 20);
+        world.check('new jobs avoid it', (await waiting(unread)) === 0);
+
+        await world.queue(onlyOn(world, unread));
+        world.traffic(() => world.send(sender));
+        await world.used(unread);
+    },
+    AT_LEAST_ONCE,
+);
+
+exports['one queue: nothing moves for a stock worker, which has no presence key'] = scenario(
+    async (world, read, unread) => {
+        await world.stockQueue('Work', { cluster: [{ host: read.host, port: read.port }] });
+        await spread(world, await world.queue({ name: 'Sender' }), 20);
+        await expectNoMove(world, [read, unread]);
+        await world.stockQueue('Work');
+    },
+    AT_LEAST_ONCE,
+);
 
 exports['one queue: calls leave a broker that the service lacks'] = scenario(
     async (world, read, unread) => {
@@ -104,39 +136,27 @@ exports['one queue: replies leave a broker that the client lacks'] = scenario(
     AT_LEAST_ONCE,
 );
 
-exports['one queue: replies are sent again if a stock cleanup deletes them'] = scenario(
-    async (world, read, unread) => {
-        let runs = 0;
-
-        await strandCalls(world, read, unread);
-        await Promise.all([
-            world.service({ beforeCall: () => (runs += 1) }),
-            world.expect('replies to delete', async () => {
-                const [key] = await unread.call('KEYS', 'imq:*:client');
-
-                return key && unread.call('DEL', key);
-            }),
-        ]);
-        await expectMove(world, unread, ':client');
-        world.check('each runs once', runs === 10);
-    },
-    AT_LEAST_ONCE,
-);
-
-exports['one queue: a worker that was cut off does not count, although Redis still lists it'] =
+exports['one queue: jobs leave a broker that the worker was cut off from, even while events flow'] =
     scenario(async (world, read, unread) => {
         const proxy = await TcpProxy.start(unread);
         const brokers = [read.address, `127.0.0.1:${proxy.port}`];
         const source = `const { RustUDPClusterManager } = require(${JSON.stringify(require.resolve('../../../../index.js'))});
             const listed = new RustUDPClusterManager({ atLeastOnce: true, brokers: ${JSON.stringify(brokers)}, logger: SILENT });
-            await new core.ClusteredRedisQueue('Work', { clusterManagers: [listed], logger: SILENT })
-                .on('message', message => process.send(message)).start();`;
+            const worker = new core.ClusteredRedisQueue('Work', { clusterManagers: [listed], logger: SILENT });
+            await worker.on('message', message => process.send(message)).start();
+            await worker.subscribe('News', () => {});`;
 
         world.defer(() => proxy.close());
         world.process(source, {}).on('message', world.receive);
         await world.connected([read, unread], 'Work:reader');
         const sender = await world.queue({ name: 'Sender' });
 
+        await world.subscribed(unread);
+        await world.expect('a presence key', () =>
+            unread.call('EXISTS', 'imq:Work:reader-presence'),
+        );
+        // Each event makes the dead subscription look active to Redis.
+        world.traffic(() => unread.call('PUBLISH', 'imq:News', '{}'));
         proxy.partition();
         await world.expect('its last pop has ended', async () =>
             /Work:reader.* idle=[1-9]\d* flags=N/.test(await unread.call('CLIENT', 'LIST')),
@@ -147,28 +167,38 @@ exports['one queue: a worker that was cut off does not count, although Redis sti
 
 exports['one queue: nothing moves while a service is down, starting or busy'] = scenario(
     async (world, ...brokers) => {
-        let finish;
-        const busy = new Promise(resolve => (finish = resolve));
-
         await spread(world, await world.queue({ name: 'Sender' }), 20);
-        await waitForSurveys(world, brokers[0], 2);
-        await world
-            .createQueue()
-            .on('message', () => busy)
-            .start();
-        await waitForSurveys(world, brokers[0], 5);
-        for (const broker of brokers) {
-            world.check('no removal', (await world.count(broker, 'lrem')) === 0);
-        }
-        world.check('no warning', logged(world, 'queueUnread').length === 0);
+        await waitForLookups(world, brokers[0], 3);
+        const finish = await startBusyWorker(world);
+
+        await expectNoMove(world, brokers);
         finish();
     },
     { manager: { atLeastOnce: true, concurrency: 1 } },
 );
 
+for (const policy of ['noeviction', 'volatile-lru']) {
+    exports[`one queue: nothing moves while a busy service reads a full broker, ${policy}`] =
+        scenario(
+            async (world, other, full) => {
+                const finish = await startBusyWorker(world);
+
+                await spread(world, await world.queue({ name: 'Sender' }), 20);
+                await full.call('CONFIG', 'SET', 'maxmemory', 1);
+                await expectNoMove(world, [other, full]);
+                await full.call('CONFIG', 'SET', 'maxmemory', 0);
+                finish();
+            },
+            {
+                args: ['--maxmemory-policy', policy],
+                manager: { atLeastOnce: true, concurrency: 1 },
+            },
+        );
+}
+
 for (const [command, warning] of [
     ['lrem', /forbids .*LREM/],
-    ['client|list', /forbids CLIENT LIST/],
+    ['exists', /forbids SET or EXISTS/],
 ]) {
     exports[`one queue: without ${command}, jobs stay where they are, and the log says why`] =
         scenario(async (world, read, unread) => {

@@ -8,8 +8,7 @@ const { once } = require('node:events');
 const { Worker } = require('node:worker_threads');
 
 const { sleep } = require('../../../../scripts/workload/wait.js');
-
-const block = ms => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+const { block } = require('./lease-helpers.js');
 const times = (count, action) => Array.from({ length: count }, action);
 const length = async (brokers, key = 'imq:Work') =>
     (await Promise.all(brokers.map(broker => broker.call('LLEN', key)))).reduce(

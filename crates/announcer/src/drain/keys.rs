@@ -47,6 +47,14 @@ impl<'a> Layout<'a> {
     }
 }
 
+/// The queue that a list, a set of delayed messages or a lease belongs to.
+pub(super) fn queue_of(key: &str) -> &str {
+    match Lease::parse(key) {
+        Some(lease) => lease.queue,
+        None => key.strip_suffix(DELAYED_SUFFIX).unwrap_or(key),
+    }
+}
+
 /// Whether an element is a packet, as "Messages in Redis" in docs/protocol.md describes it.
 pub(super) fn is_message(element: &[u8]) -> bool {
     match str::from_utf8(element) {
@@ -58,16 +66,6 @@ pub(super) fn is_message(element: &[u8]) -> bool {
         Ok(text) => text.starts_with("ZKLUv/") || is_envelope(element),
         Err(_) => false,
     }
-}
-
-/// The name of the queue that sent a packet, or `None` if the packet is compressed.
-pub(super) fn sender(packet: &[u8]) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Envelope {
-        from: String,
-    }
-    let envelope: Envelope = serde_json::from_slice(packet).ok()?;
-    Some(envelope.from)
 }
 
 /// Whether the JSON has exactly the fields of a packet, with a UUID as its id. The check is strict, because other

@@ -406,9 +406,8 @@ impl Drain {
             };
             warn!("this Redis is still {cause}");
         }
-        self.peers.expire_readers();
         self.peers.check_all().await;
-        self.peers.warn_of_unread_queues(&self.read_queues);
+        self.peers.warn_of_unread_queues(&self.read_queues).await;
         if is_drained {
             sleep(REPORT_TIME.min(self.deadline.saturating_duration_since(Instant::now()))).await;
         }

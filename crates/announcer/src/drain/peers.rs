@@ -7,13 +7,12 @@ use std::time::{Duration, Instant};
 use backon::ExponentialBackoff;
 use futures_util::future::join_all;
 use imqueue_membership::{Change, Signatures, Transport};
-use imqueue_redis::keys::printable;
-use imqueue_redis::{ConnectionAddr, ConnectionInfo, ReaderStatus, RedisErrorKind, backoff};
+use imqueue_redis::{ConnectionAddr, ConnectionInfo, RedisErrorKind, backoff};
 use imqueue_udp_net::{Level, Listener, ListenerOptions, StartError};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::keys::sender;
+use super::keys::queue_of;
 use super::list::ListEntry;
 use super::plan::{Capacity, Fill, choose};
 use super::source::Batch;
@@ -25,6 +24,9 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long it can take consumers to find a new broker.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
+
+/// A service's presence key takes much less than this to appear or expire on all brokers.
+const CONFIRM_DELAY: Duration = Duration::from_millis(500);
 
 /// Limits the sockets and the memory of a drain in a very large fleet.
 const MAX_CONNECTIONS: usize = 128;
@@ -296,79 +298,72 @@ impl Peers {
         join_all(self.all.iter_mut().map(check)).await;
     }
 
-    /// Makes the next check list the readers on all targets at once, so that the lists can be compared.
-    pub(super) fn expire_readers(&mut self) {
-        for target in self.all.iter_mut().filter_map(|peer| peer.target.as_mut()) {
-            target.readers_expire_at = Instant::now();
-        }
-    }
-
-    fn targets(&self) -> impl Iterator<Item = &Target> {
-        self.all.iter().filter_map(|peer| peer.target.as_ref())
+    /// Finds out on which targets these queues have a reader.
+    pub(super) async fn look_up_readers(&mut self, queues: &BTreeSet<&str>) {
+        let queues = Vec::from_iter(queues.iter().copied());
+        let look_up = async |peer: &mut Peer| {
+            if let Some(target) = &mut peer.target
+                && let Err(error) = target.look_up_readers(&queues).await
+            {
+                peer.fail(error);
+            }
+        };
+        join_all(self.all.iter_mut().map(look_up)).await;
     }
 
     /// Names the targets that the readers of these queues are missing. Since the drain steers around them, no sender
     /// may ever notice.
-    pub(super) fn warn_of_unread_queues(&self, queues: &BTreeSet<String>) {
-        let is_read = |queue: &&String| {
-            self.targets()
-                .any(|target| target.readers.status(queue) == ReaderStatus::Present)
-        };
-        for queue in queues.iter().filter(is_read) {
-            for peer in &self.all {
-                if let Some(target) = &peer.target
-                    && target.opened_at.elapsed() >= SETTLE_TIME
-                    // Without permission for `CLIENT LIST`, we don't even see our own connection.
-                    && target.readers.connections > 0
-                    && target.readers.status(queue) == ReaderStatus::Absent
-                {
-                    log::warn_once(&format!(
-                        "{}: nobody reads {queue} on this broker. Check that its consumers can discover and reach it",
-                        peer.info.addr
-                    ));
-                }
-            }
+    pub(super) async fn warn_of_unread_queues(&mut self, queues: &BTreeSet<String>) {
+        let queues = queues.iter().map(String::as_str).collect();
+        let suspected = self.find_unread_queues(&queues).await;
+        if suspected.is_empty() {
+            return;
+        }
+        sleep(CONFIRM_DELAY).await;
+        for (index, queue) in &suspected & &self.find_unread_queues(&queues).await {
+            log::warn_once(&format!(
+                "{}: nobody reads {queue} on this broker. Check that its consumers can discover and reach it",
+                self.all[index].info.addr
+            ));
         }
     }
 
-    /// The reply queues of the clients that may have calls in this batch, and that only reach some of the targets.
-    fn partly_connected_callers(&self, batch: &Batch) -> HashSet<&str> {
-        let mut queues: HashSet<_> = self
-            .targets()
-            .flat_map(|target| target.readers.reply_queues())
-            .collect();
-        queues.retain(|queue| {
-            self.targets().any(|target| target.has_reader_for(queue))
-                && !self.targets().all(|target| target.has_reader_for(queue))
-        });
-        let suffixes = batch
-            .messages
-            .iter()
-            .map(|packet| Some(format!(":{}", printable(&sender(packet)?))));
-        if !queues.is_empty()
-            && let Some(suffixes) = suffixes.collect::<Option<HashSet<_>>>()
-        {
-            queues.retain(|queue| suffixes.iter().any(|suffix| queue.ends_with(suffix)));
+    /// Returns the index of a target and a queue, for each queue that is read on other targets but not on that one.
+    async fn find_unread_queues<'a>(
+        &mut self,
+        queues: &BTreeSet<&'a str>,
+    ) -> BTreeSet<(usize, &'a str)> {
+        self.look_up_readers(queues).await;
+        let peers = self.all.iter().enumerate();
+        let targets = peers.filter_map(|(index, peer)| Some((index, peer.target.as_ref()?)));
+        let mut unread = BTreeSet::new();
+        for &queue in queues {
+            let has_reader = |target: &Target| target.has_reader.get(queue).copied();
+            if targets
+                .clone()
+                .any(|(_, target)| has_reader(target) == Some(true))
+            {
+                let missed = targets.clone().filter(|(_, target)| {
+                    has_reader(target) == Some(false) && target.opened_at.elapsed() >= SETTLE_TIME
+                });
+                unread.extend(missed.map(|(index, _)| (index, queue)));
+            }
         }
-        queues
+        unread
     }
 
     /// The index of the best target that has room. A sender loses track of a moved message and can't rescue it, so
-    /// brokers where the queue has a reader come first. Best of all are those where the callers can get their replies.
+    /// brokers where the queue has a reader come first.
     fn best_target(&self, key: &str, batch: &Batch, fill: Fill) -> Option<usize> {
-        let best_that_reads = |keys: &[&str]| {
-            let candidates = self.capacities().filter(|(index, _)| {
-                let peer = &self.all[*index];
-                let reads_all = |target: &Target| keys.iter().all(|key| target.has_reader_for(key));
-                !peer.refused_keys.contains(key) && peer.target.as_ref().is_some_and(reads_all)
-            });
-            choose(candidates, batch.cost(), fill).map(|(index, _)| index)
+        let accepts = |(index, _): &(usize, _)| !self.all[*index].refused_keys.contains(key);
+        let has_reader = |(index, _): &(usize, _)| {
+            let target = self.all[*index].target.as_ref();
+            target.is_some_and(|target| target.has_reader.get(queue_of(key)) == Some(&true))
         };
-        let callers: Vec<_> = self.partly_connected_callers(batch).into_iter().collect();
-        best_that_reads(&[&callers[..], &[key]].concat())
-            .or_else(|| best_that_reads(&[key]))
-            .or_else(|| best_that_reads(&callers))
-            .or_else(|| best_that_reads(&[]))
+        let candidates = || self.capacities().filter(accepts);
+        choose(candidates().filter(has_reader), batch.cost(), fill)
+            .or_else(|| choose(candidates(), batch.cost(), fill))
+            .map(|(index, _)| index)
     }
 
     /// Tries to write a batch to the best broker.

@@ -46,10 +46,20 @@ function steps.unlock(token, ttl, is_drained)
   end
 end
 
--- Returns the lists and sorted sets in one page of SCAN. SCAN itself can filter by only one type.
+-- Returns a key's first and last elements if they look like packets. Other applications' data never leaves Redis.
+function steps.sample(key, kind)
+  local function packet(position)
+    local text = call(kind == 'list' and 'LRANGE' or 'ZRANGE', key, position, position)[1]
+    return text and (text:find('^{"id":"') or text:find('^[\31Z]')) and text or ''
+  end
+  return { packet(0), packet(-1) }
+end
+
+-- Returns the lists and sorted sets in one page of SCAN. SCAN itself can filter by only one type. Once the samples
+-- exceed 4 MB, the remaining keys get false instead, and the drain samples them one at a time.
 function steps.scan(cursor, measure)
   local page, found = call('SCAN', cursor, 'COUNT', 1000), {}
-  local has_sample = {}
+  local has_sample, room = {}, 4000000
   for _, key in ipairs(page[2]) do
     local kind = call('TYPE', key).ok
     if kind == 'list' or kind == 'zset' then
@@ -57,17 +67,16 @@ function steps.scan(cursor, measure)
       -- queue, or the reply could contain a thousand messages.
       local group = key:match('^.*:worker:%x+%-') and key:match('^(.*:worker:)') or key
       local needs_sample = key:find(lock, 1, true) ~= 1 and not has_sample[group]
-      -- Only return elements that look like packets, so that other applications' data never leaves Redis.
-      local function packet(position)
-        local text = needs_sample and call(kind == 'list' and 'LRANGE' or 'ZRANGE', key, position, position)[1]
-        return text and (text:find('^{"id":"') or text:find('^[\31Z]')) and text or ''
+      local sample = { '', '' }
+      if needs_sample then
+        sample = room > 0 and steps.sample(key, kind)
+        room = room - (sample and #sample[1] + #sample[2] or 0)
+        has_sample[group] = not sample or sample[1] ~= ''
       end
       -- Redis measures a list in blocks of many messages, but would have to visit each member of a sorted set.
       local samples = kind == 'list' and 0 or 1000
       local bytes = measure == '1' and tonumber(redis.pcall('MEMORY', 'USAGE', key, 'SAMPLES', samples)) or 0
-      local first = packet(0)
-      has_sample[group] = has_sample[group] or first ~= ''
-      found[#found + 1] = { key, kind, length(key, kind), bytes, first, packet(-1) }
+      found[#found + 1] = { key, kind, length(key, kind), bytes, sample }
     end
   end
   return { page[1], found }

@@ -295,32 +295,35 @@ impl Source {
 
     /// Finds all lists and sorted sets. `measure` also gets the memory of each key, which takes Redis longer.
     pub(super) async fn scan(&mut self, measure: bool) -> Result<Vec<Key>> {
-        type Found = (Vec<u8>, String, u64, u64, Vec<u8>, Vec<u8>);
+        type Found = (Vec<u8>, String, u64, u64, Option<(Vec<u8>, Vec<u8>)>);
         let (mut keys, mut cursor) = (Vec::new(), 0);
         loop {
             let (next, page): (u64, Vec<Found>) = self.step(("scan", cursor, measure)).await?;
-            keys.extend(
-                page.into_iter()
-                    .map(|(name, kind, len, bytes, first, last)| Key {
-                        // Core writes only UTF-8 names. Any other name is escaped, including its colons, so that the
-                        // key is never taken for a queue.
-                        name: String::from_utf8(name).unwrap_or_else(|error| {
-                            error
-                                .as_bytes()
-                                .escape_ascii()
-                                .to_string()
-                                .replace(':', r"\x3a")
-                        }),
-                        key_type: if kind == "list" {
-                            KeyType::List
-                        } else {
-                            KeyType::SortedSet
-                        },
-                        len,
-                        bytes,
-                        has_messages: is_message(&first) && is_message(&last),
+            for (name, kind, len, bytes, sample) in page {
+                let (first, last) = match sample {
+                    Some(sample) => sample,
+                    None => self.step(("sample", &name, &kind)).await?,
+                };
+                keys.push(Key {
+                    // Core writes only UTF-8 names. Any other name is escaped, including its colons, so that the
+                    // key is never taken for a queue.
+                    name: String::from_utf8(name).unwrap_or_else(|error| {
+                        error
+                            .as_bytes()
+                            .escape_ascii()
+                            .to_string()
+                            .replace(':', r"\x3a")
                     }),
-            );
+                    key_type: if kind == "list" {
+                        KeyType::List
+                    } else {
+                        KeyType::SortedSet
+                    },
+                    len,
+                    bytes,
+                    has_messages: is_message(&first) && is_message(&last),
+                });
+            }
             cursor = next;
             if cursor == 0 {
                 // SCAN can return a key twice.

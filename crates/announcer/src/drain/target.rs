@@ -1,12 +1,13 @@
 //! A *target*: a broker to which the drain moves messages.
 
+use std::collections::HashMap;
 use std::slice;
 use std::time::{Duration, Instant};
 
 use imqueue_broker::drain::LEAVING_KEY;
-use imqueue_redis::keys::{DELAYED_SUFFIX, Lease, register_leases, timer_key};
-use imqueue_redis::{ClientError, Connection, ConnectionInfo, ReaderStatus, Readers, with_timeout};
-use redis::{InfoDict, Pipeline, cmd, pipe};
+use imqueue_redis::keys::{DELAYED_SUFFIX, Lease, presence_key, register_leases, timer_key};
+use imqueue_redis::{ClientError, Connection, ConnectionInfo, with_timeout};
+use redis::{InfoDict, Pipeline, pipe};
 use thiserror::Error;
 
 use super::keys::KeyType;
@@ -17,8 +18,8 @@ use super::source::{Batch, Phase, RESPONSE_TIMEOUT};
 /// can make duplicates.
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often a check also lists the target's readers, which is expensive.
-const READERS_INTERVAL: Duration = Duration::from_secs(2);
+/// Keeps the reply to a lookup of presence keys far below the connection's size limit.
+const KEYS_PER_LOOKUP: usize = 1000;
 
 #[derive(Debug, Error)]
 pub(super) enum TargetError {
@@ -40,8 +41,8 @@ pub(super) struct Target {
     pub(super) run_id: String,
     /// The memory at the last check, plus the estimated cost of the writes since.
     pub(super) capacity: Capacity,
-    pub(super) readers: Readers,
-    pub(super) readers_expire_at: Instant,
+    /// Whether each queue had a presence key at the last lookup. A queue that isn't listed is unknown.
+    pub(super) has_reader: HashMap<String, bool>,
     pub(super) opened_at: Instant,
 }
 
@@ -56,8 +57,7 @@ impl Target {
             source_run_id,
             run_id: String::new(),
             capacity: Capacity::default(),
-            readers: Readers::default(),
-            readers_expire_at: Instant::now(),
+            has_reader: HashMap::new(),
             opened_at: Instant::now(),
         };
         target.check().await?;
@@ -104,29 +104,26 @@ impl Target {
             .unwrap_or(1 << 40);
         self.capacity.evicts = text("maxmemory_policy") != "noeviction";
         self.capacity.spares_queues = text("maxmemory_policy").starts_with("volatile");
-        self.refresh_readers().await
-    }
-
-    async fn refresh_readers(&mut self) -> Result<(), TargetError> {
-        if self.readers_expire_at <= Instant::now() {
-            let list: Option<Vec<u8>> = with_timeout(
-                CHECK_TIMEOUT,
-                self.connection.query_if_allowed(cmd("CLIENT").arg("LIST")),
-            )
-            .await?;
-            self.readers = Readers::parse(&String::from_utf8_lossy(&list.unwrap_or_default()));
-            self.readers_expire_at = Instant::now() + READERS_INTERVAL;
-        }
         Ok(())
     }
 
-    /// Whether the queue that this key belongs to has a reader here.
-    pub(super) fn has_reader_for(&self, key: &str) -> bool {
-        let queue = match Lease::parse(key) {
-            Some(lease) => lease.queue,
-            None => key.strip_suffix(DELAYED_SUFFIX).unwrap_or(key),
-        };
-        self.readers.status(queue) != ReaderStatus::Absent
+    /// Looks up the presence keys of these queues. They're only a hint, so an error reply just leaves them unknown.
+    pub(super) async fn look_up_readers(&mut self, queues: &[&str]) -> Result<(), TargetError> {
+        self.has_reader.clear();
+        for queues in queues.chunks(KEYS_PER_LOOKUP) {
+            let mut commands = pipe();
+            for queue in queues {
+                commands.exists(presence_key(queue));
+            }
+            let found: Vec<bool> =
+                match with_timeout(CHECK_TIMEOUT, self.connection.pipeline(&commands)).await {
+                    Err(ClientError::Reply { .. }) => continue,
+                    result => result?,
+                };
+            let names = queues.iter().map(|queue| (*queue).to_owned());
+            self.has_reader.extend(names.zip(found));
+        }
+        Ok(())
     }
 
     /// Appends the messages in one transaction, as core's `send` would. Returns `false` if Redis has aborted the

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
 use super::error::DrainError;
+use super::keys::queue_of;
 use super::peers::WriteOutcome;
 use super::plan::{Key, MAX_LEASE_BATCH_LEN, Move, Origin};
 use super::source::Batch;
@@ -25,6 +26,9 @@ impl Drain {
                 .or_default()
                 .push_back(item);
         }
+        let names = queues.keys().map(|key| queue_of(key)).collect();
+        self.peers.look_up_readers(&names).await;
+
         let mut turns = VecDeque::from_iter(queues);
         turns.rotate_left(turns.partition_point(|(name, _)| *name <= self.last_turn));
 

@@ -79,9 +79,10 @@ impl Broker {
             key,
             packets,
             depths,
-            asks_next_due,
+            first_score,
         } = poll;
-        let mut commands = Vec::from_iter(asks_next_due.then(|| delay::ask_next_due(key, None)));
+        let mut commands =
+            Vec::from_iter(first_score.map(|score| delay::first_between(key, score, "+inf")));
         if !packets.is_empty() {
             let packets = Vec::from_iter(packets.iter().map(|packet| &packet[..]));
             commands.push(POSITIONS.eval((&**key, removal_key(key)), (depths, packets)));
@@ -90,7 +91,7 @@ impl Broker {
         self.request(
             &commands,
             Purpose::Poll {
-                asks_next_due: *asks_next_due,
+                asks_next_due: first_score.is_some(),
             },
         );
     }

@@ -31,6 +31,9 @@ use super::{Config, Message, Time};
 /// The position of a packet that is not in the searched parts of a list, but may be between them.
 pub(super) const UNKNOWN_POSITION: i64 = -1;
 
+/// If more senders than this share a list, they split this many senders' worth of `poll_scan_rate` between them.
+const FULL_RATE_SENDERS: u64 = 20;
+
 /// How sure we are that a broker is gone.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Loss {
@@ -48,8 +51,8 @@ pub(crate) struct Poll {
     pub(crate) packets: Vec<Bytes>,
     /// How many messages deep to search from the back and the front of the list, respectively.
     pub(crate) depths: (u64, u64),
-    /// Whether to ask when the next delayed message is due.
-    pub(crate) asks_next_due: bool,
+    /// If we have delayed messages: the score of the first, from which to look for the next one in the sorted set.
+    pub(crate) first_score: Option<u64>,
 }
 
 /// The answers to a [`Poll`]. A part is missing if we did not ask for it, or if Redis refused the command.
@@ -95,13 +98,8 @@ pub(super) struct Backlog {
     pub(super) progress_at: Time,
     /// The messages that may be on their way to a consumer, each with the time at which we saw its pop.
     popped: VecDeque<(Time, Rc<Message>)>,
-    /// Whether this is the reply queue of a client that is known to read this broker.
-    pub(super) has_known_caller: bool,
-    /// Replies that have left the list, and when we noticed. A survey will tell whether their client took them or a
-    /// stock service's `cleanup` deleted them.
-    unverified: VecDeque<(Time, Rc<Message>)>,
-    /// When the next poll is due. `None` while a poll is pending.
-    pub(super) poll_at: Option<Time>,
+    /// The earliest time for the next poll. `None` while a poll is pending.
+    poll_at: Option<Time>,
 }
 
 impl Backlog {
@@ -127,7 +125,6 @@ impl Backlog {
         self.entries.is_empty()
             && self.delayed.is_empty()
             && self.popped.is_empty()
-            && self.unverified.is_empty()
             && self.poll_at.is_some()
     }
 
@@ -135,19 +132,16 @@ impl Backlog {
         !self.entries.is_empty() && self.polled_at >= self.progress_at + config.stalled_after
     }
 
-    /// When the oldest unverified reply was found to be gone.
-    pub(super) fn unverified_since(&self) -> Option<Time> {
-        self.unverified.front().map(|(seen_at, _)| *seen_at)
-    }
-
-    /// Treats the unverified replies as popped by their client.
-    pub(super) fn accept_unverified(&mut self) {
-        self.popped.append(&mut self.unverified);
-    }
-
-    pub(super) fn take_unverified(&mut self) -> impl Iterator<Item = Rc<Message>> {
-        let replies = self.unverified.drain(..).map(|(_, reply)| reply);
-        replies.filter(|reply| reply.is_kept())
+    /// When the next poll is due. A backlog that's unlikely to change is polled slowly, unless its broker is leaving.
+    pub(super) fn next_poll_at(&self, is_leaving: bool, config: &Config) -> Option<Time> {
+        let slow_poll_at = self.polled_at + config.slow_poll_interval;
+        let quiet_until = match self.delayed.front().and_then(|next| next.delay.as_ref()) {
+            _ if is_leaving || !self.popped.is_empty() => Time::ZERO,
+            _ if self.is_stalled(config) => slow_poll_at,
+            Some(delay) if self.entries.is_empty() => slow_poll_at.min(delay.due_at),
+            _ => Time::ZERO,
+        };
+        Some(self.poll_at?.max(quiet_until))
     }
 
     /// Returns the newest messages in the list, up to one batch, ordered oldest first.
@@ -189,11 +183,7 @@ impl Backlog {
         let listed = self.entries.into_iter().map(|entry| entry.message);
         let listed =
             listed.filter(move |message| loss == Loss::Certain || !may_have_started(message));
-        let popped = self
-            .popped
-            .into_iter()
-            .chain(self.unverified)
-            .map(|(_, message)| message);
+        let popped = self.popped.into_iter().map(|(_, message)| message);
         popped.chain(listed).chain(self.delayed)
     }
 
@@ -229,7 +219,6 @@ impl Backlog {
     /// Drops the messages that have left the outbox. A marker stays until the next poll, which still needs it.
     pub(super) fn prune(&mut self) {
         self.popped.retain(|(_, message)| message.is_kept());
-        self.unverified.retain(|(_, reply)| reply.is_kept());
         self.delayed.retain(|message| message.is_kept());
         self.entries.retain(|entry| entry.message.is_kept());
         if self.entries.is_empty() {
@@ -241,11 +230,7 @@ impl Backlog {
     #[cfg(test)]
     pub(super) fn messages(&self) -> impl Iterator<Item = &Rc<Message>> {
         let listed = self.entries.iter().map(|entry| &entry.message);
-        let popped = self
-            .popped
-            .iter()
-            .chain(&self.unverified)
-            .map(|(_, message)| message);
+        let popped = self.popped.iter().map(|(_, message)| message);
         listed.chain(popped).chain(&self.delayed)
     }
 
@@ -266,7 +251,7 @@ impl Backlog {
             key,
             packets,
             depths: self.depths(config),
-            asks_next_due: !self.delayed.is_empty(),
+            first_score: self.delayed.front().map(|message| score(message)),
         }
     }
 
@@ -299,8 +284,13 @@ impl Backlog {
             .min(back + front);
         let sent_bytes = newest.as_ref().map_or(0, |message| message.packet.len());
         let bytes = (sent_bytes + result.received_bytes) as u64;
-        let cost = (scanned / config.poll_scan_rate).max(bytes / config.poll_byte_rate);
-        self.poll_at = Some(now + config.poll_interval.max(Duration::from_millis(cost)));
+        // Our share of the list suggests how many senders are polling it.
+        let senders = result.length.unwrap_or_default() / self.entries.len().max(1) as u64;
+        let scan_ms =
+            scanned * senders.max(FULL_RATE_SENDERS) / FULL_RATE_SENDERS / config.poll_scan_rate;
+        let scan_cost = Duration::from_millis(scan_ms).min(config.slow_poll_interval);
+        let cost = scan_cost.max(Duration::from_millis(bytes / config.poll_byte_rate));
+        self.poll_at = Some(now + config.poll_interval.max(cost));
 
         let Some(length) = result.length else {
             return Vec::new();
@@ -377,13 +367,8 @@ impl Backlog {
             .drain(..by_length.max(by_position))
             .map(|entry| entry.message);
         // A request stays in the outbox until its reply arrives.
-        for message in taken.filter(|message| message.call.is_none()) {
-            let is_to_stranger = message.preferred_broker.is_some() && !self.has_known_caller;
-            match is_to_stranger || message.is_diverted.get() {
-                true => self.unverified.push_back((now, message)),
-                false => self.popped.push_back((now, message)),
-            }
-        }
+        let taken = taken.filter(|message| message.call.is_none());
+        self.popped.extend(taken.map(|message| (now, message)));
     }
 
     /// Returns a delayed message's index in the sorted set, counting only our own messages.

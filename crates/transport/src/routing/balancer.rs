@@ -60,9 +60,6 @@ impl Balancer {
         if let Some(index) = self.preferred(brokers, batch) {
             return Some(index);
         }
-        if let Some(index) = self.next_used_by_caller(brokers, batch, now) {
-            return Some(index);
-        }
         let Some(first) = self.next_healthy(brokers, batch, now) else {
             return self.least_bad(brokers, batch, now);
         };
@@ -83,17 +80,18 @@ impl Balancer {
         best
     }
 
-    /// The index of the next working broker that can take over stranded messages.
+    /// The index of the next working candidate that can take over stranded messages.
     pub(super) fn pick_for_move(
         &mut self,
         brokers: &[BrokerRecord],
-        has_reader: impl Fn(BrokerId) -> bool,
+        candidates: &[BrokerId],
         now: Time,
     ) -> Option<usize> {
         (0..brokers.len()).find_map(|_| {
             let index = self.take_turn(brokers);
             let broker = &brokers[index];
-            (has_reader(broker.id) && self.rank(broker, now) <= Rank::Lagging).then_some(index)
+            (candidates.contains(&broker.id) && self.rank(broker, now) <= Rank::Lagging)
+                .then_some(index)
         })
     }
 
@@ -168,26 +166,6 @@ impl Balancer {
                 && !self.monitor.health(broker).is_suspect
                 && !batch.refused_by.contains(&id)
                 && !broker.unread_queues.contains(batch.key())
-        })
-    }
-
-    /// For diverted replies: a broker where we've seen their client. On one that it can't reach, they
-    /// would be late, and lost if this process exited before moving them.
-    fn next_used_by_caller(
-        &mut self,
-        brokers: &[BrokerRecord],
-        batch: &Batch,
-        now: Time,
-    ) -> Option<usize> {
-        batch.messages.first()?.answers.get()?;
-        (0..brokers.len()).find_map(|_| {
-            let index = self.take_turn(brokers);
-            let broker = &brokers[index];
-            (broker.callers.contains(batch.key())
-                && self.rank_for(batch, broker, now) <= Rank::Lagging
-                && !broker.is_window_full(&self.config)
-                && !batch.refused_by.contains(&broker.id))
-            .then_some(index)
         })
     }
 

@@ -1,6 +1,6 @@
 //! What the router records about one broker. Its connections are in `broker/`.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,9 +9,6 @@ use super::backlog::Backlog;
 use super::circuit::{CircuitBreaker, CircuitState};
 use super::message::{Batch, Message};
 use super::{BrokerId, Config, ConnectionState, Health, MoveStep, Presence, RedisId, Time};
-
-/// Clients come and go, so a broker's set of callers starts over at this size.
-const MAX_CALLERS: usize = 4096;
 
 /// What a transport has sent to one broker. index.d.ts explains each counter.
 #[derive(Clone, Copy, Debug, Default)]
@@ -94,8 +91,6 @@ pub(super) struct BrokerRecord {
     pub(super) backlogs: BTreeMap<BacklogName, Backlog>,
     /// The queues that have readers, but none on this broker.
     pub(super) unread_queues: BTreeSet<Rc<str>>,
-    /// With an outbox: the reply queues of the clients that a survey has seen on this Redis.
-    pub(super) callers: HashSet<Rc<str>>,
 }
 
 impl BrokerRecord {
@@ -119,15 +114,7 @@ impl BrokerRecord {
             lengths: HashMap::new(),
             backlogs: BTreeMap::new(),
             unread_queues: BTreeSet::new(),
-            callers: HashSet::new(),
         }
-    }
-
-    pub(super) fn note_caller(&mut self, reply_queue: &Rc<str>) {
-        if self.callers.len() >= MAX_CALLERS && !self.callers.contains(reply_queue) {
-            self.callers.clear();
-        }
-        self.callers.insert(Rc::clone(reply_queue));
     }
 
     pub(super) fn begin(&mut self, kind: RequestKind, bytes: usize, sent_at: Time) {
@@ -150,15 +137,10 @@ impl BrokerRecord {
         self.requests.front().map(|request| request.sent_at)
     }
 
-    /// Returns how long a reply has been outstanding with no progress, as of `time`. Allows extra
-    /// time for bytes that a proxy may still be buffering.
-    pub(super) fn silence(&self, time: Time, config: &Config) -> Duration {
-        self.requests.front().map_or(Duration::ZERO, |oldest| {
-            let held = oldest.bytes.min(config.proxy_bytes) as f64 / config.proxy_rate as f64;
-            time.saturating_sub(
-                oldest.sent_at.max(self.progress_at) + Duration::from_secs_f64(held),
-            )
-        })
+    /// The extra time that the oldest request gets for its size, since a proxy may still be buffering its bytes.
+    pub(super) fn transfer_time(&self, config: &Config) -> Duration {
+        let bytes = self.requests.front().map_or(0, |oldest| oldest.bytes);
+        Duration::from_secs_f64(bytes.min(config.proxy_bytes) as f64 / config.proxy_rate as f64)
     }
 
     /// A half-open circuit allows one write at a time.
@@ -191,28 +173,6 @@ impl BrokerRecord {
         backlogs.filter_map(|(name, backlog)| backlog.is_stalled(config).then_some(name))
     }
 
-    pub(super) fn backlogs_of(&mut self, queue: &Rc<str>) -> impl Iterator<Item = &mut Backlog> {
-        let name = |number| BacklogName {
-            queue: Rc::clone(queue),
-            number,
-        };
-        let backlogs = self.backlogs.range_mut(name(0)..=name(u32::MAX));
-        backlogs.map(|(_, backlog)| backlog)
-    }
-
-    /// The queues that have unverified replies here, and since when.
-    pub(super) fn unverified_queues(&self) -> impl Iterator<Item = (&Rc<str>, Time)> {
-        let backlogs = self.backlogs.iter();
-        backlogs.filter_map(|(name, backlog)| Some((&name.queue, backlog.unverified_since()?)))
-    }
-
-    /// The queues that may have lost their last reader on this broker, or may have one again.
-    pub(super) fn queues_in_doubt(&self, config: &Config) -> impl Iterator<Item = &Rc<str>> {
-        let stalled = self.stalled_backlogs(config).map(|name| &name.queue);
-        let unverified = self.unverified_queues().map(|(queue, _)| queue);
-        stalled.chain(unverified).chain(&self.unread_queues)
-    }
-
     pub(super) fn set_length(&mut self, key: &Rc<str>, length: u64, now: Time, config: &Config) {
         if length > config.long_queue {
             self.lengths.insert(Rc::clone(key), (length, now));
@@ -229,21 +189,5 @@ impl BrokerRecord {
     pub(super) fn forget_old_lengths(&mut self, now: Time, config: &Config) {
         self.lengths
             .retain(|_, (_, at)| now < *at + config.length_ttl);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_full_set_of_callers_only_starts_over_for_a_new_client() {
-        let mut broker = BrokerRecord::new(0, "broker".into(), Time::ZERO);
-        for client in (0..MAX_CALLERS).chain([0]) {
-            broker.note_caller(&client.to_string().into());
-        }
-        assert_eq!(broker.callers.len(), MAX_CALLERS);
-        broker.note_caller(&"new".into());
-        assert_eq!(broker.callers, HashSet::from(["new".into()]));
     }
 }

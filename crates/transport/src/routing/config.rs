@@ -98,6 +98,8 @@ pub struct Config {
     /// The time between two polls of a queue, and from the pop of a message until the outbox discards the message.
     /// A longer interval costs Redis less, but repeats more messages after a crash.
     pub poll_interval: Duration,
+    /// Replaces `poll_interval` while a backlog is stalled or has nothing due. The default is shorter than a drain.
+    pub slow_poll_interval: Duration,
     /// Polls are throttled to send and receive at most this many bytes per millisecond.
     pub poll_byte_rate: u64,
     /// Polls are throttled so that Redis scans at most this many messages per millisecond.
@@ -218,6 +220,7 @@ impl Default for Config {
             outbox_bytes: None,
             resend_after: ms(12_000),
             poll_interval: ms(200),
+            slow_poll_interval: ms(4000),
             poll_byte_rate: 2000,
             poll_scan_rate: 50,
             poll_depth: 20_000,

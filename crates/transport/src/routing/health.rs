@@ -108,7 +108,10 @@ impl HealthMonitor {
         };
         let config = &self.config;
         let lag = self.due_before.saturating_sub(waiting_since);
-        let silence = broker.silence(self.previous_tick, config);
+        let time = self
+            .previous_tick
+            .saturating_sub(broker.transfer_time(config));
+        let silence = time.saturating_sub(waiting_since.max(broker.progress_at));
         let overdue = silence.saturating_sub(self.round_trip);
         // All brokers can lag at once. A broker is slow only if another broker has answered a later request.
         let is_overtaken = self.newest_sent_at > waiting_since;
@@ -120,8 +123,7 @@ impl HealthMonitor {
             silence,
             overdue,
             is_lagging: lag > config.skip_after,
-            is_slow: is_overtaken
-                && self.previous_tick > waiting_since + self.round_trip + config.slow_after,
+            is_slow: is_overtaken && time > waiting_since + self.round_trip + config.slow_after,
             is_suspect: silence > plausible_round_trip + config.slow_after,
             is_hung: overdue > config.hung_after,
             has_missed_ping: silence > config.ping_timeout,
@@ -152,6 +154,19 @@ mod tests {
         assert!(judge(1100, 1).is_hung);
         assert!(!judge(2400, 1500).is_hung);
         assert!(judge(2600, 1500).is_hung);
+    }
+
+    #[test]
+    fn a_large_write_gets_more_time_before_its_broker_counts_as_slow() {
+        let is_slow = |bytes| {
+            let mut monitor = HealthMonitor::new(Config::default());
+            let mut broker = BrokerRecord::new(0, "broker".into(), Time::ZERO);
+            broker.begin(RequestKind::Other, bytes, Time::ZERO);
+            monitor.on_reply(Time::from_millis(1), Time::from_millis(2));
+            monitor.previous_tick = Time::from_millis(600);
+            monitor.health(&broker).is_slow
+        };
+        assert!(is_slow(200) && !is_slow(5_000_000));
     }
 
     #[test]

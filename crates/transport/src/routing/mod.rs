@@ -17,7 +17,7 @@
 //! The other files matter only with `atLeastOnce`, when the sender keeps a copy of each message in an outbox
 //! (`outbox.rs`). `redelivery.rs`, `backlog.rs` and `unlocated.rs` keep a message until a consumer has taken it.
 //! `open_calls.rs` keeps an rpc request longer, until its reply has arrived. `parked.rs` holds jobs while all
-//! brokers are full. `survey.rs` finds brokers that nobody reads, and `stranded.rs` moves messages off them.
+//! brokers are full. `unread.rs` finds brokers that nobody reads, and `stranded.rs` moves messages off them.
 
 mod backlog;
 mod balancer;
@@ -34,10 +34,10 @@ mod redelivery;
 mod router;
 mod state;
 mod stranded;
-mod survey;
 #[cfg(test)]
 mod tests;
 mod unlocated;
+mod unread;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -54,6 +54,7 @@ pub use outbox::OutboxStats;
 pub(crate) use router::Router;
 pub use state::Presence;
 pub(crate) use state::{ConnectionState, StateInput};
+pub(crate) use unread::Readers;
 
 /// The time elapsed since the router was created.
 pub(crate) type Time = std::time::Duration;
@@ -89,8 +90,6 @@ pub(crate) enum Action {
     Ping(BrokerId),
     AskDrainState(BrokerId),
     Move(BrokerId, MoveStep, Vec<Rc<Message>>),
-    /// Asks all brokers for their readers. The owner passes the answers to [`Router::on_survey`].
-    Survey,
     /// This queue has readers, but none on this broker.
     QueueUnread(BrokerId, Rc<str>),
     /// These messages remain in the outbox, waiting for a broker. Their `send()` may resolve.
@@ -108,7 +107,7 @@ pub(crate) enum Action {
     Dequeued(usize),
     Confirmed(BrokerId, Vec<Rc<Message>>),
     /// These messages have left the outbox for good: requests whose calls are over, and diverted replies that their
-    /// clients have taken, as far as `survey.rs` can verify.
+    /// clients have taken.
     Completed(Vec<Rc<Message>>),
     /// This many open calls are being resent because the Redis at this endpoint was lost.
     Resent(Arc<str>, usize),

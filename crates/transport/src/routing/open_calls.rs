@@ -13,8 +13,7 @@
 //!
 //! If the request's broker is unavailable, the service *diverts* the reply to another one. The
 //! client can't know this, so the service holds the request's lease until the client has taken the
-//! reply. If the client can't reach the broker that has a reply, the service moves or rewrites it
-//! (`survey.rs`).
+//! reply. If the client can't reach the broker that has a reply, the service moves it (`unread.rs`).
 //!
 //! A request that is still waiting in its queue is also covered by `redelivery.rs`, which acts
 //! sooner. One that is scheduled for later is left to `unlocated.rs`.
@@ -91,9 +90,7 @@ impl Router {
         if self.config.outbox_bytes.is_none() {
             return;
         }
-        if self.brokers[index].redis.replace(redis) != Some(redis) {
-            self.brokers[index].callers.clear();
-        }
+        self.brokers[index].redis = Some(redis);
         let earlier_runs = self
             .servers
             .iter()
@@ -215,6 +212,12 @@ impl Router {
         }
         // A target of the drain may have been lost before we knew of the drain.
         self.resend(None, now);
+    }
+
+    /// The rpc clients that are waiting for a reply.
+    pub(crate) fn senders_with_open_calls(&self) -> HashSet<u32> {
+        let requests = self.outbox.requests();
+        requests.map(|request| request.sender).collect()
     }
 
     /// Whether this broker has confirmed a call that is still open.
@@ -384,10 +387,7 @@ impl Router {
         for broker in &mut self.brokers {
             let mut requests = broker.requests.iter();
             let is_asked = requests.any(|request| matches!(request.kind, RequestKind::DrainState));
-            let is_leaving = broker
-                .state
-                .presence()
-                .is_some_and(Presence::has_left_fleet);
+            let is_leaving = broker.state.has_left_fleet();
             if broker.state.is_connected() && !is_asked && (is_leaving || has_old_call) {
                 broker.begin(RequestKind::DrainState, 0, now);
                 self.actions.push(Action::AskDrainState(broker.id));

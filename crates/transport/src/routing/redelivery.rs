@@ -41,8 +41,6 @@ impl Router {
         }
         self.locate(index, &batch.messages, now);
         let first = &batch.messages[0];
-        let has_known_caller =
-            first.preferred_broker.is_some() && self.brokers[index].callers.contains(&first.key);
         let backlogs = &mut self.brokers[index].backlogs;
         let mut name = BacklogName {
             queue: Rc::clone(&first.key),
@@ -63,7 +61,6 @@ impl Router {
         if first.delay.is_some() {
             backlog.add_delayed(Rc::clone(first));
         } else {
-            backlog.has_known_caller = has_known_caller;
             backlog.add(&batch.messages, length);
             backlog.release(length, sent_at, now, &self.config, &mut self.outbox);
         }
@@ -292,11 +289,10 @@ impl Router {
     /// Polls a broker's most overdue backlogs.
     fn poll(&mut self, index: usize, now: Time) {
         let broker = &mut self.brokers[index];
+        let is_leaving = broker.state.has_left_fleet();
         let due = broker.backlogs.iter().filter_map(|(name, backlog)| {
-            Some((
-                backlog.poll_at.filter(|poll_at| *poll_at <= now)?,
-                name.clone(),
-            ))
+            let poll_at = backlog.next_poll_at(is_leaving, &self.config)?;
+            (poll_at <= now).then(|| (poll_at, name.clone()))
         });
         let mut due = Vec::from_iter(due);
         due.sort();

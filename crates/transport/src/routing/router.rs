@@ -18,11 +18,10 @@ use super::message::Batch;
 use super::open_calls::RedisRun;
 use super::outbox::Outbox;
 use super::parked::ParkedJobs;
-use super::survey::Surveys;
 use super::unlocated::{Search, UnlocatedMessage};
 use super::{
     Action, BrokerId, Cause, CircuitState, Config, ConnectionState, Counters, Health, Message,
-    OutboxStats, Outcome, RedisId, StateInput, Time,
+    OutboxStats, Outcome, Readers, RedisId, StateInput, Time,
 };
 
 /// How many waiting batches a later batch may overtake. The limit bounds the work of each search for a batch that can
@@ -66,7 +65,8 @@ pub(crate) struct Router {
     pub(super) reported_evicted: u64,
     pub(super) unlocated: Vec<UnlocatedMessage>,
     pub(super) search: Search,
-    pub(super) surveys: Surveys,
+    /// The result of the last lookup of presence keys, by queue.
+    pub(super) readers: BTreeMap<Rc<str>, Readers>,
     /// With an outbox: the Redis servers that may have open calls.
     pub(super) servers: BTreeMap<RedisId, RedisRun>,
     /// When we last gave up on a Redis, and its endpoint. A drain may have moved calls there before that.
@@ -95,7 +95,7 @@ impl Router {
             has_connected: false,
             unlocated: Vec::new(),
             search: Search::default(),
-            surveys: Surveys::default(),
+            readers: BTreeMap::new(),
             servers: BTreeMap::new(),
             last_loss: None,
             next_call_check_at: Time::ZERO,
@@ -248,7 +248,6 @@ impl Router {
             self.tick_redelivery(now);
             self.tick_open_calls(now);
             self.tick_parked(now);
-            self.tick_survey(now);
             self.tick_stranded(now);
         }
         // Backwards, since a dead broker is removed from the list.

@@ -76,6 +76,10 @@ impl ConnectionState {
         matches!(self, Self::Connected(_))
     }
 
+    pub(crate) fn has_left_fleet(self) -> bool {
+        self.presence().is_some_and(Presence::has_left_fleet)
+    }
+
     /// What the source last reported. `None` if the broker is lost or gone.
     pub(crate) fn presence(self) -> Option<Presence> {
         match self {

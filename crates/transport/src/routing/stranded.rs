@@ -1,4 +1,4 @@
-//! Moves our messages off a broker where their queue is unread (`survey.rs`).
+//! Moves our messages off a broker where their queue is unread (`unread.rs`).
 //!
 //! Each batch takes three requests:
 //!
@@ -74,8 +74,11 @@ impl Router {
                 batch
                     .messages
                     .drain(..batch.messages.len().saturating_sub(found));
-                let has_reader = |id| self.surveys.found_reader(&batch.backlog.queue, id);
-                if let Some(target) = self.balancer.pick_for_move(&self.brokers, has_reader, now) {
+                if let Some(readers) = self.readers.get(&batch.backlog.queue)
+                    && let Some(target) =
+                        self.balancer
+                            .pick_for_move(&self.brokers, &readers.present_on, now)
+                {
                     self.request_step(target, MoveStep::Copy, batch, now);
                 }
             }

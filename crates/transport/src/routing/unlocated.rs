@@ -139,10 +139,6 @@ impl Router {
         // A drain's target can fail before a poll shows that the message has moved.
         let earliest_move = missing.since.saturating_sub(self.config.down_within);
         let is_target_away = self.has_outage_since(earliest_move);
-        if was_drained && is_target_away && !self.is_last_chance(&missing, now) {
-            // The target may just be restarting.
-            return self.leave_to_drain(missing, now);
-        }
 
         let location = missing.message.location();
         if let Some(moved_since) = location.and_then(|location| location.may_have_moved_since) {

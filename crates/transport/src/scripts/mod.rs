@@ -17,6 +17,7 @@ pub(crate) static FIND_STRANDED: Script = Script::new(include_str!("find_strande
 pub(crate) static FORCE_REPLIES: Script = Script::new(include_str!("force_replies.lua"));
 pub(crate) static LEASE_MORE: Script = Script::new(include_str!("lease_more.lua"));
 pub(crate) static MOVE_DUE: Script = Script::new(include_str!("move_due.lua"));
+pub(crate) static NEXT_DUE: Script = Script::new(include_str!("next_due.lua"));
 pub(crate) static POP_MORE: Script = Script::new(include_str!("pop_more.lua"));
 pub(crate) static POSITIONS: Script = Script::new(include_str!("positions.lua"));
 pub(crate) static PUSH_FRONT: Script = Script::new(include_str!("push_front.lua"));

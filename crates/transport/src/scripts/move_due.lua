@@ -4,7 +4,7 @@
 -- KEYS[1]  the sorted set of delayed messages
 -- KEYS[2]  the queue
 -- ARGV[1]  the current Unix time in ms
--- Returns  an empty string and the score of the next delayed message, or an empty array if there is none
+-- Returns  how many were moved and the score of the next delayed message, or an empty array if none is left
 local delayed, queue = KEYS[1], KEYS[2]
 local now, room = tonumber(ARGV[1]), 1000000
 
@@ -15,7 +15,7 @@ for count = 0, 500 do
   if not packet then
     return {}
   elseif tonumber(score) > now or count == 500 or room <= 0 then
-    return { '', score }
+    return { count, score }
   end
   -- Redis doesn't roll back scripts, so the message is copied before it is removed.
   redis.call('LPUSH', queue, packet)

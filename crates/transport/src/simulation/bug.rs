@@ -11,7 +11,7 @@ pub(super) enum Bug {
     /// Senders treat every scheduled message as due soon, so they never search for one.
     NeverSearches,
     /// Senders never check whether a queue has a reader.
-    NeverSurveys,
+    IgnoresStalls,
     /// A channel leaves its broker as soon as that broker lags.
     MovesLaggingChannels,
     /// The Redis model replaces the first string with the second in every script.

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use imqueue_broker::drain::{DRAINED_KEY, LEAVING_KEY};
-use imqueue_redis::keys::{DELAYED_SUFFIX, Lease, is_lease_bookkeeping, register_leases};
-use imqueue_redis::{ReaderStatus, Readers};
+use imqueue_redis::keys::{
+    DELAYED_SUFFIX, Lease, is_lease_bookkeeping, presence_key, register_leases,
+};
 use redis::Cmd;
 use tokio::time::{sleep, timeout};
 
@@ -71,9 +72,7 @@ async fn move_messages(world: &World, source: &Server) {
 
 async fn find_target<'a>(world: &'a World, key: &str) -> &'a Server {
     let queue = Lease::parse(key).map_or(key.trim_end_matches(DELAYED_SUFFIX), |lease| lease.queue);
-    let has_reader = |broker: &&Rc<Server>| {
-        Readers::parse(&broker.client_list()).status(queue) != ReaderStatus::Absent
-    };
+    let has_reader = |broker: &&Rc<Server>| broker.has_key(&presence_key(queue));
     loop {
         let works = |broker: &&Rc<Server>| {
             broker.program().is_running()

@@ -162,7 +162,7 @@ fn a_message_that_waits_on_an_unread_broker_or_stays_there_after_its_move() {
         Fault::MissBroker(&SERVICES, BROKERS[0], Miss::Undiscovered, seconds(15)),
         1,
     );
-    expect_violation(scenario.clone(), Bug::NeverSurveys, "has taken");
+    expect_violation(scenario.clone(), Bug::IgnoresStalls, "has taken");
     let never_removes = Bug::Script("while removed < #ARGV", "while false");
     expect_violation(scenario, never_removes, "has run 2 times");
 }

@@ -263,7 +263,7 @@ impl Deliverer {
         let packets = Vec::from_iter(newest_first);
         let broker = &self.link.broker;
         let mut reply = broker
-            .move_data(&self.context, queue, &command("RPUSH", (queue, &packets)))
+            .execute_even_if_full(&self.context, queue, &command("RPUSH", (queue, &packets)))
             .await;
         if reply.as_ref().is_ok_and(Reply::is_forbidden) {
             let script = PUSH_FRONT.eval((queue, scratch_key(queue)), &packets);

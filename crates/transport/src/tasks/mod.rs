@@ -8,7 +8,7 @@
 //! | `lease_manager.rs` | runs the lease table's steps in Redis |
 //! | `timer.rs` | moves delayed messages when they are due |
 //! | `sweep.rs` | cleans up after other processes |
-//! | `survey.rs` | asks all brokers which queues are being read |
+//! | `presence.rs` | announces our readers, and finds out where a queue is being read |
 //! | `eviction.rs` | warns if Redis evicts keys |
 //! | `listed.rs` | tracks a broker's name in DNS |
 //! | `readiness.rs` | checks whether the transport is ready |
@@ -18,10 +18,10 @@ mod eviction;
 pub(crate) mod lease_manager;
 mod link;
 pub(crate) mod listed;
+pub(crate) mod presence;
 pub(crate) mod pubsub;
 mod reader;
 pub(crate) mod readiness;
-pub(crate) mod survey;
 mod sweep;
 pub(crate) mod timer;
 mod writer;

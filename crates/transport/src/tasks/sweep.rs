@@ -1,16 +1,22 @@
 //! Cleans up what other processes have left on a broker: abandoned leases and, with `cleanup`,
-//! orphaned queue keys. There is no leader election, so every step may run in several processes
-//! concurrently.
+//! orphaned queue keys.
+//!
+//! A sweep scans every key and may list every connection, so a large fleet can't afford one per
+//! process. Processes with the same settings share an expiring lock, and only its holder sweeps.
+//! The lock just saves work: every step is safe to run in several processes concurrently.
 //!
 //! Our consumers have a heartbeat and an index, which `leases/` monitors. The sweep covers leases
 //! that only have an expiry, which come from stock services and reply queues. If one of our own
 //! leases has expired, the sweep just adds it back to its consumer's index.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 use std::time::Duration;
 
-use imqueue_redis::keys::{ClientName, DEAD_LETTER_SUFFIX, Lease, printable};
+use imqueue_redis::keys::{
+    ClientName, DEAD_LETTER_SUFFIX, Lease, SWEEPER_SUFFIX, printable, sweeper_key,
+};
 use imqueue_udp_net::Level;
 use redis::{Cmd, ToRedisArgs};
 use tokio::time::{Instant, sleep};
@@ -55,37 +61,65 @@ pub(crate) async fn run(context: &Rc<Context>, broker: &Broker) {
         broker,
         cursors: HashMap::new(),
         orphans: BTreeMap::new(),
+        lock: None,
     };
     while broker.connected(context).await {
-        let mut prefixes = BTreeSet::new();
-        let mut patterns = BTreeSet::new();
-        let mut interval = None;
-        for receiver in context.receivers() {
-            let ReceiverKind::Reader(options) = &receiver.kind else {
-                continue;
-            };
-            let prefix = escape(&options.prefix);
-            patterns.extend(
-                options
-                    .cleanup_filter
-                    .as_ref()
-                    .map(|filter| format!("{prefix}:{filter}")),
-            );
-            prefixes.extend(options.lease_ttl.map(|_| prefix));
-            interval = Some(
-                options
-                    .sweep_interval
-                    .min(interval.unwrap_or(Duration::MAX)),
-            );
-        }
-        for prefix in prefixes {
-            sweep.find_suspect_leases(&prefix).await;
-        }
-        if sweep.clean_up(&patterns).await.is_none() {
-            // An owner may come and go while we cannot look.
+        let Some(settings) = SweepSettings::of_readers(context) else {
+            sleep(IDLE_INTERVAL).await;
+            continue;
+        };
+        if sweep.run_if_elected(&settings).await.is_none() {
+            // Let another process have a go.
+            sweep.lock = None;
+            // An owner may come and go while we aren't looking.
             sweep.orphans.clear();
         }
-        sleep(interval.unwrap_or(IDLE_INTERVAL)).await;
+        sleep(settings.interval).await;
+    }
+}
+
+/// What the readers of this process want swept.
+#[derive(Hash)]
+struct SweepSettings {
+    lock_prefix: String,
+    lease_prefixes: BTreeSet<String>,
+    cleanup_patterns: BTreeSet<String>,
+    interval: Duration,
+}
+
+impl SweepSettings {
+    /// Returns `None` if no reader uses leases or `cleanup`.
+    fn of_readers(context: &Context) -> Option<Self> {
+        let receivers = context.receivers();
+        let readers = receivers
+            .iter()
+            .filter_map(|receiver| match &receiver.kind {
+                ReceiverKind::Reader(options) => Some(options),
+                ReceiverKind::Subscriber(_) => None,
+            });
+        let leasing = readers
+            .clone()
+            .filter(|options| options.lease_ttl.is_some());
+        let cleaning = readers
+            .clone()
+            .filter(|options| options.cleanup_filter.is_some());
+        let prefixes = leasing
+            .clone()
+            .chain(cleaning.clone())
+            .map(|options| &options.prefix);
+        let patterns = cleaning.filter_map(|options| {
+            Some(format!(
+                "{}:{}",
+                escape(&options.prefix),
+                options.cleanup_filter.as_ref()?
+            ))
+        });
+        Some(Self {
+            lock_prefix: prefixes.min()?.clone(),
+            lease_prefixes: leasing.map(|options| escape(&options.prefix)).collect(),
+            cleanup_patterns: patterns.collect(),
+            interval: readers.map(|options| options.sweep_interval).min()?,
+        })
     }
 }
 
@@ -97,29 +131,55 @@ struct Sweep<'a> {
     cursors: HashMap<String, String>,
     /// Since when each key has had no owner.
     orphans: BTreeMap<String, Instant>,
+    /// The key of the lock that we hold, and when it expires.
+    lock: Option<(String, Instant)>,
 }
 
 impl Sweep<'_> {
+    async fn run_if_elected(&mut self, settings: &SweepSettings) -> Option<()> {
+        self.take_lock(settings).await?;
+        for prefix in &settings.lease_prefixes {
+            self.find_suspect_leases(prefix).await?;
+        }
+        self.clean_up(&settings.cleanup_patterns).await
+    }
+
+    /// Takes or renews the lock. Returns `None` if another process holds it. If Redis rejects the command, every
+    /// process sweeps.
+    async fn take_lock(&mut self, settings: &SweepSettings) -> Option<()> {
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(settings);
+        let key = sweeper_key(&settings.lock_prefix, hash);
+        let ttl = settings.interval + 2 * LEASE_GRACE;
+        let now = Instant::now();
+        let lock = self.lock.take();
+        let is_ours = lock.is_some_and(|(held, expires_at)| held == key && now < expires_at);
+        let set = command(
+            "SET",
+            (
+                &key,
+                "",
+                "PX",
+                ttl.as_millis() as u64,
+                (!is_ours).then_some("NX"),
+            ),
+        );
+        let reply = self
+            .broker
+            .execute_even_if_full(self.context, &key, &set)
+            .await;
+        (reply.ok()? != Reply::Nil).then(|| self.lock = Some((key, now + ttl)))
+    }
+
     /// Tells the lease table of each lease that has expired, or whose process has no connection.
     async fn find_suspect_leases(&mut self, prefix: &str) -> Option<()> {
         let seen_at = unix_millis();
         let mut keys = self.scan(&format!("{prefix}:*:worker:*")).await?;
         // The leases of one consumer then share their rounds.
         keys.sort();
-        let read_queues: BTreeSet<_> = self
-            .context
-            .receivers()
-            .iter()
-            .filter(|receiver| matches!(receiver.kind, ReceiverKind::Reader(_)))
-            .map(|receiver| Rc::clone(&receiver.queue))
-            .collect();
         let may_be_abandoned = |lease: &Lease<'_>| {
-            if lease.consumer_and_number().is_some() {
-                // Only a consumer of the same queue can take this lease over, so nobody else needs to look at it.
-                lease.expiry < seen_at && read_queues.contains(lease.queue)
-            } else {
-                lease.expiry < seen_at || lease.owner != Some(&self.context.settings.owner)
-            }
+            let has_heartbeat = lease.consumer_and_number().is_some();
+            lease.expiry < seen_at
+                || (!has_heartbeat && lease.owner != Some(&self.context.settings.owner))
         };
         let leases = keys
             .iter()
@@ -155,11 +215,11 @@ impl Sweep<'_> {
     /// Deletes the keys that match a pattern, and whose queue has had no connection on any broker for
     /// [`CLEANUP_GRACE`].
     async fn clean_up(&mut self, patterns: &BTreeSet<String>) -> Option<()> {
-        patterns.first()?;
         for pattern in patterns {
             for key in self.scan(pattern).await? {
-                let is_permanent =
-                    key.ends_with(":watch:lock") || key.ends_with(DEAD_LETTER_SUFFIX);
+                let is_permanent = [":watch:lock", DEAD_LETTER_SUFFIX, SWEEPER_SUFFIX]
+                    .iter()
+                    .any(|suffix| key.ends_with(suffix));
                 if !is_permanent && self.orphans.len() < MAX_ORPHANS {
                     self.orphans.entry(key).or_insert_with(Instant::now);
                 }

@@ -1,6 +1,5 @@
 //! Moves a sender's delayed messages to their queue when they are due.
 
-use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,14 +13,14 @@ use crate::system::unix_millis;
 /// The longest sleep between two looks at the date. The system clock may be set while the timer waits.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
 
+/// Bounds the memory of one timer. Later messages are left to the queue's readers, as if we had exited.
+const MAX_DUE_TIMES: usize = 10_000;
+
 /// A broker has confirmed a delayed message. `score` is the message's due date, in ms since 1970.
 pub(crate) fn schedule(context: &Rc<Context>, broker: &Rc<Broker>, queue: &Rc<str>, score: u64) {
     let mut timers = broker.timers.borrow_mut();
     let timer = timers.entry(Rc::clone(queue)).or_insert_with(|| {
-        let timer = Rc::new(Timer {
-            first: Cell::new(score),
-            ..Timer::default()
-        });
+        let timer = Rc::new(Timer::default());
         let queue = Rc::clone(queue);
         let running = Rc::clone(&timer);
         context.spawn_for(broker, async move |context, broker| {
@@ -30,28 +29,38 @@ pub(crate) fn schedule(context: &Rc<Context>, broker: &Rc<Broker>, queue: &Rc<st
         });
         timer
     });
-    timer.last.set(timer.last.get().max(score));
-    if score < timer.first.get() {
-        timer.first.set(score);
+    let mut due_times = timer.due_times.borrow_mut();
+    due_times.insert(score);
+    if due_times.len() > MAX_DUE_TIMES {
+        due_times.pop_last();
+    }
+    if due_times.first() == Some(&score) {
         timer.changed.notify_one();
     }
 }
 
-/// Moves the due messages until the last one that we have sent is due. If Redis refuses the script, the timer gives
-/// up: the readers go on trying, and report the cause.
+/// Runs the script at each of our own due times. Waking for other senders' messages too would multiply Redis's work by
+/// the number of senders. If Redis rejects the script, the readers keep trying and report the cause.
 async fn run(context: &Context, broker: &Broker, timer: &Timer, queue: &str) {
-    while timer.first.get() <= timer.last.get() && broker.connected(context).await {
-        let time_left = Duration::from_millis(timer.first.get().saturating_sub(unix_millis()));
-        if !time_left.is_zero() {
-            timeout(time_left.min(MAX_SLEEP), timer.changed.notified())
-                .await
-                .ok();
+    let first_due = || timer.due_times.borrow().first().copied();
+    while broker.connected(context).await
+        && let Some(first) = first_due()
+    {
+        let now = unix_millis();
+        if first > now {
+            let time_left = Duration::from_millis(first - now).min(MAX_SLEEP);
+            timeout(time_left, timer.changed.notified()).await.ok();
             continue;
         }
-        // Messages that are confirmed while the script runs lower `first` again.
-        let first = timer.first.replace(u64::MAX);
+        timer
+            .due_times
+            .replace_with(|due_times| due_times.split_off(&(now + 1)));
         let reply = broker.execute_one(context, &move_due(queue)).await;
-        let next = reply.map_or(first, |reply| next_due(&reply).unwrap_or(u64::MAX));
-        timer.first.set(timer.first.get().min(next));
+        // Go again if the connection closed, or if the script stopped at its limit.
+        if reply.map_or(true, |reply| {
+            next_due(&reply).is_some_and(|next| next <= now)
+        }) {
+            timer.due_times.borrow_mut().insert(now);
+        }
     }
 }

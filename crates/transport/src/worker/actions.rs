@@ -39,7 +39,6 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
         Action::Move(id, step, messages) => {
             with_broker(id, &|broker| broker.move_stranded(step, &messages))
         }
-        Action::Survey => context.spawn(tasks::survey::run),
         Action::QueueUnread(id, queue) => {
             with_broker(id, &|broker| log_unread_queue(context, broker, &queue))
         }

@@ -41,6 +41,7 @@ pub(super) fn take_mail(context: &Rc<Context>, mail: Vec<Mail>) {
                 context.credentials.on_answer(id, result)
             }
             Mail::Command(Command::Source(place, presence)) => on_source(context, place, presence),
+            Mail::Command(Command::DiscoveryFinished) => context.discovery_finished.cancel(),
             Mail::Command(Command::Request(id, request)) => {
                 flush(&mut messages);
                 begin(context, id, request);

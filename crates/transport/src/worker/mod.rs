@@ -16,6 +16,7 @@ use crate::Settings;
 use crate::context::Context;
 use crate::leases::LeaseTable;
 use crate::mailbox::{Mail, Mailbox};
+use crate::tasks::presence;
 
 /// How often the router learns which brokers the reply queues are read on. A process may have thousands of reply
 /// queues, so each tick would be too often.
@@ -49,6 +50,8 @@ pub(crate) async fn run(settings: Settings, mailbox: Arc<Mailbox>) {
             }
         });
         if context.settings.routing.outbox_bytes.is_some() {
+            context.spawn(presence::keep_announcing);
+            context.spawn(presence::keep_looking_up);
             context.spawn(async |context| {
                 loop {
                     sleep(READER_CHECK_INTERVAL).await;

@@ -22,7 +22,7 @@ use crate::log_code::LogCode;
 use crate::receiver::Receiver;
 use crate::resp::Reply;
 use crate::routing::{Router, Time};
-use crate::tasks::{lease_manager, pubsub};
+use crate::tasks::{lease_manager, presence, pubsub};
 use crate::{Event, Failure, ReceiverKind, Request};
 
 /// How often a flush checks whether all messages are confirmed. The exit of a process may be waiting, so the interval
@@ -70,6 +70,11 @@ async fn serve(
                 .brokers()
                 .iter()
                 .for_each(|broker| receiver.attach(context, broker));
+            let opened = Rc::clone(&receiver);
+            context.spawn(async move |context| {
+                let waiting = presence::announce_after_discovery(context, &opened);
+                opened.closed.run_until_cancelled(waiting).await;
+            });
             timeout(request_timeout, receiver.ready(context)).await.ok();
         }
         Request::Close(id) => {
@@ -179,6 +184,7 @@ fn new_receiver(context: &Context, id: u32, queue: Rc<str>, kind: ReceiverKind) 
         empty_at: Cell::new(None),
         start_timeout: RefCell::default(),
         has_advised: Cell::new(false),
+        may_announce: Cell::new(false),
     };
     if let ReceiverKind::Reader(options) = &receiver.kind {
         let name = receiver.queue.strip_prefix(&format!("{}:", options.prefix));

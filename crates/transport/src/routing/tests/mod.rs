@@ -3,7 +3,7 @@
 mod open_calls;
 mod redelivery;
 mod simulation;
-mod survey;
+mod unread;
 
 use std::time::Duration;
 

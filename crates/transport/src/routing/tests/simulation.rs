@@ -34,6 +34,7 @@ pub(super) struct Redis {
     pub(super) shows_progress: bool,
     /// How many messages its consumers take in a step.
     pub(super) pops: usize,
+    pub(super) polls: usize,
     /// `None` counts as idle.
     pub(super) drain_state: Option<DrainState>,
 }
@@ -342,6 +343,7 @@ impl World {
                 Outcome::Written(length)
             }
             (Ok(Action::Poll(_, poll)), _) => {
+                broker.polls += 1;
                 let list = broker.list.iter().map(Option::as_ref);
                 let list =
                     Vec::from_iter(list.filter(|entry| {
@@ -365,11 +367,12 @@ impl World {
                         .filter(|_| !broker.forbids_scripts)
                         .map(position)
                         .collect(),
-                    next_due: poll.asks_next_due.then(|| {
+                    next_due: poll.first_score.map(|first| {
                         broker
                             .delayed
                             .iter()
                             .map(|message| score(message))
+                            .filter(|score| *score >= first)
                             .min()
                             .unwrap_or(u64::MAX)
                     }),

@@ -158,8 +158,13 @@ fn may_be_resent(
             true => due_at.max(earlier.at + POLL_TIME + Config::default().down_within),
             false => earlier.at,
         };
+        // A backlog that had stalled is polled slowly.
+        let poll_time = match earlier.at >= due_at + Config::default().stalled_after {
+            true => POLL_TIME + Config::default().slow_poll_interval,
+            false => POLL_TIME,
+        };
         // Without LPOS, a service that has requeued a call cannot see it leave a backlog. docs/acl.md says so.
-        let seems_waiting = missed_from + POLL_TIME > history.last_awake(job.sender, outage.from)
+        let seems_waiting = missed_from + poll_time > history.last_awake(job.sender, outage.from)
             || (scenario.has_core_acl && job.is_in_backlog)
             || lost_sight_on(outage.broker);
         // Under core's ACL, a sender cannot search, and rewrites to the original broker. That's only harmless for a

@@ -16,6 +16,15 @@ const HEARTBEAT_INTERVAL: Duration = seconds(1);
 /// The heartbeat interval plus the default `aliveTimeoutCorrection`.
 const LAPSE_TIME: Duration = seconds(6);
 
+/// As in `lib/discovery/index.js`.
+const FIRST_ROUND: Duration = Duration::from_millis(1200);
+
+pub(super) async fn finish_first_round(process: Rc<Process>) {
+    sleep(FIRST_ROUND).await;
+    process.unblocked().await;
+    process.transport().command(Command::DiscoveryFinished);
+}
+
 /// Reports changes in one broker's presence to one process.
 pub(super) async fn follow(process: Rc<Process>, broker: Rc<Server>) {
     let world = &process.world;

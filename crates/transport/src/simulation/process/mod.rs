@@ -344,7 +344,7 @@ impl Process {
         }
         match scenario.bug {
             Some(Bug::ResendsAfter(time)) => settings.routing.resend_after = time,
-            Some(Bug::NeverSurveys) => settings.routing.stalled_after = seconds(3600),
+            Some(Bug::IgnoresStalls) => settings.routing.stalled_after = seconds(3600),
             Some(Bug::NeverSearches) => settings.routing.search_ahead = seconds(3600),
             Some(Bug::MovesLaggingChannels) => settings.routing.slow_after = ms(10),
             _ => {}
@@ -358,8 +358,10 @@ impl Process {
         for broker in &self.world.brokers {
             self.spawn(discovery::follow(Rc::clone(self), Rc::clone(broker)));
         }
+        self.spawn(discovery::finish_first_round(Rc::clone(self)));
         let reader = |concurrency| {
             ReceiverKind::Reader(QueueOptions {
+                sender: SENDER,
                 prefix: "imq".into(),
                 lease_ttl: scenario.has_leases.then_some(scenario.lease_ttl),
                 concurrency,

@@ -20,7 +20,7 @@ use crate::connection::{args, command, even_if_full};
 use crate::leases::SCRIPTS;
 use crate::resp::{Parser, Reply};
 use crate::scripts::{
-    FIND_STRANDED, FORCE_REPLIES, LEASE_MORE, MOVE_DUE, POP_MORE, POSITIONS, PUSH_FRONT,
+    FIND_STRANDED, FORCE_REPLIES, LEASE_MORE, MOVE_DUE, NEXT_DUE, POP_MORE, POSITIONS, PUSH_FRONT,
     REMOVE_STRANDED,
 };
 use crate::simulation::history::History;
@@ -248,6 +248,7 @@ fn random_command(random: &mut Rng) -> Cmd {
         18 => command("ZREMRANGEBYSCORE", (set, small, other_small)),
         19 => even_if_full("q", &command("LMOVE", (list, lease, end, other_end))),
         20 => FORCE_REPLIES.eval((list, "q:never-written"), (packet, other_packet)),
+        21 if random.bool() => NEXT_DUE.eval("q:delayed", small),
         21 => MOVE_DUE.eval(("q:delayed", list), small),
         22 => POP_MORE.eval((list, "q:never-written"), (count, 9)),
         30 => FIND_STRANDED.eval((list, "q:never-written"), (packet, other_packet)),

@@ -30,7 +30,7 @@ use self::lua::Scripts;
 use super::history::History;
 use super::pausable::Pausable;
 use super::scenario::{Cut, Host};
-use super::{Time, ms, now};
+use super::{ms, now};
 use crate::connection::args;
 use crate::resp::{Parser, Reply};
 use crate::scripts::{POSITIONS, REMOVE_STRANDED};
@@ -49,8 +49,6 @@ type ClientId = i64;
 
 struct Client {
     name: String,
-    connected_at: Time,
-    active_at: Time,
     channel: Option<Bytes>,
     /// Its commands still run, but no reply arrives.
     is_muted: bool,
@@ -161,13 +159,15 @@ impl Server {
             .members(|key| key.ends_with(b":delayed"))
     }
 
-    /// The reply to `CLIENT LIST`. Like Redis, it subtracts times that were rounded to seconds.
-    pub(super) fn client_list(&self) -> String {
-        let line = |(id, client): (&ClientId, &Client)| {
-            let [age, idle] = [client.connected_at, client.active_at]
-                .map(|time| now().as_secs().saturating_sub(time.as_secs()));
-            format!("id={id} name={} age={age} idle={idle}\n", client.name)
-        };
+    pub(super) fn has_key(&self, key: &str) -> bool {
+        let request = ["EXISTS", key].map(|word| Bytes::copy_from_slice(word.as_bytes()));
+        let mut database = self.database.borrow_mut();
+        database.now = now();
+        database.execute(&request) == Reply::Integer(1)
+    }
+
+    fn client_list(&self) -> String {
+        let line = |(id, client): (&ClientId, &Client)| format!("id={id} name={}\n", client.name);
         self.clients.borrow().iter().map(line).collect()
     }
 
@@ -207,8 +207,6 @@ impl Server {
             id,
             Client {
                 name: String::new(),
-                connected_at: now(),
-                active_at: now(),
                 channel: None,
                 is_muted: false,
                 is_ignored: false,
@@ -307,9 +305,6 @@ impl Server {
     /// Returns `None` if the command blocks. Its reply is then pushed.
     fn execute(&self, client: ClientId, request: &[Bytes]) -> Option<Reply> {
         self.database.borrow_mut().now = now();
-        if let Some(client) = self.clients.borrow_mut().get_mut(&client) {
-            client.active_at = now();
-        }
         let mut reply = Some(self.reply_to(client, request));
         if matches!(&request[0][..], b"BRPOP" | b"BLMOVE") && reply == Some(Reply::Nil) {
             self.blocked

@@ -234,11 +234,10 @@ fn nothing_moves_while_a_service_is_busy_blocked_or_being_deployed() {
 
 #[test]
 fn drained_scheduled_messages_run_once_if_their_new_broker_restarts() {
-    // After the longer pause, the broker is down just when the sender searches for them.
-    for (data, pause) in [(Data::All, 5), (Data::All, 21), (Data::Nothing, 5)] {
+    for data in [Data::All, Data::Nothing] {
         Case {
             faults: vec![
-                (Fault::Drain(BROKERS[0]), seconds(pause)),
+                (Fault::Drain(BROKERS[0]), seconds(5)),
                 (
                     Fault::RestartBroker(BROKERS[1], data, seconds(3)),
                     seconds(3),

@@ -100,6 +100,7 @@ pub(crate) async fn read(
         has_leases: options.lease_ttl.is_some(),
         watches_length: options.watches_length,
         allows_rpop: true,
+        allows_due_script: true,
         arrived_batch: None,
         length_before_pop: None,
         next_due: u64::MAX,
@@ -141,8 +142,9 @@ struct Reader {
     pacing: Pacing,
     has_leases: bool,
     watches_length: bool,
-    /// Becomes false when the ACL refuses the command.
+    /// These become false when the ACL refuses the command.
     allows_rpop: bool,
+    allows_due_script: bool,
     /// On a reply queue with leases: the key that the next read has to delete.
     arrived_batch: Option<ArrivedBatch>,
     /// With `watches_length`: the length of the queue when the pending pop reached Redis.
@@ -325,23 +327,32 @@ impl Reader {
     /// Moves the due delayed messages into the queue, or asks when the next one is due.
     async fn move_due(&mut self) -> io::Result<()> {
         let queue = Rc::clone(&self.deliverer.receiver.queue);
+        let interval_ms = self.pacing.max_block_time().as_millis() as u64;
         let reply = if self.next_due <= unix_millis() {
-            match self.ask(&delay::move_due(&queue)).await? {
+            let reply = match self.ask(&delay::move_due(&queue)).await? {
                 refusal @ Reply::Error(_) => match self.ask(&delay::load_script()).await?.text() {
                     Some(hash) => self.ask(&delay::move_due_by_hash(&queue, hash)).await?,
                     None => refusal,
                 },
                 reply => reply,
+            };
+            self.next_due = delay::next_due(&reply).unwrap_or(u64::MAX);
+            // Another process got there first. Step back, or every reader would run the script for every message.
+            if delay::has_moved_none(&reply) {
+                self.next_due = self.next_due.max(unix_millis() + interval_ms);
             }
+            reply
         } else if self.due_check_at <= Instant::now() {
             // Look two intervals ahead, since the next check may be late by one blocking pop.
-            let horizon = unix_millis() + 2 * self.pacing.max_block_time().as_millis() as u64;
-            self.ask(&delay::ask_next_due(&queue, Some(horizon)))
-                .await?
+            let latest = (unix_millis() + 2 * interval_ms).min(self.next_due - 1);
+            let reply = self.ask_next_due(&queue, latest).await?;
+            self.next_due = self
+                .next_due
+                .min(delay::next_due(&reply).unwrap_or(u64::MAX));
+            reply
         } else {
             return Ok(());
         };
-        self.next_due = delay::next_due(&reply).unwrap_or(u64::MAX);
         self.due_check_at = Instant::now() + self.pacing.max_block_time();
         if let Some(error) = reply.error() {
             self.report(
@@ -351,6 +362,18 @@ impl Reader {
             );
         }
         Ok(())
+    }
+
+    async fn ask_next_due(&mut self, queue: &str, latest: u64) -> io::Result<Reply> {
+        // Reply queues are many and normally have no delayed messages, so they use the cheaper plain command.
+        if self.allows_due_script && !self.deliverer.receiver.is_reply_queue {
+            let reply = self.ask(&delay::ask_next_due(queue, latest)).await?;
+            self.allows_due_script = !reply.is_forbidden();
+            if self.allows_due_script {
+                return Ok(reply);
+            }
+        }
+        self.ask(&delay::first_between(queue, "-inf", latest)).await
     }
 
     /// Pops a batch into `taken`. With `slots`, the pop does not block, and gives up the slots if the broker is slow.

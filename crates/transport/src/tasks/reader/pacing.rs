@@ -27,6 +27,9 @@ const BURST_BLOCK_TIME: Duration = Duration::from_millis(50);
 /// To Redis, 0 means forever, and old versions round down.
 pub(super) const SHORTEST_BLOCK_TIME: Duration = Duration::from_millis(2);
 
+/// A full Redis rejects blocking pops with leases, so an empty queue is polled instead, starting at this interval.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 /// How long a pop may hold its slots, so that a slow broker can't keep them from the others.
 const SLOT_HOLD_TIME: Duration = Duration::from_millis(50);
 /// How long a message whose pop lost its slots waits for a new one. If it gets none, the next pop may hold its slots
@@ -54,6 +57,7 @@ pub(super) struct Pacing {
     /// How many batches in a row had a single message.
     lone_reads: usize,
     last_batch: Option<BatchReport>,
+    poll_interval: Duration,
 }
 
 impl Pacing {
@@ -65,6 +69,7 @@ impl Pacing {
             count: 1,
             lone_reads: 0,
             last_batch: None,
+            poll_interval: MIN_POLL_INTERVAL,
         }
     }
 
@@ -100,6 +105,14 @@ impl Pacing {
         until_next_due.clamp(SHORTEST_BLOCK_TIME, longest)
     }
 
+    /// How long to wait after finding no message on a full Redis. The time doubles until a message arrives, or a few
+    /// hundred idle readers would saturate the broker.
+    pub(super) fn next_poll_interval(&mut self) -> Duration {
+        let interval = self.poll_interval;
+        self.poll_interval = BLOCK_TIME.min(2 * interval);
+        interval
+    }
+
     pub(super) fn on_empty_read(&mut self) {
         self.count = 1;
         self.last_batch = None;
@@ -107,6 +120,7 @@ impl Pacing {
 
     pub(super) fn on_batch(&mut self, batch: BatchReport) {
         self.last_batch = Some(batch);
+        self.poll_interval = MIN_POLL_INTERVAL;
         self.lone_reads = if batch.count == 1 {
             self.lone_reads + 1
         } else {

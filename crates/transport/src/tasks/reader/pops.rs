@@ -22,10 +22,6 @@ use crate::scripts::{LEASE_MORE, POP_MORE};
 use crate::system::unix_millis;
 use crate::tasks::delivery::Taken;
 
-/// How often an empty queue is polled while Redis is out of memory, and refuses a blocking pop. The interval is added
-/// to the latency of a message.
-const FULL_REDIS_POLL_INTERVAL: Duration = Duration::from_millis(50);
-
 /// The most messages in one batch while Redis is out of memory. Those pops have no limit of bytes, and a full Redis
 /// has no room for many large replies.
 const MAX_POPS_IF_FULL: usize = 2;
@@ -196,7 +192,8 @@ impl Reader {
             }
             replies.resize(keys.len(), Reply::Nil);
             if replies[0] == Reply::Nil {
-                sleep(block_time.min(FULL_REDIS_POLL_INTERVAL)).await;
+                let pause = block_time.min(self.pacing.next_poll_interval());
+                self.unless_ended(sleep(pause)).await.ok();
             }
         }
         Ok(is_prepared)

@@ -25,8 +25,9 @@ use crate::routing::Message;
 use crate::system::unix_millis;
 use crate::tasks::delivery::Taken;
 
-/// While the event loop has not taken this many bytes of replies, further replies wait in Redis.
-const MAX_UNTAKEN_BYTES: usize = 4_000_000;
+/// While the event loop has not taken this many bytes of replies, further replies wait in Redis. That
+/// makes it the most that one turn can handle, so it has room for several large replies.
+const MAX_UNTAKEN_BYTES: usize = 32_000_000;
 
 /// The key of a batch of replies that has arrived. If the value is dropped before a read has deleted the key, the lease
 /// table deletes the key.

@@ -1,0 +1,109 @@
+//! Finding brokers that nobody reads, and what it costs to watch a backlog.
+
+use super::OUTBOX;
+use super::simulation::World;
+use crate::routing::{BrokerId, Presence, Readers, StateInput};
+
+const NONE: [BrokerId; 0] = [];
+
+/// A fleet of three, with messages that no consumer takes.
+fn stalled_world() -> World {
+    let mut world = World::new(3, OUTBOX);
+    world.brokers.iter_mut().for_each(|broker| broker.pops = 0);
+    world.load(30);
+    world.run(2000);
+    world
+}
+
+fn look_up(world: &mut World, present_on: &[BrokerId], missing_on: &[BrokerId]) -> Vec<BrokerId> {
+    let readers = Readers {
+        present_on: present_on.into(),
+        missing_on: missing_on.into(),
+    };
+    let lookup = [("Work".into(), readers)].into();
+    world.route(|router, _| router.on_readers(lookup));
+    let brokers = world.router.brokers.iter();
+    let unread = brokers.filter(|broker| !broker.unread_queues.is_empty());
+    unread.map(|broker| broker.id).collect()
+}
+
+fn polls_during(world: &mut World, time: u64) -> usize {
+    let before = world.brokers[0].polls;
+    world.run(time);
+    world.brokers[0].polls - before
+}
+
+#[test]
+fn a_broker_is_unread_after_two_lookups_and_until_a_reader_appears() {
+    let mut world = stalled_world();
+    assert_eq!(look_up(&mut world, &[0, 1], &[2]), NONE);
+    assert_eq!(look_up(&mut world, &[0, 1], &[2]), [2]);
+    assert_eq!(world.load(100)[2], 0);
+    assert_eq!(look_up(&mut world, &[0, 1, 2], &[]), NONE);
+}
+
+#[test]
+fn a_service_that_starts_or_stops_during_a_lookup_makes_no_broker_unread() {
+    let mut world = stalled_world();
+    for _ in 0..2 {
+        assert_eq!(look_up(&mut world, &[], &[0, 1, 2]), NONE);
+        assert_eq!(look_up(&mut world, &[0], &[1, 2]), NONE);
+        assert_eq!(look_up(&mut world, &[0, 1, 2], &[]), NONE);
+        assert_eq!(look_up(&mut world, &[0], &[1, 2]), NONE);
+    }
+}
+
+#[test]
+fn a_broker_that_does_not_answer_a_lookup_changes_nothing() {
+    let mut world = stalled_world();
+    for _ in 0..2 {
+        look_up(&mut world, &[0], &[2]);
+    }
+    assert_eq!(look_up(&mut world, &[0], &[2]), [2]);
+    assert_eq!(look_up(&mut world, &[], &[2]), [2]);
+    assert_eq!(look_up(&mut world, &[], &[]), [2]);
+    assert_eq!(look_up(&mut world, &[], &[0, 1, 2]), NONE);
+}
+
+#[test]
+fn a_stalled_backlog_is_polled_slowly_until_it_moves() {
+    let mut world = stalled_world();
+    assert_eq!(polls_during(&mut world, 40_000), 10);
+
+    world.consume(0, 1);
+    world.run(4000);
+    assert!(polls_during(&mut world, 1000) >= 3);
+}
+
+#[test]
+fn a_stalled_backlog_is_polled_at_once_when_its_broker_leaves() {
+    let mut world = stalled_world();
+    let before = world.router.outbox_stats().messages;
+    world.consume(0, usize::MAX);
+    world.tell(0, StateInput::Source(Presence::Down));
+    world.run(500);
+    assert_eq!(world.router.outbox_stats().messages, before - 2);
+}
+
+#[test]
+fn scheduled_jobs_are_polled_slowly_until_they_are_due() {
+    let mut world = World::new(1, OUTBOX);
+    world.send_many(1, Some(41_000));
+    assert_eq!(polls_during(&mut world, 40_500), 10);
+    world.run(1000);
+    assert_eq!(world.router.outbox_stats().messages, 0);
+}
+
+#[test]
+fn a_sender_polls_less_often_the_more_senders_share_a_long_queue() {
+    let polls = |own: usize| {
+        let mut world = World::new(1, OUTBOX);
+        world.brokers[0].pops = 1;
+        world.others_send(0, 10_000);
+        world.send_many(own, None);
+        world.others_send(0, 2000);
+        polls_during(&mut world, 10_000)
+    };
+    assert!(polls(2000) >= 35, "{}", polls(2000));
+    assert!(polls(12) <= 6, "{}", polls(12));
+}
