@@ -156,7 +156,7 @@ describe('a Redis that allows all that the transport needs', () => {
         ['no dangerous commands', without('-@dangerous'), BOTH, /INFO/],
         ['no SCRIPT', removed('SCRIPT', 'EVALSHA'), ['stockCommand']],
         ['no EVAL', without('-eval'), ['optionalCommand']],
-        ['no PSUBSCRIBE, SET and SETNX', without('-psubscribe -set -setnx'), ['stockCommand']],
+        ['no PSUBSCRIBE, SET and SETNX', without('-psubscribe -set -setnx'), BOTH],
         ['no PING', removed('PING'), []],
         ['no SCAN, LLEN and EXISTS', without('-scan -llen -exists'), BOTH, /SCAN/],
         [
@@ -187,6 +187,18 @@ describe('a Redis that allows all that the transport needs', () => {
             first: { message: 'refuses LPOS, LREM (to move messages off an unread broker)' },
         });
     });
+
+    scenario(
+        'should say that atLeastOnce needs SET to move messages, but not CLIENT',
+        async world => {
+            const redis = await startRedis(world, without('-set -client'));
+            const { first } = await doctor(redis, '--at-least-once');
+
+            expect(first.message).toBe(
+                'refuses CLIENT SETNAME, CLIENT LIST (for cleanup); SET (to move messages off an unread broker)',
+            );
+        },
+    );
 
     scenario('should not miss a consumer whose connection cannot have a name', async world => {
         const redis = await startRedis(world, without('-client|setname'));

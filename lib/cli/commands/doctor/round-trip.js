@@ -24,6 +24,8 @@ const { error, warning } = require('../../fleet/problems.js');
  * @property {Connection} subscriber
  * @property {string} key - the key of a queue that only this test uses
  * @property {import('../../options.js').Settings} settings
+ * @property {Set<string>} [channels] - the kinds of connections that the broker has, if CLIENT LIST
+ *     is allowed
  * @property {string} [version] - the version of Redis, if INFO is allowed
  */
 
@@ -84,7 +86,7 @@ async function* event({ execute, key, subscriber }) {
  *
  * @type {Test}
  */
-async function* leasedMessage({ execute, key, settings, version }) {
+async function* leasedMessage({ channels, execute, key, settings, version }) {
     const lease = `${key}:lease`;
 
     try {
@@ -102,9 +104,8 @@ async function* leasedMessage({ execute, key, settings, version }) {
         if (!fault.isReply) {
             throw fault;
         }
-        const clients = await execute('CLIENT LIST').catch(ifRefused(''));
-        const report =
-            settings.atLeastOnce || /:(leases|writer\+outbox):pid:/.test(clients) ? error : warning;
+        const isUsed = channels?.has('leases') || channels?.has('writer+outbox');
+        const report = settings.atLeastOnce || isUsed ? error : warning;
 
         if (fault.isUnknownCommand && version && isOlder(version, OLDEST_FOR_LEASES)) {
             const needed = `leases need ${OLDEST_FOR_LEASES} or newer`;
@@ -123,20 +124,21 @@ async function* leasedMessage({ execute, key, settings, version }) {
  *
  * @type {Test}
  */
-async function* optionalCommands({ execute, key, settings }) {
+async function* optionalCommands({ channels, execute, key, settings }) {
     /** @type {[use: string, ...commands: Command[]][]} */
     const uses = [
         ['for batching and counting crashes', ['EVAL', 'return 1', 0]],
         ['for queueLength() and atLeastOnce', ['LLEN', key], ['EXISTS', key]],
-        ['for cleanup', ['CLIENT SETNAME', `${key}:writer`], ['CLIENT LIST'], ['SCAN', 0]],
+        ['for cleanup', ['CLIENT SETNAME', `${key}:writer`], ...clientList(channels), ['SCAN', 0]],
     ];
     const lacks = [];
-    const clients = await execute('CLIENT LIST').catch(ifRefused(''));
 
-    if (settings.atLeastOnce || clients.includes(':writer+outbox:pid:')) {
+    if (settings.atLeastOnce || channels?.has('writer+outbox')) {
         uses.push([
             'to move messages off an unread broker',
-            ['CLIENT LIST'],
+            ['SET', `${key}:reader-presence`, '', 'PX', TTL_MS],
+            ['EXISTS', `${key}:reader-presence`],
+            ['EVAL', 'return 1', 0],
             ['LPOS', key, key],
             ['LREM', key, 1, key],
         ]);
@@ -156,7 +158,7 @@ async function* optionalCommands({ execute, key, settings }) {
  *
  * @type {Test}
  */
-async function* stockService({ execute, key, settings, subscriber }) {
+async function* stockService({ channels, execute, key, settings, subscriber }) {
     // The timer must not end in ":ttl", or the watcher of a service would look for our message.
     const [lock, timer] = [`${key}:lock`, `${key}:timer`];
     const patterns = ['__keyevent@0__:expired', `${settings.prefix}:delayed:*`];
@@ -176,7 +178,7 @@ async function* stockService({ execute, key, settings, subscriber }) {
         refusedAmong(execute, [
             ['SETNX', lock, ''],
             ['CLIENT SETNAME', `${key}:writer`],
-            ['CLIENT LIST'],
+            ...clientList(channels),
             ['SCRIPT LOAD', MOVE_DUE],
             ['SCRIPT EXISTS', '0'.repeat(40)],
         ]),
@@ -186,6 +188,15 @@ async function* stockService({ execute, key, settings, subscriber }) {
     if (refused.length > 0) {
         yield warning('stockCommand', `refuses ${refused.join(', ')}, which stock services need`);
     }
+}
+
+/**
+ * Tries CLIENT LIST only if the poll got no list, since a large broker's reply is megabytes long.
+ *
+ * @returns {Command[]}
+ */
+function clientList(/** @type {Probe['channels']} */ channels) {
+    return channels ? [] : [['CLIENT LIST']];
 }
 
 /** Sends all commands at once, and resolves with the names of the refused commands. */
@@ -287,7 +298,14 @@ async function* roundTrip(test, { endpoint, evicts, reading }, settings) {
         subscriber = await Connection.open(endpoint, settings.access);
         // The option `cleanup` of core deletes keys that no connection is named after.
         await writer.execute('CLIENT SETNAME', `${key}:writer`).catch(ifRefused(''));
-        const probe = { execute: writer.execute, key, settings, subscriber, version };
+        const probe = {
+            channels: reading.channels,
+            execute: writer.execute,
+            key,
+            settings,
+            subscriber,
+            version,
+        };
 
         for await (const outcome of test(probe)) {
             const isLoss = typeof outcome !== 'string' && outcome.code === 'notDelivered';
@@ -299,7 +317,9 @@ async function* roundTrip(test, { endpoint, evicts, reading }, settings) {
         yield error(code, text);
     } finally {
         // One command for each key, since Redis in cluster mode may refuse several keys.
-        const keys = ['', ':delayed', ':lease', ':lock'].map(suffix => key + suffix);
+        const keys = ['', ':delayed', ':lease', ':lock', ':reader-presence'].map(
+            suffix => key + suffix,
+        );
 
         await Promise.allSettled(keys.map(testKey => writer?.execute('DEL', testKey)));
         writer?.close();
