@@ -1,0 +1,35 @@
+'use strict';
+
+// Looks inside a broker. All of this uses the Unix socket, which no fault cuts.
+
+/** Reads a number from INFO, such as `connected_clients`, or the calls of `cmdstat_publish`. */
+async function readInfo(broker, field) {
+    const info = await broker.process.call('INFO', 'everything');
+
+    return Number(new RegExp(`^${field}:(?:calls=)?(\\d+)`, 'm').exec(info)?.[1] ?? 0);
+}
+
+/** Each transport has one writer, so this is also the number of connected transports. */
+async function countWriters(broker) {
+    return (await broker.process.call('CLIENT', 'LIST')).split(':writer+outbox:').length - 1;
+}
+
+/** The number of waiting and scheduled messages in a queue. */
+async function countBacklog(broker, queue) {
+    const waiting = await broker.process.call('LLEN', `imq:${queue}`);
+
+    return waiting + (await broker.process.call('ZCARD', `imq:${queue}:delayed`));
+}
+
+/** The ids of the calls and jobs that a service has leased. */
+async function findLeased(broker, service) {
+    const keys = await broker.process.call('KEYS', `imq:${service}*:worker:*`);
+    const leases = await Promise.all(keys.map(key => broker.process.call('LRANGE', key, 0, -1)));
+
+    return leases
+        .flat()
+        .map(packet => JSON.parse(packet).message)
+        .map(message => (message.args?.[0] ?? message).id);
+}
+
+module.exports = { countBacklog, countWriters, findLeased, readInfo };

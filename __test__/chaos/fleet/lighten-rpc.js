@@ -1,0 +1,19 @@
+'use strict';
+
+const childProcess = require('node:child_process');
+
+/** Skips the two things that take most of a pod's startup with rpc 1.x. Call it before loading rpc. */
+function lightenRpc() {
+    const { execSync } = childProcess;
+    let machineId;
+
+    // Each client runs a shell command to get the machine's ID.
+    childProcess.execSync = (command, options) =>
+        command.includes('machine-id')
+            ? (machineId ??= execSync(command))
+            : execSync(command, options);
+    // rpc loads the TypeScript compiler, but only uses it to generate clients.
+    require.cache[require.resolve('typescript')] = { exports: {}, loaded: true };
+}
+
+exports.lightenRpc = lightenRpc;
