@@ -9,9 +9,14 @@ const { now } = require('../util/time.js');
 /** A batch is assumed to take at least this long, so that noise can't raise an idle loop's quota. */
 const MIN_BATCH_MS = 2;
 /** Cheap callbacks may be followed by expensive ones, so the quota only grows by this factor per turn. */
-const MAX_GROWTH = 4;
-/** Once the backlog is gone, each turn keeps this share of the quota. */
-const DECAY = 0.9;
+const MAX_GROWTH = 3;
+/** A backlog may take this many times as long as the rest of the turn. */
+const TIME_RATIO = 3;
+/**
+ * Work that a callback puts off, such as after awaiting a timer, looks like the rest of the turn.
+ * To keep a burst from raising its own quota that way, our estimate only rises by this factor per turn.
+ */
+const MAX_ESTIMATE_GROWTH = 1.1;
 
 /** The measured time of all transports in this thread, so that none counts another's as the user's work. */
 let totalCallbackMs = 0;
@@ -21,11 +26,13 @@ let totalCallbackMs = 0;
  *
  * One batch per turn keeps a burst from stalling timers and sockets. But if other work makes each
  * turn long, one batch per turn is a very low rate, and the process would fall behind for good. So
- * while there's a backlog, our callbacks get as much time as the rest of the event loop takes.
+ * while there's a backlog, the quota grows with the time that the rest of the event loop takes.
  */
 class TurnQuota {
-    /** How many batches recent turns have needed. */
-    #usual = 1;
+    /** How long a turn would take without our callbacks. */
+    #otherWorkMs = 0;
+    /** For how many turns in a row we've handled just one batch. */
+    #smallTurns = 0;
     /**
      * The last turn, if it left a backlog.
      *
@@ -44,12 +51,13 @@ class TurnQuota {
         const startedAt = now();
         const limit = this.#limit(startedAt);
         let batches = 0;
-        let hasMore = true;
+        let hasMore;
 
-        for (; hasMore && batches < limit; batches += 1) {
+        do {
             hasMore = handleBatch();
-        }
-        this.#usual = Math.max(batches, DECAY * this.#usual);
+            batches += 1;
+        } while (hasMore && batches < limit && now() - startedAt < TIME_RATIO * this.#otherWorkMs);
+        this.#smallTurns = hasMore && batches > 1 ? 0 : this.#smallTurns + 1;
         this.#behind = undefined;
         if (hasMore) {
             this.#measure(batches, startedAt, scheduleRest);
@@ -61,11 +69,17 @@ class TurnQuota {
 
     #limit(/** @type {number} */ time) {
         if (!this.#behind) {
-            return Math.round(this.#usual);
+            return 1;
         }
         const { batches, callbackMs, startedAt, totalBefore } = this.#behind;
-        const otherWorkMs = time - startedAt - (totalCallbackMs - totalBefore);
-        const affordable = Math.floor(otherWorkMs / Math.max(callbackMs / batches, MIN_BATCH_MS));
+        const unexplainedMs = time - startedAt - (totalCallbackMs - totalBefore);
+        const ceiling = this.#smallTurns > 1 ? Infinity : MAX_ESTIMATE_GROWTH * this.#otherWorkMs;
+
+        this.#otherWorkMs = Math.min(unexplainedMs, ceiling);
+        const batchMs = (callbackMs + unexplainedMs - this.#otherWorkMs) / batches;
+        const affordable = Math.floor(
+            (TIME_RATIO * this.#otherWorkMs) / Math.max(batchMs, MIN_BATCH_MS),
+        );
 
         return Math.max(1, Math.min(affordable, MAX_GROWTH * batches));
     }

@@ -23,6 +23,12 @@ function saturate(world, work = () => {}) {
     return loop;
 }
 
+function publishAll(broker, events) {
+    const script = 'for _, event in ipairs(ARGV) do redis.call("PUBLISH", "imq:News", event) end';
+
+    return broker.call('EVAL', script, 0, ...events.map(event => JSON.stringify(event)));
+}
+
 /** Checks that the traffic is done within a few turns of being sent. */
 async function expectToKeepUp(world, startTraffic) {
     const pending = [];
@@ -64,8 +70,6 @@ exports['busy process: keeps up with 300 replies per turn'] = scenario(async wor
 exports['busy process: keeps up with 500 incoming events per turn'] = scenario(
     async (world, broker) => {
         const waiting = new Map();
-        const script =
-            'for _, event in ipairs(ARGV) do redis.call("PUBLISH", "imq:News", event) end';
         const arrival = ({ number }) => new Promise(resolve => waiting.set(number, resolve));
 
         await (
@@ -74,7 +78,7 @@ exports['busy process: keeps up with 500 incoming events per turn'] = scenario(
         await expectToKeepUp(world, () => {
             const events = times(500, () => world.message());
 
-            broker.call('EVAL', script, 0, ...events.map(event => JSON.stringify(event)));
+            publishAll(broker, events);
             return events.map(arrival);
         });
     },
@@ -98,20 +102,64 @@ exports['busy process: takes several 5 MB replies per turn'] = scenario(
     { brokers: 1 },
 );
 
-exports['busy process: incoming events do not slow down its jobs'] = scenario(
+exports['busy process: keeps up with events whose handlers take most of its time'] = scenario(
     async (world, broker) => {
-        const queue = await world.queue();
+        let longestWaitMs = 0;
 
-        await queue.subscribe('News', () => {});
-        // A slow handler keeps the batches at one job, so the best possible rate is one job per turn.
-        queue.on('message', () => block(10));
-        world.process(`setInterval(() => queue.publish({}, 'News'), 10);`, {});
-        await world.expect('events', () => world.count(broker, 'publish'));
-        await world.push(broker, 20);
+        await (
+            await world.queue()
+        ).subscribe('News', event => {
+            longestWaitMs = Math.max(longestWaitMs, performance.now() - event.at);
+            block(1);
+            world.receive(event);
+        });
+        const startedAt = performance.now();
+        // Each turn publishes what would have arrived by now at 500 events per second.
+        const loop = saturate(world, () => {
+            const at = performance.now();
+            const count = Math.floor((at - startedAt) / 2) - world.sent;
+
+            publishAll(
+                broker,
+                times(count, () => ({ ...world.message(), at })),
+            );
+        });
+
+        await world.expect('6,000 events', () => world.sent >= 6000, 30_000);
+        loop.stop();
+        await world.expect('all events', () => world.lost === 0);
+        world.check(`a wait of under 2.5 s, not ${longestWaitMs} ms`, longestWaitMs < 2500);
+    },
+    { brokers: 1 },
+);
+
+exports['busy process: a burst after a busy spell does not stall its timers'] = scenario(
+    async (world, broker) => {
+        let inThisTurn = 0;
+        const timer = setInterval(() => (inThisTurn = 0), 1);
+
+        world.defer(() => clearInterval(timer));
+        await (
+            await world.queue()
+        ).subscribe('News', event => {
+            if (event.isSlow) {
+                block(1);
+                world.check('at most 400 slow events per turn', ++inThisTurn <= 400);
+            }
+            world.receive(event);
+        });
         const loop = saturate(world);
 
-        await world.expect('all jobs', () => world.lost === 0, 30_000);
-        world.check(`at most 32 turns, not ${loop.turns}`, loop.turns <= 32);
+        await publishAll(
+            broker,
+            times(5000, () => world.message()),
+        );
+        await world.expect('the quick events', () => world.lost === 0);
+        loop.stop();
+        await publishAll(
+            broker,
+            times(2000, () => ({ ...world.message(), isSlow: true })),
+        );
     },
     { brokers: 1 },
 );
