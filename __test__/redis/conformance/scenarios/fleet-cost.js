@@ -154,3 +154,31 @@ exports['fleet cost: a large scheduled job is not downloaded by other processes'
     },
     AT_LEAST_ONCE,
 );
+
+exports["fleet cost: an exited sender's scheduled jobs are on time among those of a running one"] =
+    scenario(
+        async (world, broker) => {
+            const [sender] = await startProcesses(world, 1, 'Sender');
+            const [worker] = await startProcesses(world, 1, 'Work');
+            const firstAt = Date.now() + 2500;
+            const delays = [];
+
+            worker.on('message', ({ dueAt }) => dueAt && delays.push(Date.now() - dueAt));
+            for (let job = 0; job < 20; job += 1) {
+                const dueAt = firstAt + 400 * job;
+                const packet = {
+                    from: 'Exited',
+                    id: `id-${job}`,
+                    message: { ...world.message(), dueAt },
+                };
+
+                await broker.call('ZADD', 'imq:Work:delayed', dueAt, JSON.stringify(packet));
+                await world.send(sender, dueAt - 100 - Date.now());
+            }
+            await world.expect('all jobs', () => world.lost === 0, 20_000);
+            const median = delays.sort((a, b) => a - b)[10];
+
+            world.check(`a median delay of under 150 ms, not ${median}`, median < 150);
+        },
+        { brokers: 1 },
+    );

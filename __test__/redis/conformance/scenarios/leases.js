@@ -10,7 +10,6 @@ const {
     CORE_ACL,
     SAFE,
     crashCounts,
-    keys,
     lastingKeys,
     leases,
     scenario,

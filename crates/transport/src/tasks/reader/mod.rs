@@ -104,6 +104,7 @@ pub(crate) async fn read(
         arrived_batch: None,
         length_before_pop: None,
         next_due: u64::MAX,
+        due_backoff_ms: 0,
         due_check_at: Instant::now(),
     };
     let mut reading = Box::pin(reader.run());
@@ -151,6 +152,8 @@ struct Reader {
     length_before_pop: Option<usize>,
     /// When the next delayed message is due, in ms since 1970.
     next_due: u64,
+    /// Doubles each time another process has moved the due messages before us.
+    due_backoff_ms: u64,
     due_check_at: Instant,
 }
 
@@ -337,10 +340,12 @@ impl Reader {
                 reply => reply,
             };
             self.next_due = delay::next_due(&reply).unwrap_or(u64::MAX);
-            // Another process got there first. Step back, or every reader would run the script for every message.
-            if delay::has_moved_none(&reply) {
-                self.next_due = self.next_due.max(unix_millis() + interval_ms);
-            }
+            // If another process got there first, step back, or every reader would run the script for every message.
+            self.due_backoff_ms = match delay::has_moved_none(&reply) {
+                true => (2 * self.due_backoff_ms + 10).min(interval_ms),
+                false => 0,
+            };
+            self.next_due = self.next_due.max(unix_millis() + self.due_backoff_ms);
             reply
         } else if self.due_check_at <= Instant::now() {
             // Look two intervals ahead, since the next check may be late by one blocking pop.
