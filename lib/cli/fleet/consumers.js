@@ -67,6 +67,7 @@ async function listClients(/** @type {import('./connection.js').Connection} */ {
     for (const [queue, consumers] of clients.consumers) {
         const other = latest.get(queue);
 
+        numberNamesakes(consumers);
         if (
             other?.length === consumers.length &&
             other.every((one, index) => isSame(one, consumers[index]))
@@ -76,6 +77,22 @@ async function listClients(/** @type {import('./connection.js').Connection} */ {
     }
     latest = clients.consumers;
     return clients;
+}
+
+/**
+ * Containers can have the same pid and hostname, so a repeated owner gets a number. Sorting by
+ * delivery mode first gives it the same number on every broker.
+ */
+function numberNamesakes(/** @type {Consumer[]} */ consumers) {
+    const counts = new Map();
+
+    consumers.sort((a, b) => Number(b.isAtLeastOnce) - Number(a.isAtLeastOnce));
+    for (const consumer of consumers) {
+        const count = (counts.get(consumer.owner) ?? 0) + 1;
+
+        counts.set(consumer.owner, count);
+        consumer.owner += count > 1 ? ` (${count})` : '';
+    }
 }
 
 /** @type {(a: Consumer, b: Consumer) => boolean} */

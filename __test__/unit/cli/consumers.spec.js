@@ -1,0 +1,33 @@
+'use strict';
+
+const { checkDeliveryModes } = require('../../../lib/cli/commands/doctor/delivery-modes.js');
+const { listClients } = require('../../../lib/cli/fleet/consumers.js');
+
+const OWNER = 'pid:1:host:app';
+
+/** Lists the consumers of `imq:Work` on a broker whose readers have last sent these commands. */
+async function listConsumers(...commands) {
+    const line = (role, command) =>
+        `id=1 name=imq:Work:${role}:${OWNER} age=9 idle=0 flags=b cmd=${command} user=default`;
+    const lines = [line('writer+outbox', 'ping'), ...commands.map(one => line('reader', one))];
+    const { consumers } = await listClients({ execute: async () => lines.join('\n') });
+
+    return consumers.get('imq:Work');
+}
+
+describe('two containers with the same pid and hostname', () => {
+    it('count as two consumers', async () => {
+        const consumers = await listConsumers('blmove', 'blmove');
+
+        expect(consumers.map(({ owner }) => owner)).toEqual([OWNER, `${OWNER} (2)`]);
+    });
+
+    it('are reported if only one uses atLeastOnce, whichever connected first', async () => {
+        const readers = [
+            ['imq:Work', await listConsumers('blmove', 'brpop')],
+            ['imq:Work', await listConsumers('brpop', 'blmove')],
+        ];
+
+        expect([...checkDeliveryModes(readers, false)]).toMatchObject([{ code: 'notAtLeastOnce' }]);
+    });
+});
