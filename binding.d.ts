@@ -236,6 +236,8 @@ export interface ReadOptions {
   concurrency?: number
   /** After this time, a handler loses its slot and its lease. */
   handlerTimeout: number
+  /** Whether a leased message runs again if its handler exceeds `handlerTimeout`. */
+  retriesAfterTimeout: boolean
   /** Whether each read also asks for the length of the queue. */
   watchesLength: boolean
   /** The pattern of the keys to clean up. It is set only with `cleanup`. */

@@ -8,7 +8,9 @@ const { after, now, sleep } = require('../util/time.js');
 
 /** A round of discovery lasts for the longest known heartbeat interval, within these bounds. */
 const MIN_ROUND_MS = 1000;
-const MAX_ROUND_MS = 5000;
+const MAX_ROUND_MS = 10_000;
+/** How long a round waits for the first DNS lookup. */
+const LOOKUP_WAIT_MS = 5000;
 /** Allows for opening the port, and for a heartbeat that is slightly late. */
 const ROUND_MARGIN_MS = 200;
 const SETTLE_POLL_MS = 10;
@@ -97,7 +99,7 @@ class Discovery {
 
     /** Whether the first round of discovery is over. Until then, we may know only part of the fleet. */
     get isSettled() {
-        const awaitsDns = this.#list?.awaitsFirstLookup && now() - this.#startedAt < MAX_ROUND_MS;
+        const awaitsDns = this.#list?.awaitsFirstLookup && now() - this.#startedAt < LOOKUP_WAIT_MS;
 
         return this.#hasHeardAll && !awaitsDns;
     }
@@ -120,11 +122,7 @@ class Discovery {
     /** Uses a timer rather than the clock, so that a blocked event loop sees its heartbeats first. */
     #endRoundAfter(/** @type {number} */ ms) {
         this.#cancelRoundTimer = after(Math.max(this.#startedAt + ms - now(), 0), () => {
-            const interval = this.all().reduce(
-                (longest, { timeout }) => Math.max(longest, timeout),
-                0,
-            );
-            const needed = Math.min(interval, MAX_ROUND_MS) + ROUND_MARGIN_MS;
+            const needed = Math.min(this.#longestInterval(ms), MAX_ROUND_MS) + ROUND_MARGIN_MS;
 
             if (needed > ms) {
                 this.#endRoundAfter(needed);
@@ -132,6 +130,13 @@ class Discovery {
                 this.#hasHeardAll = true;
             }
         });
+    }
+
+    /** Until the first heartbeat, all we know is that the interval is longer than we've waited. */
+    #longestInterval(/** @type {number} */ waitedMs) {
+        return this.isEmpty && !this.hasList
+            ? waitedMs
+            : this.all().reduce((longest, { timeout }) => Math.max(longest, timeout), 0);
     }
 
     get isEmpty() {

@@ -120,6 +120,8 @@ class Transport {
     brokers = new Map();
     /** Whether a message would be written now. Core asks before each message, so this is no native call. */
     isAvailable = false;
+    /** Whether any broker has ever been available. */
+    hasConnected = false;
 
     /**
      * @param {import('./bridge.js').NativeBridge} bridge - a bridge only for this transport, so that
@@ -395,7 +397,10 @@ class Transport {
                 this.#replies.push(() => reader?.receiveReply?.(packet, endpoint));
             }
         },
-        onAvailable: isAvailable => (this.isAvailable = isAvailable),
+        onAvailable: isAvailable => {
+            this.isAvailable = isAvailable;
+            this.hasConnected ||= isAvailable;
+        },
         onPublished: (receiver, payload) => {
             this.#hasRunHandlers = true;
             this.#receivers.get(receiver)?.receive(payload, NO_SOURCE, 0);

@@ -151,7 +151,8 @@ class Queue {
         const envelope = { id, message, from: this.#imq.name };
 
         // A delayed call has no deadline: its caller may end long before, and still wants the work.
-        if (callTimeout && delayMs <= 0) {
+        // Nor does a call that waits for the first broker, since rpc only starts its timer after that.
+        if (callTimeout && delayMs <= 0 && this.#handle.transport?.hasConnected) {
             envelope.sentAt = Date.now();
             envelope.timeout = callTimeout;
         }

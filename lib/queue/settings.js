@@ -28,7 +28,7 @@ const MIN_SWEEP_INTERVAL_MS = 100;
 
 /**
  * The default of the manager's option `handlerTimeout`, as in RabbitMQ. It is long, because a handler
- * that exceeds it runs a second time.
+ * that exceeds it can run a second time.
  */
 const DEFAULT_HANDLER_TIMEOUT_MS = 30 * 60_000;
 
@@ -50,6 +50,8 @@ function readerSettings(options, { concurrency, handlerTimeout, isAtLeastOnce, s
         handlerTimeout: handlerTimeout ?? Math.max(DEFAULT_HANDLER_TIMEOUT_MS, leaseTtl),
         leaseTtl: isAtLeastOnce || options.safeDelivery ? leaseTtl : undefined,
         prefix: String(options.prefix),
+        // `safeDelivery` alone isn't consent to run a slow job twice, and @imqueue/job always sets it.
+        retriesAfterTimeout: isAtLeastOnce || handlerTimeout !== undefined,
         sweepInterval: Math.max(sweepInterval, MIN_SWEEP_INTERVAL_MS),
         watchesLength: skipLateCalls,
     };

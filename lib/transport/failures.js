@@ -49,7 +49,7 @@ class Failures {
      * Runs a flush, and then reports the failures of the messages that were sent before it.
      *
      * @param {() => Promise<number | undefined>} flush - waits for all messages so far, and counts
-     *     those that are still waiting for room on a full broker
+     *     those that are still waiting for a broker to accept them
      * @throws {AggregateError} if one of those messages has failed or is still waiting
      */
     async reportAfter(flush) {
@@ -66,7 +66,8 @@ class Failures {
         const count = periods.reduce((sum, period) => sum + period.count, 0);
 
         if (waiting) {
-            const cause = 'every broker is full. They will be sent as soon as there is room';
+            const cause =
+                'every broker is refusing writes. They will be sent as soon as one recovers';
 
             errors.push(sendError('ERR_OUTCOME_UNKNOWN', `${waiting} of the messages`, cause));
         }

@@ -156,7 +156,7 @@ class TransportPool {
             : undefined;
     }
 
-    /** Waits for all messages so far. Resolves with how many are waiting for room on a full broker. */
+    /** Waits for all messages so far. Resolves with how many are waiting for a broker to accept them. */
     async flush() {
         const counts = await Promise.all(
             [...this.#transports.values()].map(transport =>

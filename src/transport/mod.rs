@@ -220,6 +220,7 @@ impl Transport {
             lease_ttl: options.lease_ttl.map(duration),
             concurrency: options.concurrency.map(|limit| limit as usize),
             handler_timeout: duration(options.handler_timeout),
+            retries_after_timeout: options.retries_after_timeout,
             watches_length: options.watches_length,
             cleanup_filter: options.cleanup_filter,
             sweep_interval: duration(options.sweep_interval),

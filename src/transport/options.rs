@@ -65,6 +65,8 @@ pub struct ReadOptions {
     pub concurrency: Option<u32>,
     /// After this time, a handler loses its slot and its lease.
     pub handler_timeout: f64,
+    /// Whether a leased message runs again if its handler exceeds `handlerTimeout`.
+    pub retries_after_timeout: bool,
     /// Whether each read also asks for the length of the queue.
     pub watches_length: bool,
     /// The pattern of the keys to clean up. It is set only with `cleanup`.

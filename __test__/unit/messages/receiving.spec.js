@@ -20,6 +20,7 @@ describe('read settings', () => {
     const DEFAULTS = {
         handlerTimeout: 1_800_000,
         prefix: 'imq',
+        retriesAfterTimeout: false,
         sender: expect.any(Number),
         sweepInterval: 5000,
         watchesLength: false,
@@ -29,7 +30,13 @@ describe('read settings', () => {
         [{}, {}, {}],
         [{ cleanupFilter: 'a*', safeDeliveryTtl: 1000, watcherCheckDelay: 0 }, {}, {}],
         [{ prefix: 'app' }, { concurrency: 3 }, { concurrency: 3, prefix: 'app' }],
-        [SAFE, { handlerTimeout: 200 }, { handlerTimeout: 200, leaseTtl: 300_000 }],
+        [SAFE, {}, { leaseTtl: 300_000 }],
+        [{}, { atLeastOnce: true }, { leaseTtl: 300_000, retriesAfterTimeout: true }],
+        [
+            SAFE,
+            { handlerTimeout: 200 },
+            { handlerTimeout: 200, leaseTtl: 300_000, retriesAfterTimeout: true },
+        ],
         [{ ...SAFE, safeDeliveryTtl: '2000000' }, {}, { handlerTimeout: 2e6, leaseTtl: 2e6 }],
         [{ cleanup: true }, {}, { cleanupFilter: '*' }],
         [{ cleanup: true, cleanupFilter: 'a*' }, {}, { cleanupFilter: 'a*' }],

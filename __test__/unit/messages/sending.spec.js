@@ -84,6 +84,8 @@ describe('an rpc request', () => {
 
     it.each([undefined, -1])('carries its deadline when the delay is %p', async delay => {
         const { native, queue } = await startQueue({ callTimeout: '300', name: CLIENT });
+
+        await native.emit('onAvailable', true);
         const id = await queue.send('Work', CALL, delay);
 
         expect(native.sent).toMatchObject([{ callTimeout: 300, id }]);
@@ -93,8 +95,17 @@ describe('an rpc request', () => {
         });
     });
 
+    it('has no deadline before the first connection', async () => {
+        const { native, queue } = await startQueue({ callTimeout: 300, name: CLIENT });
+
+        await queue.send('Work', CALL);
+        expect(JSON.parse(native.sent[0].packet)).not.toHaveProperty('sentAt');
+    });
+
     it('has no deadline when delayed', async () => {
         const { native, queue } = await startQueue({ callTimeout: 300, name: CLIENT });
+
+        await native.emit('onAvailable', true);
         const id = await queue.send('Work', CALL, 1);
 
         expect(native.sent[0].callTimeout).toBe(300);

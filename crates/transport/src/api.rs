@@ -49,6 +49,8 @@ pub struct QueueOptions {
     pub concurrency: Option<usize>,
     /// A handler that runs longer loses its slot, and its lease is retried.
     pub handler_timeout: Duration,
+    /// Whether a leased message runs again if its handler exceeds `handler_timeout`. Otherwise it keeps its lease.
+    pub retries_after_timeout: bool,
     /// Whether each read also asks for the length of the queue. `since_empty` of [`Event::Messages`] is then exact.
     /// Otherwise only a read that finds nothing shows that the queue is empty.
     pub watches_length: bool,

@@ -2,6 +2,7 @@
 
 // The order and completeness of events, and bursts that must not monopolize the event loop.
 
+const { sleep } = require('../../../../scripts/workload/wait.js');
 const { block, scenario, times } = require('./lease-helpers.js');
 
 /** Two full batches, and the same again for those that arrive during the turn. */
@@ -131,3 +132,39 @@ exports['a burst of replies does not stall the event loop'] = scenario(async wor
 
     await Promise.all(times(3000, () => world.call(client).then(work)));
 });
+
+exports['events: with heartbeats every 10 seconds, a new process waits for the whole fleet'] =
+    scenario(
+        async world => {
+            const brokers = [
+                await world.fleet.add({ announce: false }),
+                await world.fleet.add({ announce: false }),
+            ];
+            const announce = ({ port }) => world.announce(port, { interval: 10, name: 'slow' });
+            const start = name =>
+                world.createQueue(name, {
+                    clusterManagers: [world.createManager({ name: 'slow' })],
+                });
+            const [subscriber, publisher] = [start('Subscriber'), start('Publisher')];
+            const subscribed = subscriber.subscribe('News', world.receive);
+            const early = publisher.publish({}, 'Other');
+            const countChannels = async broker =>
+                (await broker.call('PUBSUB', 'CHANNELS', 'imq:News')).length;
+
+            // The process has started just after one heartbeat of each broker.
+            await sleep(3000);
+            await announce(brokers[0]);
+            await world.resolves('an early publish()', early);
+            const late = sleep(5000).then(() => announce(brokers[1]));
+
+            await subscribed;
+            world.check(
+                'both brokers have the subscription',
+                (await Promise.all(brokers.map(countChannels))).every(Boolean),
+            );
+            world.check('no event has failed', !/publishFailed/.test(world.warnings));
+            await late;
+            await world.publish(publisher);
+        },
+        { brokers: 1 },
+    );

@@ -4,6 +4,7 @@
 
 const { once } = require('node:events');
 
+const { sleep } = require('../../../../scripts/workload/wait.js');
 const { scenario, times } = require('./lease-helpers.js');
 
 const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };
@@ -150,3 +151,128 @@ exports[
     );
     await setMaxMemory(world, 0);
 }, AT_LEAST_ONCE);
+
+for (const clearer of ['their sender', 'another process']) {
+    exports[
+        `jobs: scheduled jobs that ${clearer} clears stay deleted, and later ones are restored`
+    ] = scenario(async (world, ...brokers) => {
+        const sender = world.createQueue().removeAllListeners('message');
+        const copies = () => world.manager.stats().outbox.messages;
+
+        await sender.start();
+        await world.manager.ready();
+        await Promise.all(times(100, (_, job) => sender.send('Work', {}, HOUR_MS + 100 * job)));
+        await world.manager.flush();
+        await (clearer === 'their sender'
+            ? sender.clear()
+            : onAll(world, 'DEL', 'imq:Work:delayed'));
+        world.check(
+            'only its own clear() drops the copies at once',
+            clearer !== 'their sender' || copies() === 0,
+        );
+        // The corrected batch is due at about the same times.
+        await Promise.all(times(100, (_, job) => world.send(sender, HOUR_MS + 100 * job)));
+        await world.manager.flush();
+        await world.expect('only the new copies are left', () => copies() === 100, 3000);
+        for (const broker of brokers) {
+            await restart(world, broker);
+            await world.expect(
+                'all are stored',
+                async () => (await scheduled(world)).length >= 100,
+            );
+        }
+        await world.destroy(sender);
+        await countScheduled(world);
+    }, AT_LEAST_ONCE);
+}
+
+exports['jobs: clear() also drops the jobs that are waiting for room'] = scenario(async world => {
+    const queue = await world.queue();
+
+    await setMaxMemory(world, 1);
+    await Promise.all(times(100, () => queue.send('Work', {})));
+    await world.expect('a warning', () => /jobsWait/.test(world.warnings));
+    await queue.clear();
+    await setMaxMemory(world, 0);
+    await world.send(queue);
+    await world.destroy(queue.removeAllListeners('message'));
+    (await onAll(world, 'LRANGE', 'imq:Work', 0, -1))
+        .flat()
+        .forEach(packet => world.receive(JSON.parse(packet).message));
+}, AT_LEAST_ONCE);
+
+const REFUSALS = {
+    BUSY: async broker => {
+        await broker.call('CONFIG', 'SET', 'lua-time-limit', 100);
+        await broker.call(
+            'EVAL',
+            `local start = redis.call('TIME')[1]
+            repeat until redis.call('TIME')[1] - start >= 4`,
+            0,
+        );
+    },
+    NOREPLICAS: async broker => {
+        await broker.call('CONFIG', 'SET', 'min-replicas-to-write', 1);
+        await sleep(3000);
+        await broker.call('CONFIG', 'SET', 'min-replicas-to-write', 0);
+    },
+};
+
+for (const [code, refuseWrites] of Object.entries(REFUSALS)) {
+    exports[`jobs: none is lost while the only broker answers ${code}`] = scenario(
+        async (world, broker) => {
+            const queue = await world.queue();
+
+            world.traffic(() => world.send(queue));
+            await refuseWrites(broker);
+            world.check(
+                'the jobs had to wait',
+                world.warnings.some(line => line.includes(code) && line.includes('jobsWait')),
+            );
+        },
+        { ...AT_LEAST_ONCE, brokers: 1 },
+    );
+}
+
+exports['jobs: a large job that does not fit fails once, and leaves the room to small ones'] =
+    scenario(
+        async (world, broker) => {
+            const queue = await world.queue();
+            const received = async () =>
+                Number(/total_net_input_bytes:(\d+)/.exec(await broker.call('INFO'))[1]);
+
+            await setMaxMemory(world, 8_000_000);
+            await queue.send('Work', { padding: 'x'.repeat(10_000_000) });
+            const error = await world.manager.flush().catch(reason => reason);
+
+            world.check('flush() rejects', error?.errors[0].code === 'ERR_NO_BROKER');
+            world.check('it is logged', /sendFailed/.test(world.warnings));
+            world.traffic(() => world.send(queue));
+            await world.flow(250);
+            world.check('it is uploaded only once', (await received()) < 15_000_000);
+        },
+        { ...AT_LEAST_ONCE, brokers: 1 },
+    );
+
+exports['jobs: skipLateCalls runs the calls that a client made before its first broker came up'] =
+    scenario(
+        async (world, broker) => {
+            await broker.stop();
+            const client = await world.client({
+                callTimeout: 2000,
+                clusterManagers: [world.createManager()],
+            });
+            const calls = times(10, () => world.call(client));
+
+            // The calls get older than their timeout.
+            await sleep(2500);
+            await broker.start();
+            await world.expect(
+                'they are stored',
+                async () => (await broker.call('LLEN', 'imq:Calculator')) === 10,
+            );
+            await world.service();
+            await Promise.all(calls);
+        },
+        { brokers: 1, manager: { skipLateCalls: true } },
+    );

@@ -80,6 +80,7 @@ impl Broker {
             packets,
             depths,
             first_score,
+            delayed,
         } = poll;
         let mut commands =
             Vec::from_iter(first_score.map(|score| delay::first_between(key, score, "+inf")));
@@ -88,12 +89,14 @@ impl Broker {
             commands.push(POSITIONS.eval((&**key, removal_key(key)), (depths, packets)));
         }
         commands.extend([command("INFO", "replication"), command("LLEN", &**key)]);
-        self.request(
-            &commands,
-            Purpose::Poll {
-                asks_next_due: first_score.is_some(),
-            },
-        );
+        let lookups = delayed
+            .iter()
+            .map(|packet| command("ZSCORE", (delayed_key(key), &packet[..])));
+        commands.extend(lookups);
+        // This comes last, so that it sees any drain that could have taken a delayed message.
+        commands.extend(first_score.map(|_| command("EXISTS", LEAVING_KEY)));
+        let delayed_lookups = first_score.map(|_| delayed.len());
+        self.request(&commands, Purpose::Poll { delayed_lookups });
     }
 }
 
@@ -106,8 +109,9 @@ pub(crate) fn drain_state(replies: &[Reply]) -> DrainState {
     }
 }
 
-pub(crate) fn poll_result(replies: &[Reply], asks_next_due: bool) -> PollResult {
-    let (next_due, rest) = replies.split_at(usize::from(asks_next_due));
+/// `optional` holds the replies to a poll's ZSCORE and EXISTS commands, and `replies` holds the rest.
+pub(crate) fn poll_result(replies: &[Reply], optional: &[Reply]) -> PollResult {
+    let (next_due, rest) = replies.split_at(usize::from(!optional.is_empty()));
     let [positions @ .., replication, length] = rest else {
         return PollResult::default();
     };
@@ -118,6 +122,8 @@ pub(crate) fn poll_result(replies: &[Reply], asks_next_due: bool) -> PollResult 
             .filter_map(Reply::integer)
             .collect(),
         next_due: next_due.first().and_then(delay::next_due),
+        missing: optional.iter().map(|reply| *reply == Reply::Nil).collect(),
+        is_draining: optional.last() == Some(&Reply::Integer(1)),
         received_bytes: next_due.iter().map(Reply::size).sum(),
         length: length.integer().map(|length| length as u64),
         is_replica: replication

@@ -101,7 +101,10 @@ pub(crate) struct Pending {
 /// Why a request was sent, which decides who gets the replies. All but `Task` are for the router.
 pub(crate) enum Purpose {
     Write,
-    Poll { asks_next_due: bool },
+    /// `delayed_lookups` is `None` unless the backlog has delayed messages.
+    Poll {
+        delayed_lookups: Option<usize>,
+    },
     Search,
     Move,
     Ping,

@@ -25,7 +25,8 @@ impl LeaseTable {
         {
             let running = LeaseState::Running {
                 since: now,
-                _slot: slot.take(),
+                is_overdue: false,
+                slot: slot.take(),
             };
             lease.set_state(id, running, "the handler started");
         }

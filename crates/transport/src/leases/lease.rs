@@ -29,8 +29,12 @@ pub(super) enum LeaseState {
     InDoubt { since: Time },
     /// The message waits for the event loop.
     Read { slot: Option<Slot> },
-    /// The handler runs.
-    Running { since: Time, _slot: Option<Slot> },
+    /// The handler is running. It's overdue if it has exceeded `handlerTimeout` but keeps its lease.
+    Running {
+        since: Time,
+        is_overdue: bool,
+        slot: Option<Slot>,
+    },
     /// The handler has exceeded `handlerTimeout`, so the message is retried. The handler may still end.
     TimedOut { since: Time },
     /// The handler has ended, and its reply is still pending.

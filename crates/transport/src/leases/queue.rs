@@ -20,6 +20,7 @@ pub(crate) struct QueueSettings {
     pub(crate) lease_ttl: Option<Duration>,
     pub(crate) concurrency: Option<usize>,
     pub(crate) handler_timeout: Duration,
+    pub(crate) retries_after_timeout: bool,
 }
 
 /// What a transport has done with the messages of one queue. index.d.ts explains each field.

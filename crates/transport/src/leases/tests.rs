@@ -33,6 +33,10 @@ struct World {
 
 impl World {
     fn new(concurrency: Option<usize>) -> Self {
+        Self::with(concurrency, true)
+    }
+
+    fn with(concurrency: Option<usize>, retries_after_timeout: bool) -> Self {
         let consumer = imqueue_redis::keys::consumer_id(1);
         let mut world = Self {
             table: LeaseTable::new(consumer, "pid:1:host:a".into(), LeaseLimits::default()),
@@ -53,6 +57,7 @@ impl World {
             lease_ttl: Some(Duration::from_secs(6)),
             concurrency,
             handler_timeout: HANDLER_TIMEOUT,
+            retries_after_timeout,
         };
         world.table.open_reader(&world.queue, settings);
         world.table.on_broker_connected(&world.broker, world.now);
@@ -324,6 +329,24 @@ fn a_handler_that_times_out_is_retried_and_its_late_end_still_counts() {
     world.finish(slow);
     world.wait(HANDLER_TIMEOUT.as_secs() + 1);
     assert_eq!(world.receive(PACKET), None);
+}
+
+#[test]
+fn a_slow_handler_keeps_its_lease_and_is_logged_once_unless_the_user_opted_in_to_retries() {
+    let mut world = World::with(None, false);
+    let slow = world.receive(PACKET).unwrap();
+    world.wait(3 * HANDLER_TIMEOUT.as_secs());
+    assert_eq!(world.verdicts(), []);
+    assert!(matches!(
+        world.notices[..],
+        [Notice::TimedOut {
+            is_retried: false,
+            ..
+        }]
+    ));
+    world.finish(slow);
+    world.wait(1);
+    assert_eq!(world.verdicts(), [Verdict::Acknowledge]);
 }
 
 #[test]

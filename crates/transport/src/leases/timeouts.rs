@@ -59,29 +59,51 @@ impl LeaseTable {
     }
 
     fn time_out_handlers(&mut self, now: Time) {
-        let timeout = |lease: &Lease| Some(self.queues.get(&lease.queue)?.settings.handler_timeout);
         let overdue = self.leases.iter().filter_map(|(id, lease)| {
-            let LeaseState::Running { since, .. } = lease.state else {
+            let LeaseState::Running {
+                since,
+                is_overdue: false,
+                ..
+            } = lease.state
+            else {
                 return None;
             };
-            let after = timeout(lease).filter(|timeout| now - since >= *timeout)?;
-            let is_retried = lease.protection != Protection::NotNeeded;
-            Some((
-                *id,
-                Rc::clone(&lease.queue),
-                Notice::TimedOut { after, is_retried },
-            ))
+            let settings = &self.queues.get(&lease.queue)?.settings;
+            let after = settings.handler_timeout;
+            let is_leased = lease.protection != Protection::NotNeeded;
+            let is_retried = is_leased && settings.retries_after_timeout;
+            let notice = Notice::TimedOut { after, is_retried };
+            (now - since >= after).then(|| {
+                (
+                    *id,
+                    Rc::clone(&lease.queue),
+                    notice,
+                    is_leased && !is_retried,
+                )
+            })
         });
-        for (id, queue, notice) in Vec::from_iter(overdue) {
-            self.decide(
-                id,
-                LeaseState::TimedOut { since: now },
-                "handlerTimeout has passed",
-                now,
-            );
+        for (id, queue, notice, keeps_lease) in Vec::from_iter(overdue) {
             self.count(&queue, |counters| &mut counters.timeouts);
             self.log(&queue, notice, 1);
-            self.actions.push(LeaseAction::TimedOut(id));
+            if !keeps_lease {
+                self.decide(
+                    id,
+                    LeaseState::TimedOut { since: now },
+                    "handlerTimeout has passed",
+                    now,
+                );
+                self.actions.push(LeaseAction::TimedOut(id));
+            } else if let Some(Lease {
+                state:
+                    LeaseState::Running {
+                        is_overdue, slot, ..
+                    },
+                ..
+            }) = self.leases.get_mut(&id)
+            {
+                // Hung handlers must not take up every slot.
+                (*is_overdue, *slot) = (true, None);
+            }
         }
     }
 

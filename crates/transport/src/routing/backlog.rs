@@ -17,7 +17,8 @@
 //! the length can release a message.
 //!
 //! Delayed messages wait in a sorted set, and enter the list as they come due, so they need their
-//! own backlog.
+//! own backlog. A poll asks when the next one is due, which shows how many have left the set. Other senders' messages
+//! could hide a `clear()` from that question, so the poll also checks that our oldest message still exists.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -33,6 +34,9 @@ pub(super) const UNKNOWN_POSITION: i64 = -1;
 
 /// If more senders than this share a list, they split this many senders' worth of `poll_scan_rate` between them.
 const FULL_RATE_SENDERS: u64 = 20;
+
+/// Once a delayed message has gone missing, each poll checks this many, until it finds them all.
+const MAX_CHECKED: usize = 1000;
 
 /// How sure we are that a broker is gone.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -53,6 +57,8 @@ pub(crate) struct Poll {
     pub(crate) depths: (u64, u64),
     /// If we have delayed messages: the score of the first, from which to look for the next one in the sorted set.
     pub(crate) first_score: Option<u64>,
+    /// The packets to look up in the sorted set.
+    pub(crate) delayed: Vec<Bytes>,
 }
 
 /// The answers to a [`Poll`]. A part is missing if we did not ask for it, or if Redis refused the command.
@@ -63,6 +69,10 @@ pub(crate) struct PollResult {
     pub(crate) positions: Vec<i64>,
     /// The due date of the next delayed message, or `u64::MAX` if there is none.
     pub(crate) next_due: Option<u64>,
+    /// For each delayed packet of the poll: whether it's known to be gone.
+    pub(crate) missing: Vec<bool>,
+    /// Whether a drain may have taken delayed messages.
+    pub(crate) is_draining: bool,
     /// The size of the reply for `next_due`. Redis only returns the due date along with the packet,
     /// which may be large.
     pub(crate) received_bytes: usize,
@@ -86,6 +96,12 @@ pub(super) struct Backlog {
     is_requeued: bool,
     /// The delayed messages that are not yet in the list, in the order of the sorted set.
     delayed: VecDeque<Rc<Message>>,
+    /// The same messages, in the order in which this broker got them.
+    delayed_by_age: VecDeque<Rc<Message>>,
+    /// The delayed messages that the pending poll looks up.
+    checked: Vec<Rc<Message>>,
+    /// Whether the last poll found that a delayed message had vanished.
+    has_missed: bool,
     /// The messages that we have not seen leave the list, oldest first.
     entries: VecDeque<Entry>,
     marker: Option<Entry>,
@@ -133,10 +149,15 @@ impl Backlog {
     }
 
     /// When the next poll is due. A backlog that's unlikely to change is polled slowly, unless its broker is leaving.
-    pub(super) fn next_poll_at(&self, is_leaving: bool, config: &Config) -> Option<Time> {
-        let slow_poll_at = self.polled_at + config.slow_poll_interval;
+    pub(super) fn next_poll_at(
+        &self,
+        is_leaving: bool,
+        slow_interval: Duration,
+        config: &Config,
+    ) -> Option<Time> {
+        let slow_poll_at = self.polled_at + slow_interval;
         let quiet_until = match self.delayed.front().and_then(|next| next.delay.as_ref()) {
-            _ if is_leaving || !self.popped.is_empty() => Time::ZERO,
+            _ if is_leaving || self.has_missed || !self.popped.is_empty() => Time::ZERO,
             _ if self.is_stalled(config) => slow_poll_at,
             Some(delay) if self.entries.is_empty() => slow_poll_at.min(delay.due_at),
             _ => Time::ZERO,
@@ -147,15 +168,8 @@ impl Backlog {
     /// Returns the newest messages in the list, up to one batch, ordered oldest first.
     pub(super) fn newest_batch(&self, config: &Config) -> Vec<Rc<Message>> {
         let newest_first = self.entries.iter().rev().map(|entry| &entry.message);
-        let mut batch = Vec::new();
-        let mut bytes = 0;
-        for message in newest_first.filter(|message| message.is_kept()) {
-            batch.push(Rc::clone(message));
-            bytes += message.packet.len();
-            if batch.len() == config.batch_len || bytes >= config.batch_bytes {
-                break;
-            }
-        }
+        let kept = newest_first.filter(|message| message.is_kept());
+        let mut batch = take_batch(kept.take(config.batch_len), config);
         batch.reverse();
         batch
     }
@@ -197,6 +211,7 @@ impl Backlog {
     }
 
     pub(super) fn add_delayed(&mut self, message: Rc<Message>) {
+        self.delayed_by_age.push_back(Rc::clone(&message));
         self.delayed.insert(self.rank(&message), message);
     }
 
@@ -220,6 +235,7 @@ impl Backlog {
     pub(super) fn prune(&mut self) {
         self.popped.retain(|(_, message)| message.is_kept());
         self.delayed.retain(|message| message.is_kept());
+        self.delayed_by_age.retain(|message| message.is_kept());
         self.entries.retain(|entry| entry.message.is_kept());
         if self.entries.is_empty() {
             self.marker = None;
@@ -236,7 +252,7 @@ impl Backlog {
 
     /// Begins a poll. The poll asks for the position of the marker, and for that of the newest entry, which becomes
     /// the next marker.
-    pub(super) fn poll(&mut self, key: Rc<str>, config: &Config) -> Poll {
+    pub(super) fn poll(&mut self, key: Rc<str>, now: Time, config: &Config) -> Poll {
         let newest = self.entries.back().filter(|_| self.polled_length > 0);
         let mut asked = Vec::from_iter(newest.and(self.marker.as_ref()).into_iter().chain(newest));
         asked.dedup_by(|next, previous| Rc::ptr_eq(&next.message, &previous.message));
@@ -246,12 +262,19 @@ impl Backlog {
             .collect();
 
         self.next_marker = newest.map(|entry| Rc::clone(&entry.message));
+        let is_later = |message: &&Rc<Message>| {
+            message.is_kept() && !message.is_due_by(now + config.clock_tolerance)
+        };
+        let count = if self.has_missed { MAX_CHECKED } else { 1 };
+        let oldest = self.delayed_by_age.iter().filter(is_later).take(count);
+        self.checked = take_batch(oldest, config);
         self.poll_at = None;
         Poll {
             key,
             packets,
             depths: self.depths(config),
             first_score: self.delayed.front().map(|message| score(message)),
+            delayed: Vec::from_iter(self.checked.iter().map(|message| message.packet.clone())),
         }
     }
 
@@ -272,6 +295,7 @@ impl Backlog {
         config: &Config,
     ) -> Vec<Rc<Message>> {
         let newest = self.next_marker.take();
+        let checked = std::mem::take(&mut self.checked);
         // The more expensive the poll, the longer we wait before the next one.
         let (back, front) = self.depths(config);
         // An unsuccessful search scans both ends of the list.
@@ -282,13 +306,14 @@ impl Backlog {
             .zip(result.positions.first())
             .map_or(0, scan_length)
             .min(back + front);
-        let sent_bytes = newest.as_ref().map_or(0, |message| message.packet.len());
+        let sent = newest.iter().chain(&checked);
+        let sent_bytes: usize = sent.map(|message| message.packet.len()).sum();
         let bytes = (sent_bytes + result.received_bytes) as u64;
         // Our share of the list suggests how many senders are polling it.
         let senders = result.length.unwrap_or_default() / self.entries.len().max(1) as u64;
         let scan_ms =
             scanned * senders.max(FULL_RATE_SENDERS) / FULL_RATE_SENDERS / config.poll_scan_rate;
-        let scan_cost = Duration::from_millis(scan_ms).min(config.slow_poll_interval);
+        let scan_cost = Duration::from_millis(scan_ms).min(config.max_poll_interval);
         let cost = scan_cost.max(Duration::from_millis(bytes / config.poll_byte_rate));
         self.poll_at = Some(now + config.poll_interval.max(cost));
 
@@ -322,10 +347,17 @@ impl Backlog {
         let gone = self
             .delayed
             .partition_point(|message| Some(score(message)) < result.next_due);
-        let (due, early): (Vec<_>, _) = self
-            .delayed
-            .drain(..gone)
-            .partition(|message| message.is_due_by(now));
+        let due_by = now + config.clock_tolerance * u32::from(!result.is_draining);
+        let is_due = |message: &Rc<Message>| message.is_due_by(due_by);
+        let (due, mut early): (Vec<_>, _) = self.delayed.drain(..gone).partition(is_due);
+        if result.is_draining {
+            self.delayed_by_age.clone_from(&self.delayed);
+        } else {
+            let checked = checked.into_iter().zip(&result.missing);
+            let missing = checked.filter_map(|(message, is_missing)| is_missing.then_some(message));
+            early.extend(missing.filter(|message| !is_due(message)));
+        }
+        self.has_missed = !early.is_empty();
         let position = length as i64;
         self.entries
             .extend(due.into_iter().map(|message| Entry { message, position }));
@@ -427,6 +459,20 @@ impl Backlog {
         }
         self.marker = Some(marker).filter(|marker| marker.position > 0);
     }
+}
+
+/// Takes messages until they fill a batch.
+fn take_batch<'a>(
+    messages: impl Iterator<Item = &'a Rc<Message>>,
+    config: &Config,
+) -> Vec<Rc<Message>> {
+    let mut bytes = 0;
+    let fits = |message: &&Rc<Message>| {
+        let had_room = bytes < config.batch_bytes;
+        bytes += message.packet.len();
+        had_room
+    };
+    messages.take_while(fits).cloned().collect()
 }
 
 fn score(message: &Message) -> u64 {

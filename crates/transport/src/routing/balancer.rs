@@ -37,6 +37,8 @@ pub(super) struct Balancer {
     /// The channels that were used during the first round of discovery. They stay on their first broker, because
     /// rehashing as the rest of the fleet appears would reorder their events.
     pinned_channels: HashMap<Box<str>, BrokerId>,
+    /// When the first round of discovery ended. Until then, we may only know part of the fleet.
+    pub(super) discovered_at: Option<Time>,
     pub(super) monitor: HealthMonitor,
 }
 
@@ -46,6 +48,7 @@ impl Balancer {
             config,
             turn,
             pinned_channels: HashMap::new(),
+            discovered_at: None,
             monitor: HealthMonitor::new(config),
         }
     }
@@ -110,7 +113,7 @@ impl Balancer {
         // Subscribers may not have found a new broker yet. The brokers that we found at our own start are probably
         // old.
         let is_new = |broker: &BrokerRecord| {
-            broker.known_since > self.config.discovery_time
+            self.discovered_at.is_some_and(|at| broker.known_since > at)
                 && now < broker.known_since + settle_time
         };
         let usable = brokers
@@ -128,7 +131,7 @@ impl Balancer {
             )
         });
         let id = best?.id;
-        if pinned.is_none() && now < self.config.discovery_time {
+        if pinned.is_none() && self.discovered_at.is_none() {
             self.pinned_channels.insert(channel.into(), id);
         }
         Some(id)

@@ -43,7 +43,7 @@ pub struct Config {
     /// default leaves time to reconnect before a consumer misses five heartbeats.
     pub read_timeout: Duration,
     /// How long `start()`, `stop()`, `clear()` and `cleanup` wait for a silent broker, and `publish()` for any
-    /// broker. The default is longer than `discovery_time`.
+    /// broker.
     pub request_timeout: Duration,
     /// How long a message waits while no broker is accepting writes. The default outlasts a Redis
     /// restart or failover.
@@ -60,9 +60,6 @@ pub struct Config {
     /// How long a broker gets no writes after announcing `down`, since Redis usually exits right
     /// away. If it is still working after that, it is better than no broker at all.
     pub leaving_grace: Duration,
-    /// How long a new process needs to discover all brokers, each of which announces itself once a
-    /// second.
-    pub discovery_time: Duration,
 
     /// How long a circuit stays open before one write tests the broker. The time doubles after each failed test.
     /// Each test can delay one batch, so the default keeps the tests seconds apart.
@@ -98,8 +95,10 @@ pub struct Config {
     /// The time between two polls of a queue, and from the pop of a message until the outbox discards the message.
     /// A longer interval costs Redis less, but repeats more messages after a crash.
     pub poll_interval: Duration,
-    /// Replaces `poll_interval` while a backlog is stalled or has nothing due. The default is shorter than a drain.
+    /// Replaces `poll_interval` while a backlog is stalled or has nothing due. Noticing a `clear()` takes this long.
     pub slow_poll_interval: Duration,
+    /// The slow interval for replies, where a duplicate is harmless. It also caps the pause after an expensive scan.
+    pub max_poll_interval: Duration,
     /// Polls are throttled to send and receive at most this many bytes per millisecond.
     pub poll_byte_rate: u64,
     /// Polls are throttled so that Redis scans at most this many messages per millisecond.
@@ -123,9 +122,11 @@ pub struct Config {
     /// If a message is due before `search_after` elapses, the search starts this long before its
     /// due time. Once due, a message leaves the delayed set, which is where the search looks.
     pub search_ahead: Duration,
+    /// A consumer's clock may be this far ahead of ours. A delayed message that vanishes any earlier was deleted.
+    pub clock_tolerance: Duration,
     /// A drain begins to move messages at most this long before we hear its `down`.
     pub down_within: Duration,
-    /// The backoff after all brokers have refused a redelivery or a reply, or after a replica has refused twice.
+    /// The backoff after all brokers have refused a message, or after a replica has refused twice.
     /// A full broker or a failover needs seconds to recover, so faster attempts would only add load.
     pub retry_after: Duration,
     /// A message that is lost this many times in a row may itself be the cause, so its next
@@ -207,7 +208,6 @@ impl Default for Config {
             proxy_rate: 1_000_000,
             proxy_bytes: 8_000_000,
             leaving_grace: ms(3000),
-            discovery_time: ms(1200),
             open_for: ms(2000),
             max_open_for: ms(8000),
             reset_after: ms(10_000),
@@ -220,7 +220,8 @@ impl Default for Config {
             outbox_bytes: None,
             resend_after: ms(12_000),
             poll_interval: ms(200),
-            slow_poll_interval: ms(4000),
+            slow_poll_interval: ms(2000),
+            max_poll_interval: ms(4000),
             poll_byte_rate: 2000,
             poll_scan_rate: 50,
             poll_depth: 20_000,
@@ -230,6 +231,7 @@ impl Default for Config {
             reconnect_within: ms(2000),
             search_after: ms(30_000),
             search_ahead: ms(500),
+            clock_tolerance: ms(3000),
             down_within: ms(2000),
             retry_after: ms(1000),
             max_losses: 10,

@@ -15,8 +15,8 @@ use super::backlog::Loss;
 use super::broker_record::{BrokerRecord, PendingRequest, RequestKind};
 use super::message::Batch;
 use super::{
-    Action, BrokerId, Cause, CircuitState, ConnectionState, Failure, Message, PollResult, Presence,
-    Router, StateInput, Time,
+    Action, BrokerId, Cause, CircuitState, Config, ConnectionState, Failure, Message, PollResult,
+    Presence, Router, StateInput, Time,
 };
 
 impl Router {
@@ -96,7 +96,7 @@ impl Router {
                     batch.refused_by.clear();
                     return self.retry_one(batch, now);
                 }
-                if is_reply && batch.stalled_at.is_none() && !is_fault_of_request(&refusal) {
+                if is_reply && batch.stalled_at.is_none() && batch.is_refused_by_broker() {
                     batch.stalled_at = Some(now);
                     self.actions.push(Action::RepliesStalled {
                         replies: batch.messages.clone(),
@@ -106,10 +106,10 @@ impl Router {
                 }
                 // Redeliveries and replies try all brokers again after a backoff.
                 if batch.losses > 0 || batch.stalled_at.is_some() {
-                    batch.retry_at = now + self.config.retry_after;
+                    batch.back_off(now, &self.config);
                     batch.is_forced = false;
                     batch.refused_by.clear();
-                } else if batch.lacks_room() {
+                } else if batch.is_refused_by_broker() {
                     self.park(&mut batch, now);
                 }
             }
@@ -134,7 +134,7 @@ impl Router {
                     broker.state != ConnectionState::Lost && !batch.refused_by.contains(&broker.id)
                 };
                 let may_come =
-                    now < self.config.discovery_time || self.brokers.iter().any(is_untried);
+                    self.balancer.discovered_at.is_none() || self.brokers.iter().any(is_untried);
                 !may_come || now > batch.since + self.config.untried_broker_timeout()
             }
         };
@@ -151,8 +151,7 @@ impl Router {
         }
     }
 
-    /// Removes requests from an unwritten batch if their callers already have a reply or have given
-    /// up.
+    /// Removes the messages that have [ended](Message::has_ended) from an unwritten batch.
     pub(super) fn fail_ended_calls(&mut self, batch: &mut Batch, now: Time) {
         if batch.messages.iter().any(|message| message.has_ended(now)) {
             let ended = batch.extract(|message| message.has_ended(now));
@@ -299,7 +298,7 @@ impl Router {
                 }
                 RequestKind::Write(batch) => self.on_unknown(index, batch, cause, now),
                 RequestKind::Poll(name) => {
-                    self.on_poll_result(index, &name, &PollResult::default(), sent_at, now);
+                    self.on_poll_result(index, &name, PollResult::default(), sent_at, now);
                 }
                 RequestKind::Search(search) => self.on_search_result(index, search, &[], now),
                 RequestKind::Move(..) | RequestKind::DrainState | RequestKind::Other => {}
@@ -366,11 +365,11 @@ impl Router {
         broker: Option<BrokerId>,
     ) {
         // A reply can overtake the confirmation of its request. Such a call has succeeded, and gets no error.
-        let (answered, messages): (Vec<_>, Vec<_>) = messages
+        let (obsolete, messages): (Vec<_>, Vec<_>) = messages
             .into_iter()
-            .partition(|message| message.is_answered());
-        if !answered.is_empty() {
-            self.actions.push(Action::Completed(answered));
+            .partition(|message| message.is_obsolete.get());
+        if !obsolete.is_empty() {
+            self.actions.push(Action::Completed(obsolete));
         }
         if let Some(first) = messages.first() {
             debug!(queue = %first.key, messages = messages.len(), ?failure, reason = cause, "send failed");
@@ -384,6 +383,22 @@ impl Router {
                 broker,
             });
         }
+    }
+}
+
+impl Batch {
+    /// Whether the last refusal was the broker's fault, so that a later write may succeed.
+    pub(super) fn is_refused_by_broker(&self) -> bool {
+        let refusal = self.refusal.as_deref();
+        refusal.is_some_and(|error| !is_fault_of_request(error))
+    }
+
+    /// Delays the next write. A large message waits twice as long each time, since its upload alone can fill a broker.
+    fn back_off(&mut self, now: Time, config: &Config) {
+        let is_large = self.messages.iter().any(|message| message.is_large());
+        let doubled = (2 * self.backoff).min(config.send_timeout);
+        self.backoff = config.retry_after.max(doubled * u32::from(is_large));
+        self.retry_at = now + self.backoff;
     }
 }
 

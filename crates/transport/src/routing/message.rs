@@ -13,6 +13,8 @@ use crate::packet;
 /// The id in a request's packet, which the reply refers back to.
 pub(crate) type CallId = uuid::Uuid;
 
+const LARGE_BYTES: usize = 100_000;
+
 /// An outgoing message. Its packet is the same on every broker, so retries don't re-encode it.
 #[derive(Debug, Default)]
 pub(crate) struct Message {
@@ -33,7 +35,7 @@ pub(crate) struct Message {
     /// Whether there is nobody to report a failure to. Such a message waits for a broker instead of
     /// failing. Always false with an outbox.
     pub(crate) is_unobserved: bool,
-    /// Whether this is a job without an error handler, which waits while all brokers are full. See `parked.rs`.
+    /// Whether this is a job that waits while all brokers refuse it. See `parked.rs`.
     pub(crate) may_be_parked: bool,
     /// For a reply: the id of the incoming message whose lease waits for this reply.
     pub(crate) answers: Cell<Option<u64>>,
@@ -42,6 +44,8 @@ pub(crate) struct Message {
     pub(crate) is_diverted: Cell<bool>,
     /// Whether the sender's `send()` waits for the first write of the message.
     pub(crate) is_awaited: Cell<bool>,
+    /// Whether nobody needs the message anymore, because its reply has arrived or its queue was cleared.
+    pub(crate) is_obsolete: Cell<bool>,
     /// The message's place in the outbox, while the outbox keeps the message.
     pub(crate) outbox_slot: Cell<Option<u64>>,
 }
@@ -50,6 +54,10 @@ impl Message {
     /// Whether the outbox has a copy of this message.
     pub(crate) fn is_kept(&self) -> bool {
         self.outbox_slot.get().is_some()
+    }
+
+    pub(crate) fn is_large(&self) -> bool {
+        self.packet.len() > LARGE_BYTES
     }
 
     /// Whether consumers may take the message at `time`. A message without a delay is always due.
@@ -66,20 +74,10 @@ impl Message {
         self.call.as_ref()?.location.get()
     }
 
-    pub(super) fn is_answered(&self) -> bool {
-        self.call
-            .as_ref()
-            .is_some_and(|call| call.is_answered.get())
-    }
-
-    pub(super) fn set_answered(&self) {
-        self.call.iter().for_each(|call| call.is_answered.set(true));
-    }
-
-    /// Whether this is a request whose caller has its reply, or has given up. Such a request is never written.
+    /// Whether the message is obsolete, or is a request whose caller has given up. Such a message is never written.
     pub(super) fn has_ended(&self, now: Time) -> bool {
         let deadline = self.call.as_ref().and_then(|call| call.deadline.get());
-        self.is_answered() || deadline.is_some_and(|deadline| now >= deadline)
+        self.is_obsolete.get() || deadline.is_some_and(|deadline| now >= deadline)
     }
 
     /// Starts the call's timer, as rpc does once the sender is no longer waiting in `send()`.
@@ -104,6 +102,7 @@ impl Message {
             is_tracked: self.is_tracked.take().into(),
             answers: self.answers.take().into(),
             is_diverted: Cell::new(false),
+            is_obsolete: self.is_obsolete.clone(),
             is_awaited: self.is_awaited.take().into(),
             outbox_slot: self.outbox_slot.take().into(),
             ..*self
@@ -118,7 +117,6 @@ pub(crate) struct Call {
     /// `callTimeout`, plus the delay.
     timeout: Option<Duration>,
     deadline: Cell<Option<Time>>,
-    is_answered: Cell<bool>,
     /// `None` until a broker has confirmed this copy of the request.
     pub(super) location: Cell<Option<Location>>,
 }
@@ -129,7 +127,6 @@ impl Call {
             id,
             timeout,
             deadline: Cell::new(None),
-            is_answered: Cell::new(false),
             location: Cell::new(None),
         }
     }
@@ -168,6 +165,7 @@ pub(super) struct Batch {
     pub(super) refusal: Option<String>,
     /// The end of the backoff before the next write.
     pub(super) retry_at: Time,
+    pub(super) backoff: Duration,
     /// Whether the next write forces these replies through, since all brokers were out of memory.
     pub(super) is_forced: bool,
     /// When these replies were first refused by every broker.

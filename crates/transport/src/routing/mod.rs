@@ -16,8 +16,8 @@
 //!
 //! The other files matter only with `atLeastOnce`, when the sender keeps a copy of each message in an outbox
 //! (`outbox.rs`). `redelivery.rs`, `backlog.rs` and `unlocated.rs` keep a message until a consumer has taken it.
-//! `open_calls.rs` keeps an rpc request longer, until its reply has arrived. `parked.rs` holds jobs while all
-//! brokers are full. `unread.rs` finds brokers that nobody reads, and `stranded.rs` moves messages off them.
+//! `open_calls.rs` keeps an rpc request longer, until its reply has arrived. `parked.rs` holds jobs that all
+//! brokers refuse. `unread.rs` finds brokers that nobody reads, and `stranded.rs` moves messages off them.
 
 mod backlog;
 mod balancer;
@@ -101,13 +101,13 @@ pub(crate) enum Action {
         cause: String,
         is_full: bool,
     },
-    /// Jobs are waiting for room. Contains the error reply that caused them to be parked.
+    /// Jobs are waiting for a broker to accept them. Contains the error reply that caused them to be parked.
     JobsParked(String),
     /// This many bytes are no longer waiting for their first write.
     Dequeued(usize),
     Confirmed(BrokerId, Vec<Rc<Message>>),
-    /// These messages have left the outbox for good: requests whose calls are over, and diverted replies that their
-    /// clients have taken.
+    /// These messages have left the outbox for good: requests whose calls are over, diverted replies that their
+    /// clients have taken, and messages that were cleared before they could be written.
     Completed(Vec<Rc<Message>>),
     /// This many open calls are being resent because the Redis at this endpoint was lost.
     Resent(Arc<str>, usize),

@@ -134,7 +134,7 @@ impl Router {
     /// The reply to a call has arrived.
     pub(crate) fn on_answered(&mut self, call: CallId) {
         if let Some(request) = self.outbox.request(call) {
-            request.set_answered();
+            request.is_obsolete.set(true);
             self.outbox.remove(&request);
         }
     }

@@ -14,9 +14,6 @@ use crate::packet::without_mark;
 /// The memory that a message uses in addition to its packet, in bytes.
 const OVERHEAD: usize = 800;
 
-/// A message that needs more memory than this counts as large.
-const LARGE_BYTES: usize = 100_000;
-
 /// The counters of an outbox. index.d.ts explains them.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(missing_docs, reason = "see above")]
@@ -52,7 +49,7 @@ impl Outbox {
         }
         self.stats.messages += 1;
         self.stats.bytes += bytes;
-        if bytes > LARGE_BYTES {
+        if message.is_large() {
             self.large_slots.insert(self.next_slot);
         }
         while self.stats.bytes > limit {
@@ -106,12 +103,13 @@ impl Outbox {
         self.messages.get(self.calls.get(&call)?).cloned()
     }
 
+    pub(super) fn messages(&self) -> impl Iterator<Item = &Rc<Message>> {
+        self.messages.values()
+    }
+
     /// The requests of the open calls, oldest first.
     pub(super) fn requests(&self) -> impl Iterator<Item = &Rc<Message>> {
-        let requests = self
-            .messages
-            .values()
-            .filter(|message| message.call.is_some());
+        let requests = self.messages().filter(|message| message.call.is_some());
         // Stop after the last request. The outbox of a service holds many replies, and no requests at all.
         requests.take(self.calls.len())
     }

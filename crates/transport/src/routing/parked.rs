@@ -1,7 +1,9 @@
-//! Holds jobs while every broker is full. This only applies with `atLeastOnce`.
+//! Holds small jobs while every broker refuses them, because it's full or busy, for example. This only applies with
+//! `atLeastOnce`.
 //!
 //! A refused message normally fails, so that its sender can back off. But a job without an error handler has nobody to
-//! report to, since its `send()` has already resolved. Such a job is *parked* until a broker has room.
+//! report to, since its `send()` has already resolved. Such a job is *parked* until a broker accepts it. Large jobs
+//! still fail: Redis counts an upload toward `maxmemory`, so retrying them would use up the room that's left.
 //!
 //! Once the parked jobs take up half of `maxOutboxBytes`, `send()` rejects new ones. The other half is for the jobs
 //! that were already on their way.
@@ -9,16 +11,10 @@
 use std::collections::VecDeque;
 use std::mem;
 use std::rc::Rc;
-use std::time::Duration;
-
-use imqueue_redis::RedisErrorKind;
 
 use super::message::Batch;
 use super::outbox::cost;
 use super::{Action, Message, Router, Time};
-
-/// The pause between attempts while the brokers stay full. It is short, because consumers make room all the time.
-const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// How much one attempt writes: about 500 small jobs. While writes succeed, there is one attempt per tick.
 const ATTEMPT_BYTES: usize = 500_000;
@@ -33,16 +29,6 @@ pub(super) struct ParkedJobs {
     retry_at: Time,
     /// The last error reply.
     refusal: Option<String>,
-}
-
-impl Batch {
-    /// Whether the last broker to refuse this batch is out of memory or disk space.
-    pub(super) fn lacks_room(&self) -> bool {
-        matches!(
-            self.refusal.as_deref().map(RedisErrorKind::of),
-            Some(RedisErrorKind::OutOfMemory | RedisErrorKind::CannotSave)
-        )
-    }
 }
 
 impl Router {
@@ -69,7 +55,7 @@ impl Router {
             }
         }
         if parked.jobs.len() > count_before && !mem::replace(&mut parked.was_refused, true) {
-            parked.retry_at = now + RETRY_DELAY;
+            parked.retry_at = now + self.config.retry_after;
             parked.refusal.clone_from(&batch.refusal);
             self.actions.push(Action::JobsParked(
                 batch.refusal.clone().unwrap_or_default(),

@@ -14,6 +14,7 @@
 use std::mem;
 use std::rc::Rc;
 
+use imqueue_redis::keys::is_reply_queue;
 use tracing::{debug, field};
 
 use super::backlog::{Backlog, Loss, PollResult};
@@ -126,18 +127,26 @@ impl Router {
         &mut self,
         index: usize,
         name: &BacklogName,
-        result: &PollResult,
+        mut result: PollResult,
         sent_at: Time,
         now: Time,
     ) {
+        result.is_draining |= self.brokers[index].state.has_left_fleet();
         if result.is_replica {
             self.lose_backlogs(index, Loss::Certain, "the broker has become a replica", now);
         } else if let Some(backlog) = self.brokers[index].backlogs.get_mut(name) {
-            let vanished = backlog.on_poll_result(result, sent_at, now, &self.config);
+            let vanished = backlog.on_poll_result(&result, sent_at, now, &self.config);
             if let Some(length) = result.length {
                 backlog.release(length, sent_at, now, &self.config, &mut self.outbox);
             }
-            self.add_unlocated(vanished, index, None, now);
+            if result.is_draining {
+                self.add_unlocated(vanished, index, None, now);
+            } else {
+                // This Redis has been running all along, so somebody deleted them.
+                for message in vanished {
+                    self.outbox.remove(&message);
+                }
+            }
         }
     }
 
@@ -291,15 +300,20 @@ impl Router {
         let broker = &mut self.brokers[index];
         let is_leaving = broker.state.has_left_fleet();
         let due = broker.backlogs.iter().filter_map(|(name, backlog)| {
-            let poll_at = backlog.next_poll_at(is_leaving, &self.config)?;
+            let slow_interval = match is_reply_queue(&name.queue) {
+                true => self.config.max_poll_interval,
+                false => self.config.slow_poll_interval,
+            };
+            let poll_at = backlog.next_poll_at(is_leaving, slow_interval, &self.config)?;
             (poll_at <= now).then(|| (poll_at, name.clone()))
         });
         let mut due = Vec::from_iter(due);
         due.sort();
         for (_, name) in due.into_iter().take(self.config.poll_batch) {
             if let Some(backlog) = broker.backlogs.get_mut(&name) {
-                let poll = backlog.poll(Rc::clone(&name.queue), &self.config);
-                let bytes = poll.packets.iter().map(bytes::Bytes::len).sum();
+                let poll = backlog.poll(Rc::clone(&name.queue), now, &self.config);
+                let packets = poll.packets.iter().chain(&poll.delayed);
+                let bytes = packets.map(bytes::Bytes::len).sum();
                 broker.begin(RequestKind::Poll(name), bytes, now);
                 self.actions.push(Action::Poll(broker.id, poll));
             }

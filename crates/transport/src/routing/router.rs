@@ -112,6 +112,11 @@ impl Router {
         id
     }
 
+    /// Every broker of the fleet has had time to announce itself.
+    pub(crate) fn on_discovery_finished(&mut self, now: Time) {
+        self.balancer.discovered_at.get_or_insert(now);
+    }
+
     /// The only place where the state of a broker changes.
     pub(crate) fn transition(&mut self, id: BrokerId, input: StateInput, now: Time) {
         let Some(index) = self.index(id) else { return };
@@ -155,6 +160,16 @@ impl Router {
         }
         self.waiting.extend(batches);
         self.write_waiting(now);
+    }
+
+    /// The user is deleting a queue, so nothing that has been sent to it so far may be written again.
+    pub(crate) fn clear(&mut self, key: &str) {
+        let mut messages = Vec::from_iter(self.outbox.messages().chain(&self.parked.jobs).cloned());
+        messages.extend(self.unconfirmed().flat_map(|batch| batch.messages.clone()));
+        for message in messages.iter().filter(|message| *message.key == *key) {
+            message.is_obsolete.set(true);
+            self.outbox.remove(message);
+        }
     }
 
     /// Records a request that a task sent directly on the writer. It counts toward the broker's
@@ -215,7 +230,7 @@ impl Router {
                 self.actions.push(Action::Confirmed(id, batch.messages));
             }
             (RequestKind::Poll(name), Outcome::Polled(result)) => {
-                self.on_poll_result(index, &name, &result, sent_at, now);
+                self.on_poll_result(index, &name, result, sent_at, now);
             }
             (RequestKind::Search(search), Outcome::Found(found)) => {
                 self.on_search_result(index, search, &found, now);
@@ -284,24 +299,22 @@ impl Router {
     }
 
     /// Returns `None` while a message up to this ticket is still being written. After that, returns how many of them
-    /// are waiting for room on a full broker. A flush must not wait for those: its caller may hold the very lease that
-    /// takes up the room.
-    pub(crate) fn poll_flush(&mut self, ticket: u64, now: Time) -> Option<usize> {
+    /// every broker refuses. A flush must not wait for those: its caller may hold the very lease that fills a broker.
+    pub(crate) fn poll_flush(&mut self, ticket: u64) -> Option<usize> {
         let has_outbox = self.config.outbox_bytes.is_some();
         let is_earlier = |message: &&Rc<Message>| message.ticket <= ticket;
         let mut waiting = 0;
         for batch in self.unconfirmed() {
+            let is_refused = batch.retry_at > Time::ZERO && batch.is_refused_by_broker();
             match batch.messages.iter().filter(is_earlier).count() {
                 0 => {}
-                count if has_outbox && batch.retry_at > Time::ZERO && batch.lacks_room() => {
-                    waiting += count
-                }
+                count if has_outbox && is_refused => waiting += count,
                 _ => return None,
             }
         }
         waiting += self.parked.jobs.iter().filter(is_earlier).count();
         // A new process may be about to find a broker that has room.
-        (waiting == 0 || now > self.config.request_timeout).then_some(waiting)
+        (waiting == 0 || self.balancer.discovered_at.is_some()).then_some(waiting)
     }
 
     /// Whether a matching message is not known to be on a broker, and has not failed either.

@@ -121,13 +121,14 @@ impl Router {
     }
 
     /// Decides what to do with a message that none of the searched brokers has.
-    fn on_not_found(&mut self, missing: UnlocatedMessage, now: Time) {
+    fn on_not_found(&mut self, mut missing: UnlocatedMessage, now: Time) {
         let origin = self.brokers.iter().position(|broker| {
             missing.came_from(broker) && self.search.answered.contains(&broker.id)
         });
         if origin.is_none() && !self.is_out_of_time(&missing, now) {
             // The broker is still loading its data, or has gone away again.
-            return self.search_again(missing, now + self.config.poll_interval);
+            missing.not_before = now + self.config.poll_interval;
+            return self.unlocated.push(missing);
         }
 
         // If the broker has been in the fleet all along, neither a drain nor a crash removed the message.
@@ -135,57 +136,35 @@ impl Router {
             missing.loss != Some(Loss::Certain)
                 && self.brokers[*index].presence_since < missing.since
         });
-        let was_drained = steady_origin.is_none() && missing.loss.is_none();
         // A drain's target can fail before a poll shows that the message has moved.
         let earliest_move = missing.since.saturating_sub(self.config.down_within);
-        let is_target_away = self.has_outage_since(earliest_move);
-
         let location = missing.message.location();
-        if let Some(moved_since) = location.and_then(|location| location.may_have_moved_since) {
+        let moved_since = location.and_then(|location| location.may_have_moved_since);
+        let may_be_lost = match moved_since {
             // A drain may have moved this request into a list. `open_calls.rs` handles any later loss.
-            if self.has_loss_since(moved_since) {
-                self.rewrite(missing.message, origin, now);
-            }
-        } else if let Some(index) = steady_origin {
-            self.on_gone_from_steady_broker(missing, index, now);
-        } else if was_drained && !is_target_away && !self.has_loss_since(earliest_move) {
-            self.leave_to_drain(missing, now);
-        } else {
-            self.rewrite(missing.message, origin, now);
-        }
-    }
+            Some(moved_since) => self.has_loss_since(moved_since),
+            None if steady_origin.is_some() => false,
+            None if missing.loss.is_some() => true,
+            None => self.has_outage_since(earliest_move) || self.has_loss_since(earliest_move),
+        };
+        let mut leaving = self
+            .brokers
+            .iter()
+            .filter(|broker| broker.state.has_left_fleet());
+        let is_draining = leaving.any(|broker| broker.endpoint == missing.origin);
+        let may_be_due = missing.message.is_due_by(now + self.config.clock_tolerance);
 
-    fn on_gone_from_steady_broker(&mut self, missing: UnlocatedMessage, index: usize, now: Time) {
-        let down_by = missing.since + self.config.down_within;
-        if now < down_by {
-            // This may be a drain whose `down` is still on its way.
-            self.search_again(missing, down_by);
-        } else if missing.message.is_due_by(now + self.config.search_ahead) {
+        if may_be_lost {
+            self.rewrite(missing.message, origin, now);
+        } else if is_draining && !self.is_last_chance(&missing, now) {
+            // The message may be in transit.
+            missing.waiting_since = now;
+            self.unlocated.push(missing);
+        } else if let Some(index) = steady_origin.filter(|_| may_be_due && moved_since.is_none()) {
             // A consumer whose clock is ahead has already moved the message to the list.
             self.keep(index, &Batch::of(vec![missing.message], now), 0, now, now);
-        } else if missing.message.call.is_none() {
-            // `clear()` has deleted it, or a clock that is far ahead has moved it. Only a request stays in the outbox,
-            // until its reply arrives.
-            self.outbox.remove(&missing.message);
-        }
-    }
-
-    fn search_again(&mut self, missing: UnlocatedMessage, not_before: Time) {
-        self.unlocated.push(UnlocatedMessage {
-            not_before,
-            ..missing
-        });
-    }
-
-    /// A drain took this message, and nothing has been lost since. It's in transit, already due, or on a broker that we
-    /// can't search, so writing it again would duplicate it.
-    fn leave_to_drain(&mut self, missing: UnlocatedMessage, now: Time) {
-        if !self.is_last_chance(&missing, now) {
-            self.unlocated.push(UnlocatedMessage {
-                waiting_since: now,
-                ..missing
-            });
-        } else if missing.message.call.is_none() {
+        } else if !may_be_due || missing.message.call.is_none() {
+            // It was deleted, or a drain has put it where we can't search. A due request stays until its reply arrives.
             self.outbox.remove(&missing.message);
         }
     }

@@ -10,6 +10,8 @@ pub(super) enum Bug {
     ResendsAfter(Duration),
     /// Senders treat every scheduled message as due soon, so they never search for one.
     NeverSearches,
+    /// Senders don't poll for messages that are scheduled for later, so they never notice a `clear()`.
+    MissesDeletions,
     /// Senders never check whether a queue has a reader.
     IgnoresStalls,
     /// A channel leaves its broker as soon as that broker lags.

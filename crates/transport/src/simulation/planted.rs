@@ -166,3 +166,17 @@ fn a_message_that_waits_on_an_unread_broker_or_stays_there_after_its_move() {
     let never_removes = Bug::Script("while removed < #ARGV", "while false");
     expect_violation(scenario, never_removes, "has run 2 times");
 }
+
+#[test]
+fn cleared_messages_that_come_back() {
+    let fault = Fault::RestartBroker(BROKERS[0], Data::All, seconds(1));
+    let scenario = Scenario {
+        cleared_by: Some(SERVICES[0]),
+        ..with_fault(fault, 1)
+    };
+    expect_violation(
+        scenario,
+        Bug::MissesDeletions,
+        "Redis still has imq:Cleared",
+    );
+}

@@ -18,7 +18,7 @@ use super::checks::{self, Report};
 use super::history::{History, Job, Kind};
 use super::process::{Process, Processes};
 use super::redis::Server;
-use super::scenario::{BROKERS, CLIENT, Fault, Scenario, Work, between};
+use super::scenario::{BROKERS, CLIENT, Fault, Host, Scenario, Work, between};
 use super::world::{Program, World};
 use super::{faults, ms, now, seconds};
 use crate::system::seed_random;
@@ -140,6 +140,9 @@ impl Director {
         }
         spawn_local(checks::watch_memory(Rc::clone(&self.processes)));
         sleep(ms(500)).await;
+        if let Some(host) = self.world.scenario.cleared_by {
+            self.schedule_and_clear(host).await;
+        }
         for work in &self.world.scenario.special_calls {
             // There is no way to identify the caller from an undecodable packet.
             let kind = if *work == Work::Undecodable {
@@ -216,6 +219,20 @@ impl Director {
         self.report_leftovers(false);
         join_all(self.processes.living().iter().map(Process::terminate)).await;
         self.report_leftovers(true);
+    }
+
+    /// The client fills a queue, and `host` clears it. If any of these messages comes back, it's a leftover.
+    async fn schedule_and_clear(&self, host: Host) {
+        let client = self.processes.newest(CLIENT);
+        for number in 0..12 {
+            let delay = (number % 4 != 0).then_some(seconds(20 * number));
+            client.send_to_cleared_queue(delay, number % 2 == 1);
+            sleep(TICK).await;
+        }
+        sleep(ms(500)).await;
+        self.processes.newest(host).clear().await;
+        // The first fault begins two seconds later, which gives the client just enough time for one slow poll.
+        sleep(ms(500)).await;
     }
 
     /// Injects the faults concurrently. A fault only waits for earlier ones that affect the same

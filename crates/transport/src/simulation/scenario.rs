@@ -46,6 +46,8 @@ pub(super) struct Scenario {
     pub(super) backlog: usize,
     /// This many jobs and calls are scheduled at the start, to run long after the first fault.
     pub(super) scheduled: usize,
+    /// Who calls `clear()` on a queue of scheduled messages, before the first fault.
+    pub(super) cleared_by: Option<Host>,
     /// Whether the client publishes events in such quick succession that any detour reorders them.
     pub(super) has_event_stream: bool,
     /// The faults, each followed by a pause. A fault begins once the previous one has healed and
@@ -354,6 +356,7 @@ impl Scenario {
             special_calls: Vec::new(),
             backlog: 0,
             scheduled: 0,
+            cleared_by: None,
             has_event_stream: false,
             faults: Vec::new(),
             faults_overlap: false,
@@ -406,6 +409,9 @@ impl Scenario {
             && !scenario.has_fault(|fault| matches!(fault, Fault::ClockSkew(..)))
         {
             scenario.scheduled = 12;
+        }
+        if at_least_once && random.u8(..4) == 0 {
+            scenario.cleared_by = Some(pick(random, [CLIENT, SERVICES[0]]));
         }
         scenario
     }

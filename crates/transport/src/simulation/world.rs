@@ -23,6 +23,9 @@ use super::{ms, now, seconds};
 /// A queue from which each service handles only one message at a time.
 pub(super) const BACKLOG_QUEUE: &str = "imq:Backlog";
 
+/// A queue that nobody reads. Its messages are deleted with `clear()`, and must never be stored again.
+pub(super) const CLEARED_QUEUE: &str = "imq:Cleared";
+
 pub(super) type Program = LocalBoxFuture<'static, ()>;
 
 pub(super) struct World {

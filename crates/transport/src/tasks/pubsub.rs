@@ -115,7 +115,9 @@ async fn wait_for_broker(
             Some(_) => sleep(ROOM_POLL_INTERVAL).await,
             None if !tried.is_empty() => break Ok(None),
             // A new process may not have heard of a broker yet.
-            None if began_at.elapsed() > config.request_timeout => {
+            None if began_at.elapsed() > config.request_timeout
+                && context.discovery_finished.is_cancelled() =>
+            {
                 break unsent(&context.last_failure());
             }
             None => sleep(config.tick_interval).await,

@@ -269,7 +269,9 @@ impl Broker {
                 self.denied_at.set(is_denied.then(Instant::now));
                 Outcome::Refused(error.into())
             }
-            (Purpose::Poll { asks_next_due }, _) => {
+            (Purpose::Poll { delayed_lookups }, _) => {
+                let optional = delayed_lookups.map_or(0, |count| count + 1);
+                let (replies, optional) = replies.split_at(replies.len() - optional);
                 if replies.iter().any(Reply::is_forbidden) {
                     let consequence = "\"atLeastOnce\" keeps plain messages longer, and repeats more of them after a crash";
                     context.warn_of_forbidden(
@@ -284,12 +286,9 @@ impl Broker {
                         format!("Redis rejected a poll that \"atLeastOnce\" needs: {error}");
                     context.log_about(self, Level::Warn, LogCode::PollRefused, problem);
                 }
-                Outcome::Polled(poll_result(&replies, asks_next_due))
+                Outcome::Polled(poll_result(replies, optional))
             }
-            (Purpose::Search, reply)
-                if reply.is_error(RedisErrorKind::Loading)
-                    || reply.is_error(RedisErrorKind::Busy) =>
-            {
+            (Purpose::Search, reply) if reply.error().is_some() && !reply.is_forbidden() => {
                 Outcome::Found(Vec::new())
             }
             (Purpose::Search, reply) => {

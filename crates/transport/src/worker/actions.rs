@@ -50,12 +50,13 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
         } => on_replies_stalled(context, &replies, &cause, is_full),
         Action::JobsParked(cause) => {
             let line =
-                format!("every broker is full, so jobs are waiting in this process: {cause}");
+                format!("no broker accepts jobs, so they are waiting in this process: {cause}");
             context.log(Level::Warn, LogCode::JobsWait, line, 0);
         }
         Action::Dequeued(bytes) => drop(context.mailbox.unsent_bytes.fetch_sub(bytes, Relaxed)),
         Action::Confirmed(id, messages) => on_confirmed(context, id, &messages),
         Action::Completed(messages) => {
+            accept(context, &messages);
             context.mailbox.confirm(tracked_tickets(&messages));
             end_replies(context, &messages, true);
         }

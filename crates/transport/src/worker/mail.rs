@@ -11,7 +11,7 @@ use super::requests::{begin, shut_down};
 use super::sources::{on_source, read_until_empty};
 use crate::context::Context;
 use crate::mailbox::Mail;
-use crate::routing::{Call, CallId, Delay, Message};
+use crate::routing::{Call, CallId, Delay, Message, Router};
 use crate::system::unix_millis;
 use crate::tasks::readiness;
 use crate::{BrokerStats, Command, Outgoing, Stats};
@@ -41,7 +41,10 @@ pub(super) fn take_mail(context: &Rc<Context>, mail: Vec<Mail>) {
                 context.credentials.on_answer(id, result)
             }
             Mail::Command(Command::Source(place, presence)) => on_source(context, place, presence),
-            Mail::Command(Command::DiscoveryFinished) => context.discovery_finished.cancel(),
+            Mail::Command(Command::DiscoveryFinished) => {
+                context.route(Router::on_discovery_finished);
+                context.discovery_finished.cancel();
+            }
             Mail::Command(Command::Request(id, request)) => {
                 flush(&mut messages);
                 begin(context, id, request);
@@ -97,8 +100,8 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
     // The `send()` of a reply never rejects, and its caller cannot be told.
     let can_be_told = is_tracked || (is_awaited && !is_reply_queue(&key));
     let is_unobserved = !can_be_told && context.settings.routing.outbox_bytes.is_none();
-    let message = Message {
-        may_be_parked: !is_tracked && call.is_none() && !is_reply_queue(&key),
+    let is_unwatched_job = !is_tracked && call.is_none() && !is_reply_queue(&key);
+    let mut message = Message {
         key: key.into(),
         packet: packet.into(),
         delay: delay.map(Box::new),
@@ -109,10 +112,10 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
         is_unobserved,
         is_tracked: Cell::new(is_tracked || is_awaited),
         answers: Cell::new(answers),
-        is_diverted: Cell::new(false),
         is_awaited: Cell::new(is_awaited),
-        outbox_slot: Cell::new(None),
+        ..Message::default()
     };
+    message.may_be_parked = is_unwatched_job && !message.is_large();
     if !is_awaited {
         message.start_call_timer(now);
     }

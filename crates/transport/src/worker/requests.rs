@@ -97,7 +97,7 @@ async fn serve(
             }
         }
         Request::Flush => loop {
-            match context.route(|router, now| router.poll_flush(ticket, now)) {
+            match context.route(|router, _| router.poll_flush(ticket)) {
                 Some(waiting) => return Ok(waiting as u64),
                 None => sleep(FLUSH_INTERVAL).await,
             }
@@ -119,6 +119,7 @@ async fn serve(
             return length.ok_or_else(|| (Failure::NoBroker, context.last_failure()));
         }
         Request::Clear(key) => {
+            context.route(|router, _| router.clear(&key));
             sum(
                 context,
                 command("DEL", (&key, delayed_key(&key))),
@@ -195,6 +196,7 @@ fn new_receiver(context: &Context, id: u32, queue: Rc<str>, kind: ReceiverKind) 
             lease_ttl: options.lease_ttl,
             concurrency: options.concurrency,
             handler_timeout: options.handler_timeout,
+            retries_after_timeout: options.retries_after_timeout,
         };
         receiver.limiter = context.leases(|table, _| table.open_reader(&receiver.queue, settings));
     }

@@ -158,15 +158,17 @@ fn a_reply_that_overtakes_the_confirmation_of_its_request_ends_the_call() {
 }
 
 #[test]
-fn a_delayed_request_that_a_wrong_clock_has_moved_early_is_still_kept() {
-    let mut world = World::new(1, OUTBOX);
-    world.call_at(Some(60_000), None);
-    world.run(1000);
-    world.brokers[0].delayed.clear();
-    world.run(40_000);
-    world.restart(0);
-    world.run(20_000);
-    assert_eq!(runs(&world), [1]);
+fn a_delayed_request_is_kept_if_it_vanishes_slightly_early_and_dropped_if_it_is_cleared() {
+    for (vanishes_at, expected_runs) in [(58_000, 1), (1000, 0)] {
+        let mut world = World::new(1, OUTBOX);
+        world.call_at(Some(60_000), None);
+        world.run(vanishes_at);
+        world.brokers[0].delayed.clear();
+        world.run(61_000 - vanishes_at);
+        world.restart(0);
+        world.run(20_000);
+        assert_eq!(runs(&world), [expected_runs]);
+    }
 }
 
 #[test]

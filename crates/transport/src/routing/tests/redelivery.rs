@@ -2,6 +2,7 @@
 
 use super::simulation::World;
 use super::{Failure, Presence, StateInput};
+use crate::routing::DrainState;
 
 fn world(brokers: usize) -> World {
     World::new(brokers, Some(1_000_000))
@@ -223,12 +224,101 @@ fn a_drained_message_keeps_its_backup_and_a_cleared_one_does_not_return() {
 }
 
 #[test]
+fn cleared_messages_do_not_return_when_new_ones_are_scheduled_for_the_same_times() {
+    let mut world = World::new(1, Some(64_000_000));
+    let schedule = |world: &mut World| {
+        for second in 100..200 {
+            world.send_many(20, Some(1000 * second - world.now as i64));
+        }
+    };
+    schedule(&mut world);
+    world.run(1000);
+    world.brokers[0].delayed.clear();
+    schedule(&mut world);
+    world.run(3000);
+    world.restart(0);
+    world.run(200_000);
+    let (cleared, new) = world.fates.split_at(2000);
+    assert!(cleared.iter().all(|fate| fate.consumed == 0));
+    assert!(new.iter().all(|fate| fate.consumed == 1));
+}
+
+#[test]
+fn deleting_one_delayed_message_leaves_the_others_protected() {
+    let mut world = world(1);
+    world.send_many(100, Some(60_000));
+    world.run(100);
+    world.brokers[0].delayed.remove(0);
+    world.run(3000);
+    world.restart(0);
+    world.run(60_000);
+    assert_eq!((world.fates[0].consumed, world.consumed(1)), (0, 99));
+}
+
+#[test]
+fn messages_that_are_cleared_right_after_a_drain_do_not_return() {
+    let mut world = world(2);
+    world.send_many(100, Some(100_000));
+    world.run(100);
+    world.tell(0, StateInput::Source(Presence::Down));
+    world.brokers[0].drain_state = Some(DrainState::Moving);
+    world.brokers[0].delayed.clear();
+    world.run(6000);
+    world.brokers[0].drain_state = Some(DrainState::Done);
+    world.run(1000);
+    world.tell(0, StateInput::Dead);
+    world.brokers[1].delayed.clear();
+    world.run(30_000);
+    world.restart(1);
+    world.run(70_000);
+    assert_eq!(world.consumed(0), 100);
+}
+
+#[test]
+fn clear_drops_the_copies_and_the_unwritten_messages_of_its_own_queue() {
+    let mut world = world(1);
+    world.brokers[0].pops = 0;
+    world.send_many(10, Some(60_000));
+    world.send_many(10, None);
+    world.run(100);
+    world.disconnect(0, 0, 0);
+    world.send_many(10, None);
+    world.queue = "Other";
+    world.send();
+    world.route(|router, _| router.clear("Work"));
+    world.brokers[0].pops = usize::MAX;
+    world.restart(0);
+    world.run(70_000);
+    assert_eq!((world.consumed(0), world.fates[30].consumed), (30, 1));
+    assert!(world.fates.iter().all(|fate| fate.errors.is_empty()));
+}
+
+#[test]
+fn a_large_redelivery_backs_off_while_the_broker_is_full_and_a_small_one_does_not() {
+    for (padding, expected_attempts) in [(500_000, 5..9), (0, 55..65)] {
+        let mut world = world(1);
+        world.padding = padding;
+        world.brokers[0].pops = 0;
+        world.send();
+        world.run(100);
+        world.brokers[0].refusal = Some("OOM");
+        world.restart(0);
+        world.run(60_000);
+        let attempts = world.counters(0).refused;
+        assert!(expected_attempts.contains(&attempts), "{attempts} attempts");
+        world.brokers[0].refusal = None;
+        world.run(31_000);
+        assert_eq!(world.brokers[0].list.len(), 1);
+    }
+}
+
+#[test]
 fn a_sender_that_ends_first_saves_the_delayed_messages_of_a_frozen_broker() {
     let mut world = world(2);
     world.send_many(100, Some(60_000));
     world.run(100);
     world.brokers[0].is_frozen = true;
-    world.run(2000);
+    world.run(2500);
     while !world.route(|router, now| router.close_sender(0, 0, now)) {
         world.run(5);
     }
@@ -296,12 +386,13 @@ fn messages_that_are_drained_just_before_they_are_due_keep_their_backup() {
 #[test]
 fn a_drained_message_keeps_its_backup_even_if_the_down_is_late() {
     let mut world = world(2);
-    world.send_many(1, Some(1600));
+    world.send_many(1, Some(4000));
     world.run(1100);
     assert_eq!(world.brokers[0].delayed.len(), 1);
+    world.brokers[0].drain_state = Some(DrainState::Moving);
     world.brokers[0].delayed.clear();
     world.restart(1);
-    world.run(900);
+    world.run(1400);
     world.tell(0, StateInput::Source(Presence::Down));
     world.run(3000);
     assert_eq!(world.consumed(1), 1);
@@ -334,7 +425,7 @@ fn a_message_in_the_middle_of_a_long_queue_keeps_its_copy() {
     assert_eq!(world.router.outbox_stats().messages, 1);
 
     world.consume(0, 30_001);
-    world.run(5000);
+    world.run(10_000);
     assert_eq!(world.router.outbox_stats().messages, 0);
 }
 

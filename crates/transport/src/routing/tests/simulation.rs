@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::super::*;
 
 const STEP: u64 = 5;
+const DISCOVERY_TIME: u64 = 1200;
 
 /// What has happened to a message.
 #[derive(Debug, Default)]
@@ -210,6 +211,9 @@ impl World {
                     self.work(index);
                 }
             }
+            if self.now == DISCOVERY_TIME {
+                self.route(Router::on_discovery_finished);
+            }
             if self.now.is_multiple_of(50) {
                 self.route(Router::tick);
             }
@@ -376,6 +380,13 @@ impl World {
                             .min()
                             .unwrap_or(u64::MAX)
                     }),
+                    missing: Vec::from_iter(poll.delayed.iter().map(|packet| {
+                        !broker
+                            .delayed
+                            .iter()
+                            .any(|message| message.packet == packet)
+                    })),
+                    is_draining: broker.drain_state == Some(DrainState::Moving),
                     length: Some(list.len() as u64),
                     ..PollResult::default()
                 })

@@ -68,10 +68,10 @@ fn a_broker_that_does_not_answer_a_lookup_changes_nothing() {
 #[test]
 fn a_stalled_backlog_is_polled_slowly_until_it_moves() {
     let mut world = stalled_world();
-    assert_eq!(polls_during(&mut world, 40_000), 10);
+    assert_eq!(polls_during(&mut world, 40_000), 20);
 
     world.consume(0, 1);
-    world.run(4000);
+    world.run(2000);
     assert!(polls_during(&mut world, 1000) >= 3);
 }
 
@@ -89,7 +89,7 @@ fn a_stalled_backlog_is_polled_at_once_when_its_broker_leaves() {
 fn scheduled_jobs_are_polled_slowly_until_they_are_due() {
     let mut world = World::new(1, OUTBOX);
     world.send_many(1, Some(41_000));
-    assert_eq!(polls_during(&mut world, 40_500), 10);
+    assert_eq!(polls_during(&mut world, 40_500), 20);
     world.run(1000);
     assert_eq!(world.router.outbox_stats().messages, 0);
 }

@@ -24,7 +24,7 @@ use super::history::{Disturbance, Interruption, Job, JobId, Kind};
 use super::packet::{self, Packet};
 use super::pausable::Pausable;
 use super::scenario::{CLIENT, Death, Host, SERVICES};
-use super::world::{BACKLOG_QUEUE, World};
+use super::world::{BACKLOG_QUEUE, CLEARED_QUEUE, World};
 use super::{Time, ms, now, seconds};
 use crate::system::CLOCK_SKEW;
 use crate::{
@@ -277,6 +277,25 @@ impl Process {
             .insert(self.last_ticket.get(), id);
     }
 
+    /// Sends a message to [`CLEARED_QUEUE`].
+    pub(super) fn send_to_cleared_queue(&self, delay: Option<Duration>, is_call: bool) {
+        let id = packet::new_id();
+        let packet = Packet::request(&id, 0, &self.reply_queue["imq:".len()..], is_call, 0);
+        self.send(Outgoing {
+            id: Some(id),
+            delay,
+            call: is_call.then_some(CallOptions { timeout: None }),
+            ..self.outgoing(CLEARED_QUEUE.into(), packet)
+        });
+    }
+
+    pub(super) async fn clear(&self) {
+        self.note("calls clear()");
+        self.request(Request::Clear(CLEARED_QUEUE.into()))
+            .await
+            .ok();
+    }
+
     /// What rpc does at SIGTERM: `destroy()`, and a second later `process.exit(0)`.
     pub(super) async fn terminate(self: &Rc<Self>) {
         self.inside(async |process| {
@@ -345,6 +364,7 @@ impl Process {
         match scenario.bug {
             Some(Bug::ResendsAfter(time)) => settings.routing.resend_after = time,
             Some(Bug::IgnoresStalls) => settings.routing.stalled_after = seconds(3600),
+            Some(Bug::MissesDeletions) => settings.routing.slow_poll_interval = seconds(3600),
             Some(Bug::NeverSearches) => settings.routing.search_ahead = seconds(3600),
             Some(Bug::MovesLaggingChannels) => settings.routing.slow_after = ms(10),
             _ => {}
@@ -366,6 +386,7 @@ impl Process {
                 lease_ttl: scenario.has_leases.then_some(scenario.lease_ttl),
                 concurrency,
                 handler_timeout: scenario.handler_timeout,
+                retries_after_timeout: true,
                 watches_length: scenario.seed.is_multiple_of(3),
                 cleanup_filter: Some("*:client".into()),
                 sweep_interval: seconds(5),

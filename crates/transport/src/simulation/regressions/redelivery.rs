@@ -249,3 +249,25 @@ fn drained_scheduled_messages_run_once_if_their_new_broker_restarts() {
         .check();
     }
 }
+
+#[test]
+fn cleared_messages_stay_deleted_through_a_restart_and_a_drain() {
+    let adjustments: [fn(&mut Scenario); 2] = [
+        |scenario| scenario.cleared_by = Some(CLIENT),
+        |scenario| scenario.cleared_by = Some(SERVICES[0]),
+    ];
+    for adjust in adjustments {
+        Case {
+            faults: vec![
+                (
+                    Fault::RestartBroker(BROKERS[1], Data::All, seconds(3)),
+                    seconds(3),
+                ),
+                (Fault::Drain(BROKERS[0]), seconds(3)),
+            ],
+            adjust: Some(adjust),
+            ..Case::default()
+        }
+        .check();
+    }
+}
