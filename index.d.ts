@@ -322,7 +322,8 @@ export interface RustUDPClusterManagerOptions {
      * How long a message's handlers may run, in milliseconds, from 100 to 2^40. After that, the
      * manager logs a warning and frees the message's {@link concurrency} slot. With `atLeastOnce`,
      * it also retries the message and counts the timeout as a crash. A message becomes a dead
-     * letter on its fifth crash. With only `safeDelivery`, that happens if you set this option.
+     * letter on its fifth crash. With only `safeDelivery`, messages are retried only if you set
+     * this option explicitly.
      *
      * @remarks
      * JavaScript can't cancel a handler, so it keeps running, and a late reply is still sent.
@@ -902,9 +903,9 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      * Waits for brokers to confirm every message that this manager's queues have sent so far. It
      * doesn't wait for later messages or for published events.
      *
-     * With `atLeastOnce`, it waits indefinitely while no broker is available. It never waits for
-     * brokers that refuse writes, such as full ones, though: it rejects with `ERR_OUTCOME_UNKNOWN`
-     * among its `errors`, and the messages are sent once a broker recovers.
+     * With `atLeastOnce`, it waits indefinitely while no broker is available. If every broker
+     * refuses writes, it rejects instead. Jobs of up to 100 kB that have no error handler are
+     * reported as `ERR_OUTCOME_UNKNOWN` and sent once a broker recovers. Other jobs are lost.
      *
      * @throws `AggregateError` if any messages have failed since the last `flush()`. Its `errors`
      * hold one {@link SendError} per batch, up to 100. Each failure is reported once, regardless of
