@@ -25,7 +25,7 @@ async function checkHandshake({ address, endpoint }, { password, tls, username }
         login,
         serverName,
     });
-    const discovery = { all: () => [server], get: () => server, listenerOf() {} };
+    const discovery = { all: () => [server], get: () => server, listenerOf() {}, onSettled() {} };
     /** @type {string[]} */
     const failures = [];
     const logger = {
