@@ -110,7 +110,8 @@ exports['busy process: keeps up with events whose handlers take most of its time
             await world.queue()
         ).subscribe('News', event => {
             longestWaitMs = Math.max(longestWaitMs, performance.now() - event.at);
-            block(1);
+            // A millisecond on average. On a busy machine, each short sleep would take much longer.
+            block(event.number % 32 === 0 ? 32 : 0);
             world.receive(event);
         });
         const startedAt = performance.now();

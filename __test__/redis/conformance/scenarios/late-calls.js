@@ -37,6 +37,8 @@ for (const [name, manager, options] of [
             const client = await world.client({ ...options, callTimeout: TIMEOUT_MS });
             const beforeCall = ({ args: [number] }) => world.receive({ number });
 
+            // Calls have no deadline before the first connection.
+            await world.manager.ready();
             times(50, () => client.double(-1).catch(() => {}));
             client.double(world.message().number, new rpc.IMQDelay(50)).catch(() => {});
             // Only time makes a call late.
@@ -142,6 +144,8 @@ for (const [name, options] of [
     exports[`late calls: a stock queue reads a request with a deadline, ${name}`] = scenario(
         async (world, broker) => {
             const client = await world.client({ ...options, callTimeout: 60_000 });
+
+            await world.manager.ready();
             const sentAfter = Date.now();
 
             client.double(world.message().number).catch(() => {});
