@@ -32,4 +32,11 @@ async function findLeased(broker, service) {
         .map(message => (message.args?.[0] ?? message).id);
 }
 
-module.exports = { countBacklog, countWriters, findLeased, readInfo };
+/** Deletes the replies to a process that's gone. `cleanup` would only do this after a minute. */
+async function deleteReplies(broker, member) {
+    const keys = await broker.process.call('KEYS', `imq:${member.name}.*:client`);
+
+    await Promise.all(keys.map(key => broker.process.call('DEL', key)));
+}
+
+module.exports = { countBacklog, countWriters, deleteReplies, findLeased, readInfo };

@@ -3,7 +3,7 @@
 // A check has a `name`, its `actual` and `expected` values, `isOk`, and `examples` of what failed.
 
 const { monotonicNow, sleep } = require('../../../scripts/workload/wait.js');
-const { countWriters, readInfo } = require('./brokers.js');
+const { countWriters, deleteReplies, readInfo } = require('./brokers.js');
 const { CONNECTIONS_PER_POD } = require('./layout.js');
 
 const CALLS_AND_JOBS = ['call', 'job', 'scheduled job'];
@@ -95,6 +95,10 @@ async function checkConnections(fleet) {
 async function checkNothingLost(fleet, kinds = CALLS_AND_JOBS) {
     await fleet.stopTraffic();
     return eventually(async () => {
+        // Services rightly keep their copies of replies that a dead client never takes.
+        for (const member of fleet.members.filter(({ isDead }) => isDead)) {
+            await Promise.all(fleet.living('broker').map(broker => deleteReplies(broker, member)));
+        }
         const outboxes = equal('messages left in outboxes', await fleet.countOutboxes(), 0);
         const { ledger } = fleet;
         const isLost = message => !ledger.isDelivered(message) || message.failed.length > 0;

@@ -1,6 +1,7 @@
 'use strict';
 
 const { monotonicNow, sleep } = require('../../../../scripts/workload/wait.js');
+const { deleteReplies } = require('../brokers.js');
 const { atMost, eventually, noMessage, noWarning } = require('../checks.js');
 
 const CLIENTS = 300;
@@ -53,13 +54,6 @@ async function measureKbPerSecond(fleet, member) {
 
     await sleep(SAMPLE_MS);
     return ((await readBytes()) - before) / (monotonicNow() - from);
-}
-
-/** `cleanup` would do this after a minute, in the middle of another phase. */
-async function deleteReplies(broker, script) {
-    const keys = await broker.process.call('KEYS', `imq:${script.name}.*:client`);
-
-    await Promise.all(keys.map(key => broker.process.call('DEL', key)));
 }
 
 exports.exitedClients = exitedClients;
