@@ -165,6 +165,8 @@ describe('the setup for production', () => {
     });
 
     it('should answer each call if a host dies with a broker and a service', async () => {
+        // A service that took all of the early calls has just finished them, and may be idle.
+        await once(services[0].lines, 'line');
         services[0].kill('SIGKILL');
         await fleet.brokers[0].kill();
         const before = sentAt.length;

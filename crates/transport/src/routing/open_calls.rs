@@ -377,18 +377,18 @@ impl Router {
     }
 
     /// Asks the brokers that are leaving whether they have been drained, so that their end doesn't count as a loss.
-    /// The others are only asked while a call has been open for a while, so quick calls cause no extra commands.
+    /// A broker on a fixed list never says that it's leaving, so all are asked while a scheduled message is unlocated
+    /// or a call has been open for a while. Quick calls cause no extra commands.
     fn ask_about_drains(&mut self, now: Time) {
         let is_old = |location: Location| now >= location.confirmed_at + CHECK_INTERVAL;
-        let has_old_call = self
-            .outbox
-            .requests()
-            .any(|request| request.location().is_some_and(is_old));
+        let mut calls = self.outbox.requests();
+        let asks_all =
+            !self.unlocated.is_empty() || calls.any(|call| call.location().is_some_and(is_old));
         for broker in &mut self.brokers {
             let mut requests = broker.requests.iter();
             let is_asked = requests.any(|request| matches!(request.kind, RequestKind::DrainState));
             let is_leaving = broker.state.has_left_fleet();
-            if broker.state.is_connected() && !is_asked && (is_leaving || has_old_call) {
+            if broker.state.is_connected() && !is_asked && (is_leaving || asks_all) {
                 broker.begin(RequestKind::DrainState, 0, now);
                 self.actions.push(Action::AskDrainState(broker.id));
             }

@@ -275,6 +275,27 @@ fn messages_that_are_cleared_right_after_a_drain_do_not_return() {
 }
 
 #[test]
+fn restarting_a_drained_broker_on_a_fixed_list_does_not_undo_a_later_clear() {
+    for (result, restored) in [(DrainState::Done, 0), (DrainState::Moving, 50)] {
+        let mut world = world(2);
+        world.send_many(100, Some(100_000));
+        world.run(100);
+        world.brokers[0].drain_state = Some(DrainState::Moving);
+        let moved = std::mem::take(&mut world.brokers[0].delayed);
+        world.brokers[1].delayed.extend(moved);
+        world.run(6000);
+        world.brokers[0].drain_state = Some(result);
+        world.run(2000);
+        world.restart(0);
+        world.run(2000);
+        world.brokers[1].delayed.clear();
+        world.run(100_000);
+        // If the drain never finished, the restart may have lost the messages.
+        assert_eq!(world.consumed(1), restored);
+    }
+}
+
+#[test]
 fn clear_drops_the_copies_and_the_unwritten_messages_of_its_own_queue() {
     let mut world = world(1);
     world.brokers[0].pops = 0;
