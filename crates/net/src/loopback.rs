@@ -50,3 +50,16 @@ pub(crate) fn wait_for_delivery() {
     socket.send_to(b".", socket.local_addr().unwrap()).unwrap();
     socket.recv(&mut [0]).unwrap();
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn relayed_datagrams_cannot_leave_this_host() {
+        let socket = sender(Ipv4Addr::LOCALHOST).unwrap();
+        let interface = SockRef::from(&socket).multicast_if_v4().unwrap();
+        assert!(interface.is_loopback());
+        assert_eq!(socket.multicast_ttl_v4().unwrap(), 0);
+    }
+}

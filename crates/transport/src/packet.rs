@@ -31,6 +31,10 @@ const ZSTD_START: &[u8] = b"Z";
 /// character, and the second byte takes two bytes in UTF-8.
 const GZIP_MARK_INDEX: usize = 5;
 
+/// A zstd decoder holds a whole window in memory, and each frame chooses its own window size. This is the size that
+/// zstd's default level uses, so it's always allowed.
+const DEFAULT_ZSTD_WINDOW: usize = 2 * 1024 * 1024;
+
 pub(crate) fn mark(packet: &[u8]) -> Mark {
     if packet.starts_with(GZIP_START) {
         return packet.get(GZIP_MARK_INDEX).copied().unwrap_or_default();
@@ -50,7 +54,7 @@ pub(crate) fn id(packet: &[u8]) -> Option<uuid::Uuid> {
 /// Whether a packet in any format begins with a UUID, as each packet of core does.
 pub(crate) fn has_uuid(packet: &[u8]) -> bool {
     let mut start = [0; r#"{"id":"""#.len() + uuid::fmt::Hyphenated::LENGTH];
-    json_of(packet).is_some_and(|mut json| json.read_exact(&mut start).is_ok())
+    json_of(packet, start.len()).is_some_and(|mut json| json.read_exact(&mut start).is_ok())
         && start.ends_with(b"\"")
         && id(&start).is_some()
 }
@@ -142,21 +146,28 @@ fn decode_request(packet: &[u8], max_bytes: usize) -> Option<Envelope> {
     if !packet.starts_with(GZIP_START) && !packet.starts_with(ZSTD_START) {
         return serde_json::from_slice(packet).ok();
     }
-    serde_json::from_reader(BufReader::new(json_of(packet)?.take(max_bytes as u64))).ok()
+    serde_json::from_reader(BufReader::new(json_of(packet, max_bytes)?)).ok()
 }
 
-/// The JSON of a packet in any format, which is expanded only as far as it is read.
-fn json_of(packet: &[u8]) -> Option<Box<dyn Read + '_>> {
+/// The first `max_bytes` of a packet's JSON, in any format. It's expanded only as far as it's read.
+fn json_of(packet: &[u8], max_bytes: usize) -> Option<impl Read> {
     let text = || str::from_utf8(packet).ok();
-    if packet.starts_with(GZIP_START) {
+    let json: Box<dyn Read> = if packet.starts_with(GZIP_START) {
         let bytes = Vec::from_iter(text()?.chars().map(|character| character as u8));
-        Some(Box::new(GzDecoder::new(Cursor::new(bytes))))
+        Box::new(GzDecoder::new(Cursor::new(bytes)))
     } else if packet.starts_with(ZSTD_START) {
         let frame = Base64::decode_vec(text()?[ZSTD_START.len()..].trim_end()).ok()?;
-        Some(Box::new(StreamingDecoder::new(Cursor::new(frame)).ok()?))
+        Box::new(zstd_decoder(Cursor::new(frame), max_bytes).ok()?)
     } else {
-        Some(Box::new(packet))
-    }
+        Box::new(packet)
+    };
+    Some(json.take(max_bytes as u64))
+}
+
+/// Rejects a frame whose window is larger than `max_bytes` of content could need.
+fn zstd_decoder(frame: impl Read, max_bytes: usize) -> io::Result<impl Read> {
+    let max_window = max_bytes.max(DEFAULT_ZSTD_WINDOW) as u64;
+    StreamingDecoder::new_with_max_window_size(frame, max_window).map_err(io::Error::other)
 }
 
 /// As core does, this writes each byte as one character.
@@ -171,9 +182,9 @@ fn gzip(json: &str) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 ///
-/// The frame is malformed, or its content is longer than `max_bytes`.
+/// The frame is malformed, or its content or window is longer than `max_bytes`.
 pub fn decompress_zstd(frame: &[u8], max_bytes: usize) -> io::Result<Vec<u8>> {
-    let decoder = StreamingDecoder::new(frame).map_err(io::Error::other)?;
+    let decoder = zstd_decoder(frame, max_bytes)?;
     let mut content = Vec::new();
     match decoder
         .take(max_bytes as u64 + 1)
@@ -264,6 +275,18 @@ mod tests {
         for compressed in &encodings(REQUEST)[1..] {
             assert!(decode_request(compressed, REQUEST.len() - 1).is_none());
         }
+    }
+
+    #[test]
+    fn a_zstd_window_may_only_exceed_the_limit_up_to_the_default_size() {
+        // The magic number, a header with a window of 2^`log` bytes, and one raw block that holds "1".
+        let frame = |log: u8| [0x28, 0xb5, 0x2f, 0xfd, 0, (log - 10) << 3, 9, 0, 0, b'1'];
+
+        assert_eq!(decompress_zstd(&frame(21), 1_000_000).unwrap(), b"1");
+        assert_eq!(decompress_zstd(&frame(25), 1 << 25).unwrap(), b"1");
+        assert!(decompress_zstd(&frame(22), 1_000_000).is_err());
+        let packet = format!("Z{}", Base64::encode_string(&frame(26)));
+        assert!(json_of(packet.as_bytes(), 1_000_000).is_none());
     }
 
     #[test]

@@ -351,6 +351,17 @@ mod tests {
     }
 
     #[test]
+    fn a_reply_may_exceed_the_message_limit_by_one_megabyte() {
+        let parse = |texts: usize| {
+            let text = format!("$100000\r\n{}\r\n", "x".repeat(100_000));
+            let reply = format!("*{texts}\r\n{}", text.repeat(texts));
+            Parser::new(1_000_000).take(&mut BytesMut::from(reply.as_bytes()))
+        };
+        assert!(parse(19).unwrap().is_some());
+        assert!(parse(21).is_err());
+    }
+
+    #[test]
     fn a_text_that_is_too_large_takes_no_memory() {
         let mut parser = Parser::new(MAX_TEXT_BYTES);
         let mut input = BytesMut::from("$999999999999\r\n");

@@ -150,7 +150,10 @@ impl Step {
                 StepOutcome::Packet(replies.first().and_then(Reply::bytes).cloned())
             }
             Task::Audit(_) | Task::TakeOver(..) => {
+                // Whoever can write to this queue can also fill an index, with keys that only we may access.
+                let lease_prefix = format!("{}:worker:", self.queue);
                 let names = items.iter().filter_map(Reply::text);
+                let names = names.filter(|name| name.starts_with(&lease_prefix));
                 StepOutcome::Index(names.map(String::from).collect())
             }
             _ => StepOutcome::Done,
