@@ -27,13 +27,14 @@ async function overSlowLinks(world, rates) {
                 world.check(`no ${error.message}`, false),
             ),
         async count() {
-            for (const broker of brokers) {
-                const script =
-                    "local all = {} for _, packet in ipairs(redis.call('LRANGE', KEYS[1], 0, -1)) do all[#all + 1] = tonumber(packet:match('\"number\":(%d+)')) end redis.call('DEL', KEYS[1]) return all";
+            // One message per script. Reading them all at once would block Redis for seconds.
+            const script = `local packet = redis.call('RPOP', KEYS[1])
+                return packet and tonumber(packet:match('"number":(%d+)'))`;
 
-                (await broker.call('EVAL', script, 1, 'imq:Work')).forEach(number =>
-                    world.receive({ number }),
-                );
+            for (const broker of brokers) {
+                for (let number; (number = await broker.call('EVAL', script, 1, 'imq:Work'));) {
+                    world.receive({ number });
+                }
             }
             return world.lost === 0;
         },
@@ -107,8 +108,9 @@ exports['send() waits while too much is unsent'] = {
         for (let sent = 0; sent < 60; sent += 1) {
             await send(1_000_000);
         }
-        await count();
-        world.check('most of it has left', world.lost < 25);
-        await world.expect('all arrive', count);
+        const stored = await world.fleet.brokers[0].call('LLEN', 'imq:Work');
+
+        world.check('most of it has left', stored > 35);
+        await world.expect('all arrive', count, 30_000);
     },
 };
