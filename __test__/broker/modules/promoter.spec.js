@@ -56,7 +56,7 @@ describeServers('the module promoter', server => {
         fixture.keep({ close: () => rmSync(directory, { recursive: true }) });
         const keyFile = join(directory, 'keys');
         const broker = await fixture.redis({ args: ['key-file', keyFile] });
-        await broker.logged(`not announced: the key file ${keyFile}: No such file`);
+        await broker.logged('not announced: the key file: No such file');
         expect(fixture.recorder.heard).toEqual([]);
 
         writeFileSync(keyFile, 'the key of this fleet');

@@ -96,28 +96,36 @@ describe('the settings of imq-announcer', () => {
 
     it.each([
         [[], {}, /Usage: .*COMMAND/],
-        [[], { IMQ_ANNOUNCER_COMMAND: 'multicast' }, /'multicast'/],
-        [['broadcast', '--interval', 'NaN'], {}, /'NaN' for '--interval.*expected seconds/],
-        [['broadcast'], { REDIS_BROADCAST_INTERVAL: '0' }, /'0' for 'REDIS_BROADCAST_INTERVAL'/],
-        [['broadcast'], { IMQ_ANNOUNCER_TLS: 'maybe' }, /'maybe' for 'IMQ_ANNOUNCER_TLS'/],
-        [['broadcast', '--health-port', 'x'], {}, /'x' for '--health-port.*address:port/],
+        [[], { IMQ_ANNOUNCER_COMMAND: 'multicast' }, /unrecognized subcommand/],
+        [
+            ['broadcast', '--interval', 'NaN'],
+            {},
+            /'<argument 3>' for '--interval.*expected seconds/,
+        ],
+        [
+            ['broadcast'],
+            { REDIS_BROADCAST_INTERVAL: '0' },
+            /'<hidden>' for 'REDIS_BROADCAST_INTERVAL'/,
+        ],
+        [['broadcast'], { IMQ_ANNOUNCER_TLS: 'maybe' }, /for 'IMQ_ANNOUNCER_TLS'/],
+        [['broadcast', '--health-port', 'x'], {}, /for '--health-port.*address:port/],
         [['broadcast', '--to', '10.0.0.1'], {}, /unexpected argument '--to'/],
         [['broadcast', '--redis', 'redis://host/3'], {}, /--redis .*only database 0.*"prefix"/],
         [['drain', '--redis', 'redis://host/3'], {}, /--redis .*only database 0.*"prefix"/],
         [['unicast', '--to', ','], {}, /--to: expected .* hosts/],
-        [['unicast', '--to', '10.0.0.256'], {}, /--to: .*10\.0\.0\.256/],
-        [['kubernetes', '--api-server', 'x'], {}, /--api-server: .*not a valid API server URL/],
+        [['unicast', '--to', '10.0.0.256'], {}, /--to: entry 1: expected host/],
+        [['kubernetes', '--api-server', 'x'], {}, /--api-server: .*URL is not valid/],
         [['kubernetes', '--api-ca', '/x'], {}, /required.*--api-server/s],
         [['broadcast', '--redis', '/run/redis.sock'], {}, /Unix socket.*--advertise :6379/],
-        [['broadcast', '--advertise', '0.0.0.0'], {}, /--advertise.*0\.0\.0\.0/],
+        [['broadcast', '--advertise', '0.0.0.0'], {}, /--advertise.*the host is not/],
         [['broadcast', '--tls-ca', '/x'], {}, /--tls-ca.*require --tls/],
-        [['broadcast', '--tls', '--tls-ca', '/nowhere'], {}, /TLS: \/nowhere: /],
+        [['broadcast', '--tls', '--tls-ca', '/nowhere'], {}, /TLS: --tls-ca: No such/],
         [['broadcast', '--user', 'x'], {}, /--user: a user needs a password/],
-        [['broadcast', '--password-file', '/nowhere'], {}, /--password-file: \/nowhere: No such/],
+        [['broadcast', '--password-file', '/nowhere'], {}, /--password-file: .*No such/],
         [['drain', '--prefix', 'imq,'], {}, /--prefix.*non-empty/],
         [['drain', '--timeout', '1e99'], {}, /--timeout.*expected seconds/],
         [['drain', '--signatures', 'require'], {}, /requires --key-file/],
-    ])('should be refused by name and value: %j %j', (args, env, message) => {
+    ])('should be refused by name: %j %j', (args, env, message) => {
         const { status, stderr } = run(args, env);
         expect(status).toBe(2);
         expect(stderr).toMatch(message);
@@ -126,7 +134,27 @@ describe('the settings of imq-announcer', () => {
     it('should also be refused with --print-config', () => {
         const { status, stderr } = run(['kubernetes', '--print-config'], { DEPLOYMENT_ENV: 'a b' });
         expect(status).toBe(2);
-        expect(stderr).toMatch(/'a b' for 'DEPLOYMENT_ENV'.*valid namespace/);
+        expect(stderr).toMatch(/for 'DEPLOYMENT_ENV'.*valid namespace/);
+    });
+
+    it.each([
+        ['SECRET'],
+        ['broadcast', 'SECRET'],
+        ['broadcast', '--passwd=SECRET'],
+        ['broadcast', '--port', 'SECRET'],
+        ['broadcast', '--key-file', 'SECRET'],
+        ['broadcast', '--password-file', 'SECRET'],
+        ['broadcast', '--advertise', 'user:SECRET'],
+        ['broadcast', '--tls', '--tls-ca', 'SECRET'],
+        ['broadcast', '--tls', '--tls-name', 'SECRET'],
+        ['unicast', '--to', 'a,SECRET'],
+        ['kubernetes', '--api-server', 'SECRET'],
+        ['drain', '--to', 'user:SECRET'],
+    ])('should not show a misplaced secret: %#', (...args) => {
+        const { status, stderr } = run(args.map(arg => arg.replace('SECRET', 'hunter2/hunter2+=')));
+
+        expect(status).toBe(2);
+        expect(stderr).not.toContain('hunter2');
     });
 
     it('should show no password when they are refused', () => {

@@ -1,6 +1,5 @@
 //! Parses `drain --to`. Entries use the same syntax as the manager's `brokers` option, so they may
-//! contain passwords. Errors redact them, except in a bare `user:password`, which looks like a host
-//! with a mistyped port.
+//! contain passwords. Errors therefore identify an entry by its position.
 
 use std::collections::HashMap;
 
@@ -11,8 +10,6 @@ use crate::drain::{ListEntry, Login};
 
 const EXPECTED: &str = "expected host:port, dns+name:port, redis://user:password@host:port or rediss://... \
                         Percent-encode the user and the password: a comma is %2C";
-const SPLIT_ENTRY_ADVICE: &str = "The hidden part contains a comma, so it may span several entries. \
-                                  Check that each entry with credentials starts with redis:// or rediss://";
 
 /// Parses a list with commas. The error names the first bad entry.
 pub(crate) fn parse(list: &str) -> Result<Vec<ListEntry>, String> {
@@ -25,16 +22,7 @@ pub(crate) fn parse(list: &str) -> Result<Vec<ListEntry>, String> {
         return Err("expected a comma-separated list of brokers".into());
     }
     let parse_piece = |(index, piece): (usize, &&str)| {
-        parse_entry(piece).map_err(|problem| {
-            let (entry, problem) = match rejoin_split_entry(&pieces, index) {
-                Some(entry) => (
-                    without_login(&entry),
-                    format!("{EXPECTED}. {SPLIT_ENTRY_ADVICE}"),
-                ),
-                None => (without_login(piece), problem),
-            };
-            format!("entry {}, {entry:?}: {problem}", index + 1)
-        })
+        parse_entry(piece).map_err(|problem| format!("entry {}: {problem}", index + 1))
     };
     let entries: Vec<_> = pieces
         .iter()
@@ -43,20 +31,6 @@ pub(crate) fn parse(list: &str) -> Result<Vec<ListEntry>, String> {
         .collect::<Result<_, _>>()?;
     refuse_contradictions(&entries)?;
     Ok(entries)
-}
-
-/// Returns the whole entry if the piece at `index` may be part of a password with an unencoded comma.
-///
-/// Such pieces can look like anything, so they have to be redacted together. The password may extend to the last `@`
-/// before the next Redis URL.
-fn rejoin_split_entry(pieces: &[&str], index: usize) -> Option<String> {
-    let is_url = |at: &usize| as_redis_url(pieces[*at]).is_some();
-    let start = (0..=index).rfind(is_url).unwrap_or(0);
-    let next_url = (index + 1..pieces.len())
-        .find(is_url)
-        .unwrap_or(pieces.len());
-    let end = (index..next_url).rfind(|&at| pieces[at].contains('@'))?;
-    (start < end).then(|| pieces[start..=end].join(","))
 }
 
 /// Returns `text` with a lowercase scheme, if it starts with `redis://` or `rediss://`.
@@ -126,54 +100,6 @@ fn parse_url(text: &str) -> Result<ListEntry, String> {
     })
 }
 
-/// Whether a text has the form `host:port:password`, which some tools use.
-fn has_text_after_port(text: &str) -> bool {
-    text.split(':').count() > 2 && !text.starts_with('[')
-}
-
-/// Makes a text safe to log, by hiding each part that may belong to a password. The text may be a malformed URL.
-pub(crate) fn without_login(text: &str) -> String {
-    // A piece of a connection string, such as `password=...`.
-    if let Some((name, _)) = text.split_once('=')
-        && !name.contains([':', '@', '?'])
-    {
-        return format!("{name}=***");
-    }
-    let (scheme, rest) = match text.split_once("://") {
-        Some((scheme, rest)) if !scheme.contains([':', '@']) => (format!("{scheme}://"), rest),
-        _ if text.contains(['@', '?']) || has_text_after_port(text) => (String::new(), text),
-        _ => return text.into(),
-    };
-    let (login, place) = match rest.rsplit_once('@') {
-        // The `@` may be inside a query such as `?password=`, or a connection string's `,password=`.
-        Some((login, _)) if login.contains(['?', ',']) && login.contains('=') => {
-            return format!("{scheme}***");
-        }
-        Some((_, place)) => ("***@", place),
-        None => ("", rest),
-    };
-    let (place, query) = match place.split_once(['?', '#']) {
-        Some((place, _)) => (place, "?***"),
-        None => (place, ""),
-    };
-    // In `user:password` without a host, the password stands where the port belongs.
-    let host_end = match place.starts_with('[') {
-        true => place.find(']').map(|bracket| bracket + 1),
-        false => place.find(':'),
-    };
-    let (host, port) = place.split_at(host_end.unwrap_or(place.len()));
-    let is_number = port
-        .chars()
-        .skip(1)
-        .all(|letter| letter.is_ascii_digit() || letter == '/');
-    let port = if is_number && !host.is_empty() {
-        port
-    } else {
-        ":***"
-    };
-    format!("{scheme}{login}{host}{port}{query}")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -214,26 +140,19 @@ mod tests {
     #[test]
     fn names_a_bad_entry_and_its_fault() {
         for (text, expected) in [
-            ("dns+b:x", "\"dns+b:x\": expected host:port"),
-            ("redis://b/3", "\"redis://b/3\": only database 0"),
-            (
-                "redis://:pw@b:1/3",
-                "\"redis://***@b:1/3\": only database 0",
-            ),
-            (
-                "redis://b?db=3",
-                "\"redis://b?***\": a URL must have no query",
-            ),
-            ("redis://b#x", "\"redis://b?***\": a URL must have no query"),
-            ("redis://[::1]:0", "\"redis://[::1]:0\": expected"),
-            ("redis://dns+b:1", "\"redis://dns+b:1\": expected"),
-            ("redis://:p,w@b:1", "\"redis://***@b:1\": expected"),
-            ("redis://:100%@b:1", "\"redis://***@b:1\": expected"),
-            ("unix:///run/b", "\"unix:///run/b\": expected"),
+            ("dns+b:x", "expected host:port"),
+            ("redis://:pw@b:1/3", "only database 0"),
+            ("redis://b?db=3", "a URL must have no query"),
+            ("redis://b#x", "a URL must have no query"),
+            ("redis://[::1]:0", "expected"),
+            ("redis://dns+b:1", "expected"),
+            ("redis://:p,w@b:1", "expected"),
+            ("redis://:100%@b:1", "expected"),
+            ("unix:///run/b", "expected"),
         ] {
             let error = parse(&format!("a:1,{text},redis://:pw@c")).err().unwrap();
             assert!(
-                error.starts_with(&format!("entry 2, {expected}")),
+                error.starts_with(&format!("entry 2: {expected}")),
                 "{error}"
             );
         }
@@ -247,16 +166,11 @@ mod tests {
             "b:6380,password=x,y@SECRET",
             "redis://b,password=x@SECRET",
             "b:1:SECRET",
+            "me:SECRET",
         ] {
             let error = parse(list).err().unwrap();
             assert!(!error.contains("SECRET"), "{error}");
         }
-    }
-
-    #[test]
-    fn mentions_the_scheme_when_redaction_hides_it() {
-        let error = parse("redis://a:1,valkey://me:pw@b:2").err().unwrap();
-        assert!(error.contains("starts with redis://"), "{error}");
     }
 
     #[test]

@@ -6,14 +6,13 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use imqueue_broker::Selection;
 use imqueue_broker::settings::{DEFAULT_NAME, interval, name, port, selection, yes_or_no};
 use imqueue_membership::{MAX_INTERVAL, Signatures};
 use imqueue_udp_net::DEFAULT_PORT;
 
-use crate::broker_list::without_login;
 use crate::log::LogFormat;
 
 /// A sidecar for a Redis broker in an @imqueue fleet.
@@ -326,7 +325,7 @@ impl Cli {
                 listing(&parser, &matches).unwrap_or_default(),
             ))
         });
-        parsed.unwrap_or_else(|error| without_passwords(with_variable(error, &parser)).exit())
+        parsed.unwrap_or_else(|error| without_values(with_variable(error, &parser)).exit())
     }
 }
 
@@ -371,19 +370,37 @@ fn with_variable(mut error: clap::Error, parser: &clap::Command) -> clap::Error 
     error
 }
 
-/// Hides passwords in an error of clap. clap repeats an unexpected argument, which may be a URL whose flag or comma is
-/// missing.
-fn without_passwords(mut error: clap::Error) -> clap::Error {
-    for kind in [
-        ContextKind::InvalidArg,
-        ContextKind::InvalidSubcommand,
-        ContextKind::InvalidValue,
-    ] {
-        if let Some(ContextValue::String(text)) = error.get(kind) {
-            error.insert(kind, ContextValue::String(without_login(text)));
-        }
+/// Keeps clap from repeating what the user wrote, which could be a misplaced secret. The name of a flag is safe.
+fn without_values(mut error: clap::Error) -> clap::Error {
+    let kind = match error.kind() {
+        ErrorKind::UnknownArgument => ContextKind::InvalidArg,
+        ErrorKind::InvalidSubcommand => ContextKind::InvalidSubcommand,
+        _ => ContextKind::InvalidValue,
+    };
+    let is_flag = |text: &str| {
+        let is_name = |name: &str| name.chars().all(|c| c.is_ascii_lowercase() || c == '-');
+        kind == ContextKind::InvalidArg && text.strip_prefix("--").is_some_and(is_name)
+    };
+    // clap words the error for a missing value differently, and recognizes it by the empty text.
+    if let Some(ContextValue::String(text)) = error.get(kind)
+        && !text.is_empty()
+        && !is_flag(text)
+    {
+        let stand_in = match env::args_os().position(|arg| arg == **text) {
+            Some(position) => format!("<argument {position}>"),
+            None => "<hidden>".to_owned(),
+        };
+        error.insert(kind, ContextValue::String(stand_in));
     }
     error
+}
+
+/// Removes the credentials from a valid entry of `--to`.
+fn without_login(entry: &str) -> String {
+    match entry.split_once("://").zip(entry.rsplit_once('@')) {
+        Some(((scheme, _), (_, address))) => format!("{scheme}://***@{address}"),
+        None => entry.to_owned(),
+    }
 }
 
 /// One line for each setting that has a value, without secrets.

@@ -199,7 +199,6 @@ fn advertised(
     redis: &ConnectionAddr,
 ) -> Result<(Option<String>, u16), ConfigError> {
     const FLAG: &str = "--advertise (IMQ_ANNOUNCER_ADVERTISE)";
-    refuse_url(FLAG, text.unwrap_or_default())?;
     let (redis_host, redis_port) = match redis {
         ConnectionAddr::Tcp(host, port) => ((!redis.is_local()).then(|| host.clone()), *port),
         ConnectionAddr::Unix(_) => (None, 0),
@@ -253,25 +252,19 @@ fn pod_options(args: PodArgs) -> Result<PodsOptions, ConfigError> {
 
 /// Parses the value of `unicast --to`.
 fn destinations(text: &str, port: u16) -> Result<Vec<Destination>, ConfigError> {
-    refuse_url("--to", text)?;
     let hosts = text
         .split(',')
         .map(str::trim)
         .filter(|host| !host.is_empty());
     let destinations: Vec<_> = hosts
-        .map(|host| destination(host, port).map_err(|error| invalid("--to", error)))
+        .zip(1..)
+        .map(|(host, number)| {
+            destination(host, port)
+                .map_err(|error| invalid("--to", format!("entry {number}: {error}")))
+        })
         .collect::<Result<_, _>>()?;
     if destinations.is_empty() {
         return Err(invalid("--to", "expected a comma-separated list of hosts"));
     }
     Ok(destinations)
-}
-
-/// Refuses a URL in a setting that takes only hosts. The usual error would show the value, which may contain a
-/// password.
-fn refuse_url(flag: &'static str, text: &str) -> Result<(), ConfigError> {
-    match text.contains('@') || text.contains("://") {
-        true => Err(invalid(flag, "expected host or host:port, not a URL")),
-        false => Ok(()),
-    }
 }

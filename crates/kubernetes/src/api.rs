@@ -146,6 +146,12 @@ impl Session {
 }
 
 fn config_for(server: &ApiServer) -> Result<Config, Failure> {
+    // kube's own errors show the path, which could be a misplaced token.
+    for (name, path) in [("CA", &server.ca_file), ("token", &server.token_file)] {
+        if let Some(Err(error)) = path.as_ref().map(std::fs::File::open) {
+            return Err(Failure::Account(format!("the {name} file: {error}")));
+        }
+    }
     let url = server.url.parse();
     let mut config = Config::new(url.map_err(|error| Failure::account(&error))?);
     config.root_cert_file.clone_from(&server.ca_file);

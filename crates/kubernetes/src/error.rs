@@ -13,13 +13,13 @@ use thiserror::Error;
 pub enum PodsError {
     /// [`PodsOptions::namespace`](crate::PodsOptions::namespace) is not a valid name.
     #[error(
-        "{0:?} is not a valid namespace: use up to 63 lowercase letters, digits and hyphens, \
+        "the namespace is not valid: use up to 63 lowercase letters, digits and hyphens, \
          with no hyphen at either end"
     )]
-    Namespace(Box<str>),
+    Namespace,
     /// [`ApiServer::url`](crate::ApiServer::url) is no URL with scheme and host.
-    #[error("{0:?} is not a valid API server URL: use one like https://10.0.0.1:6443")]
-    Url(Box<str>),
+    #[error("the API server URL is not valid: use one like https://10.0.0.1:6443")]
+    Url,
     /// The system refused the event queue that the thread waits on, usually because the process has
     /// no file descriptors left.
     #[error("cannot start the event loop of the Kubernetes thread: {0}")]

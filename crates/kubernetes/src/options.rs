@@ -61,12 +61,12 @@ impl PodsOptions {
         if let Some(namespace) = &self.namespace
             && !is_label(namespace)
         {
-            return Err(PodsError::Namespace(namespace.as_str().into()));
+            return Err(PodsError::Namespace);
         }
         if let Some(server) = &self.server {
             let url = server.url.parse::<http::Uri>();
             if !url.is_ok_and(|url| url.scheme().is_some() && url.host().is_some()) {
-                return Err(PodsError::Url(server.url.as_str().into()));
+                return Err(PodsError::Url);
             }
         }
         Ok(())
@@ -123,7 +123,7 @@ mod tests {
                 server: Some(server),
                 ..PodsOptions::default()
             };
-            assert!(matches!(options.check(), Err(PodsError::Url(_))), "{url}");
+            assert!(matches!(options.check(), Err(PodsError::Url)), "{url}");
         }
         assert!(PodsOptions::default().check().is_ok());
     }

@@ -49,13 +49,13 @@ impl Announcement {
         transport: Option<Transport>,
     ) -> Result<Self, AnnouncementError> {
         if !wire::is_label(name, wire::MAX_NAME) {
-            return Err(AnnouncementError::Name(name.into()));
+            return Err(AnnouncementError::Name);
         }
         if !wire::is_label(id, wire::MAX_ID) {
-            return Err(AnnouncementError::Id(id.into()));
+            return Err(AnnouncementError::Id);
         }
         let Some(host) = wire::host::parse(host) else {
-            return Err(AnnouncementError::Host(host.into()));
+            return Err(AnnouncementError::Host);
         };
         if port == 0 {
             return Err(AnnouncementError::Port);
@@ -139,19 +139,16 @@ mod tests {
     }
 
     #[test]
-    fn what_a_listener_would_not_read_is_refused_by_name_and_value() {
+    fn what_a_listener_would_not_read_is_refused() {
         use AnnouncementError::{Host, Id, Interval, Name, Port};
         const SECOND: Duration = Duration::from_secs(1);
         let long = "n".repeat(256);
 
         for name in ["", "a\tb", "a\nb", &long] {
-            assert_eq!(
-                announce(name, "id", "redis", 1, SECOND),
-                Err(Name(name.into()))
-            );
+            assert_eq!(announce(name, "id", "redis", 1, SECOND), Err(Name));
         }
         for id in ["", "a\tb", "\u{1b}", &long[..129]] {
-            assert_eq!(announce("imq", id, "redis", 1, SECOND), Err(Id(id.into())));
+            assert_eq!(announce("imq", id, "redis", 1, SECOND), Err(Id));
         }
         for host in [
             "",
@@ -163,10 +160,7 @@ mod tests {
             "a\tb",
             &long[..254],
         ] {
-            assert_eq!(
-                announce("imq", "id", host, 1, SECOND),
-                Err(Host(host.into()))
-            );
+            assert_eq!(announce("imq", "id", host, 1, SECOND), Err(Host));
         }
         assert_eq!(announce("imq", "id", "redis", 0, SECOND), Err(Port));
         for interval in [

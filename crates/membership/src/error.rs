@@ -67,19 +67,19 @@ impl ParseError {
 pub enum AnnouncementError {
     /// The host is neither a name nor an address, or is an address that no client can connect to.
     #[error(
-        "host {0:?} is not a host name or an address to connect to \
+        "the host is not a host name or an address to connect to \
          (no brackets, not 0.0.0.0, a broadcast, multicast or link-local address, at most 253 bytes)"
     )]
-    Host(Box<str>),
+    Host,
     /// The id is empty, longer than 128 bytes or has a forbidden character.
-    #[error("id {0:?} must be 1 to 128 bytes long, with no control characters")]
-    Id(Box<str>),
+    #[error("the id must be 1 to 128 bytes long, with no control characters")]
+    Id,
     /// The interval is zero or longer than a day.
     #[error("interval {0:?} must be more than zero and at most one day")]
     Interval(Duration),
     /// The name is empty, longer than 255 bytes or has a forbidden character.
-    #[error("name {0:?} must be 1 to 255 bytes long, with no control characters")]
-    Name(Box<str>),
+    #[error("the name must be 1 to 255 bytes long, with no control characters")]
+    Name,
     /// The port is 0.
     #[error("port must not be 0")]
     Port,

@@ -29,9 +29,9 @@ pub enum StartError {
 #[non_exhaustive]
 pub enum DestinationError {
     /// The part before the port is neither an address nor a host name.
-    #[error("{0:?} has no valid host: expected host, host:port or [IPv6 address]:port")]
-    Host(Box<str>),
+    #[error("expected host, host:port or [IPv6 address]:port")]
+    Host,
     /// The part after the host is not a colon and a number from 1 to 65535.
-    #[error("{0:?} has no valid port: expected a number from 1 to 65535 after the colon")]
-    Port(Box<str>),
+    #[error("expected a port from 1 to 65535 after the colon")]
+    Port,
 }

@@ -1,6 +1,5 @@
 //! The fleet's key file.
 
-use std::error::Error;
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -8,6 +7,7 @@ use std::mem;
 use std::path::{Path, PathBuf};
 
 use imqueue_membership::Keys;
+use thiserror::Error;
 
 /// A file of this size or more is probably not a key file, and is rejected.
 const MAX_SIZE: u64 = 64 * 1024;
@@ -23,12 +23,10 @@ pub struct KeyFile {
     keys: Keys,
 }
 
-/// What is wrong with a key file. The message never shows a key.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub struct KeyFileError {
-    path: PathBuf,
-    problem: String,
-}
+/// What is wrong with a key file. The message shows neither a key nor the path, which could be a misplaced key.
+#[derive(Clone, Debug, Eq, Error, PartialEq)]
+#[error("the key file: {0}")]
+pub struct KeyFileError(String);
 
 impl KeyFile {
     /// A key file that was not read yet, and has no keys.
@@ -58,10 +56,7 @@ impl KeyFile {
     ///
     /// If a known key is missing, the file may be half written. So the former keys stay until the next refresh.
     pub fn refresh(&mut self, report: impl FnOnce(KeyFileError)) -> bool {
-        let problem = |problem: &dyn fmt::Display| KeyFileError {
-            path: self.path.clone(),
-            problem: problem.to_string(),
-        };
+        let problem = |problem: &dyn fmt::Display| KeyFileError(problem.to_string());
         let mut bytes = Vec::new();
         let size = open(&self.path).and_then(|file| file.take(MAX_SIZE).read_to_end(&mut bytes));
         match size {
@@ -107,19 +102,6 @@ fn open(path: &Path) -> io::Result<File> {
     }
 }
 
-impl Error for KeyFileError {}
-
-/// Shows the path only if the path has a directory. A bare word may be the key itself, given in place of a path.
-impl fmt::Display for KeyFileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { path, problem } = self;
-        match path.components().count() {
-            0 | 1 => write!(f, "the key file: {problem}"),
-            _ => write!(f, "the key file {}: {problem}", path.display()),
-        }
-    }
-}
-
 /// Does not show the keys.
 impl fmt::Debug for KeyFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -146,7 +128,7 @@ mod tests {
         let (has_changed, _, problem) = read(None);
         let problem = problem.unwrap();
         assert!(
-            !has_changed && problem.contains(path.to_str().unwrap()),
+            !has_changed && !problem.contains("imqueue-keys"),
             "{problem}"
         );
         assert_eq!(

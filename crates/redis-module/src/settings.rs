@@ -10,8 +10,9 @@ use imqueue_udp_net::DEFAULT_PORT;
 
 /// The arguments and the environment of a module, and the warnings about invalid values.
 pub struct Options {
-    /// The names and values that were not read yet.
-    arguments: Vec<(String, String)>,
+    /// The position, name and value of each argument that was not read yet. Warnings only show the position or a
+    /// known name, because anything else could be a misplaced key.
+    arguments: Vec<(usize, String, String)>,
     environment: Environment,
     warnings: Vec<String>,
 }
@@ -46,13 +47,14 @@ impl Options {
             environment: Box::new(environment),
             warnings: Vec::new(),
         };
-        for pair in arguments.chunks(2) {
+        for (pair, position) in arguments.chunks(2).zip((1..).step_by(2)) {
             match pair {
-                [name, value] => options.arguments.push((normalize(name), value.clone())),
-                odd => options.warnings.push(format!(
-                    "argument {:?} has no value and is ignored: arguments are pairs, such as \
-                     interval 2",
-                    odd[0]
+                [name, value] => options
+                    .arguments
+                    .push((position, normalize(name), value.clone())),
+                _ => options.warnings.push(format!(
+                    "argument {position} has no value and is ignored: arguments are pairs, such as \
+                     interval 2"
                 )),
             }
         }
@@ -75,9 +77,9 @@ impl Options {
         let place = self
             .arguments
             .iter()
-            .position(|(name, _)| *name == argument);
+            .position(|(_, name, _)| *name == argument);
         let (source, value) = match place.map(|place| self.arguments.remove(place)) {
-            Some((_, value)) => (format!("argument {argument}"), value),
+            Some((_, _, value)) => (format!("argument {argument}"), value),
             None => (variable.to_owned(), (self.environment)(variable)?),
         };
         let value = value.trim();
@@ -86,7 +88,7 @@ impl Options {
         }
         let problem = match parse(value) {
             Ok(parsed) => return Some(parsed),
-            Err(expected) => format!("{source} {value:?}: {expected}; using {otherwise}"),
+            Err(expected) => format!("{source}: {expected}; using {otherwise}"),
         };
         self.warnings.push(problem);
         None
@@ -107,8 +109,8 @@ impl Options {
     /// Returns the warnings. Call this method after all settings have been read, since each unread argument adds a
     /// warning.
     pub(crate) fn finish(mut self) -> Vec<String> {
-        for (name, _) in self.arguments {
-            let warning = format!("argument {name:?} is ignored: it is unknown, or given twice");
+        for (position, _, _) in self.arguments {
+            let warning = format!("argument {position} is ignored: it is unknown, or given twice");
             self.warnings.push(warning);
         }
         self.warnings
@@ -216,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn warnings_name_the_invalid_value_and_the_default() {
+    fn warnings_name_the_setting_and_the_default() {
         let (settings, warnings) = read(
             &["port", "0", "tls", "maybe", "what", "ever", "alone"],
             &[
@@ -228,13 +230,13 @@ mod tests {
         assert_eq!((settings.port, settings.tls), (63_000, None));
         assert_eq!(settings.selection, Selection::default());
         for text in [
-            r#"argument port "0": expected a port from 1 to 65535; using 63000"#,
-            r#"REDIS_BROADCAST_INTERVAL "-1": expected seconds, from 0.1 to 86400; using 1"#,
-            r#"REDIS_BROADCAST_NAME "a\tb": expected"#,
-            r#"argument tls "maybe""#,
-            r#"SELECTED_INTERFACES "eth0, 10": expected"#,
-            r#"argument "what" is ignored"#,
-            r#"argument "alone" has no value"#,
+            "argument port: expected a port from 1 to 65535; using 63000",
+            "REDIS_BROADCAST_INTERVAL: expected seconds, from 0.1 to 86400; using 1",
+            "REDIS_BROADCAST_NAME: expected",
+            "argument tls: expected",
+            "SELECTED_INTERFACES: expected",
+            "argument 5 is ignored",
+            "argument 7 has no value",
         ] {
             assert!(
                 warnings.iter().any(|warning| warning.contains(text)),

@@ -92,7 +92,8 @@ impl Password {
             Self::Text(text) => Ok(text.clone()),
             Self::File(path) => match fs::read_to_string(path) {
                 Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
-                Err(error) => Err(io::Error::other(format!("{}: {error}", path.display()))),
+                // The path could be a misplaced password.
+                Err(error) => Err(io::Error::other(format!("the password file: {error}"))),
             },
         }
     }

@@ -50,27 +50,40 @@ pub struct TlsPem {
     pub allows_tls13: bool,
 }
 
-/// Why TLS cannot be used.
+/// Why TLS cannot be used. Errors name the setting and never its value, which could be a misplaced private key.
 #[derive(Debug, Error)]
 pub enum TlsError {
     /// The name for the certificate of a server is invalid.
-    #[error("{0:?} must be a host name or an IP address")]
-    Name(String),
-    /// This file or option cannot be read as PEM.
+    #[error("the TLS server name must be a host name or an IP address")]
+    Name,
+    /// This file cannot be read.
     #[error("{0}: {1}")]
-    Pem(String, pem::Error),
+    Unreadable(&'static str, io::Error),
+    /// This file or option cannot be parsed.
+    #[error("{0}: it is not a complete PEM file of the right kind")]
+    Pem(&'static str),
     /// This file or option has no certificate.
     #[error("{0}: it has no usable certificate")]
-    Empty(String),
+    Empty(&'static str),
     /// There is no file of authorities, and the system has none.
     #[error("this system has no trusted certificates: set --tls-ca")]
     NoneTrusted,
     /// The client certificate in this file or option does not fit its key.
     #[error("{0}: {1}")]
-    Certificate(String, rustls::Error),
+    Certificate(&'static str, rustls::Error),
     /// rustls refuses the settings.
     #[error(transparent)]
     Protocol(#[from] rustls::Error),
+}
+
+impl TlsError {
+    /// Drops the parser's details, which quote the input.
+    fn from_pem(label: &'static str, error: pem::Error) -> Self {
+        match error {
+            pem::Error::Io(error) => Self::Unreadable(label, error),
+            _ => Self::Pem(label),
+        }
+    }
 }
 
 /// TLS settings that are parsed, and ready for a handshake.
@@ -81,23 +94,24 @@ pub struct Tls {
 }
 
 impl TlsOptions {
-    /// Reads the files. The error names the file that cannot be used.
+    /// Reads the files. The error names the flag whose file cannot be used.
     pub fn load(&self) -> Result<Tls, TlsError> {
-        let label = |path: &Path| path.display().to_string();
-        let read = |path: &Path| {
+        let read = |label, path: &Path| {
             let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-            certificates(&label(path), read)
+            certificates(label, read)
         };
         let verifier = match &self.ca {
-            Some(path) => Verifier::new(read(path)?, true).ok_or(TlsError::Empty(label(path))),
+            Some(path) => {
+                Verifier::new(read("--tls-ca", path)?, true).ok_or(TlsError::Empty("--tls-ca"))
+            }
             None => Verifier::new(rustls_native_certs::load_native_certs().certs, true)
                 .ok_or(TlsError::NoneTrusted),
         };
         let client = self.client.as_ref().map(|(certificate, key)| {
-            let chain = read(certificate)?;
-            let key =
-                PrivateKeyDer::from_pem_file(key).map_err(|error| TlsError::Pem(label(key), error));
-            identity(&label(certificate), chain, key?)
+            let chain = read("--tls-cert", certificate)?;
+            let key = PrivateKeyDer::from_pem_file(key)
+                .map_err(|error| TlsError::from_pem("--tls-key", error));
+            identity("--tls-cert", chain, key?)
         });
         Tls::new(
             verifier?,
@@ -118,10 +132,10 @@ impl TlsPem {
             )
         };
         let verifier = Verifier::new(read("tls.ca", &self.ca)?, self.verifies)
-            .ok_or(TlsError::Empty("tls.ca".into()));
+            .ok_or(TlsError::Empty("tls.ca"));
         let client = self.client.as_ref().map(|(certificate, key)| {
             let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
-                .map_err(|error| TlsError::Pem("tls.key".into(), error));
+                .map_err(|error| TlsError::from_pem("tls.key", error));
             identity("tls.cert", read("tls.cert", certificate)?, key?)
         });
         let versions = [
@@ -154,7 +168,7 @@ impl Tls {
     /// A connector, and the name that the certificate of this host must have.
     pub fn connector(&self, host: &str) -> Result<(TlsConnector, ServerName<'static>), TlsError> {
         let name = self.name.as_deref().unwrap_or(host).to_owned();
-        let name = ServerName::try_from(name.clone()).or(Err(TlsError::Name(name)))?;
+        let name = ServerName::try_from(name).or(Err(TlsError::Name))?;
         Ok((Arc::clone(&self.config).into(), name))
     }
 }
@@ -206,23 +220,23 @@ pub fn describe_tls_error(error: &io::Error) -> Option<String> {
 }
 
 fn certificates(
-    label: &str,
+    label: &'static str,
     read: Result<Certificates, pem::Error>,
 ) -> Result<Certificates, TlsError> {
     match read {
-        Ok(list) if list.is_empty() => Err(TlsError::Empty(label.to_owned())),
-        read => read.map_err(|error| TlsError::Pem(label.to_owned(), error)),
+        Ok(list) if list.is_empty() => Err(TlsError::Empty(label)),
+        read => read.map_err(|error| TlsError::from_pem(label, error)),
     }
 }
 
 /// Pairs the client certificate with its private key. rustls cannot parse a certificate of X.509 version 1, but Redis
 /// accepts such certificates. So the comparison of the keys fails only on a definite mismatch.
 fn identity(
-    label: &str,
+    label: &'static str,
     chain: Certificates,
     key: PrivateKeyDer<'static>,
 ) -> Result<CertifiedKey, TlsError> {
-    let failed = |error| TlsError::Certificate(label.to_owned(), error);
+    let failed = |error| TlsError::Certificate(label, error);
     let key = ring::sign::any_supported_type(&key).map_err(failed)?;
     let identity = CertifiedKey::new(chain, key);
     match identity.keys_match() {

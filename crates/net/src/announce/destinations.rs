@@ -52,13 +52,11 @@ impl FromStr for Destination {
             .strip_prefix('[')
             .and_then(|bracketed| bracketed.split_once(']'))
         {
-            let address: Ipv6Addr = address
-                .parse()
-                .map_err(|_| DestinationError::Host(text.into()))?;
+            let address: Ipv6Addr = address.parse().map_err(|_| DestinationError::Host)?;
             let port = match rest.strip_prefix(':') {
-                Some(port) => parse_port(text, port)?,
+                Some(port) => parse_port(port)?,
                 None if rest.is_empty() => DEFAULT_PORT,
-                None => return Err(DestinationError::Port(text.into())),
+                None => return Err(DestinationError::Port),
             };
             return Ok(Self::Address((address, port).into()));
         }
@@ -66,15 +64,15 @@ impl FromStr for Destination {
         let (host, port) = match text.split_once(':') {
             // An IPv6 address without brackets.
             Some((_, rest)) if rest.contains(':') => {
-                return Err(DestinationError::Host(text.into()));
+                return Err(DestinationError::Host);
             }
-            Some((host, port)) => (host, parse_port(text, port)?),
+            Some((host, port)) => (host, parse_port(port)?),
             None => (text, DEFAULT_PORT),
         };
         match host.parse::<IpAddr>() {
             Ok(address) => Ok(Self::Address((address, port).into())),
             Err(_) if is_name(host) => Ok(Self::Name(host.into(), port)),
-            Err(_) => Err(DestinationError::Host(text.into())),
+            Err(_) => Err(DestinationError::Host),
         }
     }
 }
@@ -94,11 +92,11 @@ impl From<SocketAddr> for Destination {
     }
 }
 
-fn parse_port(text: &str, port: &str) -> Result<u16, DestinationError> {
+fn parse_port(port: &str) -> Result<u16, DestinationError> {
     let digits = port.bytes().all(|byte| byte.is_ascii_digit());
     match port.parse() {
         Ok(port) if digits && port != 0 => Ok(port),
-        Ok(_) | Err(_) => Err(DestinationError::Port(text.into())),
+        Ok(_) | Err(_) => Err(DestinationError::Port),
     }
 }
 
@@ -350,14 +348,14 @@ mod tests {
             "a/b",
             "fd00::2",
         ] {
-            assert_eq!(read(text), Err(DestinationError::Host(text.into())));
+            assert_eq!(read(text), Err(DestinationError::Host));
         }
     }
 
     #[test]
     fn reject_ports() {
         for text in ["a:", "a:0", "a:65536", "a:+1", "a:1x", "[::1]1", "[::1]:"] {
-            assert_eq!(read(text), Err(DestinationError::Port(text.into())));
+            assert_eq!(read(text), Err(DestinationError::Port));
         }
     }
 
