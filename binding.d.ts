@@ -72,6 +72,8 @@ export declare class Transport {
   setBroker(broker: BrokerOptions, presence: 'up' | 'silent' | 'unlisted' | 'down' | 'banned', listener?: Listener): void
   /** Reports that the first round of discovery is over. */
   discoveryFinished(): void
+  /** Uses these TLS settings for new connections. If they're invalid, this throws and keeps the old ones. */
+  renewTls(options: TlsOptions): void
   /** Answers `onCredentialsWanted`, with a login or with the reason why there is none. */
   provideCredentials(id: number, result: string | LoginOptions): void
   /**

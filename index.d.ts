@@ -78,7 +78,8 @@ export type CredentialsProvider = (
  * accepted, with the same default.
  *
  * Passing `undefined` selects the default. The constructor throws a `TypeError` if a value has the
- * wrong type, and a `RangeError` if it's out of range. Unknown options are ignored with a warning.
+ * wrong type, and a `RangeError` if it's out of range. Unknown options are ignored with a warning,
+ * but a misspelled `keyFile`, `signatures` or `credentials`, or a misplaced `tls`, throws.
  */
 export interface RustUDPClusterManagerOptions {
     /**
@@ -209,7 +210,8 @@ export interface RustUDPClusterManagerOptions {
      * `warn` uses them but logs a warning, and `off` skips the check.
      *
      * @defaultValue The `IMQ_FLEET_SIGNATURES` environment variable. If it isn't set, `require`
-     * with a key file and `off` without one.
+     * with a key file. Without one, the check is skipped, and the first broker on another host
+     * causes a warning. Set `off` to silence it.
      */
     signatures?: 'off' | 'warn' | 'require';
 
@@ -218,7 +220,8 @@ export interface RustUDPClusterManagerOptions {
      * forged announcements can consume, so set it well above your fleet size.
      *
      * At the limit, a new broker replaces one that has been silent for 10 seconds. If there isn't
-     * one, the new broker is ignored with a warning.
+     * one, the new broker is ignored with a warning. Brokers that have left but still respond are
+     * only read while there's room for them.
      *
      * @defaultValue 1024
      */
@@ -1094,7 +1097,8 @@ export declare class Announcer {
  * `concurrency`, unless you pass those options in code.
  *
  * @param options - Options for the manager.
- * @param env - The environment to read. Defaults to `process.env`.
+ * @param env - The environment to read. Defaults to `process.env`. It can also set the signature and
+ * TLS variables, which fall back to `process.env`.
  * @returns `{ clusterManagers: [manager] }`
  * @throws `Error` with code `ERR_DISABLE_CLUSTER_MANAGER`, `ERR_IMQ_AT_LEAST_ONCE` or
  * `ERR_IMQ_CONCURRENCY` if the corresponding variable is invalid.

@@ -4,7 +4,7 @@
 // `clusterOptions()`, which configures a manager from environment variables.
 
 const { parseEntry, readBrokerList } = require('./discovery/broker-entry.js');
-const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS, MANAGER_CHECKS } = require('./options.js');
+const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS, MANAGER_CHECKS, VARIABLES } = require('./options.js');
 const { mismatch, readFlag } = require('./util/validate.js');
 const { withErrorCode } = require('./util/codes.js');
 
@@ -30,6 +30,7 @@ function createClusterOptions(ClusterManager) {
             ...given,
             atLeastOnce: given?.atLeastOnce ?? atLeastOnce,
             concurrency: given?.concurrency ?? concurrency,
+            [VARIABLES]: env,
         };
         const isDisabled = readSwitch(env, 'DISABLE_CLUSTER_MANAGER');
         const hasList = isDisabled ?? Boolean(env.REDIS_CLUSTER?.trim());
@@ -57,8 +58,7 @@ function readSwitch(/** @type {Variables} */ env, /** @type {Switch} */ variable
     const isOn = readFlag(text, false);
 
     if (isOn === undefined) {
-        const problem = `is ${JSON.stringify(text)}, which is neither 1/true/yes/on`;
-        throw variableError(variable, `${problem} nor 0/false/no/off`);
+        throw variableError(variable, 'must be 1/true/yes/on or 0/false/no/off');
     }
     return text?.trim() ? isOn : undefined;
 }

@@ -44,6 +44,10 @@ const UNUSED_ADVICE =
     ' core 1.x ignores this option, so override it with 2.0.26 or newer.' +
     ' @imqueue/job has no such option: use `node --import imqueue-udp-cluster/register` instead';
 
+const UNSIGNED_ADVICE =
+    'Anyone who can reach the UDP port can pose as a broker, get your Redis password and run code' +
+    " in rpc clients. Set IMQ_FLEET_KEY_FILE, or accept the risk with `signatures: 'off'`";
+
 const DISCOVERY_ONLY_REASON = 'a queue gets discovery only, so core delivers its messages';
 
 /**
@@ -69,6 +73,7 @@ class ClusterManager extends EventEmitter {
     /** @type {NodeJS.Timeout | undefined} */
     #reconcileTimer;
     #isReferenced = true;
+    #readEnv;
     #settings;
     /** @type {Discovery | undefined} */
     #discovery;
@@ -91,10 +96,11 @@ class ClusterManager extends EventEmitter {
      */
     constructor(bridge, options) {
         super();
-        const { logger, settings, warnings } = readManagerOptions(options);
+        const { logger, readEnv, settings, warnings } = readManagerOptions(options);
 
         this.#bridge = bridge;
         this.#logger = new ThrottledLogger(logger, 'RustUDPClusterManager');
+        this.#readEnv = readEnv;
         this.#settings = settings;
         warnings.forEach(warning => this.#logger.write('warn', 'option', warning));
         this.#listen();
@@ -256,12 +262,29 @@ class ClusterManager extends EventEmitter {
         }
     }
 
-    #warnOfMisplacedOptions(
-        /** @type {import('./native/types.js').CoreQueue} */ { name, options },
+    #warnIfUnsigned(/** @type {string} */ endpoint) {
+        const { isUnsignedByDefault, passive } = this.#settings;
+
+        if (isUnsignedByDefault && !passive && this.#discovery?.isRemoteAndUnlisted(endpoint)) {
+            this.#logger.onceInProcess(
+                'warn',
+                'signaturesOff',
+                `using ${endpoint} without verifying its heartbeats. ${UNSIGNED_ADVICE}`,
+            );
+        }
+    }
+
+    #checkMisplacedOptions(
+        /** @type {{ name: string, options: Record<string, any> }} */ { name, options },
     ) {
         for (const option of findMisplacedOptions(options)) {
             const advice = 'it belongs in the options of RustUDPClusterManager or clusterOptions()';
+            const asksForSignatures =
+                option === 'keyFile' || (option === 'signatures' && options[option] !== 'off');
 
+            if (asksForSignatures && this.#settings.listens && this.#settings.isUnsignedByDefault) {
+                throw new TypeError(`option "${option}" of ${name} would be ignored; ${advice}`);
+            }
             this.#logger.once(
                 'warn',
                 'option',
@@ -309,6 +332,7 @@ class ClusterManager extends EventEmitter {
             concurrency,
             credentials,
             handlerTimeout,
+            maxBrokers,
             maxMessageBytes,
             maxOutboxBytes,
             atLeastOnce,
@@ -322,7 +346,10 @@ class ClusterManager extends EventEmitter {
         };
 
         this.#discovery = new Discovery(this.#bridge, this.#settings, this.#logger, {
-            joined: endpoint => notifyAll(target => target.joined(endpoint)),
+            joined: endpoint => {
+                this.#warnIfUnsigned(endpoint);
+                notifyAll(target => target.joined(endpoint));
+            },
             left: (endpoint, reason) => notifyAll(target => target.left(endpoint, reason)),
             restarted: endpoint => pool.joined(endpoint),
             keyRemoved: () => notifyAll(target => target.dropBrokersWithoutHeartbeats()),
@@ -335,10 +362,12 @@ class ClusterManager extends EventEmitter {
             handlerTimeout,
             hasTlsUrls: Boolean(brokers?.some(({ usesTls }) => usesTls)),
             logger: this.#logger,
+            maxBrokers,
             maxMessageBytes,
             onCircuit: this.#onCircuit,
             onFailed: this.#failures.add,
             outboxBytes: atLeastOnce ? maxOutboxBytes : undefined,
+            readEnv: this.#readEnv,
             routing,
             skipLateCalls,
         });
@@ -366,6 +395,9 @@ class ClusterManager extends EventEmitter {
         const { ownAccess } = this.#settings;
         const { imq, fallback } = pool ? takeOver(cluster, pool, ownAccess) : {};
 
+        if (imq) {
+            this.#checkMisplacedOptions(imq);
+        }
         if (this.#syncs.size === 0) {
             this.#reconcileTimer = setInterval(
                 () => this.#forEachSync(sync => sync.reconcile()),
@@ -379,7 +411,6 @@ class ClusterManager extends EventEmitter {
         );
         if (imq) {
             this.#syncs.set(cluster, undefined);
-            this.#warnOfMisplacedOptions(imq);
             return;
         }
         // The callback runs if the cluster turns out to be core's, although `takeOver` did not see

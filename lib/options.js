@@ -11,14 +11,27 @@ const { MAX_MESSAGE_BYTES } = require('./queue/packet.js');
 const validate = require('./util/validate.js');
 
 /** @typedef {import('./util/validate.js').Check} Check */
+/** @typedef {Record<string, string | undefined>} Variables */
 /** @typedef {import('../index.js').AnnouncerOptions} AnnouncerOptions */
 /** @typedef {import('../index.js').RustUDPClusterManagerOptions} ManagerOptions */
 
 const EVERY_INTERFACE = '255.255.255.255';
 const DEFAULT_PORT = 63000;
 
-const aliveCheckText = process.env.IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK;
-const aliveCheck = validate.readFlag(aliveCheckText, true);
+/** The key under which `clusterOptions()` passes its `env` argument to the manager. */
+const VARIABLES = Symbol('variables');
+
+/** Ignoring a misspelled one of these would leave a service unprotected, so that's an error. */
+const SECURITY_OPTIONS = ['credentials', 'keyFile', 'signatures'];
+const SECURITY_VARIABLES = [
+    'IMQ_FLEET_KEY_FILE',
+    'IMQ_FLEET_SIGNATURES',
+    'IMQ_REDIS_TLS_CA_FILE',
+    'IMQ_REDIS_TLS_CERT_FILE',
+    'IMQ_REDIS_TLS_KEY_FILE',
+];
+
+const aliveCheck = validate.readFlag(process.env.IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK, true);
 
 /**
  * The object is not frozen: as in `@imqueue/core`, a service may change it, and each constructor
@@ -60,12 +73,7 @@ const checkSignatures = validate.primitive('string', "'off', 'warn' or 'require'
     return ['off', 'warn', 'require'].includes(value);
 });
 
-/** The error does not show the value, which is probably a password. @type {Check} */
-const checkCredentials = (value, label) => {
-    if (typeof value !== 'function') {
-        throw new TypeError(`${label} must be a function, got a value of type ${typeof value}`);
-    }
-};
+const checkCredentials = validate.primitive('function', 'a function', () => true);
 
 /**
  * The transport checks most timings only every 50 ms, so less than 100 ms would not be honoured.
@@ -167,16 +175,19 @@ const ANNOUNCER_CHECKS = {
 /**
  * Reads the options of a cluster manager.
  *
- * @param {ManagerOptions | null} [given] - as the user wrote them
+ * @param {ManagerOptions & { [VARIABLES]?: Variables } | null} [given] - as the user wrote them
  * @throws {TypeError} if an option has the wrong type
  * @throws {RangeError} if an option is out of range
  */
 function readManagerOptions(given) {
     const defaults = DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS;
     const { options, warnings } = readOptions(given ?? {}, defaults, MANAGER_CHECKS);
+    const readEnv = () => withProcessEnv(given?.[VARIABLES]);
+    const env = readEnv();
     const { address, limitedAddress } = options;
     const isEveryInterface = !address || address === '0.0.0.0' || address === limitedAddress;
 
+    refuseMisspelledVariables(env);
     for (const name of /** @type {const} */ ([
         'concurrency',
         'handlerTimeout',
@@ -198,7 +209,7 @@ function readManagerOptions(given) {
     }
     if (aliveCheck === undefined && given?.useAliveCheck === undefined) {
         warnings.push(
-            `IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK=${JSON.stringify(aliveCheckText)} is neither ` +
+            'IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK is neither ' +
                 '1/true/yes/on nor 0/false/no/off; treating it as on',
         );
     }
@@ -209,6 +220,7 @@ function readManagerOptions(given) {
     }
     return {
         logger: options.logger,
+        readEnv,
         settings: {
             port: options.port,
             address: isEveryInterface ? EVERY_INTERFACE : address,
@@ -224,7 +236,7 @@ function readManagerOptions(given) {
             maxOutboxBytes: options.maxOutboxBytes,
             atLeastOnce: options.atLeastOnce,
             relay: options.relay,
-            routing: readRouting(options),
+            routing: readRouting(options, env),
             skipLateCalls: options.skipLateCalls,
             passive: options.passive,
             // The grace period for a late heartbeat. With `null`, a broker never lapses.
@@ -233,10 +245,27 @@ function readManagerOptions(given) {
             // Sorted, so that managers with the same names share one native fleet, in any order of
             // the names.
             names: [...new Set([options.name ?? []].flat())].sort(),
-            ...readSignatures(options),
+            ...readSignatures(options, env),
         },
         warnings,
     };
+}
+
+/** Fills in the variables that are missing or empty from `process.env`. @returns {Variables} */
+function withProcessEnv(/** @type {Variables} */ env = {}) {
+    const set = Object.entries(env).filter(([, value]) => value);
+
+    return { ...process.env, ...Object.fromEntries(set) };
+}
+
+function refuseMisspelledVariables(/** @type {Variables} */ env) {
+    for (const name of Object.keys(env).filter(key => /^IMQ/i.test(key) && env[key])) {
+        const meant = validate.didYouMean(name, SECURITY_VARIABLES);
+
+        if (meant && !env[meant]) {
+            throw new RangeError(`unknown variable ${name}; did you mean ${meant}?`);
+        }
+    }
 }
 
 /**
@@ -260,8 +289,8 @@ function describeOwnAccess({ credentials }, entries) {
  * The timings of the option `routing` that are set. As in core 3.x, IMQ_SEND_INIT_TIMEOUT is the
  * default of `sendTimeout`.
  */
-function readRouting(/** @type {ManagerOptions} */ { routing = {} }) {
-    const sendTimeout = routing.sendTimeout ?? Number(process.env.IMQ_SEND_INIT_TIMEOUT);
+function readRouting(/** @type {ManagerOptions} */ { routing = {} }, /** @type {Variables} */ env) {
+    const sendTimeout = routing.sendTimeout ?? Number(env.IMQ_SEND_INIT_TIMEOUT);
 
     return Object.fromEntries(
         Object.entries({ ...routing, sendTimeout }).filter(([, ms]) => ms > 0),
@@ -269,8 +298,8 @@ function readRouting(/** @type {ManagerOptions} */ { routing = {} }) {
 }
 
 /** Reads `keyFile` and `signatures`. An option takes precedence over its environment variable. */
-function readSignatures(/** @type {ManagerOptions} */ options) {
-    const { IMQ_FLEET_KEY_FILE, IMQ_FLEET_SIGNATURES } = process.env;
+function readSignatures(/** @type {ManagerOptions} */ options, /** @type {Variables} */ env) {
+    const { IMQ_FLEET_KEY_FILE, IMQ_FLEET_SIGNATURES } = env;
     const keyFile = options.keyFile ?? (IMQ_FLEET_KEY_FILE || null);
     let signatures = options.signatures;
 
@@ -278,6 +307,8 @@ function readSignatures(/** @type {ManagerOptions} */ options) {
         checkSignatures(IMQ_FLEET_SIGNATURES, 'IMQ_FLEET_SIGNATURES');
         signatures = /** @type {ManagerOptions['signatures']} */ (IMQ_FLEET_SIGNATURES);
     }
+    const isUnsignedByDefault = !signatures && !keyFile;
+
     signatures ??= keyFile ? 'require' : 'off';
     if (signatures !== 'off' && !keyFile) {
         throw new RangeError(
@@ -285,7 +316,7 @@ function readSignatures(/** @type {ManagerOptions} */ options) {
                 '"keyFile" option or IMQ_FLEET_KEY_FILE',
         );
     }
-    return { keyFile, signatures };
+    return { isUnsignedByDefault, keyFile, signatures };
 }
 
 /**
@@ -313,7 +344,8 @@ function readAnnouncerOptions(given) {
 
 /**
  * Fills in the defaults, and checks all options. An unknown option only causes a warning, so that a
- * service still starts after it has switched from core's manager to ours.
+ * service still starts after it has switched from core's manager to ours. Security options are the
+ * exception.
  *
  * @template {Record<string, any>} Given
  * @template {Record<string, any>} Defaults
@@ -333,7 +365,12 @@ function readOptions(given, defaults, checks, required = []) {
 
     for (const [name, value] of Object.entries(given)) {
         if (!Object.hasOwn(checks, name)) {
-            warnings.push(`unknown option "${name}" is ignored${hintFor(name, checks)}`);
+            const meant = findMeantOption(name, checks);
+
+            if (meant ? SECURITY_OPTIONS.includes(meant) : name === 'tls' && value) {
+                throw new TypeError(`unknown option "${name}"${hintFor(name, meant)}`);
+            }
+            warnings.push(`unknown option "${name}" is ignored${hintFor(name, meant)}`);
         } else if (value !== undefined) {
             options[name] = value;
         }
@@ -346,13 +383,21 @@ function readOptions(given, defaults, checks, required = []) {
     return { options, warnings };
 }
 
-/** @type {(unknownName: string, checks: Record<string, Check>) => string} */
-function hintFor(unknownName, checks) {
+/** @type {(unknownName: string, checks: Record<string, Check>) => string | undefined} */
+function findMeantOption(unknownName, checks) {
+    const names = QUEUE_OPTIONS.includes(unknownName) ? [] : Object.keys(checks);
+    // Such as `keyFilePath` or `requireSignatures`.
+    const isPart = (/** @type {string} */ name) =>
+        SECURITY_OPTIONS.includes(name) && unknownName.toLowerCase().includes(name.toLowerCase());
+
+    return validate.didYouMean(unknownName, names) ?? names.find(isPart);
+}
+
+/** @type {(unknownName: string, meant?: string) => string} */
+function hintFor(unknownName, meant) {
     if (QUEUE_OPTIONS.includes(unknownName)) {
         return '; it belongs in the options of the service, client or queue';
     }
-    const meant = validate.didYouMean(unknownName, Object.keys(checks));
-
     return meant ? `; did you mean "${meant}"?` : '';
 }
 
@@ -376,6 +421,7 @@ function findIgnoredVariables(/** @type {ManagerOptions} */ { atLeastOnce, concu
 module.exports = {
     DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS,
     MANAGER_CHECKS,
+    VARIABLES,
     findIgnoredVariables,
     findMisplacedOptions,
     readAnnouncerOptions,

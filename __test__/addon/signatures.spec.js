@@ -151,7 +151,7 @@ describe('signed announcements', () => {
         const logger = createLogger();
         const create = options => () => new RustUDPClusterManager({ logger, ...options });
         const missing = join(directory, 'missing');
-        expect(create({ keyFile: missing })).toThrow(`the key file ${missing}: No such file`);
+        expect(create({ keyFile: missing })).toThrow('the key file: No such file');
         expect(create({ signatures: 'require' })).toThrow(/no keys: set the "keyFile" option/);
         expect(create({ keyFile, signatures: 'maybe' })).toThrow(/'off', 'warn' or 'require'/);
 

@@ -30,40 +30,39 @@ describe('an entry of a list of brokers', () => {
     });
 
     it('should refuse another database, and advise a prefix', () => {
-        expect(() => parseEntry('redis://:hunter2@cache/3', 'x')).toThrow(
-            /database 0.*got 'redis:\/\/\*\*\*@cache\/3'.*"prefix"/,
-        );
+        expect(() => parseEntry('redis://:hunter2@cache/3', 'x')).toThrow(/database 0.*"prefix"/);
     });
 
     it.each([
-        ['redis://app:hunter2@cache:0', 'redis://***@cache:0'],
-        ['redis://app:hun/ter2@cache', 'redis://***@cache'],
-        ['redis://app:hun#ter2@cache', 'redis://***@cache'],
-        ['redis://app:hun%ter2@cache', 'redis://***@cache'],
-        ['redis://app:hunter2', 'redis://app:***'],
-        ['redis://:1234', 'redis://:***'],
-        ['redis://cache:1?auth=hunter2', 'redis://cache:1?***'],
-        ['redis://cache?auth=hun@ter2', 'redis://***'],
-        ['dns+redis://:hunter2@cache', 'dns+redis://***@cache'],
-        ['app:hunter2@cache:1', '***@cache:1'],
-        ['redis://app:123,hunter2,x@cache', 'redis://***@cache'],
-        ['redis://app:@hun%,://ter2@cache', 'redis://***@cache'],
-        ['redis://app:1,hun://ter2@cache', 'redis://***@cache'],
-        ['redis://cache?auth=x,hun@ter2', 'redis://***'],
-        ['redis://cache,password=hun@ter2', 'redis://***'],
-        ['cache:6380,password=x,hun@ter2', '***'],
-        ['redis://:hunter2@cache:0, REDIS://:hunter2@other', 'redis://***@cache:0'],
-        ['cache:6380,password=hunter2,ssl=True', 'password=***'],
-        ['cache:6380,password=hun@ter2', '***'],
-        ['cache:1:hunter2', 'cache:1:***'],
-    ])('should name the bad entry %s without its password', (text, shown) => {
-        expect(() => readBrokerList(text, 'x')).toThrow(`got '${shown}`);
+        'redis://app:hunter2@cache:0',
+        'redis://app:hun/ter2@cache',
+        'redis://app:hun#ter2@cache',
+        'redis://app:hun%ter2@cache',
+        'redis://app:hunter2',
+        'redis://:1234',
+        'redis://cache:1?auth=hunter2',
+        'redis://cache?auth=hun@ter2',
+        'dns+redis://:hunter2@cache',
+        'app:hunter2@cache:1',
+        'redis://app:123,hunter2,x@cache',
+        'redis://app:@hun%,://ter2@cache',
+        'redis://app:1,hun://ter2@cache',
+        'redis://cache?auth=x,hun@ter2',
+        'redis://cache,password=hun@ter2',
+        'cache:6380,password=x,hun@ter2',
+        'redis://:hunter2@cache:0, REDIS://:hunter2@other',
+        'cache:6380,password=hunter2,ssl=True',
+        'cache:6380,password=hun@ter2',
+        'cache:1:hunter2',
+        'app:hunter2',
+    ])('should refuse %s without showing its password', text => {
+        expect(() => readBrokerList(text, 'x')).toThrow(/^entry \d of x must be/);
         expect(errorOf(() => readBrokerList(text, 'x'))).not.toMatch(/hun|ter2|1234/);
     });
 
-    it('should mention the scheme when redaction hides it', () => {
+    it('should give the position of a bad entry, and the form that was probably meant', () => {
         expect(() => readBrokerList('redis://a:1,valkey://me:pw@b:2', 'x')).toThrow(
-            /@b:2'.*starts with redis:\/\//,
+            'entry 2 of x must be a URL like redis://',
         );
     });
 

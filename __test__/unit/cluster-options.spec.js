@@ -69,7 +69,7 @@ describe('clusterOptions', () => {
         expect(() => clusterOptions({}, env)).toThrow(
             expect.objectContaining({
                 code: 'ERR_DISABLE_CLUSTER_MANAGER',
-                message: expect.stringContaining(`DISABLE_CLUSTER_MANAGER is "${value}"`),
+                message: expect.stringContaining('DISABLE_CLUSTER_MANAGER must be'),
             }),
         );
         expect(harness.binding.listeners).toHaveLength(0);
@@ -113,31 +113,31 @@ describe('clusterOptions', () => {
     });
 
     it.each([
-        ['redis', 'redis'],
-        ['redis:', 'redis:'],
-        [':6379', ':6379'],
-        ['redis:0', 'redis:0'],
-        ['redis:65536', 'redis:65536'],
-        ['redis:6379abc', 'redis:6379abc'],
-        ['redis:-1', 'redis:-1'],
-        ['redis:1:2', 'redis:1:***'],
-        ['fd00::1:6379', 'fd00::1:6379'],
-        ['[fd00::1]', '[fd00::1]'],
-        ['[fd00::1:6379', '[fd00::1:6379'],
-        ['[10.0.0.1]:6379', '[10.0.0.1]:6379'],
-        ['re dis:6379', 're dis:6379'],
-        ['a:1;b:2', 'a:1;b:2'],
-        ['a:1,,b:2', ''],
-        [',a:1', ''],
-        ['10.0.0.256:1', '10.0.0.256:1'],
-        ['dns+:1', 'dns+:1'],
-        ['dns+10.0.0.1:1', 'dns+10.0.0.1:1'],
-        ['dnssrv+a:1', 'dnssrv+a:1'],
-        ['redis://user:secret@a:1/3', 'redis://***@a:1/3'],
-        ['user@a:1', '***@a:1'],
-        ['a:1,http://b:2', 'http://b:2'],
-    ])('should reject %j, naming the entry', (text, entry) => {
-        expect(() => fixed(text)).toThrow(`got '${entry}'`);
+        ['redis', 1],
+        ['redis:', 1],
+        [':6379', 1],
+        ['redis:0', 1],
+        ['redis:65536', 1],
+        ['redis:6379abc', 1],
+        ['redis:-1', 1],
+        ['redis:1:2', 1],
+        ['fd00::1:6379', 1],
+        ['[fd00::1]', 1],
+        ['[fd00::1:6379', 1],
+        ['[10.0.0.1]:6379', 1],
+        ['re dis:6379', 1],
+        ['a:1;b:2', 1],
+        ['a:1,,b:2', 2],
+        [',a:1', 1],
+        ['10.0.0.256:1', 1],
+        ['dns+:1', 1],
+        ['dns+10.0.0.1:1', 1],
+        ['dnssrv+a:1', 1],
+        ['redis://user:secret@a:1/3', 1],
+        ['user@a:1', 1],
+        ['a:1,http://b:2', 2],
+    ])('should reject %j, naming entry %d', (text, position) => {
+        expect(() => fixed(text)).toThrow(`entry ${position} of REDIS_CLUSTER must be`);
         expect(() => fixed(text)).toThrow(expect.objectContaining({ code: 'ERR_REDIS_CLUSTER' }));
     });
 });

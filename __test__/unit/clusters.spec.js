@@ -248,6 +248,7 @@ describe('a cluster', () => {
         await passes(120_000);
 
         expect(harness.logger.warn.mock.calls).toEqual([
+            [expect.stringContaining('[signaturesOff]')],
             [expect.stringContaining('gets discovery only')],
         ]);
     });

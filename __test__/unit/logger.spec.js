@@ -40,6 +40,22 @@ describe('ThrottledLogger', () => {
         expect(lines('info')).toEqual(['Test: four']);
     });
 
+    it('should name ten subjects of a code per minute, and summarize any number of others', () => {
+        for (let minute = 0; minute < 3; minute += 1) {
+            logger.warn.mockClear();
+            for (let broker = 0; broker < 2000; broker += 1) {
+                throttled.report('warn', 'a', `broker ${broker}`, `${minute}-${broker}`);
+            }
+            throttled.report('warn', 'b', 'another code', 'broker');
+            jest.advanceTimersByTime(60_000);
+
+            expect(lines('warn').length).toBeLessThanOrEqual(13);
+            expect(lines('warn')).toContain('Test: broker 8 [a]');
+            expect(lines('warn')).toContain('Test: another code [b]');
+            expect(lines('warn').at(-1)).toMatch(/and 19\d\d more like it/);
+        }
+    });
+
     it('should write the last line held back after a minute, with a count of the others', () => {
         throttled.report('warn', 'a', 'one');
         throttled.report('warn', 'a', 'two');

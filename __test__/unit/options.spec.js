@@ -48,7 +48,7 @@ describe('options of RustUDPClusterManager', () => {
         const construct = () => harness.createManager({ [option]: value });
 
         expect(construct).toThrow(error);
-        expect(construct).toThrow(new RegExp(`option "${option}.*must be .*, got `));
+        expect(construct).toThrow(new RegExp(`option "${option}.*(must be|has no property) `));
         expect(harness.binding.listeners).toHaveLength(0);
     });
 
@@ -321,7 +321,7 @@ describe('IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK', () => {
         expect(harness.listener.options.correction).toBe(5000);
         expect(harness.logger.warn).toHaveBeenCalledTimes(1);
         expect(harness.logger.warn).toHaveBeenCalledWith(
-            expect.stringContaining(`${NAME}="maybe"`),
+            expect.stringContaining(`${NAME} is neither`),
         );
     });
 

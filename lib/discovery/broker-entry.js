@@ -1,8 +1,8 @@
 // @ts-check
 'use strict';
 
-// Parses entries in the `brokers` option and REDIS_CLUSTER. Errors redact anything that could be a
-// password, except in a bare `user:password`, which looks like a host with a mistyped port.
+// Parses entries in the `brokers` option and REDIS_CLUSTER. Any part of a malformed entry could be a
+// password, so errors only give its position.
 
 const { isIP } = require('node:net');
 
@@ -27,26 +27,14 @@ const REDIS_PORT = 6379;
 
 const HOST_NAME = /^(?![\d.]+$)[\w-]+(\.[\w-]+)*\.?$/;
 const URL_SCHEME = /^rediss?:\/\//i;
-const COMMA_BEFORE_URL = /,\s*(?=rediss?:\/\/)/i;
 const URL_PARTS =
     /^(?<scheme>rediss?):\/\/(?:(?<login>[^/?#]*)@)?(?<address>[^/?#@]*)(?:\/(?<database>\d*))?$/i;
-
-/** Matches from the first colon that is not followed by a port. The rest may be a password. */
-const NO_PORT = /(^:|:(?!\d{1,5}(\/\d*)?(\?|$))).*/s;
-
-/**
- * Matches `host:port:password`, which some tools write. The group is the part without the password.
- */
-const AFTER_PORT = /^([^:[]+:\d+:).*/s;
 
 const ANY_FORM =
     "'host:port' (IPv6 in brackets), 'dns+name:port', or a URL with redis:// or rediss://";
 const URL_FORM =
     'a URL like redis://user:password@host:port, without a query.' +
     ' Percent-encode the characters % / ? # and the comma in a password';
-const SPLIT_ENTRY_ADVICE =
-    'The hidden part contains a comma, so it may span several entries.' +
-    ' Check that each entry with credentials starts with redis:// or rediss://';
 
 /**
  * Parses one entry, which is an address or a URL.
@@ -54,7 +42,7 @@ const SPLIT_ENTRY_ADVICE =
  * @param {unknown} text - `host:port`, `dns+name:port`, or `redis[s]://[user][:password]@host[:port][/0]`
  * @param {string} label - where the entry comes from, for errors
  * @returns {Entry}
- * @throws {TypeError | RangeError} that names the entry without its password
+ * @throws {TypeError | RangeError} that starts with the label
  */
 function parseEntry(text, label) {
     if (typeof text !== 'string') {
@@ -69,7 +57,8 @@ function parseAddress(text, label) {
     const endpoint = validate.readEndpoint(isDns ? text.slice(DNS_PREFIX.length) : text);
 
     if (!endpoint || !(HOST_NAME.test(endpoint.host) || (!isDns && isIP(endpoint.host)))) {
-        throw badEntry(label, ANY_FORM, text);
+        // An unencoded comma in a password splits a URL, which leaves a piece with an "@".
+        throw new RangeError(`${label} must be ${text.includes('@') ? URL_FORM : ANY_FORM}`);
     }
     return { ...endpoint, isDns, shown: text, usesTls: false };
 }
@@ -80,12 +69,13 @@ function parseUrl(text, label) {
     const endpoint = validate.readEndpoint(address, REDIS_PORT);
 
     if (!endpoint || !(HOST_NAME.test(endpoint.host) || isIP(endpoint.host))) {
-        throw badEntry(label, URL_FORM, text);
+        throw new RangeError(`${label} must be ${URL_FORM}`);
     }
     if (Number(database) > 0) {
-        const advice = 'To keep applications apart, give each one its own "prefix" option';
-
-        throw badEntry(label, 'a URL for database 0, the only one supported', text, advice);
+        throw new RangeError(
+            `${label} must be a URL for database 0, the only one supported. To keep ` +
+                'applications apart, give each one its own "prefix" option',
+        );
     }
     try {
         return {
@@ -96,7 +86,7 @@ function parseUrl(text, label) {
             usesTls: scheme.toLowerCase() === 'rediss',
         };
     } catch {
-        throw badEntry(label, URL_FORM, text);
+        throw new RangeError(`${label} must be ${URL_FORM}`);
     }
 }
 
@@ -111,37 +101,6 @@ function decodeLogin(text) {
     const password = decodeURIComponent(rest.join(':')) || undefined;
 
     return username || password ? { password, username } : undefined;
-}
-
-/** @type {(label: string, expected: string, text: string, advice?: string) => RangeError} */
-function badEntry(label, expected, text, advice) {
-    const problem = validate.mismatch(label, expected, withoutSecrets(text));
-
-    return new RangeError(advice ? `${problem}. ${advice}` : problem);
-}
-
-/**
- * Prepares a malformed entry for an error message. A password can be in many places of such an
- * entry, so each part that could be a password becomes `***`.
- */
-function withoutSecrets(/** @type {string} */ text) {
-    const [scheme] = /^\s*[\w+]+:\/\/|/.exec(text) ?? [''];
-    const rest = text.slice(scheme.length);
-    const loginEnd = rest.lastIndexOf('@');
-
-    // The "@" may be a part of a password in the query, or in a piece of a connection string.
-    if ((scheme ? /[?,].*=.*@/s : /=.*@/s).test(rest)) {
-        return `${scheme}***`;
-    }
-    const address = rest.slice(loginEnd + 1).replace(/([?#=]).*/s, '$1***');
-
-    if (loginEnd >= 0) {
-        return `${scheme}***@${address}`;
-    }
-    // Without its host, a URL has the password where the port should be.
-    return scheme
-        ? scheme + address.replace(NO_PORT, ':***')
-        : address.replace(AFTER_PORT, '$1***');
 }
 
 /**
@@ -166,7 +125,7 @@ function checkEntries(texts, label) {
             );
         }
         accessByEndpoint.set(address, access);
-    })(typeof texts === 'string' ? withoutSecrets(texts) : texts, label);
+    })(texts, label);
 }
 
 /**
@@ -175,25 +134,15 @@ function checkEntries(texts, label) {
  * @param {string} text
  * @param {string} label - where the list comes from
  * @returns {string[]} the entries as they were written, with their passwords
- * @throws {RangeError} that names a bad entry without its password
+ * @throws {RangeError} with the position of a bad entry, counting from 1
  */
 function readBrokerList(text, label) {
-    const entryLabel = `each entry of ${label}`;
     const texts = text
         .replace(/[\s,]+$/, '')
         .split(',')
         .map(entry => entry.trim());
 
-    // An unencoded comma splits a password into pieces that can look like anything, so they have to
-    // be redacted together. The password may extend to the last "@" before the next Redis URL.
-    for (const section of text.split(COMMA_BEFORE_URL)) {
-        const [splitEntry] = /^[^,]*,.*@[^,]*/s.exec(section) ?? [];
-
-        if (splitEntry) {
-            throw badEntry(entryLabel, URL_FORM, splitEntry, SPLIT_ENTRY_ADVICE);
-        }
-    }
-    texts.forEach(entry => parseEntry(entry, entryLabel));
+    texts.forEach((entry, index) => parseEntry(entry, `entry ${index + 1} of ${label}`));
     checkEntries(texts, label);
     return texts;
 }

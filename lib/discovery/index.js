@@ -4,6 +4,7 @@
 const { BrokerList } = require('./broker-list.js');
 const { debug } = require('../util/debug.js');
 const { HeartbeatListener } = require('../native/heartbeat-listener.js');
+const { isLoopback } = require('../util/server.js');
 const { after, now, sleep } = require('../util/time.js');
 
 /** A round of discovery lasts for the longest known heartbeat interval, within these bounds. */
@@ -154,6 +155,13 @@ class Discovery {
     /** The broker at `host:port`, or `undefined`. */
     get(/** @type {string} */ endpoint) {
         return this.#list?.known.get(endpoint) ?? this.heartbeats?.known.get(endpoint);
+    }
+
+    /** Whether only heartbeats vouch for this broker, and it's on another host. */
+    isRemoteAndUnlisted(/** @type {string} */ endpoint) {
+        const server = this.heartbeats?.known.get(endpoint);
+
+        return server !== undefined && !isLoopback(server.host) && !this.#list?.known.has(endpoint);
     }
 
     /** The brokers of both sources, one for each endpoint. */

@@ -8,6 +8,7 @@ const { isUtf8 } = require('node:buffer');
 const zlib = require('node:zlib');
 
 const { loadBinding } = require('../native/load.js');
+const { oneLine } = require('../util/logger.js');
 const { withErrorCode } = require('../util/codes.js');
 
 /**
@@ -85,12 +86,22 @@ function decode(packet, maxBytes = MAX_MESSAGE_BYTES) {
     if (packet === '') {
         throw new RangeError('the packet is larger than "maxMessageBytes", or is empty');
     }
-    const envelope = JSON.parse(decompress(packet, maxBytes));
+    const envelope = parseJson(decompress(packet, maxBytes));
 
     if (typeof envelope !== 'object' || envelope === null) {
         throw new TypeError('the packet is not a JSON object');
     }
     return envelope;
+}
+
+/** Like `JSON.parse`, whose errors quote the input. This makes them safe to log. */
+function parseJson(/** @type {string} */ text) {
+    try {
+        return JSON.parse(text);
+    } catch (/** @type {any} */ error) {
+        // oxlint-disable-next-line preserve-caught-error -- a logger would print the cause too
+        throw new SyntaxError(oneLine(error.message));
+    }
 }
 
 /**
@@ -130,4 +141,4 @@ function isReplyQueue(/** @type {string} */ name) {
     return /-\d+:client$/.test(name);
 }
 
-module.exports = { MAX_MESSAGE_BYTES, checkSize, decode, encode, isReplyQueue };
+module.exports = { MAX_MESSAGE_BYTES, checkSize, decode, encode, isReplyQueue, parseJson };

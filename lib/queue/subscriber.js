@@ -3,6 +3,7 @@
 
 const { isPromise } = require('../util/time.js');
 const { inEmptyContext } = require('../util/user-code.js');
+const { parseJson } = require('./packet.js');
 
 /** @import { Receiver, ReportError } from '../native/types.js' */
 
@@ -38,7 +39,7 @@ class Subscriber {
         for (const handler of [...this.handlers]) {
             try {
                 // Each handler gets an object of its own, since a handler may change that object.
-                const result = inEmptyContext(() => handler(JSON.parse(payload)));
+                const result = inEmptyContext(() => handler(parseJson(payload)));
 
                 if (isPromise(result)) {
                     result.then(undefined, this.#onHandlerFailed);

@@ -23,8 +23,10 @@ const { WorkSums } = require('./work-sums.js');
  * @property {import('../../index.js').CredentialsProvider} [credentials]
  * @property {boolean} hasTlsUrls - whether an entry of the list has the scheme `rediss`
  * @property {number} [handlerTimeout] - in ms
+ * @property {number} maxBrokers
  * @property {number} maxMessageBytes
  * @property {number} [outboxBytes] - the limit of the outbox. `undefined` without the option `atLeastOnce`
+ * @property {() => Record<string, string | undefined>} readEnv - returns the environment variables
  * @property {Record<string, number>} routing - the timings that are set
  * @property {boolean} [skipLateCalls]
  */
@@ -68,7 +70,9 @@ class TransportPool {
     #closedStats = { outbox: { evicted: 0, redelivered: 0 }, queues: {} };
     #options;
     #discovery;
-    /** @type {import('./tls.js').TlsSettings | undefined} */
+    /** @type {Record<string, string | undefined> | undefined} */
+    #env;
+    /** The TLS variables as first read. @type {import('./tls.js').TlsSettings | undefined} */
     #tlsVariables;
     /**
      * By the login and the TLS options of their queues. The keys contain passwords: never log them.
@@ -133,7 +137,8 @@ class TransportPool {
      */
     tlsOf({ tls: option }) {
         if (option === undefined || option === null) {
-            return (this.#tlsVariables ??= tls.readVariables(process.env));
+            this.#env ??= this.#options.readEnv();
+            return (this.#tlsVariables ??= tls.readVariables(this.#env));
         }
         return { isOn: Boolean(option), options: typeof option === 'object' ? option : {} };
     }
@@ -171,7 +176,35 @@ class TransportPool {
     joined(/** @type {string} */ endpoint) {
         const server = this.#discovery.get(endpoint);
 
-        this.#transports.forEach(transport => server && transport.setBroker(server, 'up'));
+        if (!server) {
+            return;
+        }
+        for (const transport of this.#transports.values()) {
+            transport.setBroker(server, 'up');
+            this.#enforceMaxBrokers(transport);
+        }
+    }
+
+    /**
+     * A transport keeps reading a broker that has left for as long as it responds, so such brokers
+     * count toward `maxBrokers` too. The newest are dropped first, since in an attack those are
+     * the forged ones.
+     */
+    #enforceMaxBrokers(/** @type {Transport} */ transport) {
+        const { logger, maxBrokers } = this.#options;
+        const room = maxBrokers - (this.#discovery.heartbeats?.known.size ?? 0);
+        const departed = [...transport.brokers.values()].filter(
+            ({ presence, server }) =>
+                (presence === 'down' || presence === 'silent') &&
+                !this.#discovery.get(server.endpoint),
+        );
+
+        for (const { server } of departed.slice(Math.max(room, 0))) {
+            const problem = `no longer reading ${server.endpoint}, which has left the fleet`;
+
+            logger.report('warn', 'fleetFull', `${problem}: maxBrokers is ${maxBrokers}`);
+            transport.setBroker(server, 'banned');
+        }
     }
 
     /**
@@ -227,7 +260,8 @@ class TransportPool {
     /** @type {(login: string, firstQueue: string, options: QueueOptions) => Transport} */
     #open(login, firstQueue, queueOptions) {
         const { password, username } = queueOptions;
-        const { isOn: usesTls, options: tlsOptions } = this.tlsOf(queueOptions);
+        const tlsSettings = this.tlsOf(queueOptions);
+        const { isOn: usesTls, options: tlsOptions } = tlsSettings;
         const {
             bridge,
             credentials,
@@ -283,16 +317,32 @@ class TransportPool {
             },
             onUnused: () => {
                 debug('transport of the queue %s: closing, since nothing uses it', firstQueue);
+                stopWatchingTls?.();
                 this.#keepCounts(transport);
                 this.#transports.delete(login);
             },
         });
+        const hasTlsFiles =
+            tlsSettings === this.#tlsVariables && (tlsOptions.ca || tlsOptions.cert);
+        const stopWatchingTls =
+            options.tls && hasTlsFiles ? this.#watchTlsFiles(transport, tlsOptions) : undefined;
 
         debug('transport of the queue %s: opened', firstQueue);
         this.#transports.set(login, transport);
         this.#discovery.all().forEach(server => transport.setBroker(server, 'up'));
         this.#discovery.onSettled(() => transport.native.discoveryFinished());
         return transport;
+    }
+
+    /** @type {(transport: Transport, current: import('node:tls').ConnectionOptions) => () => void} */
+    #watchTlsFiles(transport, current) {
+        return tls.watchFiles(
+            () => tls.readVariables(this.#env ?? {}).options,
+            current,
+            // A key that can't be decrypted is passed on unchanged, which makes `renewTls` throw.
+            options => transport.native.renewTls(tls.nativeOptions(options, () => {})),
+            problem => this.logger.report('warn', 'tls', problem),
+        );
     }
 
     /** Keeps the counters of a transport that closes. Gauges, such as `running`, are reset to 0. */

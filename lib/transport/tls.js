@@ -6,6 +6,8 @@
 
 const { createPrivateKey } = require('node:crypto');
 const { readFileSync } = require('node:fs');
+// Not the global ones: fake timers in a service's tests would stop them.
+const { clearInterval, setInterval } = require('node:timers');
 
 const { readFlag } = require('../util/validate.js');
 
@@ -19,6 +21,9 @@ const { readFlag } = require('../util/validate.js');
 
 /** The versions that Node.js knows, oldest first. The transport supports only the last two. */
 const VERSIONS = ['TLSv1', 'TLSv1.1', 'TLSv1.2', 'TLSv1.3'];
+
+/** How often certificate files are checked for a renewal. */
+const RENEWAL_CHECK_MS = 2000;
 
 const SUPPORTED_OPTIONS = [
     'ca',
@@ -36,26 +41,19 @@ const SUPPORTED_OPTIONS = [
  *
  * @param {Record<string, string | undefined>} env
  * @returns {TlsSettings}
- * @throws {RangeError} that names a variable with a bad value, or with a file that cannot be read
+ * @throws {RangeError} that names a variable with a bad value, or with an unreadable or empty file
  */
 function readVariables(env) {
     const flag = (/** @type {string} */ name) => {
         const value = env[name] ? readFlag(env[name], false) : null;
 
         if (value === undefined) {
-            throw new RangeError(`${name} must be 1 or 0, got "${env[name]}"`);
+            throw new RangeError(`${name} must be 1 or 0`);
         }
         return value ?? undefined;
     };
-    const file = (/** @type {string} */ name) => {
-        try {
-            return env[name] ? readFileSync(env[name], 'utf8') : undefined;
-        } catch (/** @type {any} */ error) {
-            throw new RangeError(`${name}: cannot read ${env[name]} (${error.code})`, {
-                cause: error,
-            });
-        }
-    };
+    const file = (/** @type {string} */ name) =>
+        env[name] ? readFile(name, env[name]) : undefined;
     const isOn = flag('IMQ_REDIS_TLS');
 
     if (isOn === false) {
@@ -77,6 +75,60 @@ function readVariables(env) {
         isOn: isOn ?? Object.values(files).some(text => text !== undefined),
         options: Object.fromEntries(options.filter(([, value]) => value !== undefined)),
     };
+}
+
+/** @type {(variable: string, path: string) => string} */
+function readFile(variable, path) {
+    let text;
+
+    try {
+        text = readFileSync(path, 'utf8');
+    } catch (/** @type {any} */ { code }) {
+        // The path could be a misplaced private key.
+        // oxlint-disable-next-line preserve-caught-error -- the original error contains the path
+        throw new RangeError(`${variable} must be the path of a readable file (${code})`);
+    }
+    // An empty CA file would otherwise mean "trust the public authorities".
+    if (text.trim() === '') {
+        throw new RangeError(`${variable} is the path of an empty file`);
+    }
+    return text;
+}
+
+/**
+ * Rereads the certificate files, now and then regularly, so that a renewal needs no restart. The
+ * timer doesn't keep the process running.
+ *
+ * @param {() => NodeOptions} read - reads the files. May throw
+ * @param {NodeOptions} current - the options in use
+ * @param {(options: NodeOptions) => void} apply - gets changed options. Throws if they're unusable,
+ *     as when a file is half written
+ * @param {(problem: string) => void} onProblem - called once for each problem, until it's fixed
+ * @returns {() => void} a function that stops watching
+ */
+function watchFiles(read, current, apply, onProblem) {
+    let applied = JSON.stringify(current);
+    let lastProblem = '';
+    const check = () => {
+        try {
+            const options = read();
+
+            if (JSON.stringify(options) !== applied) {
+                apply(options);
+                applied = JSON.stringify(options);
+            }
+            lastProblem = '';
+        } catch (/** @type {any} */ { message }) {
+            if (message !== lastProblem) {
+                onProblem(`the previous TLS files stay in use: ${message}`);
+            }
+            lastProblem = message;
+        }
+    };
+    const timer = setInterval(check, RENEWAL_CHECK_MS).unref();
+
+    check();
+    return () => clearInterval(timer);
 }
 
 /**
@@ -172,8 +224,9 @@ function nativeOptions(options, onProblem) {
                 type: 'pkcs8',
             }),
         );
-    } catch (error) {
-        onProblem(`cannot read the "tls.key" option: ${error}`);
+    } catch (/** @type {any} */ error) {
+        // The message of a type error would show the passphrase.
+        onProblem(`cannot read the "tls.key" option: ${error.reason ?? error.code}`);
     }
     return {
         ...allowedVersions(options),
@@ -217,4 +270,4 @@ function pem(/** @type {unknown} */ value) {
     return [value].flat().map(text).join('\n');
 }
 
-module.exports = { checkOptions, fallbackError, nativeOptions, readVariables };
+module.exports = { checkOptions, fallbackError, nativeOptions, readVariables, watchFiles };

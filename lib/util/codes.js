@@ -86,6 +86,7 @@ const LOG_CODES = /** @type {const} */ ([
     'queueFailed',
     'sendFailed',
     'signalIgnored',
+    'signaturesOff',
     'tls',
     'unsendableReply',
     'unused',

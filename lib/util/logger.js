@@ -23,6 +23,12 @@ const notices = channel('imqueue-udp-cluster:notice');
  */
 const THROTTLE_MS = 60_000;
 
+/**
+ * How many subjects of one code are throttled separately. Further ones share a line, since forged
+ * heartbeats can invent any number of brokers.
+ */
+const MAX_SUBJECTS = 10;
+
 /** By default, a text that comes from a broker is cut to so many characters. */
 const MAX_TEXT_LENGTH = 200;
 
@@ -38,6 +44,9 @@ const DUPLICATE_WINDOW_S = 1;
  * @type {WeakMap<Logger, Map<string, { at: number, writer: ThrottledLogger }>>}
  */
 const recentLines = new WeakMap();
+
+/** For each logger: the codes that `onceInProcess` has written. @type {WeakMap<Logger, Set<LogCode>>} */
+const codesWrittenOnce = new WeakMap();
 
 /**
  * @typedef {object} Held - the lines with one code and subject that are held back in this minute
@@ -102,12 +111,13 @@ class ThrottledLogger {
      * @param {LogCode} code
      * @param {string} message
      * @param {string} [subject] - such as a broker. Lines with different subjects are throttled
-     *     separately
+     *     separately, up to `MAX_SUBJECTS`
      * @param {number} [messages] - how many messages of queues the line is about. The summary has
      *     the sum
      */
     report(level, code, message, subject = '', messages = 0) {
-        const key = `${code} ${subject}`;
+        const hasOwnLine = this.#held.has(`${code} ${subject}`) || this.#hasRoomFor(code);
+        const key = `${code} ${hasOwnLine ? subject : '*'}`;
         const held = this.#held.get(key);
 
         if (held) {
@@ -128,6 +138,16 @@ class ThrottledLogger {
     once(level, code, message, subject = '') {
         if (!this.#written.has(code + subject)) {
             this.#written.add(code + subject);
+            this.write(level, code, message);
+        }
+    }
+
+    /** Like `once`, but counts the lines of all managers that share this logger. @type {Report} */
+    onceInProcess(level, code, message) {
+        const codes = codesWrittenOnce.get(this.#logger) ?? new Set();
+
+        if (!codes.has(code)) {
+            codesWrittenOnce.set(this.#logger, codes.add(code));
             this.write(level, code, message);
         }
     }
@@ -165,6 +185,10 @@ class ThrottledLogger {
         return writer !== undefined && writer !== this;
     }
 
+    #hasRoomFor(/** @type {LogCode} */ code) {
+        return [...this.#held.values()].filter(held => held.code === code).length < MAX_SUBJECTS;
+    }
+
     #endMinute(/** @type {string} */ key, /** @type {string} */ subject) {
         const held = this.#held.get(key);
 
@@ -194,7 +218,7 @@ function summary(/** @type {Held} */ { count, message, messages }) {
  * could change the terminal or forge a line.
  */
 function oneLine(/** @type {string} */ text, maxLength = MAX_TEXT_LENGTH) {
-    return text.replace(/\p{Cc}+/gu, ' ').slice(0, maxLength);
+    return text.replace(/[\p{Cc}\p{Bidi_Control}]+/gu, ' ').slice(0, maxLength);
 }
 
 /**

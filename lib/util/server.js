@@ -58,7 +58,7 @@ function endpointOf(/** @type {{ host: string, port: number }} */ { host, port }
 
 /** Whether an address or a name means "this host", so that other hosts cannot connect to it. */
 function isLoopback(/** @type {string} */ host) {
-    return /^(localhost\.?|(::ffff:)?127\..*|::1)$/i.test(host);
+    return /^(localhost\.?|(::ffff:)?127(\.\d+){1,3}|::1)$/i.test(host);
 }
 
 module.exports = { Server, endpointOf, isLoopback };

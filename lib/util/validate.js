@@ -2,10 +2,9 @@
 'use strict';
 
 // Checks for options and arguments, and parsers for small values. All errors have the same form:
-// "LABEL must be EXPECTED, got VALUE".
+// "LABEL must be EXPECTED, got WHAT".
 
 const { isIPv4, isIPv6 } = require('node:net');
-const { inspect } = require('node:util');
 
 const ON = ['1', 'true', 'yes', 'on'];
 const OFF = ['0', 'false', 'no', 'off'];
@@ -21,9 +20,9 @@ const ENDPOINT = /^(?:\[(?<v6>[^\]]+)\]|(?<name>[^\s:[\]]+))(?::(?<port>\d{1,5})
  */
 
 /**
- * Makes a check for a boolean, a number or a string.
+ * Makes a check for a value of one `typeof` type.
  *
- * @param {'boolean' | 'number' | 'string'} type
+ * @param {'boolean' | 'function' | 'number' | 'string'} type
  * @param {string} expected - what the value must be, in words
  * @param {(value: any) => boolean} isValid - is called only for a value of that type
  * @returns {Check}
@@ -110,7 +109,7 @@ function objectOf(checks, internalChecks) {
         for (const [name, item] of Object.entries(value)) {
             if (!Object.hasOwn(allChecks, name)) {
                 throw new RangeError(
-                    mismatch(`${label}: each name`, `one of ${names.join(', ')}`, name),
+                    `${label} has no property "${name}", only ${names.join(', ')}`,
                 );
             }
             if (item !== undefined) {
@@ -137,19 +136,28 @@ function methods(value, label, names) {
 }
 
 /**
- * The message of an error about a wrong value. The value may be a URL or the options of a Redis
- * client that were passed in the wrong place, so passwords in the value are hidden.
+ * The message of an error about a wrong value. Any string or object could be a misplaced secret, so
+ * the message only gives its type.
  *
  * @param {string} label
  * @param {string} expected
  * @param {unknown} value
  */
 function mismatch(label, expected, value) {
-    const shown = inspect(value, { depth: 0, breakLength: Infinity, maxStringLength: null })
-        .replace(/:\/\/.*@/s, '://***@')
-        .replace(/(pass(?:word)?'?(?:: |=)).*/is, '$1***');
+    return `${label} must be ${expected}, got ${describe(value)}`;
+}
 
-    return `${label} must be ${expected}, got ${shown.split('\n')[0].slice(0, 100)}`;
+function describe(/** @type {unknown} */ value) {
+    if (typeof value === 'string') {
+        return value === '' ? 'an empty string' : `a string of length ${value.length}`;
+    }
+    if (Array.isArray(value)) {
+        return value.length === 0 ? 'an empty array' : 'an array';
+    }
+    if (value === null || ['boolean', 'number', 'undefined'].includes(typeof value)) {
+        return String(value);
+    }
+    return typeof value === 'object' ? 'an object' : `a ${typeof value}`;
 }
 
 /**

@@ -98,6 +98,13 @@ impl Transport {
         self.command(Command::DiscoveryFinished);
     }
 
+    /// Uses these TLS settings for new connections. If they're invalid, this throws and keeps the old ones.
+    #[napi(catch_unwind)]
+    pub fn renew_tls(&self, options: TlsOptions) -> Result<()> {
+        self.command(Command::RenewTls(options.load().map_err(invalid)?));
+        Ok(())
+    }
+
     /// Answers `onCredentialsWanted`, with a login or with the reason why there is none.
     #[napi(catch_unwind)]
     pub fn provide_credentials(&self, id: i64, result: Either<String, LoginOptions>) {

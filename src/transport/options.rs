@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use imqueue_redis::TlsPem;
+use imqueue_redis::{Tls, TlsPem};
 use imqueue_transport::{
     BrokerAddress, Config, Credentials, CredentialsQuery, HeartbeatAge, LeaseLimits, Login,
     Settings,
@@ -107,15 +107,6 @@ pub struct LoginOptions {
 
 impl TransportOptions {
     pub(super) fn into_settings(self) -> Result<Settings> {
-        let tls = self.tls.map(|tls| TlsPem {
-            ca: tls.ca,
-            client: (tls.cert.is_some() || tls.key.is_some())
-                .then(|| (tls.cert.unwrap_or_default(), tls.key.unwrap_or_default())),
-            name: tls.servername,
-            verifies: tls.reject_unauthorized,
-            allows_tls12: tls.allows_tls12,
-            allows_tls13: tls.allows_tls13,
-        });
         let mut routing = Config {
             outbox_bytes: self.outbox_bytes.map(|bytes| bytes as usize),
             ..Config::default()
@@ -130,8 +121,23 @@ impl TransportOptions {
             owner: self.owner,
             first_queue: self.first_queue,
             max_message_bytes: self.max_message_bytes as usize,
-            tls: tls.map(|tls| tls.load().map_err(|error| error.to_string())),
+            tls: self.tls.map(TlsOptions::load),
         })
+    }
+}
+
+impl TlsOptions {
+    pub(super) fn load(self) -> std::result::Result<Tls, String> {
+        let pem = TlsPem {
+            ca: self.ca,
+            client: (self.cert.is_some() || self.key.is_some())
+                .then(|| (self.cert.unwrap_or_default(), self.key.unwrap_or_default())),
+            name: self.servername,
+            verifies: self.reject_unauthorized,
+            allows_tls12: self.allows_tls12,
+            allows_tls13: self.allows_tls13,
+        };
+        pem.load().map_err(|error| error.to_string())
     }
 }
 

@@ -82,4 +82,5 @@ exports.QUICK_SCENARIOS = [
     'rights: without EVAL, one warning names the command and what it costs',
     'TLS: good options carry messages and events',
     'TLS: each bad option is named',
+    'security: a forged lease index does not reach keys outside its queue',
 ];

@@ -2,6 +2,7 @@
 
 const { CLIENT, aPacket, setUp, startQueue } = require('./setup.js');
 const { createClusterOptions } = require('../../../lib/cluster-options.js');
+const { VARIABLES } = require('../../../lib/options.js');
 
 const AT_LEAST_ONCE = { atLeastOnce: true };
 
@@ -48,7 +49,7 @@ describe('atLeastOnce', () => {
 });
 
 describe('a misplaced setting', () => {
-    it.each(['atLeastOnce', 'brokers', 'concurrency', 'keyFile', 'skipLateCalls'])(
+    it.each(['atLeastOnce', 'brokers', 'concurrency', 'skipLateCalls'])(
         'is reported: %s on a queue',
         async name => {
             const { logged } = await startQueue({ [name]: true, handleSignals: true, port: 6379 });
@@ -59,7 +60,7 @@ describe('a misplaced setting', () => {
         },
     );
 
-    it.each(['callTimeout', 'host', 'password', 'safeDelivery', 'tls'])(
+    it.each(['callTimeout', 'host', 'password', 'safeDelivery'])(
         'is reported: %s on a manager',
         name => {
             expect(setUp({ [name]: true }).logged('warn', 'option')).toEqual([
@@ -92,7 +93,7 @@ describe('clusterOptions', () => {
         [{ atLeastOnce: false, concurrency: 2 }, BOTH, { atLeastOnce: false, concurrency: 2 }],
         [{}, { IMQ_AT_LEAST_ONCE: '', IMQ_CONCURRENCY: ' ' }, {}],
     ])('combines %j with %j', (options, env, expected) => {
-        expect(optionsFor(options, env)).toEqual(expected);
+        expect(optionsFor(options, env)).toEqual({ ...expected, [VARIABLES]: env });
         expect(optionsFor(options, { ...env, REDIS_CLUSTER: 'a:1' })).toMatchObject(expected);
     });
 
@@ -103,7 +104,7 @@ describe('clusterOptions', () => {
         expect(() => optionsFor({}, { [name]: value })).toThrow(
             expect.objectContaining({
                 code: `ERR_${name}`,
-                message: expect.stringMatching(`^${name} .*${value}`),
+                message: expect.stringMatching(`^${name} must be`),
             }),
         );
     });

@@ -43,6 +43,7 @@ class FakeTransport {
     endTurn = jest.fn();
     notReadyReason = jest.fn(() => null);
     provideCredentials = jest.fn();
+    renewTls = jest.fn();
     setBroker = jest.fn();
     shutDownNow = jest.fn();
     uncaughtException = jest.fn();

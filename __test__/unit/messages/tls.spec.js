@@ -38,6 +38,10 @@ beforeEach(() => {
 });
 afterEach(() => jest.restoreAllMocks());
 
+it('refuses an empty CA file, instead of trusting the public authorities', () => {
+    expect(() => readVariables({ IMQ_REDIS_TLS_CA_FILE: fileWith(' ') })).toThrow('an empty file');
+});
+
 describe('nativeOptions', () => {
     const { privateKey } = generateKeyPairSync('ed25519');
     const pem = options => privateKey.export({ format: 'pem', type: 'pkcs8', ...options });

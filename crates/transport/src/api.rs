@@ -30,7 +30,7 @@ pub struct Settings {
     pub first_queue: String,
     /// The limit for one message, in bytes. A larger message is skipped, and is not read into memory.
     pub max_message_bytes: usize,
-    /// The TLS settings for the brokers that need TLS. If the settings could not be loaded, this holds the error, and
+    /// The initial TLS settings for the brokers that need TLS. If the settings could not be loaded, this holds the error, and
     /// each TLS connection fails with that error.
     pub tls: Option<Result<Tls, String>>,
 }
@@ -188,6 +188,8 @@ pub enum Command {
     Source(BrokerAddress, Presence),
     /// The first round of discovery is over, so the source has reported the whole fleet.
     DiscoveryFinished,
+    /// Replaces the TLS settings for new connections, because a certificate has been renewed.
+    RenewTls(Tls),
     /// Answers [`Event::Messages`]: the event loop starts no more messages of this batch. The rest of the batch is
     /// requeued. The reader takes its next batch from that broker only after this command.
     Dispatched {

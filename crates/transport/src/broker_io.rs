@@ -116,10 +116,12 @@ impl Broker {
                 .map_err(unproven)?;
         }
         let server_name = self.server_name.borrow().clone();
+        let tls = self.uses_tls.get().then(|| context.tls.borrow().clone());
+        let tls = tls.transpose().map_err(io::Error::other)?;
         let target = Target {
             addresses,
             server_name: &server_name,
-            uses_tls: self.uses_tls.get(),
+            tls: tls.as_ref(),
             login: &self.login,
             queue,
             role,

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use futures_util::future::select_ok;
 use imqueue_redis::keys::{ClientName, scratch_key};
-use imqueue_redis::{RedisErrorKind, Stream, describe_tls_error};
+use imqueue_redis::{RedisErrorKind, Stream, Tls, describe_tls_error};
 use redis::{Cmd, cmd};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::coop;
@@ -54,7 +54,7 @@ pub(crate) struct Target<'a> {
     /// The first address that accepts the connection is used.
     pub(crate) addresses: &'a [SocketAddr],
     pub(crate) server_name: &'a str,
-    pub(crate) uses_tls: bool,
+    pub(crate) tls: Option<&'a Tls>,
     pub(crate) login: &'a Rc<BrokerLogin>,
     pub(crate) queue: &'a str,
     pub(crate) role: &'a str,
@@ -100,15 +100,6 @@ impl Connection {
         settings: &Settings,
         first: &Cmd,
     ) -> io::Result<(Self, Reply)> {
-        let load_tls = || {
-            let missing = Err("TLS is required, but was not set up".to_owned());
-            settings.tls.clone().unwrap_or(missing)
-        };
-        let tls = target
-            .uses_tls
-            .then(load_tls)
-            .transpose()
-            .map_err(io::Error::other)?;
         let connect = connect_to_any(target.addresses);
         let socket = within(CONNECT_TIMEOUT, "no answer", connect).await?;
         // The token is fetched only after TCP has connected. So the retries for a dead broker cost no tokens, and a
@@ -119,7 +110,7 @@ impl Connection {
             let mut connection = Self {
                 send_queue: SendQueue::of(&socket),
                 peer: socket.peer_addr()?,
-                stream: into_stream(socket, target.server_name, tls.as_ref()).await?,
+                stream: into_stream(socket, target.server_name, target.tls).await?,
                 input: BytesMut::new(),
                 output: BytesMut::new(),
                 parser: Parser::new(MAX_GREETING_BYTES),

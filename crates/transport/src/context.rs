@@ -11,6 +11,7 @@ use std::{io, mem};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use imqueue_redis::Tls;
 use imqueue_redis::keys::consumer_id;
 use imqueue_udp_net::{Level, panic_text};
 use tokio::select;
@@ -43,6 +44,8 @@ pub(crate) struct Context {
     pub(crate) settings: Settings,
     pub(crate) mailbox: Arc<Mailbox>,
     pub(crate) credentials: Rc<CredentialsProvider>,
+    /// The current TLS settings, or why there are none.
+    pub(crate) tls: RefCell<Result<Tls, String>>,
     this: Weak<Self>,
     execute: Execute,
     pub(crate) started_at: Instant,
@@ -77,7 +80,9 @@ impl Context {
         let first_turn = random() as u32 as usize;
         let consumer = consumer_id(u128::from(random()) << 64 | u128::from(random()));
         let lease_table = LeaseTable::new(consumer, settings.owner.clone(), settings.lease_limits);
+        let no_tls = || Err("TLS is required, but was not set up".to_owned());
         Rc::new_cyclic(|this| Self {
+            tls: RefCell::new(settings.tls.clone().unwrap_or_else(no_tls)),
             router: RefCell::new(Router::new(settings.routing, first_turn)),
             settings,
             credentials: CredentialsProvider::new(Arc::clone(&mailbox)),

@@ -44,5 +44,6 @@ exports.SCENARIOS = {
     ...require('./guest.js'),
     ...require('./late-calls.js'),
     ...require('./tls.js'),
+    ...require('./security.js'),
     ...require('./other-cores.js'),
 };

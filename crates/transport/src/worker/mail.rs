@@ -41,6 +41,7 @@ pub(super) fn take_mail(context: &Rc<Context>, mail: Vec<Mail>) {
                 context.credentials.on_answer(id, result)
             }
             Mail::Command(Command::Source(place, presence)) => on_source(context, place, presence),
+            Mail::Command(Command::RenewTls(tls)) => *context.tls.borrow_mut() = Ok(tls),
             Mail::Command(Command::DiscoveryFinished) => {
                 context.route(Router::on_discovery_finished);
                 context.discovery_finished.cancel();

@@ -43,9 +43,11 @@ async function checkHandshake({ address, endpoint }, { password, tls, username }
             bridge: new NativeBridge(loadBinding),
             hasTlsUrls: true,
             logger: /** @type {any} */ (logger),
+            maxBrokers: 1,
             maxMessageBytes: MAX_MESSAGE_BYTES,
             onCircuit() {},
             onFailed() {},
+            readEnv: () => process.env,
             routing: {},
         });
         const options = /** @type {any} */ ({ password, tls: tls?.options ?? true, username });

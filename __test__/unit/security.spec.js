@@ -1,0 +1,169 @@
+'use strict';
+
+const { inspect } = require('node:util');
+
+const { setUp } = require('./messages/setup.js');
+const { aServer, createHarness } = require('../helpers/harness.js');
+const { decode } = require('../../lib/queue/packet.js');
+
+const SECRET = 'c2VjcmV0/c2VjcmV0';
+
+describe('the warning about unverified heartbeats', () => {
+    function warningsFor(options, server = aServer()) {
+        const harness = createHarness();
+        const managers = [1, 2].map(number => {
+            const manager = harness.createManager(options);
+
+            harness.listener.adds(server, { ...server, port: 7000 + number }).wake();
+            return manager;
+        });
+
+        managers.forEach(manager => manager.destroy());
+        return harness.logger.warn.mock.calls.flat();
+    }
+
+    it('is logged once, however many managers and brokers there are', () => {
+        expect(warningsFor({})).toEqual([
+            expect.stringMatching(/10\.0\.0\.1:6379.*run code.*\[signaturesOff\]$/),
+        ]);
+    });
+
+    it.each([
+        [{ discoveryOnly: true }, '10.0.0.1'],
+        [{}, '127.0.0.1.example.com'],
+        [{ brokers: ['10.0.0.9:6379'], port: 63000 }, '10.0.0.1'],
+    ])('is logged with %j for a broker at %s', (options, host) => {
+        expect(warningsFor(options, aServer(1, { host }))).toHaveLength(1);
+    });
+
+    it.each([
+        { signatures: 'off' },
+        { keyFile: '/keys' },
+        { passive: true },
+        { brokers: [6379, 7001, 7002].map(port => `10.0.0.1:${port}`), port: 63000 },
+    ])('is not logged with %j', options => {
+        expect(warningsFor(options)).toEqual([]);
+    });
+
+    it.each(['127.0.0.1', '::1', 'localhost'])('is not logged for a broker at %s', host => {
+        expect(warningsFor({}, aServer(1, { host }))).toEqual([]);
+    });
+
+    it('is silenced by IMQ_FLEET_SIGNATURES=off', () => {
+        process.env.IMQ_FLEET_SIGNATURES = 'off';
+        expect(warningsFor({})).toEqual([]);
+    });
+});
+
+describe('a security setting that would be ignored', () => {
+    it.each([
+        ['keyfile', 'did you mean "keyFile"'],
+        ['keyFilePath', 'did you mean "keyFile"'],
+        ['signature', 'did you mean "signatures"'],
+        ['requireSignatures', 'did you mean "signatures"'],
+        ['credential', 'did you mean "credentials"'],
+        ['tls', 'it belongs in the options of the service'],
+    ])('makes the manager throw: %s', (name, hint) => {
+        expect(() => createHarness().createManager({ [name]: 'x' })).toThrow(`"${name}"; ${hint}`);
+    });
+
+    it('makes an announcer throw', () => {
+        expect(() => createHarness().createAnnouncer({ key_file: 'x' })).toThrow('"keyFile"');
+    });
+
+    it.each([
+        ['IMQ_FLEET_KEYFILE', 'IMQ_FLEET_KEY_FILE'],
+        ['IMQ_FLEET_SIGNATURE', 'IMQ_FLEET_SIGNATURES'],
+        ['IMQ_REDIS_TLS_CAFILE', 'IMQ_REDIS_TLS_CA_FILE'],
+    ])('makes the manager throw: %s', (name, meant) => {
+        process.env[name] = 'x';
+        expect(() => createHarness().createManager()).toThrow(`${name}; did you mean ${meant}?`);
+    });
+
+    it('is not mistaken for the variables that Kubernetes adds for a Service', () => {
+        Object.assign(process.env, { IMQ_FLEET_PORT: 'tcp://a:1', IMQ_FLEET_SERVICE_HOST: 'a' });
+        expect(() => createHarness().createManager().destroy()).not.toThrow();
+    });
+
+    it('makes a queue throw, unless the manager has the setting too', () => {
+        const options = { keyFile: '/keys' };
+
+        expect(() => setUp().createQueue(options)).toThrow('"keyFile" of Work would be ignored');
+        expect(() => setUp(options).createQueue(options)).not.toThrow();
+    });
+});
+
+describe("clusterOptions()'s env argument", () => {
+    const settingsWith = env => {
+        const harness = createHarness();
+
+        harness.facade.clusterOptions({}, env).clusterManagers[0].destroy();
+        return harness.listener.options;
+    };
+
+    it('sets the key file and the signature mode', () => {
+        expect(settingsWith({ IMQ_FLEET_KEY_FILE: '/keys' })).toMatchObject({
+            keyFile: '/keys',
+            signatures: 'require',
+        });
+        expect(() => settingsWith({ IMQ_FLEET_SIGNATURES: 'require' })).toThrow('no keys');
+    });
+
+    it.each([{}, { IMQ_FLEET_KEY_FILE: '' }])("doesn't hide the process's key: %j", env => {
+        process.env.IMQ_FLEET_KEY_FILE = '/keys';
+        expect(settingsWith(env).signatures).toBe('require');
+    });
+});
+
+describe('a misplaced secret', () => {
+    function errorOf(action) {
+        try {
+            action();
+        } catch (error) {
+            return inspect(error, { depth: 5 });
+        }
+        throw new Error('nothing was thrown');
+    }
+
+    it.each([
+        'DISABLE_CLUSTER_MANAGER',
+        'IMQ_AT_LEAST_ONCE',
+        'IMQ_CONCURRENCY',
+        'IMQ_FLEET_SIGNATURES',
+        'REDIS_CLUSTER',
+    ])('is not shown from %s', name => {
+        const error = errorOf(() => createHarness().facade.clusterOptions({}, { [name]: SECRET }));
+
+        expect(error).toContain(name);
+        expect(error).not.toContain('c2VjcmV0');
+    });
+
+    it.each(['', '_CA_FILE', '_CERT_FILE', '_KEY_FILE', '_REJECT_UNAUTHORIZED'])(
+        'is not shown from IMQ_REDIS_TLS%s',
+        suffix => {
+            process.env[`IMQ_REDIS_TLS${suffix}`] = SECRET;
+            const error = errorOf(() => setUp().createQueue());
+
+            expect(error).toContain(`IMQ_REDIS_TLS${suffix} must be`);
+            expect(error).not.toContain('c2VjcmV0');
+        },
+    );
+
+    it.each([
+        { address: SECRET },
+        { brokers: [`user:${SECRET}`] },
+        { keyFile: Buffer.from(SECRET) },
+        { logger: { token: SECRET } },
+        { port: SECRET },
+        { signatures: SECRET },
+    ])('is not shown from option %#', options => {
+        const error = errorOf(() => createHarness().createManager(options));
+
+        expect(error).toContain(`option "${Object.keys(options)}"`);
+        expect(error).not.toMatch(/c2VjcmV0|63 32 56/);
+    });
+});
+
+it("keeps an undecodable packet's control characters out of the error", () => {
+    expect(() => decode('\x1b[2J\u202e\n')).toThrow(/^[^\p{Cc}\u202e]+$/u);
+});
