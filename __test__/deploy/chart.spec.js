@@ -9,7 +9,11 @@ const { join } = require('node:path');
 const { parse, parseAllDocuments } = require('yaml');
 
 const { version } = require('../../package.json');
+const { findServer } = require('../../lib/testing/find-server.js');
+const { expectLocked } = require('../helpers/access.js');
 const { modulePath } = require('../helpers/broker.js');
+const { LoggedProcess } = require('../helpers/logged-process.js');
+const { freePort } = require('../helpers/ports.js');
 const { ROOT } = require('../helpers/run-node.js');
 const { noProgram, skipIf } = require('../helpers/skip-if.js');
 
@@ -166,6 +170,22 @@ it('accepts more connections than 1,000 pods with 20 rpc clients each open', () 
     const [redis] = brokersOf(render('')).spec.template.spec.containers;
 
     expect(Number(/--maxclients (\d+)/.exec(redis.command[2])[1])).toBeGreaterThan(23_000);
+});
+
+it('locks Redis, and keeps the password out of `ps`', async () => {
+    const [{ command }] = brokersOf(render('dashboard.enabled=true')).spec.template.spec.containers;
+    const [port, password] = [await freePort(), `chart-secret-${process.pid}`];
+    const line = command.map(word => word.replace(/.*exec redis-server/, `exec ${findServer()}`));
+    const redis = new LoggedProcess([...line, '--bind', '127.0.0.1', '--port', String(port)], {
+        env: { DASHBOARD_PASSWORD: password, REDISCLI_AUTH: password },
+    });
+
+    try {
+        await redis.logged('Ready to accept connections');
+        await expectLocked({ port }, password);
+    } finally {
+        await redis.close();
+    }
 });
 
 it('gives the dashboard only the user of users.acl', () => {

@@ -22,6 +22,7 @@ USER 65534
 ENTRYPOINT ["imq-announcer"]
 
 # A broker for a Docker network: Redis with the broadcast module. It is drained when it stops.
+# Set IMQ_ANNOUNCER_PASSWORD, which becomes the Redis password.
 FROM redis:7.4.12-bookworm AS redis
 COPY --from=build /build/target/broker/imq-announcer /usr/local/bin/
 COPY --from=build /build/target/broker/libpromoter.so /usr/local/lib/promoter.so

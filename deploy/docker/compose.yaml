@@ -21,9 +21,10 @@ services:
     scale: 2
     environment:
       IMQ_FLEET_KEY_FILE: /run/secrets/keys
+      # The image also makes this the Redis password.
       IMQ_ANNOUNCER_PASSWORD: ${REDIS_PASSWORD}
     command: >-
-      redis-server --requirepass "${REDIS_PASSWORD}" --maxmemory 640mb --maxmemory-policy noeviction
+      redis-server --maxmemory 640mb --maxmemory-policy noeviction
       --appendonly yes --save "" --notify-keyspace-events Ex --tcp-keepalive 15 --loadmodule /usr/local/lib/promoter.so
     # The image drains the broker on SIGTERM.
     stop_grace_period: 75s

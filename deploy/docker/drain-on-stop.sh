@@ -16,7 +16,10 @@ stop() {
     exit $?
 }
 
-docker-entrypoint.sh "$@" &
+: "${IMQ_ANNOUNCER_PASSWORD:?set it to the password that Redis should require}"
+
+# Redis erases its arguments at startup, whereas this script's own stay visible in `ps`.
+docker-entrypoint.sh "$@" --requirepass "$IMQ_ANNOUNCER_PASSWORD" &
 redis=$!
 trap stop INT TERM
 wait "$redis"

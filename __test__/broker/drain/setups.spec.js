@@ -1,6 +1,6 @@
 'use strict';
 
-const { existsSync, mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
@@ -12,6 +12,9 @@ const { skipIf } = require('../../helpers/skip-if.js');
 const { exit, fill, ids, message, numbers, testFleet } = require('./fleet.js');
 
 const ANNOUNCERS = ['sidecar', 'module'];
+const [, ANNOUNCER_RULES] = /^user announcer on >\S+ (.*)/m.exec(
+    readFileSync(join(__dirname, '../../../docs/acl.md'), 'utf8'),
+);
 const directory = mkdtempSync(join(tmpdir(), 'imqueue-drain-'));
 
 afterAll(() => rmSync(directory, { recursive: true }));
@@ -29,9 +32,7 @@ const SETUPS = {
         setup: ['CONFIG', 'SET', 'requirepass', 'secret'],
     },
     ACL: {
-        config: '--user imq on >secret ~* +@read +@write +@transaction +ping +info +eval +client'.split(
-            ' ',
-        ),
+        config: `--user imq on >secret ${ANNOUNCER_RULES}`.split(' '),
         env: { IMQ_ANNOUNCER_PASSWORD: 'secret', IMQ_ANNOUNCER_USER: 'imq' },
         setup: ['CONFIG', 'SET', 'requirepass', 'another'],
     },
