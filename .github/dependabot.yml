@@ -3,6 +3,7 @@ updates:
   - package-ecosystem: npm
     directories: [/, /site]
     schedule: { interval: monthly }
+    cooldown: { default-days: 7 }
     groups:
       npm: { update-types: [minor, patch] }
     ignore:
@@ -12,17 +13,20 @@ updates:
   - package-ecosystem: cargo
     directories: [/, /fuzz]
     schedule: { interval: monthly }
+    cooldown: { default-days: 7 }
     groups:
       cargo: { update-types: [minor, patch] }
 
   - package-ecosystem: docker
     directory: /deploy/docker
     schedule: { interval: monthly }
+    cooldown: { default-days: 7 }
     groups:
       images: { update-types: [minor, patch] }
 
   - package-ecosystem: github-actions
     directory: /
     schedule: { interval: monthly }
+    cooldown: { default-days: 7 }
     groups:
       actions: { patterns: ['*'] }

@@ -120,7 +120,7 @@ function reserve() {
 function trustCommand(name) {
     const repository = new URL(url).pathname.slice(1);
 
-    return `npm trust github ${name} --repo ${repository} --file release.yml --allow-publish --yes`;
+    return `npm trust github ${name} --repo ${repository} --file release.yml --environment release --allow-publish --yes`;
 }
 
 /**

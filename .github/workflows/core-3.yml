@@ -9,7 +9,7 @@ on:
   schedule:
     - cron: '47 3 * * 1'
   workflow_dispatch:
-  # A release waits for this workflow.
+  # The rehearsal of a release calls this workflow.
   workflow_call:
 
 permissions:
@@ -34,6 +34,7 @@ jobs:
       IMQ_CONTROL: ${{ github.event_name == 'schedule' && 'always' || '' }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 24

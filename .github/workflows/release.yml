@@ -1,5 +1,6 @@
 # Pushing a tag publishes that version. A manual run is a rehearsal that builds and checks without publishing.
-# Every job is safe to rerun. See CONTRIBUTING.md for the steps. npm trusts this file by name, so don't rename it.
+# Every job is safe to rerun. See CONTRIBUTING.md for the steps.
+# npm trusts this file and the `release` environment by name, so don't rename them.
 name: Release
 
 on:
@@ -25,6 +26,7 @@ jobs:
       version: ${{ steps.check.outputs.version }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
       - id: check
         env:
           TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
@@ -36,12 +38,14 @@ jobs:
   access:
     name: Access to the registries
     runs-on: ubuntu-24.04
+    environment: release
     permissions:
       contents: read
       # For trusted publishing.
       id-token: write
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 24
@@ -55,15 +59,32 @@ jobs:
           echo "${REGISTRY:?set this repository variable to HOST/OWNER}"
           docker login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
 
+  # The tests install packages that no lockfile pins, so they stay out of the run that publishes.
   tests:
+    if: github.event_name != 'push'
     needs: version
     uses: ./.github/workflows/ci.yml
     with:
       checks: all
 
   core-3:
+    if: github.event_name != 'push'
     needs: version
     uses: ./.github/workflows/core-3.yml
+
+  rehearsed:
+    name: This commit passed a rehearsal
+    if: github.event_name == 'push'
+    runs-on: ubuntu-24.04
+    permissions:
+      actions: read
+    env:
+      GH_REPO: ${{ github.repository }}
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - run: |
+          gh run list --workflow release.yml --event workflow_dispatch --commit "$GITHUB_SHA" --status success \
+            --json url --jq '.[].url' | grep .
 
   addon:
     name: Addon for ${{ matrix.target }}
@@ -80,13 +101,27 @@ jobs:
           - { target: x86_64-apple-darwin, os: macos-15 }
           - { target: aarch64-apple-darwin, os: macos-15 }
           - { target: x86_64-pc-windows-msvc, os: windows-2025 }
+    # Each job of a matrix needs its own output, or they'd overwrite each other.
+    outputs:
+      x86_64-unknown-linux-gnu: ${{ steps.digests.outputs.x86_64-unknown-linux-gnu }}
+      aarch64-unknown-linux-gnu: ${{ steps.digests.outputs.aarch64-unknown-linux-gnu }}
+      x86_64-unknown-linux-musl: ${{ steps.digests.outputs.x86_64-unknown-linux-musl }}
+      aarch64-unknown-linux-musl: ${{ steps.digests.outputs.aarch64-unknown-linux-musl }}
+      x86_64-apple-darwin: ${{ steps.digests.outputs.x86_64-apple-darwin }}
+      aarch64-apple-darwin: ${{ steps.digests.outputs.aarch64-apple-darwin }}
+      x86_64-pc-windows-msvc: ${{ steps.digests.outputs.x86_64-pc-windows-msvc }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 24
+          package-manager-cache: false
       - run: npm ci
       - run: node scripts/build-release.js addon ${{ matrix.target }}
+      - id: digests
+        shell: bash
+        run: node scripts/digests.js record ${{ matrix.target }} ./*.node >>"$GITHUB_OUTPUT"
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         with:
           name: bindings-${{ matrix.target }}
@@ -116,9 +151,11 @@ jobs:
         shell: bash
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 24
+          package-manager-cache: false
       # Makes this the only binary in the checkout.
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
@@ -151,12 +188,20 @@ jobs:
         libc: [gnu, musl]
     env:
       TARGET: ${{ matrix.arch }}-unknown-linux-${{ matrix.libc }}
+    outputs:
+      x86_64-unknown-linux-gnu: ${{ steps.digests.outputs.x86_64-unknown-linux-gnu }}
+      aarch64-unknown-linux-gnu: ${{ steps.digests.outputs.aarch64-unknown-linux-gnu }}
+      x86_64-unknown-linux-musl: ${{ steps.digests.outputs.x86_64-unknown-linux-musl }}
+      aarch64-unknown-linux-musl: ${{ steps.digests.outputs.aarch64-unknown-linux-musl }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
       - run: node scripts/build-release.js broker "$TARGET"
       - run: mkdir assets && tar -czf "assets/imqueue-broker-$TARGET.tar.gz" LICENSE THIRD-PARTY-NOTICES.txt -C dist .
       - if: matrix.libc == 'gnu'
         run: cargo install --locked cargo-deb@3.8.0 && npm run build:deb && mv dist/*.deb assets/
+      - id: digests
+        run: node scripts/digests.js record "$TARGET" assets/* >>"$GITHUB_OUTPUT"
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         with:
           name: assets-${{ env.TARGET }}
@@ -174,13 +219,19 @@ jobs:
         arch: [amd64, arm64]
     env:
       ARCH: ${{ matrix.arch }}
+    outputs:
+      amd64: ${{ steps.digests.outputs.amd64 }}
+      arm64: ${{ steps.digests.outputs.arm64 }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
       - run: |
           for image in imq-announcer imqueue-cli imqueue-redis; do
             docker build --file deploy/docker/Dockerfile --target "${image#*-}" --tag "$image:$ARCH" .
             docker save --output "$image-$ARCH.tar" "$image:$ARCH"
           done
+      - id: digests
+        run: node scripts/digests.js record "$ARCH" ./*.tar >>"$GITHUB_OUTPUT"
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         with:
           name: images-${{ matrix.arch }}
@@ -192,8 +243,11 @@ jobs:
     name: npm packages and Helm chart
     needs: addon
     runs-on: ubuntu-24.04
+    outputs:
+      chart: ${{ steps.digests.outputs.chart }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 24
@@ -203,10 +257,15 @@ jobs:
           pattern: bindings-*
           path: artifacts
           merge-multiple: true
+      - run: node scripts/digests.js check artifacts
+        env:
+          DIGESTS: ${{ toJSON(needs.addon.outputs) }}
       - run: node scripts/publish-npm.js --dry-run artifacts
       - run: |
           sed -i "s|^  registry: .*|  registry: $REGISTRY|" deploy/helm/imqueue-fleet/values.yaml
           helm package deploy/helm/imqueue-fleet
+      - id: digests
+        run: node scripts/digests.js record chart imqueue-fleet-*.tgz >>"$GITHUB_OUTPUT"
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         with:
           name: chart
@@ -217,8 +276,9 @@ jobs:
   # A rehearsal ends here: the jobs below publish, and each needs the one before.
   npm:
     if: github.event_name == 'push'
-    needs: [access, tests, core-3, calls, broker, images, pack]
+    needs: [access, rehearsed, addon, calls, broker, images, pack]
     runs-on: ubuntu-24.04
+    environment: release
     # The script waits up to two hours for npm to serve the platform packages, and again for the main one.
     timeout-minutes: 270
     permissions:
@@ -227,6 +287,7 @@ jobs:
       id-token: write
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 24
@@ -236,22 +297,37 @@ jobs:
           pattern: bindings-*
           path: artifacts
           merge-multiple: true
+      - run: node scripts/digests.js check artifacts
+        env:
+          DIGESTS: ${{ toJSON(needs.addon.outputs) }}
       - run: node scripts/publish-npm.js artifacts
 
   registry:
     name: Images and Helm chart
-    needs: [version, npm]
+    needs: [version, images, pack, npm]
     runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      attestations: write
+      contents: read
+      id-token: write
     env:
       VERSION: ${{ needs.version.outputs.version }}
     steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           name: chart
+          path: artifacts
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           pattern: images-*
+          path: artifacts
           merge-multiple: true
+      - run: node scripts/digests.js check artifacts
+        env:
+          DIGESTS: ${{ toJSON(needs.images.outputs) }} ${{ toJSON(needs.pack.outputs) }}
       - name: Log in
         env:
           LOGIN: ${{ secrets.REGISTRY_USER }}
@@ -264,31 +340,52 @@ jobs:
           for image in imq-announcer imqueue-cli imqueue-redis; do
             name=$REGISTRY/$image:$VERSION
             for arch in amd64 arm64; do
-              docker load --input "$image-$arch.tar"
+              docker load --input "artifacts/$image-$arch.tar"
               docker tag "$image:$arch" "$name-$arch"
               docker push "$name-$arch"
             done
             docker buildx imagetools create --tag "$name" "$name-amd64" "$name-arm64"
+            digest=$(docker buildx imagetools inspect "$name" --format '{{json .Manifest}}' | jq -er .digest)
+            echo "${digest#sha256:}  $REGISTRY/$image" >>published.sha256
           done
-      - run: helm push "imqueue-fleet-$VERSION.tgz" "oci://$REGISTRY"
+      - name: Push the chart
+        working-directory: artifacts
+        run: |
+          helm push "imqueue-fleet-$VERSION.tgz" "oci://$REGISTRY"
+          sha256sum "imqueue-fleet-$VERSION.tgz" >>../published.sha256
+      - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        with:
+          subject-checksums: published.sha256
 
   github:
     name: Archives and Debian packages
-    needs: registry
+    needs: [broker, registry]
     runs-on: ubuntu-24.04
+    environment: release
     permissions:
+      attestations: write
       contents: write
+      id-token: write
     env:
       GH_REPO: ${{ github.repository }}
       GH_TOKEN: ${{ github.token }}
       PRERELEASE: ${{ contains(github.ref_name, '-') }}
       TAG: ${{ github.ref_name }}
     steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           pattern: assets-*
+          path: artifacts
           merge-multiple: true
+      - run: node scripts/digests.js check artifacts
+        env:
+          DIGESTS: ${{ toJSON(needs.broker.outputs) }}
+      - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        with:
+          subject-path: artifacts/*
       - run: |
           notes="The Helm chart is oci://$REGISTRY/imqueue-fleet, version ${TAG#v}. The images are in the same registry."
           gh release view "$TAG" || gh release create "$TAG" --notes "$notes" --generate-notes --prerelease="$PRERELEASE"
-      - run: gh release upload "$TAG" ./*.tar.gz ./*.deb --clobber
+      - run: gh release upload "$TAG" artifacts/* --clobber

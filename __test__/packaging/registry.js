@@ -89,9 +89,9 @@ class Registry {
 
         if (toTrust) {
             const body = await json(request);
-            const { repository, workflow_ref: workflow } = body[0].claims;
+            const { environment, repository, workflow_ref: workflow } = body[0].claims;
 
-            this.#trusted.set(toTrust, `${repository} ${workflow.file}`);
+            this.#trusted.set(toTrust, `${repository} ${workflow.file} ${environment}`);
             response.end(JSON.stringify(body));
         } else if (
             toPublish &&

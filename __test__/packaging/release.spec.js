@@ -63,7 +63,7 @@ describe.each(['npm@11.21.3', 'npm@12.2.3'])('a release with %s', npm => {
         Object.assign(job.env, {
             GITHUB_ACTIONS: 'true',
             GITHUB_SHA: 'first',
-            NPM_ID_TOKEN: 'owner/repository release.yml',
+            NPM_ID_TOKEN: 'owner/repository release.yml release',
         });
     });
 
