@@ -9,6 +9,7 @@ const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
 const { Redis } = require('ioredis');
 
+const { callAs } = require('../helpers/access.js');
 const { freePort } = require('../helpers/ports.js');
 const { startWorkload, waitForReaders } = require('../../scripts/workload/index.js');
 const { makeCertificates } = require('../helpers/kubernetes/certificates.js');
@@ -183,7 +184,12 @@ function examine(
                 queue,
             }),
         );
-        await Promise.all(world.brokers.map(broker => waitForReaders(broker, readers)));
+        // users.acl turns off the default user, which `broker.call` logs in as.
+        const login = { username: queue?.username, password: queue?.password };
+        const asService = broker => ({ call: (...command) => callAs(broker, login, ...command) });
+        const brokers = login.username ? world.brokers.map(asService) : world.brokers;
+
+        await Promise.all(brokers.map(broker => waitForReaders(broker, readers)));
         await workload.setRate(rate, { maxDelay: 200 });
         await waitFor(async () => (await workload.stats()).sent > 10);
         await make?.({ ...world, args, workload });
