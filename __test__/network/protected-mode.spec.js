@@ -39,7 +39,7 @@ describeHosts('the promoter in protected mode', () => {
             const [local, remote] = [await fixture.recorder(1), await fixture.recorder(2)];
             const redis = await fixture.redis(1, { config, server });
 
-            await redis.logged(/protected mode.*--requirepass/);
+            await redis.logged(/protected mode.*set requirepass/);
             await local.up(LOOPBACK);
             expect(remote.heard).toEqual([]);
 

@@ -70,7 +70,7 @@ const DOWN_BUDGET: Duration = Duration::from_millis(50);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
 const PROTECTED_MODE_WARNING: &str = "Redis is in protected mode, so it only accepts connections to 127.0.0.1. \
-    To serve other hosts, start Redis with --requirepass PASSWORD, and set the \"password\" option in your services";
+    To serve other hosts, set requirepass in redis.conf and the \"password\" option in your services";
 
 /// The value for `INFO`. A lock would not be safe here: Redis also builds `INFO` while the module's own code runs, and
 /// during a crash.
