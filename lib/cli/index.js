@@ -12,11 +12,11 @@ const {
     UsageError,
     endpoint,
     endpoints,
-    hideUrls,
     integer,
     queueName,
     readAccess,
     readSources,
+    withoutValues,
 } = require('./options.js');
 
 /** The exit code for a wrong argument or variable. */
@@ -26,7 +26,7 @@ const program = new Command(name)
     .version(version)
     .exitOverride()
     .configureOutput({
-        outputError: (message, write) => write(hideUrls(message, process.argv.slice(2))),
+        outputError: (message, write) => write(withoutValues(message, process.argv.slice(2))),
     });
 const json = new Option('--json', 'print JSON');
 const wait = new Option('--wait <seconds>', 'how long to listen for brokers').argParser(

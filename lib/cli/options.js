@@ -61,22 +61,25 @@ function queueName(/** @type {string} */ text) {
 }
 
 /**
- * Commander repeats a wrong argument in its error. This function hides each argument that may
- * contain a password.
+ * Commander repeats a wrong argument in its error, but any argument could be a misplaced secret.
+ * This leaves only the name of the option, or else the argument's position.
  *
  * @param {string} message
  * @param {string[]} args - the arguments of the process
  */
-function hideUrls(message, args) {
-    const values = args.map(argument => argument.replace(/^--[\w-]+=/, ''));
-    const urls = values.filter(value => /:\/\/|:.*@/s.test(value));
-    // Other tools have flags such as `--password=...` and `-a...`.
-    const withoutFlagValues = message.replace(/(unknown option '(?:--[^=']*=|-[^-])).+'/, "$1***'");
+function withoutValues(message, args) {
+    const locate = (/** @type {string} */ text) => {
+        const [flag] = /^--[a-z][a-z-]{0,30}(?==|$)/i.exec(text) ?? [];
+        return flag ? `'${flag}'` : `in argument ${args.indexOf(text) + 1}`;
+    };
 
-    // Replace the longest URL first, since one URL may begin with another.
-    return urls
-        .sort((a, b) => b.length - a.length)
-        .reduce((text, url) => text.replaceAll(url, '(a URL)'), withoutFlagValues);
+    return message
+        .replace(/^(error: option '[^']*') argument '.*' is invalid/s, '$1 has an invalid value')
+        .replace(
+            /^error: command-argument value '(.*)' is invalid for argument '[^']*'/s,
+            (_, text) => `error: invalid value ${locate(text)}`,
+        )
+        .replace(/(?<=^error: unknown (?:option|command) )'(.*)'/s, (_, text) => locate(text));
 }
 
 /**
@@ -140,7 +143,7 @@ function listVariable(
     const isUsed = readFlag(flag, text.trim() !== '');
 
     if (isUsed === undefined) {
-        throw new UsageError(`DISABLE_CLUSTER_MANAGER must be 1 or 0, got "${flag}"`);
+        throw new UsageError('DISABLE_CLUSTER_MANAGER must be 1 or 0');
     }
     return isUsed ? text : undefined;
 }
@@ -171,7 +174,7 @@ function read(/** @type {string} */ file, /** @type {string} */ label) {
     try {
         return readFileSync(file, 'utf8');
     } catch (/** @type {any} */ error) {
-        throw new UsageError(`${label}: cannot read ${file} (${error.code})`);
+        throw new UsageError(`${label}: cannot read the file (${error.code})`);
     }
 }
 
@@ -179,9 +182,9 @@ module.exports = {
     UsageError,
     endpoint,
     endpoints,
-    hideUrls,
     integer,
     queueName,
     readAccess,
     readSources,
+    withoutValues,
 };

@@ -25,12 +25,12 @@ const scenario = (title, brokers, test) =>
     it.concurrent(`${title}`, () => withFleet({ brokers }, test));
 
 it.concurrent.each([
-    ['doctor --expect 0', /--expect.*'0'.*from 1/],
+    ['doctor --expect 0', /--expect.*invalid.*from 1/],
     ['doctor redis', /'host:port'.*["']redis["']/],
     ['queues --brokers a:1,b', /--brokers.*"b"|--brokers.*'b'/],
-    ['watch --password-file /no/file', /\/no\/file \(ENOENT\)/],
+    ['watch --password-file /no/file', /--password-file.*\(ENOENT\)/],
     ['queues --key-file /no/file', /key file \/no\/file/],
-    ['serve --http 192.0.2.1:80', /Cannot serve at 192.0.2.1:80/],
+    ['serve --http 192.0.2.1:80', /Cannot serve on port 80 .*--http/],
     ['announce 0.0.0.0:6379', /host "0.0.0.0" is not/],
 ])('should name what is wrong in `%s`', async (line, message) => {
     expect(await runCli(line.split(' '))).toMatchObject({

@@ -154,9 +154,9 @@ scenario('should name an unknown queue or id', async ({ brokers: [a], run }) => 
     const lines = ['dead-letters Typo', 'requeue Typo', 'requeue Orders --id b'];
 
     expect(await Promise.all(lines.map(it => run(it.split(' '))))).toEqual([
-        exit(1, 'No queue "Typo"'),
-        exit(1, 'No queue "Typo"'),
-        exit(1, 'Orders has no dead letter with the id "b"'),
+        exit(1, 'No queue has that name'),
+        exit(1, 'No queue has that name'),
+        exit(1, 'Orders has no dead letter that matches --id'),
     ]);
     expect(await a.call('KEYS', '*')).toEqual([DEAD]);
 });

@@ -205,17 +205,35 @@ it.concurrent.each([
     ['queues --brokers a:1,redis://:PW@a:1', /a:1 twice/],
     ['doctor redis://:PW@PW@a:99999', /each argument.*\*\*\*@a:99999/],
     ['doctor dns+a:1 --port 63000', /dns\+a:1 to --brokers/],
-    ['queues --broker=redis://:PW@a', /unknown option '--broker=\*\*\*'/],
-    ['doctor --password=PW', /unknown option '--password=\*\*\*'/],
-    ['doctor -aPW', /unknown option '-a\*\*\*'/],
-    ['queues --wait redis://:PW@a', /--wait.*\(a URL\)/],
+    ['queues --broker=redis://:PW@a', /unknown option '--broker'/],
+    ['doctor --password=PW', /unknown option '--password'/],
+    ['doctor -aPW', /unknown option in argument 2/],
+    ['doctor --keyfile PW', /unknown option '--keyfile'\n.*--key-file/],
+    ["doctor -----BEGIN\nPW'\nPW", /unknown option in argument 2/],
+    ['doctor --password-file PW', /--password-file.*ENOENT/],
+    ["queues --wait PW'\nPW", /--wait.*invalid.*whole number/],
     ['queues --brokers a:1 redis://:PW@b', /too many arguments/],
     ['dead-letters --brokers a:1 redis://:PW@b', /a queue name/],
-    ['announce redis://:PW@a', /\(a URL\).*HOST:PORT/],
-    ['redis://:PW@a', /unknown command '\(a URL\)'/],
+    ['announce redis://:PW@a', /argument 2.*HOST:PORT/],
+    ['PW', /unknown command in argument 1/],
 ])('should name what is wrong in `%s`, but no password', async (line, message) => {
     expect(await run(line.replaceAll('PW', SECRET).split(' '))).toMatchObject({
         code: 2,
         stderr: expect.stringMatching(message),
     });
+});
+
+scenario('should not repeat a value that matches nothing', async ({ fleet }) => {
+    const broker = await fleet.add();
+    const list = ['--brokers', broker.address];
+
+    await broker.call('LPUSH', 'imq:Orders:dead-letters', 'x');
+    expect(
+        await Promise.all([
+            run(['requeue', SECRET, ...list], {}),
+            run(['requeue', 'Orders', '--id', SECRET, ...list], {}),
+            run(['doctor', '--name', SECRET, '--wait', 4, '--port', fleet.port], {}),
+            run(['queues'], { DISABLE_CLUSTER_MANAGER: SECRET }),
+        ]),
+    ).toMatchObject([{ code: 1 }, { code: 1 }, { code: 1 }, { code: 2 }]);
 });

@@ -20,7 +20,7 @@ exports.run = async (/** @type {import('../options.js').Settings} */ settings) =
     });
 
     if (id !== undefined && requeued === 0 && problems.length + unknown.length === 0) {
-        problems.push(error('unknownId', `has no dead letter with the id "${id}"`, queue));
+        problems.push(error('unknownId', 'has no dead letter that matches --id', queue));
     }
     const faults = problemLines({ problems, unknown });
     const lines = [

@@ -139,7 +139,7 @@ async function visitDeadLetters(settings, visit) {
         queue === undefined || total > 0 || keys.some(key => fleet.queues.includes(key));
     const problems = isFound
         ? []
-        : [error('unknownQueue', `No queue "${queue}" was found. Run \`queues\` to list them`)];
+        : [error('unknownQueue', 'No queue has that name. Run `queues` to list them')];
 
     return { asked, problems, total, unknown: [...unknown] };
 }

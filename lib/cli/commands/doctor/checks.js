@@ -174,7 +174,7 @@ async function explainTls(problem, { address, endpoint }, usesTls) {
 }
 
 function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, manager }, settings }) {
-    const { expect = 1, name, port } = settings;
+    const { expect = 1, port } = settings;
     const heard = fleet.announced;
 
     for (const entry of fleet.unresolved) {
@@ -197,7 +197,7 @@ function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, mana
     if (!manager.listening || (heard === 0 && notices.has('bindFailed'))) {
         yield error('portHeld', `Another program has exclusive use of UDP port ${port}`);
     } else if (heard === 0 && ignored.name > 0) {
-        yield error('otherName', `Brokers were discovered, but none is named "${name}"`);
+        yield error('otherName', 'Brokers were discovered, but none matches --name');
     } else if (heard === 0) {
         const garbage = rejectedFrom ? `. Datagrams from ${rejectedFrom} were rejected` : '';
         yield error('nothingHeard', `No broker was discovered on UDP port ${port}${garbage}`);

@@ -49,7 +49,9 @@ async function startDashboard(/** @type {Settings} */ settings) {
     const server = createServer().listen(bind);
 
     await once(server, 'listening').catch(({ code }) => {
-        throw new UsageError(`Cannot serve at ${address} (${code}). Choose another --http`);
+        throw new UsageError(
+            `Cannot serve on port ${settings.http.port} (${code}). Choose another --http`,
+        );
     });
     const isLocal = isLoopback(
         /** @type {import('node:net').AddressInfo} */ (server.address()).address,
