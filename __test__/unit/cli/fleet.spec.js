@@ -15,6 +15,13 @@ describe('the names of all cores', () => {
     it.each(connections)('should read the connection "$name"', ({ name, ...expected }) => {
         expect(parseConnectionName(name) ?? {}).toEqual(expected);
     });
+
+    it('should ignore a name that would take seconds to match', () => {
+        const name = `imq:${'Client-'.repeat(15_000)}`;
+
+        expect(parseKey(name, 'list')).toBeUndefined();
+        expect(parseConnectionName(`${name}:reader:pid:1:host:a`)).toBeUndefined();
+    });
 });
 
 describe('the model, in virtual time', () => {

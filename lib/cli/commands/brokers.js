@@ -2,6 +2,7 @@
 'use strict';
 
 const { Observer } = require('../fleet/observer.js');
+const { printableJson } = require('../format.js');
 const { brokerTable, noteLines, problemLines } = require('../tables.js');
 
 /** Prints the brokers once. Resolves with 1 if no broker was found. */
@@ -14,6 +15,6 @@ exports.run = async (/** @type {import('../options.js').Settings} */ settings) =
         ...noteLines({ brokers }),
     ];
 
-    console.log(settings.json ? JSON.stringify({ brokers, problems, unknown }) : lines.join('\n'));
+    console.log(settings.json ? printableJson({ brokers, problems, unknown }) : lines.join('\n'));
     return brokers.length > 0 ? 0 : 1;
 };

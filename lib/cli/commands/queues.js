@@ -2,6 +2,7 @@
 'use strict';
 
 const { Observer } = require('../fleet/observer.js');
+const { printableJson } = require('../format.js');
 const { noteLines, problemLines, queueTable } = require('../tables.js');
 
 /** Prints the queues once. Resolves with 1 if the result may be incomplete. */
@@ -15,6 +16,6 @@ exports.run = async (/** @type {import('../options.js').Settings} */ settings) =
     ];
     const text = lines.join('\n') || 'No queue has a consumer or a message.';
 
-    console.log(settings.json ? JSON.stringify({ queues, problems, unknown }) : text);
+    console.log(settings.json ? printableJson({ queues, problems, unknown }) : text);
     return unknown.length === 0 ? 0 : 1;
 };

@@ -2,7 +2,7 @@
 'use strict';
 
 const { Observer } = require('../fleet/observer.js');
-const { printable } = require('../format.js');
+const { printable, printableJson } = require('../format.js');
 const { interrupted } = require('../interrupted.js');
 const { brokerTable, noteLines, problemLines, queueTable } = require('../tables.js');
 
@@ -17,7 +17,7 @@ exports.run = async (/** @type {import('../options.js').Settings} */ settings) =
             const line = printable(
                 `${change.at} ${change.address} (${change.name}) ${change.text}`,
             );
-            console.log(settings.json ? JSON.stringify(change) : line);
+            console.log(settings.json ? printableJson(change) : line);
         });
         await interrupted();
     } else {

@@ -17,6 +17,12 @@ const DRAIN_INDEX = 'imqueue-broker:staged';
 /** The key of a queue plus this suffix is the list of the queue's dead letters. */
 const DEAD_SUFFIX = ':dead-letters';
 
+/**
+ * Longer keys and connection names are ignored. No real queue has one, and the patterns below take
+ * quadratic time.
+ */
+const MAX_NAME_LENGTH = 2000;
+
 const UUID = '[0-9a-f-]{36}';
 const STAGED = new RegExp(`^${DRAIN_LOCK}:\\d+:(.+)$`, 's');
 const LEASE = new RegExp(`^(.+):worker:${UUID}:(?:pid:\\d+:host:.*:)?\\d+$`, 's');
@@ -37,6 +43,9 @@ const CONNECTION =
  *     `queue` is the key of the queue to which `key` belongs
  */
 function parseKey(key, type) {
+    if (key.length > MAX_NAME_LENGTH) {
+        return undefined;
+    }
     const [, original] = STAGED.exec(key) ?? [];
     if (original) {
         const parsed = parseKey(original, type);
@@ -75,7 +84,8 @@ function parseLease(key) {
  * identifies the process.
  */
 function parseConnectionName(/** @type {string} */ name) {
-    const [, queue, channel, owner] = CONNECTION.exec(name) ?? [];
+    const [, queue, channel, owner] =
+        (name.length <= MAX_NAME_LENGTH && CONNECTION.exec(name)) || [];
     return queue ? { queue, channel, owner } : undefined;
 }
 

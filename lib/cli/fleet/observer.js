@@ -7,6 +7,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { UDPClusterManager } = require('../../../index.js');
 const { endpointOf } = require('../../util/server.js');
 const { now } = require('../../util/time.js');
+const { printable } = require('../format.js');
 const { UsageError } = require('../options.js');
 const { ObservedBroker, distinct } = require('./broker.js');
 const { Fleet } = require('./model.js');
@@ -211,7 +212,7 @@ class Observer extends EventEmitter {
         /** @type {Partial<import('../../../index.js').RustUDPClusterManagerOptions>} */ options,
     ) {
         const notice = (/** @type {string} */ line) =>
-            this.emit('notice', line.replace(/^\w+: /, ''));
+            this.emit('notice', printable(line.replace(/^\w+: /, '')));
         const logger = { info() {}, warn: notice, error: notice };
 
         try {

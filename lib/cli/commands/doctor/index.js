@@ -5,7 +5,7 @@ const { subscribe } = require('node:diagnostics_channel');
 
 const { Observer } = require('../../fleet/observer.js');
 const { errorsFirst } = require('../../fleet/problems.js');
-const { list, mark, printable, sentence } = require('../../format.js');
+const { list, mark, printable, printableJson, sentence } = require('../../format.js');
 const { advise } = require('./advice.js');
 const { runChecks } = require('./checks.js');
 
@@ -26,7 +26,7 @@ exports.run = async (/** @type {Settings} */ settings) => {
 
     if (settings.json) {
         const passed = results.filter(result => result.passed).map(({ check }) => check);
-        console.log(JSON.stringify({ ok, first, findings, skipped, passed }));
+        console.log(printableJson({ ok, first, findings, skipped, passed }));
     } else {
         results.forEach(result => print(result, settings));
         printSkipped(results);

@@ -7,6 +7,7 @@ const { createServer } = require('node:http');
 
 const { endpointOf, isLoopback } = require('../../../util/server.js');
 const { Observer } = require('../../fleet/observer.js');
+const { printableJson } = require('../../format.js');
 const { interrupted } = require('../../interrupted.js');
 const { UsageError } = require('../../options.js');
 const { History } = require('./history.js');
@@ -142,7 +143,7 @@ function file(/** @type {string} */ path, /** @type {string} */ subtype) {
 }
 
 function json(/** @type {object} */ value, status = 200) {
-    return { status, type: 'application/json', body: JSON.stringify(value) };
+    return { status, type: 'application/json', body: printableJson(value) };
 }
 
 module.exports = { run, startDashboard };

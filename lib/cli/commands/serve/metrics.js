@@ -3,6 +3,8 @@
 
 const { Counter, Gauge, Registry } = require('prom-client');
 
+const { printable } = require('../../format.js');
+
 /** @typedef {[labels: Record<string, string>, value: number | boolean | null]} Sample */
 
 const STATES = ['up', 'listed', 'silent', 'unannounced', 'lost'];
@@ -25,7 +27,8 @@ const QUEUE_METRICS = /** @type {const} */ ([
  * Unknown values are left out.
  */
 function collectMetrics(/** @type {import('../../fleet/types.js').Snapshot} */ snapshot) {
-    const { brokers, queues, unknown } = snapshot;
+    const { brokers, unknown } = snapshot;
+    const queues = snapshot.queues.map(queue => ({ ...queue, name: printable(queue.name) }));
     const registry = new Registry();
     // A broker that a scale-in has removed must raise no alert.
     const live = brokers.filter(({ state }) => state !== 'lost');
@@ -54,7 +57,10 @@ function collectMetrics(/** @type {import('../../fleet/types.js').Snapshot} */ s
         add(
             `broker_${name}`,
             help,
-            live.map(broker => [{ broker: broker.address, name: broker.name }, read(broker)]),
+            live.map(broker => [
+                { broker: printable(broker.address), name: printable(broker.name) },
+                read(broker),
+            ]),
         );
     };
     const usable = brokers.filter(({ isUsable }) => isUsable).length;
@@ -82,7 +88,13 @@ function collectMetrics(/** @type {import('../../fleet/types.js').Snapshot} */ s
         /** @type {Sample[]} */
         const sums = queues.map(queue => [{ queue: queue.name }, queue[field]]);
         const parts = queues.flatMap(({ name: queue, brokers: all }) =>
-            all.map(part => /** @type {Sample} */ ([{ broker: part.address, queue }, part[field]])),
+            all.map(
+                part =>
+                    /** @type {Sample} */ ([
+                        { broker: printable(part.address), queue },
+                        part[field],
+                    ]),
+            ),
         );
         add(`fleet_${name}`, `${help}, on all brokers`, sums);
         add(`queue_${name}`, `${help}, on one broker`, parts);
