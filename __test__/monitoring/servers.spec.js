@@ -144,7 +144,9 @@ async function expectAgreement(server, broken, prefix = 'imq') {
 
 const scenario = (title, test, options) =>
     it.concurrent(`${title}`, () => withFleet({ brokers: 0, ...options }, test));
-const codes = ({ findings }) => findings.map(({ code }) => code);
+/** The tests control each server through its `default` user, so that user stays open. */
+const codes = ({ findings }) =>
+    findings.map(({ code }) => code).filter(code => code !== 'openDefaultUser');
 
 describe('a Redis that allows all that the transport needs', () => {
     const BOTH = ['optionalCommand', 'stockCommand'];

@@ -97,6 +97,7 @@ function advise(code, { listens, port }) {
             : `For development, run ${cli('dev')} or ${cli('announce HOST:PORT')}. If ` +
               `brokers are already running, open ${port}/udp in the firewall: ` +
               `${DOCS}/troubleshooting.md`,
+        openDefaultUser: `${set('requirepass PASSWORD')}. If you use ACL users, add "user default off" next to them instead: ${DOCS}/acl.md`,
         optionalCommand: `Calls work without these commands. To see what each one is for, read ${DOCS}/acl.md`,
         orphanedLeases:
             'Start a consumer with atLeastOnce, which will requeue them within seconds. If one ' +
@@ -150,6 +151,10 @@ function advise(code, { listens, port }) {
         unknownKey: keys,
         unreachable: address,
         unsigned: keys,
+        unsignedBroker:
+            `Anyone who can reach ${port}/udp can pose as a broker, get your password and run code ` +
+            'in your clients. Set IMQ_FLEET_KEY_FILE on the brokers, in your services and here, ' +
+            `or accept the risk with IMQ_FLEET_SIGNATURES=off: ${DOCS}/security.md`,
         writesPaused:
             'CLIENT PAUSE or a failover is blocking writes. Run CLIENT UNPAUSE to end a pause',
         wrongAddress: address,

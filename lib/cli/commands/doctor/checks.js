@@ -23,6 +23,7 @@ const {
     roundTrip,
     stockService,
 } = require('./round-trip.js');
+const { checkDefaultUser, checkSignatures } = require('./security.js');
 
 /** @typedef {import('../../fleet/broker.js').ObservedBroker} ObservedBroker */
 /** @typedef {import('../../fleet/types.js').Problem} Problem */
@@ -211,10 +212,8 @@ function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, mana
     }
 }
 
-async function* checkSettings(
-    /** @type {ObservedBroker} */ { endpoint, evicts, reading },
-    /** @type {Facts} */ facts,
-) {
+async function* checkSettings(/** @type {ObservedBroker} */ broker, /** @type {Facts} */ facts) {
+    const { endpoint, evicts, reading } = broker;
     const { info = {} } = reading;
     let connection;
 
@@ -240,6 +239,8 @@ async function* checkSettings(
     } finally {
         connection?.close();
     }
+    yield* checkSignatures(broker, facts.settings);
+    yield* checkDefaultUser(broker, facts.settings);
 }
 
 /**
