@@ -131,6 +131,30 @@ describe('the model, in virtual time', () => {
         expect(problems(11_000)).toEqual([]);
     });
 
+    describe('with heartbeats every 10 seconds', () => {
+        const SLOW = { ...SERVER, timeout: 10_000 };
+
+        beforeEach(() => [a, b].forEach(broker => (broker.interval = SLOW.timeout)));
+
+        it('should not call the fleet empty before a heartbeat is due', () => {
+            fleet = new Fleet('imq', 0);
+            expect([problems(9000), problems(13_000)]).toEqual([[], ['error nothingHeard']]);
+        });
+
+        it('should give a new consumer time to hear each broker', () => {
+            b.polled(reading(1), 0);
+            expect([0, 10_000, 12_000].map(problems)).toEqual([[], [], ['error missedBroker']]);
+        });
+
+        it('should still notice rival announcers', () => {
+            [5000, 10_000, 15_000].forEach(now => a.announced(SLOW, now));
+            a.polled(a.reading, 16_000);
+            a.announced(SLOW, 20_000);
+            a.polled(a.reading, 21_000);
+            expect(problems(21_000)).toEqual(['warning announcedTwice']);
+        });
+    });
+
     it('should count a Redis with two addresses once', () => {
         [a, b].forEach(it => it.polled({ ...reading(3, 'x'), info: { run_id: 'same' } }, 0));
         expect([fleet.announced, fleet.update(0).queues[0].waiting]).toEqual([1, 3]);

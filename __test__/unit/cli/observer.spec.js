@@ -1,6 +1,10 @@
 'use strict';
 
-jest.mock('../../../index.js', () => ({}));
+jest.mock('../../../index.js', () => ({ UDPClusterManager: require('node:events') }));
+jest.mock('../../../lib/util/time.js', () => ({ now: () => performance.now() }));
+jest.mock('node:timers/promises', () => ({
+    setTimeout: ms => new Promise(resolve => setTimeout(resolve, ms)),
+}));
 jest.useFakeTimers();
 
 const { Observer } = require('../../../lib/cli/fleet/observer.js');
@@ -29,4 +33,25 @@ it('should count the queues of a slow broker on a faster one, too', async () => 
 
     await jest.advanceTimersByTimeAsync(10_000);
     expect(await snapshot).toMatchObject({ queues: [{ waiting: 2 }, { waiting: 2 }], unknown: [] });
+});
+
+it.each([
+    ['right away', [500, 9900], false],
+    ['late', [9000, 18_900], false],
+    ['beside a listed broker', [8000, 9000], true],
+])('should find all brokers whose 10-second heartbeats start %s', async (_, times, hasList) => {
+    jest.clearAllTimers();
+    jest.spyOn(BrokerPoller.prototype, 'poll').mockResolvedValue({ pingMs: 1 });
+    const observer = new Observer({ listens: true, prefix: 'imq' });
+    const announce = (port, timeout) => observer.manager.emit('add', { host: 'a', port, timeout });
+
+    if (hasList) {
+        announce(1, 0);
+    }
+    times.forEach(ms => setTimeout(announce, ms, ms, 10_000));
+    const result = observer.discover({}).then(() => observer.fleet.update(performance.now()));
+
+    await jest.advanceTimersByTimeAsync(30_000);
+    expect((await result).brokers).toHaveLength(times.length + Number(hasList));
+    expect((await result).unknown).toEqual([]);
 });

@@ -3,7 +3,10 @@
 
 const { endpointOf } = require('../../util/server.js');
 
-/** Several restarts within this time mean that rival announcers announce the same broker. */
+/**
+ * Several restarts within this time, or within two heartbeat intervals, mean that rival announcers
+ * announce the same broker.
+ */
 const FLAPPING_MS = 10_000;
 
 /** A rate over a shorter time is noise. */
@@ -133,7 +136,9 @@ class ObservedBroker {
             this.#rate = added >= 0 ? Math.round((1000 * added) / elapsed) : null;
             this.#sample = { at: now, count };
         }
-        this.#restarts = this.#restarts.filter(restartedAt => now - restartedAt < FLAPPING_MS);
+        this.#restarts = this.#restarts.filter(
+            restartedAt => now - restartedAt < Math.max(FLAPPING_MS, 2 * this.interval),
+        );
         this.reading = reading;
         this.backlog =
             this.#sum(({ dead, delayed, waiting }) => waiting + delayed + dead) ?? this.backlog;

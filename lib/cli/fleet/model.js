@@ -21,7 +21,12 @@ const RETENTION_MS = 10 * 60_000;
 
 /** The services of this host need up to 2 s to relay unicast heartbeats to a new listener. */
 const RELAY_MS = 2300;
-const FOLLOW_MS = 1300;
+
+/** Allows for a heartbeat that is slightly late. */
+const LATE_MS = 300;
+
+/** The longest heartbeat interval that docs/scale.md recommends. */
+const SLOW_INTERVAL_MS = 10_000;
 
 const TOTALS = /** @type {const} */ ([
     'consumers',
@@ -78,6 +83,13 @@ class Fleet {
             : 'still listening for brokers';
     }
 
+    /** The longest time between heartbeats. Until one arrives, we have to assume that it's long. */
+    get interval() {
+        const intervals = [...this.brokers.values()].map(({ interval }) => interval);
+
+        return Math.max(0, ...intervals) || (this.#listens ? SLOW_INTERVAL_MS : 0);
+    }
+
     /** Whether each broker had the time to be heard. */
     isDiscovered(/** @type {number} */ now) {
         if (this.unresolved.size > 0) {
@@ -86,12 +98,12 @@ class Fleet {
         if (!this.#listens) {
             return true;
         }
-        const intervals = [...this.brokers.values()].map(({ interval }) => interval || 1000);
-        const isRoundOver = now - this.#startedAt > RELAY_MS + Math.max(0, ...intervals);
+        const { firstHeardAt = this.#startedAt, interval } = this;
+        const isRoundOver = now - this.#startedAt > RELAY_MS + interval;
 
         // Brokers may learn late of a new pod. So after the first heartbeat, the other brokers get
-        // some more time.
-        return isRoundOver && now - (this.firstHeardAt ?? this.#startedAt) > FOLLOW_MS;
+        // a whole interval.
+        return isRoundOver && now - firstHeardAt > interval + LATE_MS;
     }
 
     /**
@@ -284,4 +296,4 @@ function totals(key, live, isDiscovered) {
     return { ...exact, atLeast, brokers };
 }
 
-exports.Fleet = Fleet;
+module.exports = { Fleet, SLOW_INTERVAL_MS };

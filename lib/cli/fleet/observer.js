@@ -10,8 +10,9 @@ const { now } = require('../../util/time.js');
 const { printable } = require('../format.js');
 const { UsageError } = require('../options.js');
 const { ObservedBroker, distinct } = require('./broker.js');
-const { Fleet } = require('./model.js');
+const { Fleet, SLOW_INTERVAL_MS } = require('./model.js');
 const { BrokerPoller, OVERDUE_MS } = require('./poller.js');
+const { CONFIRM_MS } = require('./problems.js');
 const { Turns } = require('./turns.js');
 
 /**
@@ -124,9 +125,11 @@ class Observer extends EventEmitter {
     async discover({ wait, expect = wait && this.manager ? Infinity : 1 }) {
         const deadline =
             now() + 1000 * (wait ?? (this.manager ? DEFAULT_WAIT_SECONDS : DEFAULT_LOOKUP_SECONDS));
+        // A round of slow heartbeats that starts late in the default wait may finish.
+        const graceMs = () => (wait || !this.fleet.firstHeardAt ? 0 : this.#roundMs);
         const isDone = () => this.fleet.isDiscovered(now()) && this.fleet.announced >= expect;
 
-        while (!isDone() && now() < deadline) {
+        while (!isDone() && now() < deadline + graceMs()) {
             await sleep(50);
         }
     }
@@ -145,7 +148,7 @@ class Observer extends EventEmitter {
     async settle() {
         await this.count();
         for (
-            const end = now() + OVERDUE_MS + 2 * POLL_MS;
+            const end = now() + Math.max(OVERDUE_MS, this.#roundMs + CONFIRM_MS) + 2 * POLL_MS;
             this.snapshot.hasPending && now() < end;
         ) {
             await sleep(50);
@@ -207,6 +210,11 @@ class Observer extends EventEmitter {
         return (await Promise.all(counts)).reduce((sum, count) => sum + count);
     }
 
+    /** How long a round of heartbeats can delay us. The limit is for forged intervals. */
+    get #roundMs() {
+        return Math.min(this.fleet.interval, SLOW_INTERVAL_MS);
+    }
+
     /** Starts a manager, and follows its removals. */
     #follow(
         /** @type {Partial<import('../../../index.js').RustUDPClusterManagerOptions>} */ options,
@@ -254,7 +262,10 @@ class Observer extends EventEmitter {
     #announced(/** @type {import('../../../index.js').ClusterServer} */ server, isRestart = false) {
         const broker = this.add(server);
 
-        this.fleet.firstHeardAt ??= now();
+        // A listed broker has no heartbeats, and so no interval.
+        if (server.timeout > 0) {
+            this.fleet.firstHeardAt ??= now();
+        }
         broker.announced(server, now());
         this.#report(broker, isRestart && !broker.isContested);
         this.#poll(broker);

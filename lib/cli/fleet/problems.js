@@ -25,6 +25,9 @@ const { inConnectionName, isReplyQueue } = require('./keys.js');
  */
 const CONFIRM_MS = 3000;
 
+/** How long a consumer may take to connect to a broker that it has just discovered. */
+const CONNECT_MS = 2000;
+
 /**
  * A consumer that sends no command for this time has stalled. A healthy consumer sends commands
  * while handlers run, and also at its concurrency limit.
@@ -131,8 +134,10 @@ function* brokerSymptoms(broker, prefix, now) {
  */
 function* queueSymptoms(key, name, brokers, hasLasted) {
     const listedAs = inConnectionName(key);
-    const parts = brokers.map(({ address, reading, removed }) => ({
+    const parts = brokers.map(({ address, interval, reading, removed }) => ({
         address,
+        // A new consumer can't connect until it has heard the broker's next heartbeat.
+        joinMs: Math.max(CONFIRM_MS, interval + CONNECT_MS),
         isUp: !removed,
         consumers: reading.consumers && (reading.consumers.get(listedAs) ?? []),
         // The messages of a draining broker are not counted, because the drain moves those
@@ -166,7 +171,7 @@ function* queueSymptoms(key, name, brokers, hasLasted) {
     const missed = lacking
         .filter(
             ({ absent, part }) =>
-                absent.filter(owner => hasLasted(`${part.address} ${key} ${owner}`, CONFIRM_MS))
+                absent.filter(owner => hasLasted(`${part.address} ${key} ${owner}`, part.joinMs))
                     .length > 0,
         )
         .map(({ part }) => part);
@@ -272,4 +277,12 @@ const rank = (/** @type {Problem} */ { code }) => RANKS[code] ?? 0;
 const errorsFirst = problems =>
     problems.toSorted((a, b) => a.level.localeCompare(b.level) || rank(a) - rank(b));
 
-module.exports = { STALLED_SECONDS, brokerSymptoms, error, errorsFirst, queueSymptoms, warning };
+module.exports = {
+    CONFIRM_MS,
+    STALLED_SECONDS,
+    brokerSymptoms,
+    error,
+    errorsFirst,
+    queueSymptoms,
+    warning,
+};
