@@ -35,7 +35,8 @@ scenario(
         const { get, url } = await serve();
         const metrics = async () => (await fetch(`${url}/metrics`)).text();
 
-        expect(await get('/queues.json?queue=Mail&queue=None')).toEqual({ Mail: 1, None: 0 });
+        expect(await get('/queues.json?queue=Mail')).toEqual({ Mail: 1 });
+        expect(await get('/queues.json?queue=None')).toEqual({ None: 0 });
         await waitFor(async () => !(await get('/queues.json')).error);
         expect(await get('/queues.json')).toEqual({
             'dated:Orders': 1,
@@ -51,8 +52,8 @@ scenario(
         expect(await metrics()).toContain('fleet_leased_messages{queue="Orders"} 2\n');
         expect(await metrics()).toContain('fleet_dead_letters{queue="Orders"} 2\n');
 
-        await b.call('ACL', 'SETUSER', 'default', 'resetkeys', '~imq*');
-        expect((await get('/queues.json?queue=app:New')).error).toMatch(/forbids the key/);
+        await b.call('ACL', 'SETUSER', 'default', 'resetkeys', '~imq-job:*');
+        expect((await get('/queues.json?queue=New')).error).toMatch(/forbids the key/);
         await b.call('ACL', 'SETUSER', 'default', '-llen');
         expect(await get('/queues.json?queue=Orders')).toEqual({
             error: `${b.address} forbids LLEN`,
@@ -71,6 +72,7 @@ scenario(
 
         expect(await get('/queues.json?queue=Q7')).toEqual({ Q7: 3 });
         expect((await get('/queues.json')).error).toMatch(/still being scanned|more than 1000/);
+        expect((await get('/queues.json?queue=shop:New')).error).toMatch(/scanned|more than/);
         await waitFor(async () =>
             (await get('/fleet.json')).unknown.join().includes('more than 1000'),
         );
@@ -141,12 +143,31 @@ scenario(
     },
 );
 
+scenario(
+    'should count a key outside its prefix only if that is a queue',
+    async ({ brokers: [a], serve }) => {
+        await a.call('LPUSH', 'sessions:alice', 1, 2, 3);
+        const { get } = await serve();
+        const work = async name => (await get(`/queues.json?queue=${name}`))[name];
+
+        await waitFor(async () => (await work('shop:Orders')) === 0);
+        expect(await work('sessions:alice')).toBe(0);
+        await a.call('LPUSH', 'imq-job:New', MESSAGE);
+        expect(await work('imq-job:New')).toBe(1);
+        await a.call('LPUSH', 'shop:Orders', MESSAGE);
+        await waitFor(async () => (await work('shop:Orders')) === 1);
+    },
+);
+
 scenario('should be read-only, and refuse a foreign Host', async ({ serve }) => {
     const { url } = await serve();
 
     for (const [status, options] of [
         [200, { method: 'HEAD', headers: { host: 'localhost:9' } }],
         [400, { path: '/queues.json?name=Orders' }],
+        [400, { path: '/queues.json?queue=' }],
+        [400, { path: '/queues.json?queue=A&queue=B' }],
+        [400, { path: `/queues.json?queue=${'x'.repeat(2001)}` }],
         [403, { headers: { host: '127.0.0.1.example.com' } }],
         [404, { path: '//%zz' }],
         [405, { method: 'POST' }],

@@ -131,6 +131,7 @@ module.exports = {
     DEAD_SUFFIX,
     DRAIN_INDEX,
     DRAIN_LOCK,
+    MAX_NAME_LENGTH,
     inConnectionName,
     isReplyQueue,
     mayHoldStrayReplies,

@@ -31,6 +31,12 @@ const SNAPSHOT_SHARE = 0.1;
 /** How many brokers get the heavy commands of a poll, or of a request, at the same time. */
 const BROKERS_AT_ONCE = { poll: 4, request: 10 };
 
+/**
+ * How many brokers are remembered after they leave. That covers replacing all brokers of a large
+ * fleet twice, but keeps forged heartbeats from piling up.
+ */
+const MAX_DEPARTED = 100;
+
 const DEFAULT_WAIT_SECONDS = 15;
 const DEFAULT_LOOKUP_SECONDS = 5;
 
@@ -50,6 +56,8 @@ class Observer extends EventEmitter {
     #ownEntries;
     /** @type {Map<ObservedBroker, { poller: BrokerPoller, running?: Promise<void> }>} */
     #polls = new Map();
+    /** The brokers that have left, oldest first. @type {Set<ObservedBroker>} */
+    #departed = new Set();
     #nextSnapshotAt = 0;
     #isSettled = false;
     #turns = new Turns(BROKERS_AT_ONCE.poll);
@@ -183,7 +191,18 @@ class Observer extends EventEmitter {
      * @returns {Promise<number>} rejects, and says why, if a part of the sum is unknown
      */
     async countWork(name) {
-        const keys = this.keysOf(name);
+        const { prefix } = this.#settings;
+        const candidates = this.keysOf(name);
+        // Anyone can ask, so a key outside our prefixes is only read once we know that it's a queue.
+        const keys = candidates.filter(
+            key =>
+                [`${prefix}:`, `${prefix}-job:`].some(start => key.startsWith(start)) ||
+                this.fleet.queues.includes(key),
+        );
+
+        if (keys.length < candidates.length && this.snapshot.unknown.length > 0) {
+            throw new Error(this.snapshot.unknown[0]);
+        }
 
         // The first poll of a broker tells whether its address is only a second address of a known
         // broker.
@@ -207,6 +226,8 @@ class Observer extends EventEmitter {
                     throw new Error(`${address} ${error.message}`);
                 }),
         );
+        // Wait even if one broker fails, or callers couldn't limit how many counts are running.
+        await Promise.allSettled(counts);
         return (await Promise.all(counts)).reduce((sum, count) => sum + count);
     }
 
@@ -234,12 +255,26 @@ class Observer extends EventEmitter {
                     broker.isListed = this.#lists.some(isIn);
                     if (!broker.isListed && !(reason === 'unlisted' && isIn(this.manager))) {
                         broker.removed = reason;
+                        this.#depart(broker);
                     }
                     this.#report(broker);
                 },
             );
         } catch (/** @type {any} */ error) {
             throw new UsageError(error.message);
+        }
+    }
+
+    /** At the limit, forgets the oldest lost broker, because the others may still hold messages. */
+    #depart(/** @type {ObservedBroker} */ broker) {
+        if (this.#departed.add(broker).size > MAX_DEPARTED) {
+            const all = [...this.#departed];
+            const oldest = all.find(({ reading }) => !reading.pingMs) ?? all[0];
+
+            this.#departed.delete(oldest);
+            if (this.fleet.brokers.get(oldest.address) === oldest) {
+                this.fleet.brokers.delete(oldest.address);
+            }
         }
     }
 
@@ -267,8 +302,12 @@ class Observer extends EventEmitter {
             this.fleet.firstHeardAt ??= now();
         }
         broker.announced(server, now());
+        this.#departed.delete(broker);
         this.#report(broker, isRestart && !broker.isContested);
-        this.#poll(broker);
+        // In a flood of heartbeats, only the brokers that last until the next tick get a connection.
+        if (this.#polls.size < MAX_DEPARTED) {
+            this.#poll(broker);
+        }
     }
 
     /** Returns a snapshot from polls that start after this call. */

@@ -6,19 +6,28 @@ const MAX_SERIES = 8;
 
 /** The recent values of one chart, so that a newly opened page can show the past. */
 class History {
-    /** @type {{ time: number, values: Map<string, number | null> }[]} */
+    /** @type {{ positions: Map<string, number>, time: number, values: (number | null)[] }[]} */
     #samples = [];
 
-    record(/** @type {[name: string, value: number | null][]} */ values) {
+    record(/** @type {[name: string, value: number | null][]} */ pairs) {
         // Unlike `Date.now()`, this clock never goes back.
         const time = Math.round(performance.timeOrigin + performance.now()) / 1000;
-        this.#samples = [...this.#samples, { time, values: new Map(values) }].slice(-MAX_SAMPLES);
+        const last = this.#samples.at(-1)?.positions;
+        // Names take most of the memory and rarely change, so samples share them.
+        const isSame =
+            last?.size === pairs.length && pairs.every(([name], index) => last.get(name) === index);
+        const positions = isSame ? last : new Map(pairs.map(([name], index) => [name, index]));
+        const values = pairs.map(([, value]) => value);
+
+        this.#samples = [...this.#samples, { positions, time, values }].slice(-MAX_SAMPLES);
     }
 
     /** The series with the highest peaks. @returns {import('../../fleet/types.js').Chart} */
     toJSON() {
-        const all = [...(this.#samples.at(-1)?.values.keys() ?? [])].map(name => {
-            const values = this.#samples.map(sample => sample.values.get(name) ?? null);
+        const all = [...(this.#samples.at(-1)?.positions.keys() ?? [])].map(name => {
+            const values = this.#samples.map(
+                sample => sample.values[sample.positions.get(name) ?? -1] ?? null,
+            );
             return { name, values, peak: Math.max(...values.map(Number)) };
         });
         const top = all.toSorted((a, b) => b.peak - a.peak).slice(0, MAX_SERIES);

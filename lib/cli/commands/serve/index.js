@@ -3,21 +3,28 @@
 
 const { once } = require('node:events');
 const { readFileSync } = require('node:fs');
-const { createServer } = require('node:http');
+const { setFlagsFromString } = require('node:v8');
 
 const { endpointOf, isLoopback } = require('../../../util/server.js');
 const { Observer } = require('../../fleet/observer.js');
+const { now } = require('../../../util/time.js');
+const { MAX_NAME_LENGTH } = require('../../fleet/keys.js');
 const { printableJson } = require('../../format.js');
 const { interrupted } = require('../../interrupted.js');
 const { UsageError } = require('../../options.js');
 const { History } = require('./history.js');
 const { collectMetrics } = require('./metrics.js');
+const { MAX_CLIENTS, createBoundedServer } = require('./server.js');
+const { WorkCounter } = require('./work.js');
 
 /** @typedef {import('../../options.js').Settings} Settings */
-/** @typedef {{ status?: number, type: string, body: string }} Reply */
+/** @typedef {import('./server.js').Reply} Reply */
 /** @typedef {Record<string, (query: URLSearchParams) => Reply | Promise<Reply>>} Routes */
 
 const MAX_CHANGES = 10;
+
+/** The share of the time that rendering one page may use, however often it's requested. */
+const RENDER_SHARE = 0.1;
 
 /**
  * The `Host` headers that a server on loopback accepts. Any other name may be DNS rebinding, by
@@ -36,6 +43,10 @@ const HEADERS = {
 async function run(/** @type {Settings} */ settings) {
     const end = interrupted();
 
+    // By default, V8 lets garbage grow to several times the live data, which is more than the
+    // chart's memory limit allows.
+    setFlagsFromString('--semi-space-growth-factor=1');
+    setFlagsFromString('--heap-growing-percent=30');
     await startDashboard(settings);
     await end;
     return 0;
@@ -47,8 +58,18 @@ async function startDashboard(/** @type {Settings} */ settings) {
     const routes = createRoutes(new Observer(settings).on('notice', console.error));
     // Without a host, Node.js listens on `::`, or on 0.0.0.0 if the system has no IPv6.
     const bind = settings.http.host === '::' ? { port: settings.http.port } : settings.http;
-    const server = createServer().listen(bind);
+    const server = createBoundedServer(answer, json({ error: 'Too many requests' }, 503));
 
+    /** @type {(request: import('node:http').IncomingMessage) => Promise<Reply>} */
+    async function answer(request) {
+        const { host = '' } = request.headers;
+
+        return isLocal && host !== address && !LOOPBACK_HOST.test(host)
+            ? json({ error: 'The Host header does not refer to this machine' }, 403)
+            : route(routes, request).catch(({ message }) => json({ error: message }, 503));
+    }
+
+    server.listen({ ...bind, backlog: MAX_CLIENTS });
     await once(server, 'listening').catch(({ code }) => {
         throw new UsageError(
             `Cannot serve on port ${settings.http.port} (${code}). Choose another --http`,
@@ -58,18 +79,6 @@ async function startDashboard(/** @type {Settings} */ settings) {
         /** @type {import('node:net').AddressInfo} */ (server.address()).address,
     );
 
-    server.on('request', async (request, response) => {
-        const { host = '' } = request.headers;
-        const reply =
-            isLocal && host !== address && !LOOPBACK_HOST.test(host)
-                ? json({ error: `The Host header "${host}" does not refer to this machine` }, 403)
-                : await route(routes, request).catch(({ message }) =>
-                      json({ error: message }, 503),
-                  );
-
-        response.writeHead(reply.status ?? 200, { ...HEADERS, 'content-type': reply.type });
-        response.end(reply.body);
-    });
     console.log(`The dashboard is at http://${address}`);
 }
 
@@ -92,6 +101,9 @@ function createRoutes(/** @type {Observer} */ observer) {
     const charts = { rate: new History(), waiting: new History() };
     /** @type {import('../../fleet/types.js').Change[]} */
     let changes = [];
+    const work = new WorkCounter(observer);
+    /** @type {Promise<Reply> | undefined} */
+    let allWork;
 
     observer.on('change', change => (changes = [change, ...changes].slice(0, MAX_CHANGES)));
     observer.on('tick', () => {
@@ -106,44 +118,70 @@ function createRoutes(/** @type {Observer} */ observer) {
         '/page.mjs': file('./page/page.mjs', 'javascript'),
         '/uplot.css': file('uplot/dist/uPlot.min.css', 'css'),
         '/uplot.js': file('uplot/dist/uPlot.iife.min.js', 'javascript'),
-        '/fleet.json': () => json({ ...observer.snapshot, changes, charts }),
-        '/metrics': async () => {
+        '/fleet.json': cached(observer, () => json({ ...observer.snapshot, changes, charts })),
+        '/metrics': cached(observer, async () => {
             const registry = collectMetrics(observer.snapshot);
-            return { type: registry.contentType, body: await registry.metrics() };
+            return reply(registry.contentType, await registry.metrics());
+        }),
+        '/queues.json': async query => {
+            const name = query.get('queue');
+
+            if (query.size > (name ? 1 : 0) || Number(name?.length) > MAX_NAME_LENGTH) {
+                return json({ error: 'Expected one ?queue=NAME, or no query' }, 400);
+            }
+            await started;
+            if (name) {
+                return json({ [name]: await work.countOne(name) });
+            }
+            // Simultaneous requests share one reply.
+            allWork ??= work
+                .countAll()
+                .then(json)
+                .finally(() => (allWork = undefined));
+            return allWork;
         },
-        '/queues.json': query => started.then(() => workByQueue(observer, query)),
     };
 }
 
-/**
- * Answers `/queues.json` with the messages that wait or run. A service that keeps up has an empty
- * queue, and must not be scaled in for that. Rejects if a number is unknown, because an autoscaler
- * would take 0 for an idle queue.
- */
-async function workByQueue(/** @type {Observer} */ observer, /** @type {URLSearchParams} */ query) {
-    const { queues, unknown } = observer.snapshot;
+/** A large page is slow to render, so all requests share one copy until the fleet is polled again. */
+function cached(
+    /** @type {Observer} */ observer,
+    /** @type {() => Reply | Promise<Reply>} */ render,
+) {
+    /** @type {Promise<Reply> | undefined} */
+    let page;
+    let keptUntil = 0;
 
-    if ([...query].some(([key, value]) => key !== 'queue' || value === '')) {
-        return json({ error: `Expected ?queue=NAME, got ?${query}` }, 400);
-    }
-    if (query.size === 0 && unknown.length > 0) {
-        throw new Error(unknown[0]);
-    }
-    const names = query.size === 0 ? queues.map(({ name }) => name) : query.getAll('queue');
-    const entries = await Promise.all(
-        names.map(async name => [name, await observer.countWork(name)]),
-    );
+    observer.on('tick', () => {
+        if (now() >= keptUntil) {
+            page = undefined;
+        }
+    });
+    return () => {
+        const start = now();
 
-    return json(Object.fromEntries(entries));
+        page ??= Promise.resolve(render()).finally(() => {
+            keptUntil = start + (now() - start) / RENDER_SHARE;
+        });
+        return page;
+    };
 }
 
 function file(/** @type {string} */ path, /** @type {string} */ subtype) {
-    const body = readFileSync(require.resolve(path), 'utf8');
-    return () => ({ type: `text/${subtype}; charset=utf-8`, body });
+    const page = reply(
+        `text/${subtype}; charset=utf-8`,
+        readFileSync(require.resolve(path), 'utf8'),
+    );
+    return () => page;
 }
 
 function json(/** @type {object} */ value, status = 200) {
-    return { status, type: 'application/json', body: printableJson(value) };
+    return reply('application/json', printableJson(value), status);
+}
+
+/** @type {(type: string, text: string, status?: number) => Reply} */
+function reply(type, text, status = 200) {
+    return { body: Buffer.from(text), headers: { ...HEADERS, 'content-type': type }, status };
 }
 
 module.exports = { run, startDashboard };

@@ -1,0 +1,27 @@
+'use strict';
+
+const { execFileSync } = require('node:child_process');
+
+it('should keep a full history of 1,000 queues in under 8 MB', () => {
+    const script = `
+        const { History } = require(process.argv[1]);
+        const history = new History();
+        const heapUsed = () => (gc(), process.memoryUsage().heapUsed);
+        const before = heapUsed();
+
+        for (let second = 0; second < 400; second++) {
+            history.record(Array.from({ length: 1000 }, (_, index) => ['Queue' + index, index]));
+        }
+        history.record([['New', 1], ['Queue7', 2]]);
+        console.log(JSON.stringify({ bytes: heapUsed() - before, ...history.toJSON() }));`;
+    const path = require.resolve('../../../lib/cli/commands/serve/history.js');
+    const { bytes, series } = JSON.parse(
+        execFileSync(process.execPath, ['--expose-gc', '-e', script, path]),
+    );
+
+    expect(bytes).toBeLessThan(8e6);
+    expect(series.map(({ values }) => values.slice(-2))).toEqual([
+        [null, 1],
+        [7, 2],
+    ]);
+});

@@ -1,0 +1,59 @@
+'use strict';
+
+const { once } = require('node:events');
+const { connect } = require('node:net');
+
+const { MAX_CLIENTS, createBoundedServer } = require('../../../lib/cli/commands/serve/server.js');
+const { waitFor } = require('../../../scripts/workload/wait.js');
+
+const REQUEST = 'GET / HTTP/1.1\r\nHost: localhost\r\n\r\n';
+const reply = (body, status = 200) => ({ body, headers: {}, status });
+let server;
+
+async function listen(answer) {
+    server = createBoundedServer(answer, reply(Buffer.from('busy'), 503)).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+}
+
+/** Sends a request, and resolves with the server's end of the connection. Never reads the reply. */
+async function send() {
+    const client = connect(server.address().port, '127.0.0.1').on('error', () => {});
+
+    client.unref().write(REQUEST);
+    const [{ socket }] = await once(server, 'request');
+    return { client, socket };
+}
+
+afterEach(() => {
+    server.close();
+    server.closeAllConnections();
+});
+
+it('should close the oldest slow readers, but not those that share a body', async () => {
+    const size = 12 * 2 ** 20;
+    let body = Buffer.alloc(size);
+    const sockets = [];
+
+    await listen(async () => reply(body));
+    for (const isNew of [false, false, false, true, true]) {
+        expect(sockets.some(socket => socket.destroyed)).toBe(false);
+        body = isNew ? Buffer.alloc(size) : body;
+        sockets.push((await send()).socket);
+        await waitFor(() => sockets.at(-1).bytesWritten > 0);
+    }
+    expect(sockets.map(socket => socket.destroyed)).toEqual([true, true, true, false, false]);
+});
+
+it('should count a waiting request even after its client hangs up', async () => {
+    let finish;
+    const answer = new Promise(resolve => (finish = resolve));
+    const status = async () => (await fetch(`http://127.0.0.1:${server.address().port}`)).status;
+
+    await listen(() => answer);
+    for (let count = 0; count < MAX_CLIENTS; count++) {
+        (await send()).client.destroy();
+    }
+    expect(await status()).toBe(503);
+    finish(reply(Buffer.from('done')));
+    expect(await status()).toBe(200);
+});
