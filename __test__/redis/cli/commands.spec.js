@@ -25,12 +25,12 @@ const scenario = (title, brokers, test) =>
     it.concurrent(`${title}`, () => withFleet({ brokers }, test));
 
 it.concurrent.each([
-    ['doctor --expect 0', /--expect.*'0'.*from 1/],
+    ['doctor --expect 0', /--expect.*invalid.*from 1/],
     ['doctor redis', /'host:port'.*["']redis["']/],
     ['queues --brokers a:1,b', /--brokers.*"b"|--brokers.*'b'/],
-    ['watch --password-file /no/file', /\/no\/file \(ENOENT\)/],
+    ['watch --password-file /no/file', /--password-file.*\(ENOENT\)/],
     ['queues --key-file /no/file', /key file \/no\/file/],
-    ['serve --http 192.0.2.1:80', /Cannot serve at 192.0.2.1:80/],
+    ['serve --http 192.0.2.1:80', /Cannot serve on port 80 .*--http/],
     ['announce 0.0.0.0:6379', /host "0.0.0.0" is not/],
 ])('should name what is wrong in `%s`', async (line, message) => {
     expect(await runCli(line.split(' '))).toMatchObject({
@@ -301,3 +301,27 @@ onLinux('elsewhere a listener cannot be passive', it.concurrent)(
             });
         }),
 );
+
+scenario('should print no control character from a broker', 1, async ({ brokers, keep }) => {
+    const name = 'Orders\x9b\u202e';
+    const hostile = keep(await startFakeTcpServer('-ERR \u202e\r\n'));
+    const list = ['--brokers', [brokers[0].address, hostile.address]];
+    const http = `127.0.0.1:${await freePort()}`;
+    const read = async path => (await fetch(`http://${http}${path}`)).text();
+
+    await brokers[0].call('LPUSH', `imq:${name}:dead-letters`, 'x');
+    const watch = keep(new RunningCli(['watch', '--json', ...list]));
+    await keep(new RunningCli(['serve', '--http', http, ...list])).logged('The dashboard is at');
+    const results = await Promise.all(
+        ['queues', 'doctor', 'brokers'].map(verb => runCli([verb, '--json', ...list])),
+    );
+    const outputs = [
+        ...results.map(({ stdout }) => stdout),
+        (await watch.logged('failed PING')).text,
+        await waitFor(() => read('/metrics').then(text => text.includes('Orders') && text)),
+        await read('/fleet.json'),
+    ];
+
+    expect(JSON.parse(outputs[0]).queues).toMatchObject([{ name }]);
+    expect(outputs.filter(text => /[\x9b\u202e]/.test(text))).toEqual([]);
+});

@@ -23,6 +23,7 @@ const {
     roundTrip,
     stockService,
 } = require('./round-trip.js');
+const { checkDefaultUser, checkSignatures } = require('./security.js');
 
 /** @typedef {import('../../fleet/broker.js').ObservedBroker} ObservedBroker */
 /** @typedef {import('../../fleet/types.js').Problem} Problem */
@@ -174,7 +175,7 @@ async function explainTls(problem, { address, endpoint }, usesTls) {
 }
 
 function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, manager }, settings }) {
-    const { expect = 1, name, port } = settings;
+    const { expect = 1, port } = settings;
     const heard = fleet.announced;
 
     for (const entry of fleet.unresolved) {
@@ -197,7 +198,7 @@ function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, mana
     if (!manager.listening || (heard === 0 && notices.has('bindFailed'))) {
         yield error('portHeld', `Another program has exclusive use of UDP port ${port}`);
     } else if (heard === 0 && ignored.name > 0) {
-        yield error('otherName', `Brokers were discovered, but none is named "${name}"`);
+        yield error('otherName', 'Brokers were discovered, but none matches --name');
     } else if (heard === 0) {
         const garbage = rejectedFrom ? `. Datagrams from ${rejectedFrom} were rejected` : '';
         yield error('nothingHeard', `No broker was discovered on UDP port ${port}${garbage}`);
@@ -211,10 +212,8 @@ function* checkDiscovery(/** @type {Facts} */ { notices, observer: { fleet, mana
     }
 }
 
-async function* checkSettings(
-    /** @type {ObservedBroker} */ { endpoint, evicts, reading },
-    /** @type {Facts} */ facts,
-) {
+async function* checkSettings(/** @type {ObservedBroker} */ broker, /** @type {Facts} */ facts) {
+    const { endpoint, evicts, reading } = broker;
     const { info = {} } = reading;
     let connection;
 
@@ -240,6 +239,8 @@ async function* checkSettings(
     } finally {
         connection?.close();
     }
+    yield* checkSignatures(broker, facts.settings);
+    yield* checkDefaultUser(broker, facts.settings);
 }
 
 /**
