@@ -2,14 +2,15 @@
 
 // `doctor` must pass if and only if a service can connect.
 
-const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { mkdtempSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { freePort } = require('../../helpers/ports.js');
-const { runCli, withFleet } = require('../../helpers/cli.js');
+const { RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
 const { makeCertificates } = require('../../helpers/kubernetes/certificates.js');
 const { runNode } = require('../../helpers/run-node.js');
+const { waitFor } = require('../../../scripts/workload/wait.js');
 
 const directory = mkdtempSync(join(tmpdir(), 'imqueue-tls-'));
 
@@ -94,3 +95,21 @@ it.concurrent.each(
         }),
     60_000,
 );
+
+it('should let `serve` pick up a renewed CA file, and skip a half-written one', () =>
+    withFleet({ brokers: 0 }, async ({ fleet, keep }) => {
+        const { address, ca } = await startBroker(fleet);
+        const [current, http] = [readFileSync(ca, 'utf8'), `127.0.0.1:${await freePort()}`];
+        const env = { IMQ_REDIS_TLS_CA_FILE: ca, REDIS_CLUSTER: `rediss://${address}` };
+        const status = async () => (await fetch(`http://${http}/queues.json?queue=A`)).status;
+
+        writeFileSync(ca, makeCertificates([]).authority);
+        const serve = keep(new RunningCli(['serve', '--http', http], { env }));
+
+        await serve.logged('The dashboard is at');
+        writeFileSync(ca, current.slice(0, 300));
+        await serve.logged('the previous TLS files stay in use');
+        expect(await status()).toBe(503);
+        writeFileSync(ca, current);
+        await waitFor(async () => (await status()) === 200, 20_000);
+    }));

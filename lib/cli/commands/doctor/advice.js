@@ -97,7 +97,7 @@ function advise(code, { listens, port }) {
             : `For development, run ${cli('dev')} or ${cli('announce HOST:PORT')}. If ` +
               `brokers are already running, open ${port}/udp in the firewall: ` +
               `${DOCS}/troubleshooting.md`,
-        openDefaultUser: `${set('requirepass PASSWORD')}. If you use ACL users, add "user default off" next to them instead: ${DOCS}/acl.md`,
+        openDefaultUser: `${set('requirepass PASSWORD')}. If you use ACL users, turn off the default user instead, as shown in ${DOCS}/acl.md`,
         optionalCommand: `Calls work without these commands. To see what each one is for, read ${DOCS}/acl.md`,
         orphanedLeases:
             'Start a consumer with atLeastOnce, which will requeue them within seconds. If one ' +

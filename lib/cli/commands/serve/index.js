@@ -1,10 +1,13 @@
 // @ts-check
 'use strict';
 
+const { X509Certificate } = require('node:crypto');
 const { once } = require('node:events');
 const { readFileSync } = require('node:fs');
+const { createSecureContext } = require('node:tls');
 const { setFlagsFromString } = require('node:v8');
 
+const { readVariables, watchFiles } = require('../../../transport/tls.js');
 const { endpointOf, isLoopback } = require('../../../util/server.js');
 const { Observer } = require('../../fleet/observer.js');
 const { now } = require('../../../util/time.js');
@@ -47,9 +50,27 @@ async function run(/** @type {Settings} */ settings) {
     // chart's memory limit allows.
     setFlagsFromString('--semi-space-growth-factor=1');
     setFlagsFromString('--heap-growing-percent=30');
+    reloadTlsFiles(settings.access.tls);
     await startDashboard(settings);
     await end;
     return 0;
+}
+
+/** Like a service, `serve` can outlive its certificates. New connections use the renewed ones. */
+function reloadTlsFiles(/** @type {Settings['access']['tls']} */ tls) {
+    if (tls?.options.ca || tls?.options.cert) {
+        watchFiles(
+            () => readVariables({ ...process.env, IMQ_REDIS_TLS: '1' }).options,
+            tls.options,
+            options => {
+                // Both throw if a file is half written. The first one ignores a bad CA.
+                createSecureContext(options);
+                void (options.ca && new X509Certificate(String(options.ca)));
+                tls.options = options;
+            },
+            console.error,
+        );
+    }
 }
 
 /** @throws {UsageError} if the server cannot listen on the address */
