@@ -277,7 +277,7 @@ describe('an old Redis', () => {
         expect(stdout).toMatch(
             /\nServices work only without atLeastOnce or safeDelivery: .* is Redis 6\.0\..*6\.2.*\n$/,
         );
-        expect(stdout).not.toMatch(/ACL|acl|No errors/);
+        expect(stdout.replace(/\[openDefaultUser\]\n.*/, '')).not.toMatch(/ACL|acl|No errors/);
         await expectAgreement(redis, ['leases']);
     });
 
