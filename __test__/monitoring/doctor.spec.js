@@ -225,9 +225,8 @@ it.concurrent.each(FAULTS)('should report %s as %s', async (_, code, fault) => {
 it.concurrent.each(HEALTHY)('should pass all checks with %s', async (_, setUp) => {
     const { calls, report } = await examine(setUp, 20_000);
     expect(calls.answered).toBe(calls.sent);
-    // A slow machine can cause the first two, and the test itself needs the `default` user.
-    const excused = ['backlog', 'slow', ...(setUp.env ? ['openDefaultUser'] : [])];
-    expect(report.findings.filter(({ code }) => !excused.includes(code))).toEqual([]);
+    // A slow machine can cause these two warnings.
+    expect(report.findings.filter(({ code }) => !['backlog', 'slow'].includes(code))).toEqual([]);
     expect(report).toMatchObject({ exit: 0, skipped: [] });
 });
 

@@ -106,7 +106,7 @@ function readSources(brokers, named, hasPort, env) {
         if (listed.length > 0) {
             lists[origin] = listed.map(entry => parseEntry(entry, origin));
         }
-        namedEntries = named.map(entry => parseEntry(entry, 'each argument'));
+        namedEntries = named.map((entry, index) => parseEntry(entry, `address ${index + 1}`));
         if (named.length > 0) {
             checkEntries([...listed, ...named], 'the list of brokers');
         }

@@ -115,16 +115,13 @@ describe('a drain to URLs', () => {
 
     testFleet('should name a bad setting, but no password', async fleet => {
         for (const [line, message] of [
-            [
-                'drain --to a:1,redis://:PW@b/3',
-                /entry 2, "redis:\/\/\*\*\*@b\/3": only database 0.*"prefix"/,
-            ],
-            ['drain --to redis://:PW,PW,PW@b', /entry 1, "redis:\/\/\*\*\*@b": .*%2C/],
-            ['drain --to rediss://b --tls-ca /no/file', /TLS: \/no\/file/],
-            ['drain --to a:1 redis://:PW@b', /unexpected argument 'redis:\/\/\*\*\*@b'/],
-            ['drain --timeout redis://:PW@b', /invalid value 'redis:\/\/\*\*\*@b'/],
-            ['unicast --to redis://:PW,PW@b', /--to: .*not a URL/],
-            ['broadcast --advertise redis://:PW@b', /--advertise .*not a URL/],
+            ['drain --to a:1,redis://:PW@b/3', /entry 2: only database 0.*"prefix"/],
+            ['drain --to redis://:PW,PW,PW@b', /entry 1: .*%2C/],
+            ['drain --to rediss://b --tls-ca /no/file', /TLS: --tls-ca: No such file/],
+            ['drain --to a:1 redis://:PW@b', /unexpected argument '<argument \d+>'/],
+            ['drain --timeout redis://:PW@b', /invalid value '<argument \d+>'/],
+            ['unicast --to redis://:PW,PW@b', /--to: entry 1: expected host/],
+            ['broadcast --advertise redis://:PW@b', /--advertise .*expected host/],
         ]) {
             const [command, ...args] = line.replaceAll('PW', SECRET).split(' ');
             const process = fleet.run(command, { address: 'a:1' }, args);

@@ -47,8 +47,8 @@ describeServers('the module promoter', server => {
         });
         const up = await fixture.recorder.up({ address: broker.address });
         expect(up).toMatchObject({ interval: '0.3', name: 'mine' });
-        await broker.logged('argument "colour" is ignored');
-        await broker.logged('REDIS_BROADCAST_TLS "perhaps": expected yes or no');
+        await broker.logged('argument 5 is ignored');
+        await broker.logged('REDIS_BROADCAST_TLS: expected yes or no');
     });
 
     it('should sign with the key of the fleet, once there is one', async () => {

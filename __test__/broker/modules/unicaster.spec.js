@@ -121,9 +121,7 @@ skipIf(noNamespaces('mount'), describe)('the module unicaster', () => {
     it('should log an invalid namespace, and use that of its pod', async () => {
         api.setPod('web-0', { ip: PODS[0] });
         await start({ env: { DEPLOYMENT_ENV: 'Not/One' } });
-        await broker.logged(
-            'DEPLOYMENT_ENV "Not/One": expected the name of a Kubernetes namespace',
-        );
+        await broker.logged('DEPLOYMENT_ENV: expected the name of a Kubernetes namespace');
         await recorders[0].up({ address: broker.address });
     });
 

@@ -26,12 +26,12 @@ const scenario = (title, brokers, test) =>
 
 it.concurrent.each([
     ['doctor --expect 0', /--expect.*invalid.*from 1/],
-    ['doctor redis', /'host:port'.*["']redis["']/],
-    ['queues --brokers a:1,b', /--brokers.*"b"|--brokers.*'b'/],
+    ['doctor redis', /address 1 must be 'host:port'/],
+    ['queues --brokers a:1,b', /entry 2 of --brokers/],
     ['watch --password-file /no/file', /--password-file.*\(ENOENT\)/],
-    ['queues --key-file /no/file', /key file \/no\/file/],
+    ['queues --key-file /no/file', /key file: No such file/],
     ['serve --http 192.0.2.1:80', /Cannot serve on port 80 .*--http/],
-    ['announce 0.0.0.0:6379', /host "0.0.0.0" is not/],
+    ['announce 0.0.0.0:6379', /the host is not/],
 ])('should name what is wrong in `%s`', async (line, message) => {
     expect(await runCli(line.split(' '))).toMatchObject({
         code: 2,

@@ -198,12 +198,12 @@ scenario('should name the host in the TLS handshake, as services do', async ({ k
 });
 
 it.concurrent.each([
-    ['queues --brokers redis://:PW@a/3', /--brokers.*database 0.*redis:\/\/\*\*\*@a\/3.*"prefix"/],
+    ['queues --brokers redis://:PW@a/3', /--brokers.*database 0.*"prefix"/],
     ['queues --brokers redis://a?password=PW', /--brokers.*without a query/],
-    ['queues --brokers redis://me:PW,PW,PW@a:1,b:1', /\*\*\*@a:1/],
-    ['queues --brokers redis://:PW/PW#PW?PW@a', /redis:\/\/\*\*\*@a/],
+    ['queues --brokers redis://me:PW,PW,PW@a:1,b:1', /entry 1 of --brokers/],
+    ['queues --brokers redis://:PW/PW#PW?PW@a', /entry 1 of --brokers/],
     ['queues --brokers a:1,redis://:PW@a:1', /a:1 twice/],
-    ['doctor redis://:PW@PW@a:99999', /each argument.*\*\*\*@a:99999/],
+    ['doctor redis://:PW@PW@a:99999', /address 1 must be a URL/],
     ['doctor dns+a:1 --port 63000', /dns\+a:1 to --brokers/],
     ['queues --broker=redis://:PW@a', /unknown option '--broker'/],
     ['doctor --password=PW', /unknown option '--password'/],
