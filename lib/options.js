@@ -187,7 +187,7 @@ function readManagerOptions(given) {
     const { address, limitedAddress } = options;
     const isEveryInterface = !address || address === '0.0.0.0' || address === limitedAddress;
 
-    refuseMisspelledVariables(env);
+    refuseMisspelledVariables({ IMQ_FLEET_KEY_FILE: options.keyFile, ...env });
     for (const name of /** @type {const} */ ([
         'concurrency',
         'handlerTimeout',
@@ -260,7 +260,9 @@ function withProcessEnv(/** @type {Variables} */ env = {}) {
 
 function refuseMisspelledVariables(/** @type {Variables} */ env) {
     for (const name of Object.keys(env).filter(key => /^IMQ/i.test(key) && env[key])) {
-        const meant = validate.didYouMean(name, SECURITY_VARIABLES);
+        const meant =
+            SECURITY_VARIABLES.find(variable => variable === `${name}_FILE`) ??
+            validate.didYouMean(name, SECURITY_VARIABLES);
 
         if (meant && !env[meant]) {
             throw new RangeError(`unknown variable ${name}; did you mean ${meant}?`);
@@ -339,6 +341,7 @@ function readAnnouncerOptions(given) {
     const { options, warnings } = readOptions(given ?? {}, defaults, ANNOUNCER_CHECKS, required);
     const { logger, ...settings } = options;
 
+    refuseMisspelledVariables({ IMQ_FLEET_KEY_FILE: options.keyFile, ...process.env });
     return { logger, settings, warnings };
 }
 
@@ -367,7 +370,7 @@ function readOptions(given, defaults, checks, required = []) {
         if (!Object.hasOwn(checks, name)) {
             const meant = findMeantOption(name, checks);
 
-            if (meant ? SECURITY_OPTIONS.includes(meant) : name === 'tls' && value) {
+            if (meant ? SECURITY_OPTIONS.includes(meant) : /^(tls|ssl)$/i.test(name) && value) {
                 throw new TypeError(`unknown option "${name}"${hintFor(name, meant)}`);
             }
             warnings.push(`unknown option "${name}" is ignored${hintFor(name, meant)}`);

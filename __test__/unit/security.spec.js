@@ -73,16 +73,23 @@ describe('a security setting that would be ignored', () => {
 
     it.each([
         ['IMQ_FLEET_KEYFILE', 'IMQ_FLEET_KEY_FILE'],
+        ['IMQ_FLEET_KEY', 'IMQ_FLEET_KEY_FILE'],
         ['IMQ_FLEET_SIGNATURE', 'IMQ_FLEET_SIGNATURES'],
         ['IMQ_REDIS_TLS_CAFILE', 'IMQ_REDIS_TLS_CA_FILE'],
-    ])('makes the manager throw: %s', (name, meant) => {
+    ])('makes the manager and an announcer throw: %s', (name, meant) => {
         process.env[name] = 'x';
         expect(() => createHarness().createManager()).toThrow(`${name}; did you mean ${meant}?`);
+        expect(() => createHarness().createAnnouncer()).toThrow(name);
     });
 
     it('is not mistaken for the variables that Kubernetes adds for a Service', () => {
         Object.assign(process.env, { IMQ_FLEET_PORT: 'tcp://a:1', IMQ_FLEET_SERVICE_HOST: 'a' });
         expect(() => createHarness().createManager().destroy()).not.toThrow();
+    });
+
+    it('is harmless if the option is set in code', () => {
+        process.env.IMQ_FLEET_KEY = 'x';
+        expect(() => createHarness().createManager({ keyFile: '/keys' }).destroy()).not.toThrow();
     });
 
     it('makes a queue throw, unless the manager has the setting too', () => {

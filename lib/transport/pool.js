@@ -74,6 +74,8 @@ class TransportPool {
     #env;
     /** The TLS variables as first read. @type {import('./tls.js').TlsSettings | undefined} */
     #tlsVariables;
+    /** The newest usable contents of their files. @type {import('node:tls').ConnectionOptions | undefined} */
+    #renewedTls;
     /**
      * By the login and the TLS options of their queues. The keys contain passwords: never log them.
      *
@@ -261,7 +263,9 @@ class TransportPool {
     #open(login, firstQueue, queueOptions) {
         const { password, username } = queueOptions;
         const tlsSettings = this.tlsOf(queueOptions);
-        const { isOn: usesTls, options: tlsOptions } = tlsSettings;
+        const usesTls = tlsSettings.isOn;
+        const usesVariables = tlsSettings === this.#tlsVariables;
+        const tlsOptions = (usesVariables && this.#renewedTls) || tlsSettings.options;
         const {
             bridge,
             credentials,
@@ -322,8 +326,7 @@ class TransportPool {
                 this.#transports.delete(login);
             },
         });
-        const hasTlsFiles =
-            tlsSettings === this.#tlsVariables && (tlsOptions.ca || tlsOptions.cert);
+        const hasTlsFiles = usesVariables && (tlsOptions.ca || tlsOptions.cert);
         const stopWatchingTls =
             options.tls && hasTlsFiles ? this.#watchTlsFiles(transport, tlsOptions) : undefined;
 
@@ -339,8 +342,11 @@ class TransportPool {
         return tls.watchFiles(
             () => tls.readVariables(this.#env ?? {}).options,
             current,
-            // A key that can't be decrypted is passed on unchanged, which makes `renewTls` throw.
-            options => transport.native.renewTls(tls.nativeOptions(options, () => {})),
+            options => {
+                // A key that can't be decrypted is passed on unchanged, which makes this throw.
+                transport.native.renewTls(tls.nativeOptions(options, () => {}));
+                this.#renewedTls = options;
+            },
             problem => this.logger.report('warn', 'tls', problem),
         );
     }

@@ -41,7 +41,7 @@ const SUPPORTED_OPTIONS = [
  *
  * @param {Record<string, string | undefined>} env
  * @returns {TlsSettings}
- * @throws {RangeError} that names a variable with a bad value, or with an unreadable or empty file
+ * @throws {RangeError} that names a variable with a bad value, or with an unreadable or incomplete file
  */
 function readVariables(env) {
     const flag = (/** @type {string} */ name) => {
@@ -88,9 +88,10 @@ function readFile(variable, path) {
         // oxlint-disable-next-line preserve-caught-error -- the original error contains the path
         throw new RangeError(`${variable} must be the path of a readable file (${code})`);
     }
-    // An empty CA file would otherwise mean "trust the public authorities".
-    if (text.trim() === '') {
-        throw new RangeError(`${variable} is the path of an empty file`);
+    // PEM parsers would use what's left of a cut bundle, and an empty CA file would mean "trust the
+    // public authorities".
+    if (text.trim() === '' || /^-/m.test(text.split(/^-----END .*-----/m).at(-1) ?? '')) {
+        throw new RangeError(`${variable} is the path of an empty or incomplete file`);
     }
     return text;
 }

@@ -45,6 +45,7 @@ describe('the help of imq-announcer', () => {
         const { stdout } = run(['drain', '--help'], {
             IMQ_ANNOUNCER_PASSWORD: 'hunter2',
             IMQ_ANNOUNCER_REDIS: 'redis://:hunter2@x',
+            IMQ_ANNOUNCER_TLS_KEY: 'hunter2',
             IMQ_ANNOUNCER_TO: 'redis://:hunter2@y',
         });
         expect(stdout).not.toContain('hunter2');
@@ -125,6 +126,8 @@ describe('the settings of imq-announcer', () => {
         [['drain', '--prefix', 'imq,'], {}, /--prefix.*non-empty/],
         [['drain', '--timeout', '1e99'], {}, /--timeout.*expected seconds/],
         [['drain', '--signatures', 'require'], {}, /requires --key-file/],
+        [['drain'], { IMQ_FLEET_KEYFILE: '/keys' }, /unknown variable IMQ_FLEET_KEYFILE/],
+        [['broadcast'], { IMQ_FLEET_KEY: 'x' }, /unknown variable IMQ_FLEET_KEY /],
     ])('should be refused by name: %j %j', (args, env, message) => {
         const { status, stderr } = run(args, env);
         expect(status).toBe(2);

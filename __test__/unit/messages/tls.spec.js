@@ -38,8 +38,18 @@ beforeEach(() => {
 });
 afterEach(() => jest.restoreAllMocks());
 
-it('refuses an empty CA file, instead of trusting the public authorities', () => {
-    expect(() => readVariables({ IMQ_REDIS_TLS_CA_FILE: fileWith(' ') })).toThrow('an empty file');
+describe('a CA bundle', () => {
+    const block = '-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n';
+    const read = text => () => readVariables({ IMQ_REDIS_TLS_CA_FILE: fileWith(text) });
+
+    it.each([' ', block.slice(0, -6), `${block}---`, block + block.slice(0, 32)])(
+        'is refused if it is cut short: %#',
+        text => expect(read(text)).toThrow('empty or incomplete'),
+    );
+
+    it('may have comments', () => {
+        expect(read(`# first\n${block}# second\n${block}# end`)).not.toThrow();
+    });
 });
 
 describe('nativeOptions', () => {

@@ -71,7 +71,7 @@ pub(crate) enum Command {
     /// Announce Redis to a list of hosts
     Unicast {
         /// Comma-separated host or host:port entries. A headless Service expands to all its pods
-        #[arg(long, env = TO, hide_env_values = true, value_name = "HOSTS")]
+        #[arg(long, env = TO, value_name = "HOSTS")]
         to: String,
         #[command(flatten)]
         sidecar: SidecarArgs,
@@ -133,7 +133,7 @@ pub(crate) struct DrainArgs {
     /// Comma-separated brokers to move the messages to: host:port, dns+name:port for all
     /// addresses of a name, or redis:// and rediss:// (TLS) with credentials for that broker
     /// alone [default: all announced brokers]
-    #[arg(long, env = TO, hide_env_values = true, value_name = "BROKERS")]
+    #[arg(long, env = TO, value_name = "BROKERS")]
     pub(crate) to: Option<String>,
 
     /// Give up after this long. In Kubernetes, keep it below terminationGracePeriodSeconds
@@ -159,7 +159,6 @@ pub(crate) struct RedisArgs {
     #[arg(
         long,
         env = "IMQ_ANNOUNCER_REDIS",
-        hide_env_values = true,
         default_value = "127.0.0.1:6379",
         value_name = "ADDRESS"
     )]
@@ -173,7 +172,6 @@ pub(crate) struct RedisArgs {
     #[arg(
         long,
         env = "IMQ_ANNOUNCER_PASSWORD",
-        hide_env_values = true,
         allow_hyphen_values = true,
         value_name = "TEXT"
     )]
@@ -299,8 +297,8 @@ impl Cli {
     pub(crate) fn read() -> (Self, String) {
         let mut args: Vec<_> = env::args_os().collect();
         let mut parser = Self::command()
-            .mut_args(without_empty_variable)
-            .mut_subcommands(|command| command.mut_args(without_empty_variable));
+            .mut_args(prepare_variable)
+            .mut_subcommands(|command| command.mut_args(prepare_variable));
         let default = env::var_os("IMQ_ANNOUNCER_COMMAND").filter(|command| !command.is_empty());
         if default.as_ref().is_some_and(|command| command == "unicast") {
             // The drain shares the environment of its sidecar. For `unicast`, IMQ_ANNOUNCER_TO lists services and not
@@ -344,7 +342,9 @@ fn find_flag<'a>(parser: &'a clap::Command, long: &str) -> Option<&'a Arg> {
 }
 
 /// Treats an empty variable as not set, because deployment templates often leave a variable empty.
-fn without_empty_variable(arg: Arg) -> Arg {
+/// Also keeps values out of `--help`, since any of them could be a misplaced secret.
+fn prepare_variable(arg: Arg) -> Arg {
+    let arg = arg.hide_env_values(true);
     match arg.get_env().and_then(env::var_os) {
         Some(value) if value.is_empty() => arg.env(None),
         _ => arg,
@@ -395,7 +395,7 @@ fn without_values(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// Removes the credentials from a valid entry of `--to`.
+/// Removes the credentials from a valid URL or address.
 fn without_login(entry: &str) -> String {
     match entry.split_once("://").zip(entry.rsplit_once('@')) {
         Some(((scheme, _), (_, address))) => format!("{scheme}://***@{address}"),
@@ -421,6 +421,7 @@ fn listing(parser: &clap::Command, matches: &ArgMatches) -> Option<String> {
                 .addr
                 .to_string(),
             "to" => Vec::from_iter(value.split(',').map(without_login)).join(","),
+            "api-server" => without_login(&value),
             _ => value,
         };
         Some(format!("{:<16}{value}\n", arg.get_long()?))

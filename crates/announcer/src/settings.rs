@@ -121,12 +121,27 @@ fn signatures(fleet: &FleetArgs) -> Result<Signatures, ConfigError> {
                 .map_err(|error| invalid("--key-file (IMQ_FLEET_KEY_FILE)", error))?;
             Ok(mode.unwrap_or(Signatures::Require))
         }
-        (None, None | Some(Signatures::Off)) => Ok(Signatures::Off),
+        (None, None) => match misspelled_variable() {
+            Some(name) => Err(invalid(
+                "IMQ_FLEET_KEY_FILE",
+                format!("it is not set, but the unknown variable {name} is"),
+            )),
+            None => Ok(Signatures::Off),
+        },
+        (None, Some(Signatures::Off)) => Ok(Signatures::Off),
         (None, Some(_)) => Err(invalid(
             "--signatures (IMQ_FLEET_SIGNATURES)",
             "requires --key-file",
         )),
     }
+}
+
+/// Finds a variable that was probably meant to turn signatures on. Ignoring it would let a drain trust anyone.
+fn misspelled_variable() -> Option<String> {
+    std::env::vars_os()
+        .filter(|(_, value)| !value.is_empty())
+        .filter_map(|(name, _)| name.into_string().ok())
+        .find(|name| name.starts_with("IMQ_FLEET_KEY") || name.starts_with("IMQ_FLEET_SIGN"))
 }
 
 /// The settings for connecting to `--redis`. `tls_target` is the host of a `rediss://` entry of `drain --to`. Such a

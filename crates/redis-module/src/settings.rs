@@ -77,7 +77,7 @@ impl Options {
         let place = self
             .arguments
             .iter()
-            .position(|(_, name, _)| *name == argument);
+            .position(|(_, name, _)| name.replace('-', "") == argument.replace('-', ""));
         let (source, value) = match place.map(|place| self.arguments.remove(place)) {
             Some((_, _, value)) => (format!("argument {argument}"), value),
             None => (variable.to_owned(), (self.environment)(variable)?),
@@ -215,6 +215,12 @@ mod tests {
         assert_eq!((settings.name.as_str(), settings.port), ("mine", 1));
         assert_eq!((settings.tls, settings.replicas), (Some(true), true));
         assert!(warnings.is_empty(), "{warnings:?}");
+    }
+
+    #[test]
+    fn the_key_file_argument_works_without_its_hyphen() {
+        let (settings, _) = read(&["keyfile", "/keys"], &[]);
+        assert_eq!(settings.key_file, Some("/keys".into()));
     }
 
     #[test]

@@ -86,6 +86,13 @@ exports['TLS: renewed files are used without a restart, and half-written ones ar
             writeFiles(renewed, files.directory);
             writeFiles(renewed, brokerFiles.directory);
             await restartAndSend();
+
+            // A queue with other credentials opens its own connections, from the last good files.
+            writeFiles({ key: '' }, files.directory);
+            await broker.call('ACL', 'SETUSER', 'late', 'on', '>secret', '~*', '+@all');
+            const login = { password: 'secret', username: 'late' };
+
+            await world.queue({ ...login, brokers: [broker], clusterManagers, name: 'Late' });
         },
         { brokers: 0 },
     );

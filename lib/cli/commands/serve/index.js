@@ -1,7 +1,6 @@
 // @ts-check
 'use strict';
 
-const { X509Certificate } = require('node:crypto');
 const { once } = require('node:events');
 const { readFileSync } = require('node:fs');
 const { createSecureContext } = require('node:tls');
@@ -63,9 +62,8 @@ function reloadTlsFiles(/** @type {Settings['access']['tls']} */ tls) {
             () => readVariables({ ...process.env, IMQ_REDIS_TLS: '1' }).options,
             tls.options,
             options => {
-                // Both throw if a file is half written. The first one ignores a bad CA.
+                // Throws if only the certificate or only the key has been renewed so far.
                 createSecureContext(options);
-                void (options.ca && new X509Certificate(String(options.ca)));
                 tls.options = options;
             },
             console.error,
