@@ -28,6 +28,14 @@ async function restart(world, broker) {
     await world.connected([broker], ':writer');
 }
 
+/** Restarts each broker, and waits until the fleet has `count` scheduled jobs again. */
+async function restartInTurn(world, brokers, count) {
+    for (const broker of brokers) {
+        await restart(world, broker);
+        await world.expect('all are stored', async () => (await scheduled(world)).length >= count);
+    }
+}
+
 for (const [data, settings] of Object.entries({
     'with their data': PERSISTENT,
     empty: AT_LEAST_ONCE,
@@ -38,13 +46,7 @@ for (const [data, settings] of Object.entries({
 
             await Promise.all(times(100, () => world.send(sender, HOUR_MS)));
             await world.manager.flush();
-            for (const broker of brokers) {
-                await restart(world, broker);
-                await world.expect(
-                    'all are stored',
-                    async () => (await scheduled(world)).length >= 100,
-                );
-            }
+            await restartInTurn(world, brokers, 100);
             await world.destroy(sender);
             await countScheduled(world);
         },
@@ -174,13 +176,7 @@ for (const clearer of ['their sender', 'another process']) {
         await Promise.all(times(100, (_, job) => world.send(sender, HOUR_MS + 100 * job)));
         await world.manager.flush();
         await world.expect('only the new copies are left', () => copies() === 100, 3000);
-        for (const broker of brokers) {
-            await restart(world, broker);
-            await world.expect(
-                'all are stored',
-                async () => (await scheduled(world)).length >= 100,
-            );
-        }
+        await restartInTurn(world, brokers, 100);
         await world.destroy(sender);
         await countScheduled(world);
     }, AT_LEAST_ONCE);
