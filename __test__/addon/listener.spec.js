@@ -146,7 +146,7 @@ describe('a listening manager', () => {
     });
 
     it('should count the datagrams of other programs, and log them once', async () => {
-        fleet = await startListener();
+        fleet = await startListener({ signatures: 'off' });
         await fleet.sender.send('');
         await fleet.sender.send('GET / HTTP/1.1');
         await fleet.fence();
@@ -155,7 +155,7 @@ describe('a listening manager', () => {
             rejected: { fields: 2 },
             rejectedFrom: expect.stringMatching(/^127\.0\.0\.1:\d+$/),
         });
-        expect(fleet.notices.codes('warn')).toEqual(['unreadable', 'signaturesOff']);
+        expect(fleet.notices.codes('warn')).toEqual(['unreadable']);
         expect(fleet.notices.codes('info')).toEqual(['listening', 'fleetFound']);
     });
 

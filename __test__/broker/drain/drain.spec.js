@@ -264,7 +264,7 @@ describe('where a drain moves messages', () => {
         ).toHaveLength(2);
         expect(await fleet.drain(from, '--to', to)).toEqual(exit(0, `were moved to ${b.address}`));
         expect(await allIds([a, b])).toEqual(numbers(5000));
-        expect(await fleet.drain(from, '--to', `${a.address},dns+b:x`)).toEqual(exit(2, 'b:x'));
+        expect(await fleet.drain(from, '--to', `${a.address},dns+b:x`)).toEqual(exit(2, 'entry 2'));
     });
 
     testFleet('should be a full cache that evicts no queues, as a last resort', async fleet => {

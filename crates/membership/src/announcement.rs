@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn errors_say_what_to_mend() {
         let error = announce("imq", "id", "0.0.0.0", 1, MAX_INTERVAL).unwrap_err();
-        assert!(error.to_string().contains("\"0.0.0.0\""), "{error}");
+        assert!(error.to_string().contains("not 0.0.0.0"), "{error}");
         let error = announce("imq", "id", "redis", 1, Duration::ZERO).unwrap_err();
         assert_eq!(
             error.to_string(),
