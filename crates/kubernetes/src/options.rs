@@ -111,7 +111,7 @@ mod tests {
             ..PodsOptions::default()
         };
         let error = namespace.check().unwrap_err().to_string();
-        assert!(error.contains(r#""a/../b""#), "{error}");
+        assert!(error.starts_with("the namespace is not valid"), "{error}");
 
         for url in ["", "10.0.0.1:6443", "https://", "https://a b"] {
             let server = ApiServer {
