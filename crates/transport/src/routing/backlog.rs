@@ -100,6 +100,8 @@ pub(super) struct Backlog {
     delayed_by_age: VecDeque<Rc<Message>>,
     /// The delayed messages that the pending poll looks up.
     checked: Vec<Rc<Message>>,
+    /// The score from which the pending poll looks for the next delayed message.
+    polled_score: Option<u64>,
     /// Whether the last poll found that a delayed message had vanished.
     has_missed: bool,
     /// The messages that we have not seen leave the list, oldest first.
@@ -269,11 +271,12 @@ impl Backlog {
         let oldest = self.delayed_by_age.iter().filter(is_later).take(count);
         self.checked = take_batch(oldest, config);
         self.poll_at = None;
+        self.polled_score = self.delayed.front().map(|message| score(message));
         Poll {
             key,
             packets,
             depths: self.depths(config),
-            first_score: self.delayed.front().map(|message| score(message)),
+            first_score: self.polled_score,
             delayed: Vec::from_iter(self.checked.iter().map(|message| message.packet.clone())),
         }
     }
@@ -343,10 +346,12 @@ impl Backlog {
             self.progress_at = now;
         }
         // These messages have left the sorted set. The due ones have entered the list, and may have been popped
-        // since.
+        // since. If an earlier message was confirmed during the poll, the poll didn't look for it, and tells us nothing.
+        let first_score = self.delayed.front().map(|message| score(message));
+        let next_due = result.next_due.filter(|_| first_score >= self.polled_score);
         let gone = self
             .delayed
-            .partition_point(|message| Some(score(message)) < result.next_due);
+            .partition_point(|message| Some(score(message)) < next_due);
         let due_by = now + config.clock_tolerance * u32::from(!result.is_draining);
         let is_due = |message: &Rc<Message>| message.is_due_by(due_by);
         let (due, mut early): (Vec<_>, _) = self.delayed.drain(..gone).partition(is_due);

@@ -244,6 +244,19 @@ fn cleared_messages_do_not_return_when_new_ones_are_scheduled_for_the_same_times
 }
 
 #[test]
+fn an_earlier_message_that_is_confirmed_during_a_poll_stays_protected() {
+    let mut world = World::new(1, Some(64_000_000));
+    world.brokers[0].latency = 40;
+    // Each message is due before all the others, and some write is always in flight when a poll starts.
+    for step in 0..200 {
+        world.send_many(1, Some(100_000 - 100 * step));
+        world.run(20);
+    }
+    world.run(1000);
+    assert_eq!(world.router.outbox_stats().messages, 200);
+}
+
+#[test]
 fn deleting_one_delayed_message_leaves_the_others_protected() {
     let mut world = world(1);
     world.send_many(100, Some(60_000));
