@@ -286,7 +286,10 @@ class Queue {
     }
 
     async unsubscribe() {
-        await this.#closeSubscriber();
+        const closed = this.#closeSubscriber();
+
+        this.#updateReader();
+        await closed;
     }
 
     async clear() {

@@ -191,15 +191,19 @@ describe('brokers', () => {
 });
 
 describe('readiness', () => {
-    it.each(['start', 'subscribe'])('lasts from %s() until stop()', async method => {
+    it.each([
+        ['start', 'stop'],
+        ['subscribe', 'stop'],
+        ['subscribe', 'unsubscribe'],
+    ])('lasts from %s() until %s()', async (begin, end) => {
         const { createQueue, manager } = setUp({ brokers: ['redis:6379'] });
         const queue = createQueue();
 
         await settle();
         expect(manager.isReady).toBe(false);
-        await queue[method]('News');
+        await queue[begin]('News');
         expect(manager.isReady).toBe(true);
-        await queue.stop();
+        await queue[end]();
         expect(manager.isReady).toBe(false);
     });
 
