@@ -102,3 +102,13 @@ describe('output', () => {
         );
     });
 });
+
+it.each([
+    ['self-signed certificate', 'tls'],
+    ['error:0A00010B:SSL routines:wrong version number', 'tls'],
+    ['Client network socket disconnected before secure TLS connection was established', 'tls'],
+    ['ERR too many TTLs', 'other'],
+    ['ERR cannot read imq:AccessLog', 'other'],
+])('classifies the error %j as %s', (message, code) => {
+    expect(new BrokerError(new Error(message)).code).toBe(code);
+});

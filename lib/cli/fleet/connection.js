@@ -65,7 +65,7 @@ const FAULTS = [
     [/^no long reply/, 'largePackets', 'responds to short commands, but large packets are lost'],
     [/^no write/, 'writesPaused', 'responds to reads but not writes'],
     [/ETIMEDOUT|^no answer/, 'timeout', 'is not responding'],
-    [/certificate|SSL|TLS|altnames/i, 'tls', 'failed the TLS handshake: REASON'],
+    [/\b(certificate|SSL|TLS|altnames)\b/i, 'tls', 'failed the TLS handshake: REASON'],
     [/^this is not a Redis|^Protocol error/, 'noRedis', 'is not a Redis server'],
     [/ECONNRESET|EPIPE|closed/, 'closed', 'closed the connection'],
 ];
