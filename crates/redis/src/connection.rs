@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use imqueue_udp::lookup_host;
 use redis::aio::MultiplexedConnection;
 use redis::{
     AsyncConnectionConfig, Cmd, FromRedisValue, Pipeline, RedisConnectionInfo, RedisError, cmd,
@@ -138,7 +139,8 @@ impl Connection {
             #[cfg(not(unix))]
             ConnectionAddr::Unix(_) => return Err(io::Error::from(ErrorKind::Unsupported).into()),
             ConnectionAddr::Tcp(host, port) => {
-                let stream = TcpStream::connect((host.as_str(), *port)).await?;
+                let addresses = Vec::from_iter(lookup_host((host.as_str(), *port)).await?);
+                let stream = TcpStream::connect(&addresses[..]).await?;
                 let tls = info.uses_tls.then(|| info.tls.load()).transpose();
                 let tls = tls.map_err(io::Error::other)?;
                 Self::from_stream(secure(stream, host, tls.as_ref()).await?).await?

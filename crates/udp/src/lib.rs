@@ -62,4 +62,4 @@ pub use key_file::{KeyFile, KeyFileError};
 pub use listen::{Batch, Listener, ListenerOptions, ListenerStats};
 pub use log::{Level, LogCode, LogRecord};
 pub use loopback::is_relayed;
-pub use thread::{panic_text, spawn_without_signals};
+pub use thread::{lookup_host, panic_text, spawn_without_signals};

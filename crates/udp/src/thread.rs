@@ -5,6 +5,7 @@
 use std::any::Any;
 use std::future::{self, Future};
 use std::io;
+use std::net::SocketAddr;
 use std::panic::{self, AssertUnwindSafe};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,6 +13,7 @@ use std::task::Poll;
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
+use tokio::net::ToSocketAddrs;
 use tokio::runtime::{self, Handle};
 use tokio::sync::mpsc;
 
@@ -141,6 +143,17 @@ async fn run_until_done(task: &mut impl Task) {
         task.report_panic(now, &panic_text(&*panic).into());
         tokio::time::sleep(delays.next().unwrap_or(MAX_DELAY)).await;
     }
+}
+
+/// Resolves a hostname, like [`tokio::net::lookup_host`].
+///
+/// # Errors
+///
+/// Fails if the lookup does, or if the system refuses a thread for it. Tokio panics in that case.
+#[expect(clippy::disallowed_methods, reason = "this is the replacement")]
+pub async fn lookup_host(host: impl ToSocketAddrs) -> io::Result<impl Iterator<Item = SocketAddr>> {
+    let result = catch(tokio::net::lookup_host(host)).await;
+    result.unwrap_or_else(|_| Err(io::Error::other("no thread for the DNS lookup")))
 }
 
 /// Runs `future`, converting a panic into an error.

@@ -8,8 +8,8 @@ use imqueue_heartbeat::{
     Address, AddressError, HealthStatus, PortStatus, Selection, address_towards,
     broadcast_addresses, port_status, source_address,
 };
-use imqueue_udp::Destination;
-use tokio::net::{TcpStream, lookup_host};
+use imqueue_udp::{Destination, lookup_host};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use imqueue_redis::{Stream, Tls, secure};
 use imqueue_udp::spawn_without_signals;
-pub(crate) use imqueue_udp::unix_millis;
+pub(crate) use imqueue_udp::{lookup_host, unix_millis};
 use socket2::{SockRef, TcpKeepalive};
-pub(crate) use tokio::net::{TcpStream, lookup_host};
+pub(crate) use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_local};
 use uuid::Uuid;

@@ -10,12 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use imqueue_membership::DatagramKind;
-use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::loopback::{LOOPBACK_BROADCAST, LOOPBACK_GROUP};
-use crate::thread::catch;
+use crate::thread::lookup_host;
 use crate::{DestinationError, InterfaceAddress, interface_addresses};
 
 /// The default UDP port for announcements.
@@ -289,9 +288,7 @@ fn networks(interfaces: &[InterfaceAddress], chosen: Option<Ipv4Addr>) -> Vec<Ip
 /// Resolves a hostname after `delay`.
 async fn resolve(name: Destination, delay: Duration) -> (Destination, io::Result<Vec<SocketAddr>>) {
     sleep(delay).await;
-    // Tokio panics if it can't spawn a thread for the lookup.
-    let result = catch(lookup_host(name.to_string())).await;
-    let result = result.unwrap_or_else(|_| Err(io::Error::other("no thread for the lookup")));
+    let result = lookup_host(name.to_string()).await;
     (name, result.map(Iterator::collect).and_then(prefer_ipv4))
 }
 
