@@ -211,12 +211,14 @@ export declare function flushDebugLog(): void
 
 /** How a message's handlers finished. */
 export declare const enum HandlerOutcome {
-  /** They returned or threw. */
+  /** There's no reason to run them again. */
   Finished = 0,
   /** They finished after `destroy()`, without replying. */
   FinishedAfterDestroy = 1,
   /** The packet couldn't be decoded. */
   Undecodable = 2,
+  /** One of them threw or rejected, and the message should be retried. */
+  Failed = 3,
 }
 
 /** Whether this is an unoptimized binary from `npm run build:debug`, which the benchmarks reject. */

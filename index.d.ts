@@ -272,6 +272,9 @@ export interface RustUDPClusterManagerOptions {
      * Consumers hold a *lease* on each message they handle, so another process can take over after a
      * crash. You don't need core's `safeDelivery` option, and setting it to `false` has no effect.
      *
+     * A job whose handler throws or rejects is retried with a backoff, and becomes a dead letter on
+     * its fifth failure. To avoid a retry, catch the error. An rpc call isn't retried for this.
+     *
      * Requires Redis 6.2 or newer. Throws a `RangeError` if combined with {@link discoveryOnly}. See
      * docs/guarantees.md.
      *
@@ -326,8 +329,8 @@ export interface RustUDPClusterManagerOptions {
     /**
      * How long a message's handlers may run, in milliseconds, from 100 to 2^40. After that, the
      * manager logs a warning and frees the message's {@link concurrency} slot. With `atLeastOnce`,
-     * it also retries the message and counts the timeout as a crash. A message becomes a dead
-     * letter on its fifth crash. With only `safeDelivery`, messages are retried only if you set
+     * it also retries the message and counts the timeout as a failure. A message becomes a dead
+     * letter on its fifth failure. With only `safeDelivery`, messages are retried only if you set
      * this option explicitly.
      *
      * @remarks
@@ -376,7 +379,8 @@ export interface RoutingOptions {
     slowAfter?: number;
     /**
      * How long a broker can be silent before its unconfirmed messages fail with
-     * `ERR_OUTCOME_UNKNOWN`.
+     * `ERR_OUTCOME_UNKNOWN`. With `atLeastOnce`, its confirmed jobs are then resent to another
+     * broker.
      *
      * @defaultValue 5000
      */
@@ -390,7 +394,7 @@ export interface RoutingOptions {
     sendTimeout?: number;
     /**
      * How long a broker can be silent, on top of one round trip, before it's considered `hung`.
-     * With `atLeastOnce`, its messages are then resent to another broker.
+     * With `atLeastOnce`, its calls, replies and unconfirmed jobs are then resent to another broker.
      *
      * @defaultValue 1000
      */
@@ -667,6 +671,13 @@ export interface QueueStats {
     /** Messages whose handlers returned or threw. */
     handled: number;
 
+    /**
+     * The `handled` messages whose handlers threw or rejected, in any mode. With `atLeastOnce`, it
+     * includes calls that rpc couldn't answer. It doesn't include errors that rpc sends to the
+     * caller, or that `@imqueue/job` catches.
+     */
+    failed: number;
+
     /** Calls dropped by `skipLateCalls`. */
     skipped: number;
 
@@ -687,8 +698,8 @@ export interface QueueStats {
     oldestRunningMs: number;
 
     /**
-     * Messages this process retried because a handler timed out, a reply couldn't be sent or
-     * another consumer crashed.
+     * Messages this process retried because a handler failed or timed out, a reply couldn't be sent
+     * or another consumer crashed.
      */
     retries: number;
 
@@ -944,8 +955,8 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      * doesn't wait for later messages or for published events.
      *
      * With `atLeastOnce`, it waits indefinitely while no broker is available. If every broker
-     * refuses writes, it rejects instead. Jobs of up to 100 kB that have no error handler are
-     * reported as `ERR_OUTCOME_UNKNOWN` and sent once a broker recovers. Other jobs are lost.
+     * refuses writes, it rejects instead. Jobs of up to 100 kB are reported as
+     * `ERR_OUTCOME_UNKNOWN` and sent once a broker recovers. Larger jobs are lost.
      *
      * @throws `AggregateError` if any messages have failed since the last `flush()`. Its `errors`
      * hold one {@link SendError} per batch, up to 100. Each failure is reported once, regardless of

@@ -21,7 +21,7 @@ const SEND_WINDOW = 500;
 
 const { brokers, manager: managerOptions, safeDelivery = false } = JSON.parse(process.argv[2]);
 const warnings = [];
-const warn = line => warnings.push(String(line));
+const warn = line => warnings.length < 10 && warnings.push(String(line));
 const logger = { error: warn, info() {}, log() {}, warn };
 const addresses = brokers.map(({ host, port }) => `${host}:${port}`);
 const manager =
@@ -32,11 +32,14 @@ const createQueue = name => new core.ClusteredRedisQueue(name, { ...source, logg
 /** How many times each message has run, indexed by its number. */
 let runs = new Uint8Array();
 const counts = { firstAt: 0, lastAt: 0, repeated: 0, started: 0 };
+let echoQueue;
+let onEcho;
 
 const HANDLERS = {
     quick() {},
     /** Simulates a database outage. */
     hanging: () => new Promise(() => {}),
+    failing: () => Promise.reject(new Error('the database is down')),
     waiting: () => sleep(1000),
     /** Occasionally blocks the event loop long enough for the rest of a batch to be requeued. */
     uneven({ number }) {
@@ -73,12 +76,23 @@ const COMMANDS = {
             .start();
     },
 
+    /** Sends one message to a queue of our own, and resolves with how long it took, in ms. */
+    async echo() {
+        echoQueue ??= await createQueue('Echo')
+            .on('message', () => onEcho())
+            .start();
+        const sentAt = performance.now();
+
+        await Promise.all([new Promise(resolve => (onEcho = resolve)), echoQueue.send('Echo', {})]);
+        return performance.now() - sentAt;
+    },
+
     /** `started` excludes repeats. `firstAt` and `lastAt` are handler start times, in ms. */
     stats: () => ({
         ...counts,
         outbox: manager?.stats().outbox,
         peakMb: Math.round(process.resourceUsage().maxRSS / 1000),
-        warnings: warnings.slice(0, 10),
+        warnings,
     }),
 };
 

@@ -18,11 +18,18 @@ function locate(name, file = '') {
 }
 
 module.exports = {
+    directory,
     get core() {
         return require(locate('@imqueue/core'));
     },
     get rpc() {
         return require(locate('@imqueue/rpc'));
+    },
+    /** `undefined` if @imqueue/job isn't installed there. */
+    get job() {
+        const isInstalled = existsSync(join(directory, 'node_modules/@imqueue/job'));
+
+        return isInstalled ? require(locate('@imqueue/job')) : undefined;
     },
     get corePath() {
         return locate('@imqueue/core');

@@ -1,4 +1,4 @@
-# Runs the Redis tests against core 3.4.2 and against the latest @imqueue/core and @imqueue/rpc.
+# Runs the Redis tests against core 3.4.2 and against the latest @imqueue/core, rpc and job.
 # It also runs weekly, because an upstream release can break this package without any change here.
 name: Core 3
 
@@ -26,8 +26,8 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { core: 3.4.2, rpc: 3.7.2 }
-          - { core: latest, rpc: latest }
+          - { core: 3.4.2, rpc: 3.7.2, job: 3.1.1 }
+          - { core: latest, rpc: latest, job: latest }
     env:
       IMQ_CORE_DIR: /tmp/other-core
       # The weekly run also prints a table of the messages that core's own manager loses.
@@ -41,8 +41,8 @@ jobs:
       - uses: Swatinem/rust-cache@c19371144df3bb44fab255c43d04cbc2ab54d1c4 # v2.9.1
       - run: npm ci
       - run: npm run build
-      - run: npm install --prefix "$IMQ_CORE_DIR" @imqueue/core@${{ matrix.core }} @imqueue/rpc@${{ matrix.rpc }}
-      - run: npm ls --prefix "$IMQ_CORE_DIR" @imqueue/core @imqueue/rpc
+      - run: npm install --prefix "$IMQ_CORE_DIR" @imqueue/core@${{ matrix.core }} @imqueue/rpc@${{ matrix.rpc }} @imqueue/job@${{ matrix.job }}
+      - run: npm ls --prefix "$IMQ_CORE_DIR" @imqueue/core @imqueue/rpc @imqueue/job
       - run: npm run test:redis
         # A hang should fail this step, because a job timeout would cancel the job instead.
         timeout-minutes: 30

@@ -7,7 +7,7 @@ const { ALL, OUTAGES, around, findAllowedFailure } = require('./allowed-failures
 
 /** A reader, a writer and a lease connection per process. */
 const CONNECTIONS_PER_BROKER = 3;
-/** Keys that can outlive the traffic: lease and presence bookkeeping, crash counts and locks. */
+/** Keys that can outlive the traffic: lease and presence bookkeeping, failure counts and locks. */
 const PERMANENT_KEY =
     /:(lease-heartbeats|reader-presence|sweeper|watch:lock)$|:(lease-index|crashes):[^:]+$/;
 /** How soon a call must start if no fault affects it, regardless of other calls. */

@@ -107,6 +107,34 @@ it('works through a million messages without searching the whole queue', () => {
     });
 });
 
+it('sets aside 100,000 failing jobs without delaying other queues or using much memory', () => {
+    const count = 100_000;
+
+    return withBacklog(count, { manager: { atLeastOnce: true } }, async world => {
+        const { broker } = world;
+        const worker = await world.startWorker('failing');
+        const delayed = `${QUEUE_KEY}:delayed`;
+        const waits = [];
+
+        while ((await worker.call('stats')).repeated < 2 * count) {
+            waits.push(await worker.call('echo'));
+            await sleep(20);
+        }
+        await waitFor(async () => {
+            // Skip the last two backoffs by setting every due time to zero.
+            await broker.call('ZUNIONSTORE', delayed, 1, delayed, 'WEIGHTS', 0);
+            await sleep(2000);
+            return (await broker.call('LLEN', `${QUEUE_KEY}:dead-letters`)) === count;
+        }, 120_000);
+        const { peakMb, repeated, started } = await worker.call('stats');
+
+        expect([started, repeated]).toEqual([count, 4 * count]);
+        expect(Math.max(...waits)).toBeLessThan(500);
+        expect(peakMb).toBeLessThan(300);
+        expect(await broker.call('KEYS', '*:failures:*')).toEqual([]);
+    });
+});
+
 it('keeps reading in batches while 20,000 handlers are waiting', () => {
     const count = 20_000;
 

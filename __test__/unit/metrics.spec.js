@@ -32,6 +32,7 @@ const createStats = () => ({
         q: {
             deadLetters: 17,
             duplicates: 18,
+            failed: 30,
             handled: 19,
             handlerTime: { buckets: [{ count: 28, maxMs: 2.5 }], count: 29, sumMs: 20_000 },
             lostLeases: 21,
@@ -81,6 +82,7 @@ it('exports every statistic under its own name, with durations in seconds', asyn
         'outbox_redelivered_total 16',
         'queue_dead_letters_total{queue="q"} 17',
         'queue_duplicates_total{queue="q"} 18',
+        'queue_failed_total{queue="q"} 30',
         'queue_handled_total{queue="q"} 19',
         'queue_handler_duration_seconds_bucket{queue="q",le="+Inf"} 29',
         'queue_handler_duration_seconds_bucket{queue="q",le="0.0025"} 28',

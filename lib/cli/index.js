@@ -58,7 +58,7 @@ redisCommand('doctor', 'test the fleet the way a service uses it, and report wha
     .addOption(json);
 redisCommand('brokers', 'list the brokers').addOption(wait).addOption(json);
 redisCommand('queues', 'list the queues and their consumers').addOption(wait).addOption(json);
-redisCommand('dead-letters', 'list messages whose consumers kept crashing')
+redisCommand('dead-letters', 'list messages whose handlers kept failing')
     .argument('[queue]', 'show only this queue', queueName)
     .option('--limit <count>', 'maximum number of messages to show', integer(1, 10_000), 100)
     .addOption(wait)

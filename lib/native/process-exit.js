@@ -27,10 +27,10 @@
 //    while the transport sends its last messages and requeues the unfinished ones
 //    (`LeaseTable::abandon_handlers` in crates/transport/src/leases/shutdown.rs).
 //
-// A *requeued* message goes to the front of its queue and doesn't count as a crash. Step 5 leaves
-// the lease in Redis instead if there was an uncaught exception while the handler was running, or
-// if the exit code is an error (anything but 0, 130 or 143) and the queue wasn't stopped. Another
-// consumer then *retries* the message, which counts as one crash toward the dead-letter limit.
+// A *requeued* message goes to the front of its queue and doesn't count as a failure. Step 5
+// leaves the lease in Redis instead if there was an uncaught exception while the handler was
+// running, or if the exit code is an error (anything but 0, 130 or 143) and the queue wasn't
+// stopped. Another consumer then *retries* the message, which counts as a failure.
 //
 // None of this runs on SIGKILL or an unhandled signal. The consumer's heartbeats just stop, and
 // after five are missed, another consumer retries the messages, or requeues them if their queue had
@@ -142,7 +142,7 @@ function watchProcessExit(hooks) {
 }
 
 function onException() {
-    debug('uncaught exception: each unfinished leased message will count as a crash');
+    debug('uncaught exception: each unfinished leased message will count as a failure');
     exitHooks.forEach(hooks => hooks.onException());
 }
 

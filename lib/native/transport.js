@@ -49,7 +49,7 @@ const CLOSE_TIMEOUT_MS = 5000;
  * Mirrors the addon's `HandlerOutcome` enum, since numbers are cheaper to pass than strings. See
  * ../queue/reader.js for what the values mean.
  */
-const HANDLER_OUTCOMES = { finished: 0, finishedAfterDestroy: 1, undecodable: 2 };
+const HANDLER_OUTCOMES = { finished: 0, finishedAfterDestroy: 1, undecodable: 2, failed: 3 };
 
 /** Pub/sub messages aren't queued, so they have no source. */
 const NO_SOURCE = { emptyAt: Infinity, endpoint: '' };
@@ -205,7 +205,8 @@ class Transport {
      *
      * @param {number} sender - the sending queue's ID
      * @param {{ answers?: number, callTimeout?: number, delay: number, id: string, key: string,
-     *     packet: string }} message - for a reply, `answers` is the ID of the running request
+     *     packet: string }} message - `answers` is the ID of the running message that this one
+     *     replies to or reschedules
      * @param {(error: SendError) => void} [onError]
      * @returns {Promise<void> | undefined} a promise if the message can't be written immediately.
      *     It resolves when the first write starts, and rejects if the message fails before then and

@@ -48,6 +48,7 @@ const METRICS = [
             ]),
     },
     perQueue('handled', 'handled_total', 'Messages whose handlers have finished'),
+    perQueue('failed', 'failed_total', 'Handled messages whose handlers threw or rejected'),
     perQueue('skipped', 'skipped_total', 'Calls skipped by skipLateCalls'),
     perQueue('running', 'running_handlers', 'Handlers currently running'),
     perQueue(
@@ -59,7 +60,7 @@ const METRICS = [
     perQueue(
         'retries',
         'retries_total',
-        'Messages retried by this process after a crash or a timeout',
+        'Messages retried by this process after a failed handler, a timeout or a crash',
     ),
     perQueue('timeouts', 'timeouts_total', 'Handlers that exceeded handlerTimeout'),
     perQueue('lostLeases', 'lost_leases_total', 'Leases that were lost while their handlers ran'),

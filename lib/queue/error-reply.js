@@ -1,10 +1,32 @@
 'use strict';
 
-// When an rpc reply can't be sent, we send an error instead so that the caller doesn't wait
-// forever. crates/transport/src/packet.rs builds a similar reply for dead letters.
+// When rpc's reply can't be sent, or there isn't one, we send an error instead so that the caller
+// doesn't wait forever. crates/transport/src/packet.rs builds a similar reply for dead letters.
 
 const { errorText, oneLine } = require('../util/logger.js');
 const { withErrorCode } = require('../util/codes.js');
+const { isReplyQueue } = require('./packet.js');
+
+/** @typedef {{ from: string, method: string }} Request */
+
+/**
+ * Whether a message is an rpc request.
+ *
+ * @param {any} message
+ * @returns {message is Request}
+ */
+function isRequest(message) {
+    return (
+        typeof message?.method === 'string' &&
+        typeof message.from === 'string' &&
+        isReplyQueue(message.from)
+    );
+}
+
+/** Whether a queue belongs to an rpc service, which passes it all of the service's options. */
+function isServiceQueue(/** @type {import('../native/types.js').CoreQueue} */ imq) {
+    return 'multiProcess' in imq.options;
+}
 
 /**
  * Builds an error reply to replace a message that can't be encoded.
@@ -21,12 +43,35 @@ function errorReply(service, to, message, cause) {
     if (from !== to || typeof method !== 'string' || typeof message.to !== 'string') {
         return undefined;
     }
+    return buildReply(service, message.to, { from, method }, errorText(cause));
+}
+
+/**
+ * Builds an error reply for a request whose handlers finished without replying.
+ *
+ * @type {(service: string, id: string, request: Request) => ReturnType<typeof buildReply>}
+ */
+function missingReply(service, id, request) {
+    const cause =
+        'the service did not produce one. The method may have thrown null or undefined, or ' +
+        'added a BigInt or a circular reference to an argument';
+
+    return buildReply(service, id, request, cause);
+}
+
+/**
+ * @param {string} service
+ * @param {string} id - the request's packet ID
+ * @param {Request} request
+ * @param {string} cause
+ */
+function buildReply(service, id, { from, method }, cause) {
     const name = oneLine(method);
-    const text = `the reply from ${service}.${name}() cannot be sent: ${errorText(cause)}`;
+    const text = `the reply from ${service}.${name}() cannot be sent: ${cause}`;
 
     // Match the shape of rpc's own errors, but omit the arguments, since they may be the cause.
     return {
-        to: message.to,
+        to: id,
         data: null,
         error: withErrorCode(
             { message: text, stack: '', method: name, args: '' },
@@ -36,4 +81,4 @@ function errorReply(service, to, message, cause) {
     };
 }
 
-exports.errorReply = errorReply;
+module.exports = { errorReply, isRequest, isServiceQueue, missingReply };

@@ -152,12 +152,14 @@ class Queue {
         if (this.#builder.isCall(message)) {
             return this.#sendCall(id, to, message, delay, errorHandler);
         }
-        // If this is an rpc reply, the request keeps its lease until the reply is confirmed.
-        const request = this.#running.requestOf(message);
-        const outgoing = this.#builder.build(id, to, message, delay, request?.id);
+        // A running message keeps its lease until its reply or rescheduled copy is confirmed.
+        const answered =
+            this.#running.requestOf(message) ??
+            (to === this.#imq.name ? this.#running.rescheduledBy(message) : undefined);
+        const outgoing = this.#builder.build(id, to, message, delay, answered?.id);
 
-        if (request) {
-            request.isAnswered = true;
+        if (answered) {
+            answered.isAnswered = true;
         }
         const accepted = this.#submit(outgoing, errorHandler);
 
@@ -428,6 +430,7 @@ class Queue {
             pendingCalls: this.#pendingCalls,
             reportError: this.#reportError,
             running: this.#running,
+            send: (to, message) => this.send(to, message),
             skipLateCalls,
             counters: this.#isReplyQueue ? undefined : handlerStats.acquire(this.#imq.name),
         });

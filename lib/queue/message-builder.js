@@ -32,7 +32,8 @@ class MessageBuilder {
      * @param {string} to - the destination queue's name
      * @param {unknown} message
      * @param {number} [delay] - in ms
-     * @param {number} [answers] - for an rpc reply, the ID of the running request
+     * @param {number} [answers] - the ID of the running message that this one replies to or
+     *     reschedules
      * @throws {Error} if the delay is invalid, or if the message can't be encoded and isn't a reply
      */
     build(id, to, message, delay, answers) {

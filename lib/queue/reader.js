@@ -1,11 +1,14 @@
 'use strict';
 
 const { SHUTDOWN_ADVICE } = require('../native/process-exit.js');
+const { isRequest, isServiceQueue, missingReply } = require('./error-reply.js');
 const { LateCalls, timeInQueue } = require('./late-calls.js');
 const { decode } = require('./packet.js');
 const { isPromise, now } = require('../util/time.js');
 
 /** @import { Receiver, CoreQueue, ReportError } from '../native/types.js' */
+/** @import { HandlerOutcome } from '../native/transport.js' */
+/** @import { RunningMessage } from './running-messages.js' */
 
 /**
  * @typedef {object} ReaderContext - what a reader needs from its queue
@@ -19,6 +22,7 @@ const { isPromise, now } = require('../util/time.js');
  * @property {import('./pending-calls.js').PendingCalls} pendingCalls
  * @property {ReportError} reportError
  * @property {import('./running-messages.js').RunningMessages} running
+ * @property {(to: string, message: unknown) => Promise<unknown>} send
  * @property {boolean} skipLateCalls
  * @property {import('../transport/handler-stats.js').HandlerCounters} [counters] - for `stats()`.
  *     Reply queues don't have any
@@ -31,8 +35,10 @@ const { isPromise, now } = require('../util/time.js');
  * The reader reports each message's outcome to the transport, which uses it to settle the lease
  * (`LeaseTable::on_handler_finished` in crates/transport/src/leases/handlers.rs):
  *
- * - `finished`: the handlers returned or threw, or the call was skipped. The message is
- *   acknowledged as soon as a broker confirms the reply, if there is one.
+ * - `finished`: there's no reason to run the message again. It's acknowledged as soon as a broker
+ *   confirms the reply, if there is one.
+ * - `failed`: with `atLeastOnce`, a job's handler threw or rejected. The job is retried. A call
+ *   gets an error reply instead, and counts as `finished`.
  * - `finishedAfterDestroy`: the handlers finished after `destroy()` without replying. The message
  *   is requeued, or retried if there was an uncaught exception in the meantime.
  * - `undecodable`: no handler was called, and the message becomes a dead letter.
@@ -75,7 +81,7 @@ class Reader {
      * @type {Receiver['receive']}
      */
     receive(packet, source, id) {
-        const { isDestroyed, running, counters } = this.#context;
+        const { isAtLeastOnce, running, counters } = this.#context;
         const envelope = this.#decode(packet, source.endpoint, this.hasLeases);
 
         if (!envelope) {
@@ -93,47 +99,93 @@ class Reader {
             this.#reportOutcome(id, 'finished');
             return;
         }
-        // The transport renews the lease, so it has to stay open until the handlers finish, even if
-        // the queue is destroyed first.
-        const releaseTransport = this.hasLeases ? this.#transport.hold('lease') : undefined;
-        // With leases, the transport needs to match this message to its reply, both to acknowledge
-        // it and to recognize a redelivered copy.
-        const packetId = this.hasLeases ? envelope.id : undefined;
-        const message = { id, isAnswered: false, isReleased: false, releaseTransport, packetId };
+        /** @type {RunningMessage} */
+        const message = {
+            body: isAtLeastOnce ? envelope.message : undefined,
+            hasFailed: false,
+            id,
+            isAnswered: false,
+            isReleased: false,
+            // With leases, the transport needs to match this message to its reply, both to
+            // acknowledge it and to recognize a redelivered copy.
+            packetId: this.hasLeases ? envelope.id : undefined,
+            // The transport renews the lease, so it has to stay open until the handlers finish,
+            // even if the queue is destroyed first.
+            releaseTransport: this.hasLeases ? this.#transport.hold('lease') : undefined,
+        };
+        const onFailed = (/** @type {unknown} */ error) => {
+            message.hasFailed = true;
+            this.#onHandlerFailed(error);
+        };
 
         running.add(message);
-        const pendingHandlers = this.#callListeners(envelope);
+        const pendingHandlers = this.#callListeners(envelope, onFailed);
         const finish = () => {
-            // Core 3.5.2 and newer rejects replies after `destroy()` before they reach us.
-            // Acknowledging the message could lose the call, so it has to run again.
-            const mayHaveLostReply =
-                this.hasLeases && pendingHandlers && isDestroyed() && !message.isAnswered;
-
-            if (mayHaveLostReply) {
-                const { imq, logger } = this.#context;
-                const line =
-                    `a handler for ${imq.name} finished after destroy(), so its message will ` +
-                    `run again. ${SHUTDOWN_ADVICE}`;
-
-                logger.report('warn', 'finishedAfterDestroy', line, imq.name, 1);
-            }
+            this.#reportOutcome(id, this.#settle(message, Boolean(pendingHandlers)));
             if (counters) {
+                counters.failed += Number(message.hasFailed);
                 counters.handled += 1;
                 counters.handlerTime.observe(now() - startedAt);
             }
-            this.#reportOutcome(id, mayHaveLostReply ? 'finishedAfterDestroy' : 'finished');
             running.finish(message);
         };
 
         if (pendingHandlers) {
             this.#transport.onTimeout(id, () => running.timeOut(message));
             pendingHandlers.then(finish, error => {
-                this.#onHandlerFailed(error);
+                onFailed(error);
                 finish();
             });
         } else {
             finish();
         }
+    }
+
+    /**
+     * Decides what happens to a message whose handlers have finished. If that leaves a caller
+     * without a reply, sends it an error.
+     *
+     * @type {(message: RunningMessage, isAsync: boolean) => HandlerOutcome}
+     */
+    #settle(message, isAsync) {
+        const { imq, isAtLeastOnce, isDestroyed, logger } = this.#context;
+
+        if (!this.hasLeases || message.isAnswered) {
+            return 'finished';
+        }
+        // Core 3.5.2 and newer rejects replies after `destroy()` before they reach us.
+        // Acknowledging the message could lose the call, so it has to run again.
+        if (isAsync && isDestroyed()) {
+            const line =
+                `a handler for ${imq.name} finished after destroy(), so its message will ` +
+                `run again. ${SHUTDOWN_ADVICE}`;
+
+            logger.report('warn', 'finishedAfterDestroy', line, imq.name, 1);
+            return 'finishedAfterDestroy';
+        }
+        if (!isAtLeastOnce) {
+            return 'finished';
+        }
+        if (!isRequest(message.body)) {
+            return message.hasFailed ? 'failed' : 'finished';
+        }
+        // rpc 3 hides its own failures, so a missing reply is the only sign of one. Other listeners
+        // may still reply later. A call that timed out is being retried, so that run will reply.
+        if (!message.isReleased && (message.hasFailed || (isAsync && isServiceQueue(imq)))) {
+            this.#failCall(message, message.body);
+        }
+        return 'finished';
+    }
+
+    /** @type {(message: RunningMessage, request: import('./error-reply.js').Request) => void} */
+    #failCall(message, request) {
+        const { imq, logger, send } = this.#context;
+        const reply = missingReply(imq.name, String(message.packetId), request);
+        const { message: line, method } = reply.error;
+
+        message.hasFailed = true;
+        logger.report('error', 'unsendableReply', line, `${imq.name}.${method}`, 1);
+        send(request.from, reply).catch(this.#onHandlerFailed);
     }
 
     /**
@@ -152,7 +204,7 @@ class Reader {
 
         if (envelope && (!needsClaim || this.#transport.native.claimReply(request))) {
             this.#context.pendingCalls.finish(request, reply?.error ? 'error' : 'answered');
-            this.#callListeners(envelope)?.catch(error => this.#onHandlerFailed(error));
+            this.#callListeners(envelope, this.#onHandlerFailed)?.catch(this.#onHandlerFailed);
         }
     }
 
@@ -178,7 +230,7 @@ class Reader {
         return true;
     }
 
-    /** @type {(id: number, outcome: import('../native/transport.js').HandlerOutcome) => void} */
+    /** @type {(id: number, outcome: HandlerOutcome) => void} */
     #reportOutcome(id, outcome) {
         this.#transport.handlerFinished(
             id,
@@ -210,10 +262,11 @@ class Reader {
      * Calls the handlers directly, since `emit` would discard their promises.
      *
      * @param {import('./packet.js').Envelope} envelope
+     * @param {(error: unknown) => void} onFailed - gets every error that the result doesn't carry
      * @returns {Promise<unknown> | undefined} a promise that settles when they've all finished, or
      *     `undefined` if none of them returned one
      */
-    #callListeners({ from, id, message }) {
+    #callListeners({ from, id, message }, onFailed) {
         const { imq } = this.#context;
         const promises = [];
 
@@ -225,22 +278,19 @@ class Reader {
                     promises.push(Promise.resolve(result));
                 }
             } catch (error) {
-                this.#onHandlerFailed(error);
+                onFailed(error);
             }
         }
         return promises.length > 1
-            ? Promise.all(
-                  promises.map(promise => promise.catch(error => this.#onHandlerFailed(error))),
-              )
+            ? Promise.all(promises.map(promise => promise.catch(onFailed)))
             : promises[0];
     }
 
-    #onHandlerFailed(/** @type {unknown} */ error) {
+    #onHandlerFailed = (/** @type {unknown} */ error) =>
         this.#context.reportError(error, 'OnMessage', {
             code: 'handlerFailed',
             message: 'a message handler failed',
         });
-    }
 }
 
 exports.Reader = Reader;

@@ -11,7 +11,9 @@ const MAX_TIMED_OUT = 10_000;
  * @property {number} id - the transport's ID for the message and its lease
  * @property {unknown} packetId - the ID in the packet, which an rpc reply echoes in its `to` field.
  *     `undefined` if the transport doesn't need to track the reply
- * @property {boolean} isAnswered - whether a handler has sent a reply
+ * @property {unknown} body - what the handlers received. Only set with `atLeastOnce`
+ * @property {boolean} hasFailed - whether a handler threw or rejected, or rpc failed to reply
+ * @property {boolean} isAnswered - whether a handler has sent a reply or rescheduled the message
  * @property {boolean} isReleased - whether the handlers have finished or timed out
  * @property {(() => unknown) | undefined} releaseTransport - releases the hold that keeps the
  *     transport open for the lease, if there is one
@@ -24,6 +26,8 @@ const MAX_TIMED_OUT = 10_000;
  * This doesn't affect leases, which belong to the transport (crates/transport/src/leases/).
  */
 class RunningMessages {
+    /** @type {Map<unknown, RunningMessage>} */
+    #byBody = new Map();
     /**
      * If a packet runs twice in this process, the newer run wins.
      *
@@ -46,6 +50,10 @@ class RunningMessages {
         if (message.packetId !== undefined) {
             this.#byPacketId.set(message.packetId, message);
         }
+        // Only an object has an identity, so that's all we can recognize in `send()`.
+        if (typeof message.body === 'object' && message.body !== null) {
+            this.#byBody.set(message.body, message);
+        }
         this.count += 1;
     }
 
@@ -61,6 +69,16 @@ class RunningMessages {
     /** Returns the running message that an outgoing one replies to, if any. */
     requestOf(/** @type {any} */ reply) {
         return reply?.to === undefined ? undefined : this.#byPacketId.get(reply.to);
+    }
+
+    /**
+     * Returns the running job that a message to its own queue *reschedules*, if any. That's when a
+     * handler sends the very object it received, which is how `@imqueue/job` retries.
+     */
+    rescheduledBy(/** @type {unknown} */ body) {
+        const job = this.#byBody.get(body);
+
+        return job?.isAnswered ? undefined : job;
     }
 
     /**
@@ -95,6 +113,7 @@ class RunningMessages {
 
     #forget(/** @type {RunningMessage} */ message) {
         this.#timedOut.delete(message);
+        this.#byBody.delete(message.body);
         if (this.#byPacketId.get(message.packetId) === message) {
             this.#byPacketId.delete(message.packetId);
         }

@@ -11,7 +11,13 @@ const { Histogram } = require('../util/histogram.js');
 const MAX_KEPT_QUEUES = 1000;
 
 function createCounters() {
-    return { handled: 0, handlerTime: new Histogram(), skipped: 0, waitTime: new Histogram() };
+    return {
+        failed: 0,
+        handled: 0,
+        handlerTime: new Histogram(),
+        skipped: 0,
+        waitTime: new Histogram(),
+    };
 }
 
 /** The counters in `stats().queues` that readers maintain in JavaScript, by queue name. */
@@ -44,10 +50,11 @@ class HandlerStats {
     }
 
     snapshot(/** @type {string} */ name) {
-        const { handled, handlerTime, skipped, waitTime } =
+        const { failed, handled, handlerTime, skipped, waitTime } =
             this.#queues.get(name)?.counters ?? createCounters();
 
         return {
+            failed,
             handled,
             handlerTime: handlerTime.snapshot(),
             skipped,

@@ -35,12 +35,14 @@ use crate::listener::Listener;
 #[napi]
 #[derive(Debug)]
 pub enum HandlerOutcome {
-    /// They returned or threw.
+    /// There's no reason to run them again.
     Finished,
     /// They finished after `destroy()`, without replying.
     FinishedAfterDestroy,
     /// The packet couldn't be decoded.
     Undecodable,
+    /// One of them threw or rejected, and the message should be retried.
+    Failed,
 }
 
 /// Sends and receives messages until it's closed. Methods that take a `request` ID report their
@@ -207,6 +209,7 @@ impl Transport {
             HandlerOutcome::Finished => transport::HandlerOutcome::Finished,
             HandlerOutcome::FinishedAfterDestroy => transport::HandlerOutcome::FinishedAfterDestroy,
             HandlerOutcome::Undecodable => transport::HandlerOutcome::Undecodable,
+            HandlerOutcome::Failed => transport::HandlerOutcome::Failed,
         };
         let message = message as u64;
         self.command(Command::HandlerFinished {

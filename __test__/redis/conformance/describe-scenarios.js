@@ -28,6 +28,7 @@ const UNDER_CORE_ACL = new RegExp(
         '^replacing workers',
         "^limits: (a handler's microtasks|reading large)",
         '^events: ',
+        '^failing handlers: a job is retried',
         '^jobs: all 100 scheduled',
         '^concurrency',
         '^calls: a restart',

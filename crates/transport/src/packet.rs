@@ -62,6 +62,11 @@ pub(crate) fn has_uuid(packet: &[u8]) -> bool {
         && id(&start).is_some()
 }
 
+/// Whether a packet is an rpc request. This reads up to `max_bytes` of its JSON.
+pub(crate) fn is_request(packet: &[u8], max_bytes: usize) -> bool {
+    decode_request(packet, max_bytes).is_some_and(|request| is_reply_queue(&request.message.from))
+}
+
 /// Returns the part of a packet that's the same in every copy.
 pub(crate) fn without_marker(packet: &[u8]) -> &[u8] {
     if packet.starts_with(GZIP_START) {
@@ -107,8 +112,7 @@ impl ErrorReply {
             return None;
         }
         let text = format!(
-            "The request became a dead letter in {} after its handler crashed or timed out five \
-             times",
+            "The request became a dead letter in {} after five failed attempts",
             dead_letter_key(queue)
         );
         // Match the shape of rpc's own errors, but omit the arguments, whose size may be the

@@ -2,21 +2,7 @@
 
 // Messages that crash their consumer or can't be handled at all.
 
-const { SAFE, crashCounts, scenario } = require('./lease-helpers.js');
-
-/** Wraps a `world.expect()` condition to skip retry backoffs, which can take up to 80 s. */
-const withoutBackoff =
-    (world, condition, queue = 'Work') =>
-    async () => {
-        const makeDue = `for _, packet in ipairs(redis.call('ZRANGE', KEYS[1], 0, -1)) do redis.call('ZADD', KEYS[1], 1, packet) end`;
-
-        await Promise.all(
-            world.fleet.brokers.map(broker =>
-                broker.call('EVAL', makeDue, 1, `imq:${queue}:delayed`),
-            ),
-        );
-        return condition();
-    };
+const { SAFE, failureCounts, scenario, withoutBackoff } = require('./lease-helpers.js');
 
 const CRASHES = {
     'process.exit(1)': 'process.exit(1);',
@@ -62,7 +48,7 @@ for (const [crash, source] of Object.entries(CRASHES)) {
                     await broker.call('LRANGE', 'imq:Work:dead-letters', 0, -1),
                     [packet],
                 );
-                world.checkEqual('its crash count is deleted', await crashCounts(world), []);
+                world.checkEqual('its failure count is deleted', await failureCounts(world), []);
             },
             { brokers: 1 },
         );

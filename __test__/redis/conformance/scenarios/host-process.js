@@ -10,7 +10,7 @@ const { once } = require('node:events');
 const { gzipSync } = require('node:zlib');
 
 const imqueue = require('../../../../harness/imqueue.js');
-const { SAFE, crashCounts, leases, scenario, times } = require('./lease-helpers.js');
+const { SAFE, failureCounts, leases, scenario, times } = require('./lease-helpers.js');
 
 const MB = 1_000_000;
 
@@ -269,7 +269,7 @@ exports['signals: SIGTERM flushes messages sent after destroy()'] = {
 };
 
 exports[
-    'signals: a second signal, sent later, cuts the shutdown short without counting as a crash'
+    'signals: a second signal, sent later, cuts the shutdown short without counting as a failure'
 ] = scenario(
     async (world, broker) => {
         await world.push(broker, 1);
@@ -285,7 +285,7 @@ exports[
             143,
         );
         world.checkEqual('the job is requeued', await broker.call('LLEN', 'imq:Work'), 1);
-        world.checkEqual('no crash is counted', await crashCounts(world), []);
+        world.checkEqual('no crash is counted', await failureCounts(world), []);
         await world.queue(SAFE);
     },
     { brokers: 1, env: { IMQ_SHUTDOWN_TIMEOUT: '60000' } },

@@ -1,18 +1,18 @@
 'use strict';
 
-// Jobs and scheduled jobs with `atLeastOnce`, on brokers that restart or fill up.
+// Jobs and scheduled jobs with `atLeastOnce`, on brokers that restart, stall or fill up.
 
+const { spawn } = require('node:child_process');
 const { once } = require('node:events');
 
+const { directory } = require('../../../../harness/imqueue.js');
 const { sleep } = require('../../../../harness/wait.js');
-const { scenario, times } = require('./lease-helpers.js');
+const { leases, onAll, scenario, times } = require('./lease-helpers.js');
 
 const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };
 const PERSISTENT = { ...AT_LEAST_ONCE, args: ['--appendonly', 'yes'] };
 const HOUR_MS = 3_600_000;
 
-const onAll = (world, ...command) =>
-    Promise.all(world.fleet.brokers.map(broker => broker.call(...command)));
 const setMaxMemory = (world, bytes) => onAll(world, 'CONFIG', 'SET', 'maxmemory', bytes);
 const scheduled = async (world, queue = 'Work') =>
     (await onAll(world, 'ZRANGE', `imq:${queue}:delayed`, 0, -1)).flat();
@@ -194,6 +194,125 @@ exports['jobs: clear() also drops jobs that are waiting for a full broker'] = sc
             .forEach(packet => world.receive(JSON.parse(packet).message));
     },
     AT_LEAST_ONCE,
+);
+
+/** Starts job-process.js, and collects its runs and errors. */
+async function startJobProcess(world, ...args) {
+    const brokers = world.fleet.brokers.map(({ host, port }) => `${host}:${port}`);
+    const preload = require.resolve('../../../../lib/register/index.js');
+    // Without a main script, the preload looks for core in the working directory.
+    const source = `require(${JSON.stringify(require.resolve('../job-process.js'))})`;
+    const child = spawn(process.execPath, ['--require', preload, '--eval', source, ...args], {
+        cwd: directory,
+        env: { ...process.env, IMQ_AT_LEAST_ONCE: '1', REDIS_CLUSTER: brokers.join() },
+        stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+    });
+    const result = { child, errors: [], runs: 0 };
+
+    world.defer(() => child.kill('SIGKILL'));
+    child.on('message', ({ error, isDone, job }) => {
+        result.errors.push(...(error ? [error] : []));
+        result.runs += Number(Boolean(job));
+        return isDone && world.receive(job);
+    });
+    await once(child, 'message');
+    return result;
+}
+
+/** Pushes `count` jobs, and waits until the brokers have them. */
+async function pushJobs(world, count, padding) {
+    const { child } = await startJobProcess(world, 'publisher');
+    const stored = async () => (await onAll(world, 'LLEN', 'imq-job:Work')).reduce((a, b) => a + b);
+
+    times(count, () => child.send({ ...world.message(), padding }));
+    await world.expectEqual('the jobs are stored', stored, count);
+    child.kill('SIGKILL');
+}
+
+exports['@imqueue/job: jobs that are pushed while all brokers are full wait for room'] = scenario(
+    async world => {
+        const publisher = await startJobProcess(world, 'publisher');
+
+        await startJobProcess(world, 'worker');
+        await setMaxMemory(world, 1);
+        times(100, () => publisher.child.send(world.message()));
+        await sleep(5000);
+        await setMaxMemory(world, 0);
+        await world.expectEqual('every job finishes', () => world.lost, 0);
+        world.checkEqual('no error is logged', publisher.errors, []);
+    },
+);
+
+exports['@imqueue/job: a waiting job reaches its error handler if the publisher shuts down'] =
+    scenario(async world => {
+        const { child, errors } = await startJobProcess(world, 'publisher');
+
+        await setMaxMemory(world, 1);
+        child.send({});
+        await world.expectMatch(
+            'the job is refused',
+            () => onAll(world, 'INFO', 'errorstats'),
+            'OOM',
+        );
+        child.kill('SIGTERM');
+        await once(child, 'close');
+        const isFromHandler = line => !line.includes('[sendFailed]');
+
+        world.checkEqual('the handler is called once', errors.filter(isFromHandler).length, 1);
+        world.receive(world.message());
+    });
+
+for (const [name, count, padding, delay] of [
+    ['an immediate retry', 100, '', 0],
+    ['a later retry', 100, '', 500],
+    ['a retry of several MB', 4, 'x'.repeat(3_000_000), 500],
+]) {
+    exports[`@imqueue/job: ${name} runs while all brokers are full`] = scenario(async world => {
+        await pushJobs(world, count, padding);
+        await setMaxMemory(world, 1);
+        const worker = await startJobProcess(world, 'worker', delay);
+
+        await world.expectEqual('every job finishes', () => world.lost, 0);
+        world.checkEqual('each runs twice', worker.runs, 2 * count);
+        world.checkEqual('no error is logged', worker.errors, []);
+    });
+}
+
+exports["@imqueue/job: a retry isn't lost if its worker dies while all brokers are full"] =
+    scenario(async world => {
+        await pushJobs(world, 100);
+        await setMaxMemory(world, 1);
+        const worker = await startJobProcess(world, 'worker', 5000);
+
+        await world.expectEqual('every job asks for a retry', () => worker.runs, 100);
+        await world.expectEqual('their leases end', () => leases(world), []);
+        worker.child.kill('SIGKILL');
+        await startJobProcess(world, 'worker');
+        await world.expectEqual('every job finishes', () => world.lost, 0, 15_000);
+    });
+
+exports["jobs: a 2 s stall doesn't repeat any of 3,000 waiting jobs"] = scenario(
+    async (world, broker) => {
+        const sender = await world.queue({ name: 'Sender' });
+        const worker = `await queue.on('message', async job => {
+                await new Promise(resolve => setTimeout(resolve, 50));
+                process.send(job);
+            }).start();`;
+        const manager = { atLeastOnce: true, concurrency: 10 };
+
+        await Promise.all(times(3000, () => world.send(sender)));
+        await world.manager.flush();
+        times(3, () => world.process(worker, { manager, name: 'Work' })).forEach(child =>
+            child.on('message', world.receive),
+        );
+        await world.expectBelow('the workers start', () => world.lost, 2900);
+        broker.freeze();
+        await sleep(2000);
+        broker.resume();
+        await world.expectEqual('every job finishes', () => world.lost, 0, 30_000);
+        world.checkEqual('nothing is redelivered', world.manager.stats().outbox.redelivered, 0);
+    },
+    { ...AT_LEAST_ONCE, brokers: 3 },
 );
 
 const REJECTIONS = {

@@ -15,13 +15,36 @@ const CORE_ACL =
 const block = ms => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 const scenario = (run, more) => ({ control: false, run, ...more });
 const times = (count, action) => Array.from({ length: count }, action);
-const keys = async (world, pattern) =>
-    (await Promise.all(world.fleet.brokers.map(broker => broker.call('KEYS', pattern)))).flat();
+const onAll = (world, ...command) =>
+    Promise.all(world.fleet.brokers.map(broker => broker.call(...command)));
+const keys = async (world, pattern) => (await onAll(world, 'KEYS', pattern)).flat();
 
 /** All keys except the presence keys and the sweeper's lock, which expire within seconds. */
 const lastingKeys = async world =>
     (await keys(world, '*')).filter(key => !/:(reader-presence|sweeper)$/.test(key));
 const leases = world => keys(world, '*:worker:*');
-const crashCounts = world => keys(world, '*:crashes:*');
+const failureCounts = world => keys(world, '*:failures:*');
 
-module.exports = { CORE_ACL, SAFE, block, crashCounts, keys, lastingKeys, leases, scenario, times };
+/** Wraps a `world.expect()` condition to skip retry backoffs, which can take up to 80 s. */
+const withoutBackoff =
+    (world, condition, queue = 'Work') =>
+    async () => {
+        const makeDue = `for _, packet in ipairs(redis.call('ZRANGE', KEYS[1], 0, -1)) do redis.call('ZADD', KEYS[1], 1, packet) end`;
+
+        await onAll(world, 'EVAL', makeDue, 1, `imq:${queue}:delayed`);
+        return condition();
+    };
+
+module.exports = {
+    CORE_ACL,
+    SAFE,
+    block,
+    failureCounts,
+    keys,
+    lastingKeys,
+    leases,
+    onAll,
+    scenario,
+    times,
+    withoutBackoff,
+};

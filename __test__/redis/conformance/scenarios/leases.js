@@ -9,7 +9,7 @@ const { Redis } = require('ioredis');
 const {
     CORE_ACL,
     SAFE,
-    crashCounts,
+    failureCounts,
     lastingKeys,
     leases,
     scenario,
@@ -62,8 +62,8 @@ for (const [how, { name, send, prepare }] of Object.entries({
             }
             await world.destroy(queue);
             await world.expectEqual(
-                'no keys are left except crash counts, which expire',
-                async () => (await lastingKeys(world)).filter(key => !key.includes(':crashes:')),
+                'no keys are left except failure counts, which expire',
+                async () => (await lastingKeys(world)).filter(key => !key.includes(':failures:')),
                 [],
             );
         },
@@ -239,7 +239,7 @@ for (const [exit, source] of Object.entries(CLEAN_EXITS)) {
                 String(await broker.call('LRANGE', 'imq:Work', 0, -1)),
                 packets,
             );
-            world.checkEqual('no lease or crash count is left', await lastingKeys(world), [
+            world.checkEqual('no lease or failure count is left', await lastingKeys(world), [
                 'imq:Work',
             ]);
             await world.queue(SAFE);
@@ -248,7 +248,7 @@ for (const [exit, source] of Object.entries(CLEAN_EXITS)) {
     );
 }
 
-exports["leases: killing a worker after stop() doesn't count as a crash"] = scenario(
+exports["leases: killing a worker after stop() doesn't count as a failure"] = scenario(
     async (world, broker) => {
         await world.push(broker, 1);
         const child = world.process(
@@ -260,7 +260,7 @@ exports["leases: killing a worker after stop() doesn't count as a crash"] = scen
         await once(child, 'exit');
         await world.queue(SAFE);
         await world.expect('the message is recovered', () => world.lost === 0);
-        world.checkEqual('no crash is counted', await crashCounts(world), []);
+        world.checkEqual('no crash is counted', await failureCounts(world), []);
     },
     { brokers: 1 },
 );

@@ -81,7 +81,8 @@ pub struct Outgoing {
     /// Identifies the message in notifications. Must be higher than every earlier sequence number
     /// and request ID.
     pub seq: u64,
-    /// If this is a reply, the ID of the message whose handler sent it.
+    /// The ID of the running message that this one replies to or reschedules, if any. That message
+    /// keeps its lease until this one is confirmed.
     pub answers: Option<u64>,
     /// Whether to report the outcome with [`Notification::Confirmed`] or [`Notification::Failed`].
     pub is_tracked: bool,

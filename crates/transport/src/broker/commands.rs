@@ -4,12 +4,13 @@ use std::rc::Rc;
 
 use imqueue_heartbeat::drain::{DRAINED_KEY, LEAVING_KEY};
 use imqueue_redis::keys::{delayed_key, removal_key, scratch_key};
+use redis::Cmd;
 
 use super::{Broker, Purpose};
 use crate::broker::delay;
-use crate::client::connection::command;
+use crate::client::connection::{command, even_if_full};
 use crate::client::resp::Reply;
-use crate::routing::{self, DrainState, Message, MoveStep, PollResult};
+use crate::routing::{self, Delay, DrainState, Message, MoveStep, PollResult};
 use crate::scripts::{FIND_STRANDED, FORCE_REPLIES, POSITIONS, REMOVE_STRANDED};
 use crate::system::unix_millis;
 
@@ -17,20 +18,10 @@ impl Broker {
     /// Writes a batch with a single LPUSH. A delayed message is never batched, and uses ZADD.
     pub(crate) fn write(&self, messages: &[Rc<Message>]) {
         let first = &messages[0];
-        let Some(delay) = &first.delay else {
-            return self.push(messages);
-        };
-        // The SET is only for stock services, which wait for that key to expire. Our readers don't
-        // need it.
-        let time_left = delay.score.saturating_sub(unix_millis()).max(1);
-        let commands = [
-            command(
-                "ZADD",
-                (delayed_key(&first.key), delay.score, &first.packet[..]),
-            ),
-            command("SET", (&delay.timer_key, "", "PX", time_left, "NX")),
-        ];
-        self.request(&commands, Purpose::Write);
+        match &first.delay {
+            Some(delay) => self.request(&schedule(first, delay), Purpose::Write),
+            None => self.push(messages),
+        }
     }
 
     fn push(&self, messages: &[Rc<Message>]) {
@@ -51,13 +42,17 @@ impl Broker {
         self.request(&[script.eval((queue, key), newest_first)], Purpose::Move);
     }
 
-    /// Writes replies even if Redis is out of memory, up to the limit in `force_replies.lua`.
-    pub(crate) fn force(&self, replies: &[Rc<Message>]) {
-        let packets = Vec::from_iter(replies.iter().map(|reply| &reply.packet[..]));
-        self.request(
-            &[FORCE_REPLIES.eval((&*replies[0].key, scratch_key(&replies[0].key)), packets)],
-            Purpose::Write,
-        );
+    /// Writes a batch even if Redis is out of memory. `force_replies.lua` has a limit for replies.
+    pub(crate) fn force(&self, messages: &[Rc<Message>]) {
+        let first = &messages[0];
+        let queue = &*first.key;
+        let packets = Vec::from_iter(messages.iter().map(|message| &message.packet[..]));
+        let commands = match &first.delay {
+            Some(delay) => Vec::from(schedule(first, delay).map(|step| even_if_full(queue, &step))),
+            None if first.is_job => vec![even_if_full(queue, &command("LPUSH", (queue, packets)))],
+            None => vec![FORCE_REPLIES.eval((queue, scratch_key(queue)), packets)],
+        };
+        self.request(&commands, Purpose::Write);
     }
 
     /// Asks which of these delayed messages are on the broker.
@@ -99,6 +94,17 @@ impl Broker {
         let delayed_lookups = first_score.map(|_| delayed.len());
         self.request(&commands, Purpose::Poll { delayed_lookups });
     }
+}
+
+/// Adds a delayed message to its sorted set. The SET is only for stock services, which wait for
+/// that key to expire.
+fn schedule(message: &Message, delay: &Delay) -> [Cmd; 2] {
+    let time_left = delay.score.saturating_sub(unix_millis()).max(1);
+    let packet = &message.packet[..];
+    [
+        command("ZADD", (delayed_key(&message.key), delay.score, packet)),
+        command("SET", (&delay.timer_key, "", "PX", time_left, "NX")),
+    ]
 }
 
 pub(crate) fn drain_state(replies: &[Reply]) -> DrainState {

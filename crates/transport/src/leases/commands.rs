@@ -49,7 +49,7 @@ impl Step {
         let only = match &self.task {
             Task::Complete {
                 verdict,
-                crash_count_ttl,
+                failure_count_ttl,
                 ..
             } => match verdict {
                 // This is the hot path, and plain commands cost Redis less than a script.
@@ -66,7 +66,7 @@ impl Step {
                         (
                             max_bytes,
                             unix_ms,
-                            crash_count_ttl.as_millis() as u64,
+                            failure_count_ttl.as_millis() as u64,
                             fractions,
                         ),
                     )
@@ -135,7 +135,7 @@ impl Step {
             _ if !self.keys().is_empty() => {
                 let outcomes = items.iter().map(|reply| match reply {
                     Reply::Integer(0) => KeyOutcome::Missing,
-                    Reply::Integer(2) => KeyOutcome::TooManyCrashes,
+                    Reply::Integer(2) => KeyOutcome::TooManyFailures,
                     _ => KeyOutcome::Done,
                 });
                 StepOutcome::Keys(outcomes.collect())
@@ -168,7 +168,7 @@ impl Step {
     /// Builds the step from plain commands, or returns nothing if it needs a script.
     ///
     /// Acknowledgments always use these, while other steps only fall back to them if Redis forbids
-    /// scripts. Messages are then still requeued, but crashes aren't counted and leases aren't
+    /// scripts. Messages are then still requeued, but failures aren't counted and leases aren't
     /// renewed. `Unlist` also can't check that the index is empty, so if a lease is left behind,
     /// the sweep relists its consumer once it expires.
     pub(crate) fn commands_without_scripts(&self) -> Vec<Cmd> {
@@ -191,7 +191,9 @@ impl Step {
                     Verdict::Acknowledge => {
                         Vec::from_iter(leases.iter().map(|lease| command("DEL", lease)))
                     }
-                    Verdict::Requeue | Verdict::Retry => move_to(queue, FRONT),
+                    Verdict::Requeue => move_to(queue, FRONT),
+                    // There's no backoff, so messages that keep failing would starve the others.
+                    Verdict::Retry => move_to(queue, BACK),
                     Verdict::DeadLetter => move_to(&dead_letter_key(queue), BACK),
                 };
                 if *is_indexed {

@@ -19,7 +19,7 @@ if not packet then
   return { 0 }
 end
 
-redis.call('DEL', queue .. ':crashes:' .. redis.sha1hex(packet))
+redis.call('DEL', queue .. ':failures:' .. redis.sha1hex(packet))
 if reply_queue then
   redis.call('LPUSH', reply_queue, ARGV[1])
 end

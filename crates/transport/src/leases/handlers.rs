@@ -4,13 +4,16 @@
 //! of its replies. If the process dies before then, the message runs again. There are a few
 //! exceptions:
 //!
-//! - If the router gives up on a reply, the message is retried.
+//! - If the handler fails or the router gives up on a reply, the message is retried.
 //! - If a handler finishes after `destroy()` without replying, the message is requeued, since core
 //!   may have rejected the reply. It's retried instead if there was an uncaught exception.
 //! - With `atLeastOnce`, a reply that's stored on a different broker than its request holds the
 //!   lease until the client takes it, a minute passes or the process exits.
 //! - If every broker is too full to accept the reply, the message is acknowledged early to make
 //!   room (`worker/actions.rs`). If the process dies before the reply is written, the call is lost.
+//!
+//! A handler can also *reschedule* its job by sending it to the same queue again, as `@imqueue/job`
+//! does. The new copy counts as the job's reply, so the job is always stored in Redis.
 
 use super::lease::{HandlerOutcome, Lease, LeaseState, Verdict};
 use super::{Endpoint, LeaseId, LeaseTable, Time};
@@ -56,6 +59,7 @@ impl LeaseTable {
                 "the handler finished after destroy(), without a reply",
                 now,
             ),
+            HandlerOutcome::Failed => self.complete(id, Verdict::Retry, "the handler failed", now),
             HandlerOutcome::Undecodable => {
                 self.complete(id, Verdict::DeadLetter, "the packet cannot be decoded", now)
             }

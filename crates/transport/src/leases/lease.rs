@@ -5,8 +5,8 @@
 //!  │    │       │          │           ▲           ▲
 //!  │    │       │          ├▶ TimedOut ┘           │
 //!  │    │       │          ├▶ Abandoned            │
-//!  │    │       │          └─ shutdown, or ────────┤
-//!  │    │       │             undecodable          │
+//!  │    │       │          └─ failure, shutdown ───┤
+//!  │    │       │             or undecodable       │
 //!  │    │       └────────── not started ───────────┤
 //!  │    └▶ Duplicate ── first copy completes ──────┤
 //!  └▶ InDoubt ─────────────────────────────────────┘
@@ -70,7 +70,7 @@ pub(crate) enum Verdict {
     Acknowledge,
     /// Puts the message at the front of its queue.
     Requeue,
-    /// Counts a crash. `retry.lua` then decides whether to requeue, delay or dead-letter it.
+    /// Counts a failure. `retry.lua` then decides whether to requeue, delay or dead-letter it.
     Retry,
     /// Moves the message to the dead letter queue.
     DeadLetter,
@@ -79,13 +79,15 @@ pub(crate) enum Verdict {
 /// The result of running a message's handlers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum HandlerOutcome {
-    /// The handlers returned or threw.
+    /// There's no reason to run the handlers again.
     Finished,
     /// The handlers finished after `destroy()` without replying. Core 3.5.2 and later reject
     /// replies at that point.
     FinishedAfterDestroy,
     /// The handlers weren't called because the packet couldn't be decoded.
     Undecodable,
+    /// A handler threw or rejected, and the message should be retried.
+    Failed,
 }
 
 /// A Redis key that holds a leased message.

@@ -15,7 +15,7 @@ pub(crate) enum LogRecord {
         after: Duration,
         is_retried: bool,
     },
-    TooManyCrashes,
+    TooManyFailures,
     Undecodable,
     Lost,
     /// The transport is shutting down and couldn't return these leases.
@@ -51,7 +51,7 @@ impl LogRecord {
             }
             Self::TimedOut { after, is_retried } => {
                 let consequence = match is_retried {
-                    true => "Each timeout counts as a crash, and the message is retried",
+                    true => "Each timeout counts as a failure, and the message is retried",
                     false => "Without \"atLeastOnce\", the message is not retried",
                 };
                 let text = format!(
@@ -61,9 +61,9 @@ impl LogRecord {
                 );
                 (Level::Warn, LogCode::HandlerTimeout, text)
             }
-            Self::TooManyCrashes => {
+            Self::TooManyFailures => {
                 let text = format!(
-                    "moved {} to {dead_letters} after five crashes or timeouts",
+                    "moved {} to {dead_letters} after five failed attempts",
                     some("message")
                 );
                 (Level::Error, LogCode::DeadLetter, text)
@@ -78,7 +78,8 @@ impl LogRecord {
             Self::Lost => {
                 let text = format!(
                     "lost {}: the broker is gone or has restarted, or another consumer has taken \
-                     over. Affected messages may run twice, or be lost if this process crashes",
+                     over. Affected messages may run twice, or be lost if their handlers fail or \
+                     this process crashes",
                     some("lease")
                 );
                 (Level::Warn, LogCode::LeaseLost, text)

@@ -5,7 +5,7 @@
 //! second. (This is unrelated to the brokers' UDP heartbeats.) If the heartbeat stops, another
 //! consumer takes over the leases in that index. See docs/protocol.md for the keys.
 //!
-//! | When | The message is | Counts as a crash |
+//! | When | The message is | Counts as a failure |
 //! | --- | --- | --- |
 //! | The handler finishes and its reply is confirmed (see `handlers.rs` for exceptions) | Acknowledged | No |
 //! | The process exits cleanly before the handler finishes | Requeued | No |
@@ -13,10 +13,11 @@
 //! | The event loop doesn't start the handler in time | Requeued | No |
 //! | The broker was unreachable, or a drain moved the lease | Found in the index and resumed | No |
 //! | The consumer dies or exits with an error before `stop()`, or exits after an uncaught exception (see `shutdown.rs`) | Retried | Yes |
+//! | A job's handler throws or rejects, with `atLeastOnce` | Retried | Yes |
 //! | The handler exceeds `handlerTimeout`, or no broker accepts its reply | Retried | Yes |
 //! | The packet can't be decoded | Dead-lettered | |
 //!
-//! *Requeuing* puts a message at the front of its queue. *Retrying* counts a crash first, and
+//! *Requeuing* puts a message at the front of its queue. *Retrying* counts a failure first, and
 //! `retry.lua` may then delay the message or dead-letter it, in which case its caller gets an
 //! error. Every rule applies to a single message, and none pauses a queue.
 //!

@@ -1,4 +1,4 @@
--- Moves leased messages to their queue or its dead letter queue, without counting a crash.
+-- Moves leased messages to their queue or its dead letter queue, without counting a failure.
 --
 -- KEYS[1]    the consumer's lease index
 -- KEYS[2]    the destination list

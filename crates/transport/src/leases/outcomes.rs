@@ -34,8 +34,8 @@ pub(crate) enum StepOutcome {
 pub(crate) enum KeyOutcome {
     Missing,
     Done,
-    /// The message reached the crash limit, and is still in its key.
-    TooManyCrashes,
+    /// The message reached the failure limit, and is still in its key.
+    TooManyFailures,
 }
 
 impl LeaseTable {
@@ -120,7 +120,7 @@ impl LeaseTable {
                     match outcome {
                         KeyOutcome::Missing => {}
                         KeyOutcome::Done => self.report_verdict(&queue, verdict, &key),
-                        KeyOutcome::TooManyCrashes => {
+                        KeyOutcome::TooManyFailures => {
                             let read = Task::ReadDeadLetter(LeaseKey::foreign(key.name));
                             self.add_step(broker, step_with(read));
                         }
@@ -148,7 +148,7 @@ impl LeaseTable {
                 if outcomes == [KeyOutcome::Done] =>
             {
                 debug!(%broker, %queue, key = key.name, "dead letter created");
-                self.report_dead_letter(&queue, LogRecord::TooManyCrashes);
+                self.report_dead_letter(&queue, LogRecord::TooManyFailures);
             }
             (Task::Renew { keys, new_names }, StepOutcome::Keys(outcomes)) => {
                 let due_at = now + self.renewal_interval(&queue);

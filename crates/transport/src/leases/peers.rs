@@ -33,7 +33,7 @@ impl ConsumerHeartbeat {
     pub(super) const CRASHED: Self = Self(1 << 50);
 
     /// `count` must be positive. It's negated once the consumer has stopped reading, so that a
-    /// later SIGKILL, e.g. when a grace period expires, doesn't count as a crash.
+    /// later SIGKILL, e.g. when a grace period expires, doesn't count as a failure.
     pub(super) fn new(count: i64, has_stopped: bool) -> Self {
         Self(if has_stopped { -count } else { count })
     }

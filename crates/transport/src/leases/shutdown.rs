@@ -12,7 +12,7 @@
 //!
 //! If a handler is still running when the process exits, the first matching row applies:
 //!
-//! | The process | The message is | Counts as a crash |
+//! | The process | The message is | Counts as a failure |
 //! | --- | --- | --- |
 //! | Is killed after the stop, e.g. by SIGKILL when a grace period expires | Requeued by another consumer after five missed heartbeats | No |
 //! | Is killed without a stop | Retried by another consumer after five missed heartbeats | Yes |
@@ -22,7 +22,7 @@
 //!
 //! Shutdown has a time limit. If a broker doesn't reply in time, its leases stay in Redis until
 //! another consumer takes over (`peers.rs`). The messages are then requeued if the broker stored
-//! the "stopped" heartbeat. Otherwise they are retried, which counts as a crash.
+//! the "stopped" heartbeat. Otherwise they are retried, which counts as a failure.
 
 use super::lease::{LeaseState, Protection, Verdict};
 use super::{LeaseTable, LogRecord, Time};

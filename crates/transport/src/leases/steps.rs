@@ -32,9 +32,9 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// heartbeat.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long Redis keeps a message's crash count, on top of `handlerTimeout`. The count has to
+/// How long Redis keeps a message's failure count, on top of `handlerTimeout`. The count has to
 /// survive while the retried message waits in a long backlog.
-const CRASH_COUNT_TTL: Duration = Duration::from_secs(24 * 3600);
+const FAILURE_COUNT_TTL: Duration = Duration::from_secs(24 * 3600);
 
 /// A unit of work for one queue. If a script stops before the step's last key, the rest are
 /// rescheduled.
@@ -53,9 +53,9 @@ pub(crate) enum Task {
         verdict: Verdict,
         keys: Vec<LeaseKey>,
         is_indexed: bool,
-        crash_count_ttl: Duration,
+        failure_count_ttl: Duration,
     },
-    /// Reads a message that crashed too many times, to find out who its caller is.
+    /// Reads a message that failed too many times, to find out who its caller is.
     ReadDeadLetter(LeaseKey),
     /// Dead-letters that message and sends an error to its caller.
     MakeDeadLetter {
@@ -431,20 +431,20 @@ impl LeaseTable {
             || keys::is_reply_queue(queue),
             |settings| settings.is_reply_queue,
         );
-        // A reply can't have caused the crash, so don't count one.
+        // A reply can't have caused the crash, so don't count a failure.
         let verdict = match verdict {
             Verdict::Retry if is_reply_queue => Verdict::Requeue,
             verdict => verdict,
         };
         let handler_timeout = settings.map(|settings| settings.handler_timeout);
-        let crash_count_ttl = CRASH_COUNT_TTL + handler_timeout.unwrap_or_default();
+        let failure_count_ttl = FAILURE_COUNT_TTL + handler_timeout.unwrap_or_default();
         self.own_step(
             queue,
             Task::Complete {
                 verdict,
                 keys,
                 is_indexed: !is_reply_queue,
-                crash_count_ttl,
+                failure_count_ttl,
             },
         )
     }

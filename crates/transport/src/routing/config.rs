@@ -29,7 +29,8 @@ pub struct Config {
     pub ping_timeout: Duration,
     /// How long a broker may be silent before unconfirmed messages fail with
     /// [`OutcomeUnknown`](crate::Failure::OutcomeUnknown). That error can lead to a duplicate, so
-    /// the default outlasts typical Redis pauses, such as a fork.
+    /// the default outlasts typical Redis pauses, such as a fork. With `atLeastOnce`, this is how
+    /// long confirmed jobs wait before they're redelivered.
     pub write_timeout: Duration,
     /// How long the lease connection may be silent before it is considered broken. This also
     /// applies to reader and subscriber connections if the broker still replies on the writer. The

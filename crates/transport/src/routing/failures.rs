@@ -84,9 +84,10 @@ impl Router {
                 && let Some(rejection) = batch.rejection.clone()
             {
                 // Keep trying to write replies. Nobody can resend one, so its caller would wait
-                // forever.
+                // forever. A rescheduled job is forced too, since it only replaces its own lease.
                 let is_reply = is_reply_queue(batch.key()) && batch.messages[0].delay.is_none();
-                if is_reply
+                let is_rescheduled = batch.messages.iter().all(|job| job.is_rescheduled_job());
+                if (is_reply || is_rescheduled)
                     && !batch.is_forced
                     && RedisErrorKind::of(&rejection) == RedisErrorKind::OutOfMemory
                 {

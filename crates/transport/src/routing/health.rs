@@ -15,9 +15,9 @@
 //! | Lags | 10 ms of lag | The balancer prefers other brokers |
 //! | Is slow | 300 ms plus a round trip, if another broker answered a later request | Its circuit opens, unless it announced `down` |
 //! | Is suspect | 300 ms of silence plus a round trip (capped at 1 s) | It gets no redeliveries, and new messages only as a last resort |
-//! | Is hung | 1 s of silence plus a round trip | `stats()` reports `hung`. With `atLeastOnce`, its messages go to another broker, if there is one |
+//! | Is hung | 1 s of silence plus a round trip | `stats()` reports `hung`. With `atLeastOnce`, its messages go to another broker, if there is one. Confirmed jobs stay |
 //! | Missed its ping | 2 s of silence on any request | It's dropped if its heartbeats have stopped or it announced `down` |
-//! | Timed out | 5 s of silence | Without `atLeastOnce`, senders get `ERR_OUTCOME_UNKNOWN`. The writer may be replaced |
+//! | Timed out | 5 s of silence | Without `atLeastOnce`, senders get `ERR_OUTCOME_UNKNOWN`. With it, confirmed jobs move too. The writer may be replaced |
 //!
 //! Operations such as `start()` have their own silence timeouts, which don't affect broker health.
 

@@ -23,7 +23,8 @@ pub(crate) struct Message {
     pub(crate) delay: Option<Box<Delay>>,
     /// Only set for rpc requests.
     pub(crate) call: Option<Box<Call>>,
-    /// With `atLeastOnce`, a reply goes to its request's broker, where the client expects it.
+    /// With `atLeastOnce`, a reply goes to its request's broker, where the client expects it. A
+    /// rescheduled job goes to the broker that has its lease.
     pub(crate) preferred_broker: Option<BrokerId>,
     /// The ID of the queue that sent the message.
     pub(crate) sender: u32,
@@ -34,9 +35,11 @@ pub(crate) struct Message {
     /// Whether there's nobody to report a failure to, in which case the message waits for a broker
     /// instead of failing. Always false with `atLeastOnce`.
     pub(crate) is_fire_and_forget: bool,
-    /// Whether this is a job that can wait while every broker rejects it. See `Router::park`.
+    /// Whether this is neither an rpc request nor a reply, so no caller is waiting for it.
+    pub(crate) is_job: bool,
+    /// Whether the message can wait while every broker rejects it. See `Router::park`.
     pub(crate) may_be_parked: bool,
-    /// For a reply, the ID of the request's lease, which is held until the reply is safe.
+    /// For a reply or a rescheduled job, the ID of the lease that's held until it's safe.
     pub(crate) answers: Cell<Option<u64>>,
     /// Whether this is a reply that was stored on a different broker than its request.
     pub(crate) is_rerouted: Cell<bool>,
@@ -54,6 +57,11 @@ impl Message {
 
     pub(crate) fn is_large(&self) -> bool {
         self.packet.len() > LARGE_BYTES
+    }
+
+    /// Whether this is a job that will replace a lease on its preferred broker.
+    pub(super) fn is_rescheduled_job(&self) -> bool {
+        self.is_job && self.answers.get().is_some()
     }
 
     /// Whether consumers may take the message at `time`. A message without a delay is always due.

@@ -68,8 +68,8 @@ pub enum Failure {
 #[derive(Debug)]
 pub(crate) enum Action {
     Write(BrokerId, Vec<Rc<Message>>),
-    /// Writes replies despite `maxmemory`, as long as their client is still reading.
-    ForceReplies(BrokerId, Vec<Rc<Message>>),
+    /// Writes replies or rescheduled jobs despite `maxmemory`.
+    Force(BrokerId, Vec<Rc<Message>>),
     Poll(BrokerId, Poll),
     /// Asks which of these delayed messages are on the broker.
     Search(BrokerId, Vec<Rc<Message>>),

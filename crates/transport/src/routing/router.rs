@@ -486,7 +486,7 @@ impl Router {
         let broker = &mut self.brokers[index];
         let bytes = batch.bytes();
         let action = if batch.is_forced {
-            Action::ForceReplies
+            Action::Force
         } else {
             Action::Write
         };

@@ -28,6 +28,8 @@ pub(super) enum Bug {
     SendsTwice(Duration),
     /// Callers receive replies without notifying their transport, so calls stay in the outbox.
     KeepsAnsweredCalls,
+    /// Services report a failed handler as finished.
+    AcknowledgesFailures,
 }
 
 /// The duration of bugs that have a start time.

@@ -41,6 +41,8 @@ pub(super) struct Message {
     pub(super) timeout: Option<Duration>,
     pub(super) sent_at: Time,
     pub(super) runs: Vec<HandlerRun>,
+    /// How many of the runs ended with a failed handler.
+    pub(super) failures: usize,
     pub(super) done_at: Option<Time>,
     /// The number of replies that the caller has received.
     pub(super) replies: usize,
@@ -118,6 +120,7 @@ impl Message {
             timeout: None,
             sent_at: now(),
             runs: Vec::new(),
+            failures: 0,
             done_at: None,
             replies: 0,
             has_error_reply: false,
@@ -146,13 +149,15 @@ pub(super) struct Disturbance {
     pub(super) delay_if_in_flight: Duration,
     /// The allowed delay for a message sent while the fault was active.
     pub(super) delay_if_new: Duration,
-    /// Whether the fault counts as a crash against the affected messages.
+    /// Whether the fault is a crash, which counts as a failure against the affected messages.
     pub(super) is_crash: bool,
     /// Whether the run's settings leave the affected messages unprotected.
     pub(super) may_lose: bool,
     /// Whether jobs may be lost even with the safest settings. Unlike calls, they have no reply to
     /// prove that they completed.
     pub(super) may_lose_jobs: bool,
+    /// Whether the broker loses data, which is the only copy of a job that's being retried.
+    pub(super) loses_data: bool,
     /// Whether events may be lost. No setting protects them.
     pub(super) may_lose_events: bool,
 }

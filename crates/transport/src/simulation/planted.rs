@@ -5,6 +5,7 @@
 //! needs no special code for them.
 
 use super::bug::Bug;
+use super::checks::MAX_FAILURES;
 use super::scenario::{
     BROKERS, CLIENT, Data, Death, Direction, Fault, MissCause, SERVICES, Scenario, Work,
 };
@@ -60,10 +61,21 @@ fn detects_a_call_repeated_by_a_short_partition() {
 }
 
 #[test]
-fn detects_a_dead_letter_with_too_few_crashes() {
-    let one_count_for_all = Bug::Script("':crashes:' .. hash", "':crashes:'");
+fn detects_a_dead_letter_with_too_few_failures() {
+    let one_count_for_all = Bug::Script("':failures:' .. hash", "':failures:'");
     let scenario = with_fault(Fault::Poison(Death::Killed), 3);
     expect_violation(scenario, one_count_for_all, "is a dead letter after");
+}
+
+#[test]
+fn detects_a_failed_job_that_is_dropped_or_retried_too_often() {
+    let scenario = Scenario {
+        special_calls: vec![Work::Fails(1), Work::Fails(MAX_FAILURES)],
+        ..Scenario::recommended(1)
+    };
+    expect_violation(scenario.clone(), Bug::AcknowledgesFailures, "is lost");
+    let allows_six = Bug::Script("20000, 80000 }", "20000, 80000, 0 }");
+    expect_violation(scenario, allows_six, "has run 6 times");
 }
 
 #[test]

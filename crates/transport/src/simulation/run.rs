@@ -144,8 +144,8 @@ impl Director {
             self.schedule_and_clear(host).await;
         }
         for work in &self.world.scenario.special_calls {
-            // An undecodable packet doesn't identify its caller, so it can't get a reply.
-            let kind = if *work == Work::Undecodable {
+            // An undecodable packet doesn't identify its caller, and only jobs are retried.
+            let kind = if matches!(work, Work::Undecodable | Work::Fails(_)) {
                 Kind::Job
             } else {
                 Kind::Call
@@ -298,6 +298,15 @@ impl Director {
         let mut message = match random.u8(..20) {
             0 => return Message::new(Kind::Event, work),
             1 => Message::new(Kind::Call, Work::CallsOwnService),
+            2 if self.world.scenario.has_failing_jobs => {
+                // Later retries are rare, since their backoffs make a run much longer.
+                let failures = match random.u8(..20) {
+                    0 => checks::MAX_FAILURES,
+                    1..8 => 2,
+                    _ => 1,
+                };
+                Message::new(Kind::Job, Work::Fails(failures))
+            }
             2..6 => Message::new(Kind::Job, work),
             _ => Message::new(Kind::Call, work),
         };

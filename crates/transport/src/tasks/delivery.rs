@@ -18,6 +18,7 @@ use crate::client::connection::command;
 use crate::client::resp::Reply;
 use crate::context::Context;
 use crate::leases::LeaseId;
+use crate::packet;
 use crate::receiver::{Link, Receiver};
 use crate::routing::{Message, Time};
 use crate::scripts::PUSH_FRONT;
@@ -243,6 +244,7 @@ impl Deliverer {
             // Copy the packet, since it may pin a much larger buffer that the outbox wouldn't
             // count.
             packet: Bytes::copy_from_slice(&message.packet),
+            is_job: !packet::is_request(&message.packet, context.settings.max_message_bytes),
             may_be_parked: true,
             ..Message::default()
         });

@@ -248,7 +248,7 @@ impl LeaseManager<'_> {
         }
         if replies.iter().any(Reply::is_forbidden) {
             let consequence =
-                "crashes may not be counted, and leases may not be renewed or returned";
+                "failures may not be counted, and leases may not be renewed or returned";
             self.context
                 .warn_forbidden(self.broker, "EVAL or another lease command", consequence);
         } else if let Some(error) = replies.iter().find_map(Reply::error) {

@@ -33,7 +33,7 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
             accept(context, &messages);
             with_broker(id, &|broker| broker.write(&messages));
         }
-        Action::ForceReplies(id, replies) => with_broker(id, &|broker| broker.force(&replies)),
+        Action::Force(id, messages) => with_broker(id, &|broker| broker.force(&messages)),
         Action::Poll(id, poll) => with_broker(id, &|broker| broker.poll(&poll)),
         Action::Search(id, messages) => with_broker(id, &|broker| broker.search(&messages)),
         Action::Ping(id) => {

@@ -74,7 +74,8 @@ pub(super) fn process(context: &Rc<Context>, inputs: Vec<Input>) {
     flush(&mut messages);
 }
 
-/// Converts a user's message for the router. If it's a reply, also tells the lease table.
+/// Converts a user's message for the router. If it answers a running message, also tells the lease
+/// table.
 fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
     let Outgoing {
         sender,
@@ -109,7 +110,7 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
     // A reply's `send()` never rejects, so it can't report a failure.
     let can_be_notified = is_tracked || (is_awaited && !is_reply_queue(&key));
     let is_fire_and_forget = !can_be_notified && !context.settings.routing.is_at_least_once();
-    let is_unwatched_job = !is_tracked && call.is_none() && !is_reply_queue(&key);
+    let is_job = call.is_none() && !is_reply_queue(&key);
     let mut message = Message {
         key: key.into(),
         packet: packet.into(),
@@ -119,12 +120,13 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
         sender,
         seq,
         is_fire_and_forget,
+        is_job,
         is_tracked: Cell::new(is_tracked || is_awaited),
         answers: Cell::new(answers),
         is_awaited: Cell::new(is_awaited),
         ..Message::default()
     };
-    message.may_be_parked = is_unwatched_job && !message.is_large();
+    message.may_be_parked = is_job && !message.is_large();
     if !is_awaited {
         message.start_call_timer(now);
     }

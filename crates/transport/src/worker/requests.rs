@@ -202,7 +202,7 @@ fn new_receiver(context: &Context, id: u32, queue: Rc<str>, kind: ReceiverKind) 
 }
 
 /// Closes a receiver, and sets our consumer heartbeat for its queue to "stopped". If the process is
-/// killed after that, its messages are requeued without counting as a crash.
+/// killed after that, its messages are requeued without counting as a failure.
 async fn close(context: &Context, receiver: &Receiver) {
     let was_open = !receiver.closed.is_cancelled();
     receiver.closed.cancel();

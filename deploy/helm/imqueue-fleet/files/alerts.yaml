@@ -56,7 +56,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.queue }} has dead letters: messages whose consumers kept crashing."
+          summary: "{{ $labels.queue }} has dead letters: messages whose handlers kept failing."
           runbook_url: "docs/troubleshooting.md#imqueuedeadletters"
 
       - alert: ImqueueQueueGrowing

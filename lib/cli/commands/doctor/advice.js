@@ -48,7 +48,7 @@ function advise(code, { listens, port }) {
             `the prefix, or use Redis without cluster mode: ${managed}#cluster-mode`,
         coreTooOld: `Override it with a newer version: ${DOCS}/troubleshooting.md#no-queue-is-using-this-manager`,
         deadLetters:
-            `Their consumers kept crashing. List them with ${cli('dead-letters')}, fix the ` +
+            `Their handlers kept failing. List them with ${cli('dead-letters')}, fix the ` +
             `cause, and run ${cli('requeue QUEUE')}`,
         drainKilled:
             'Its sidecar or module will restore them within a minute if it has permission. You ' +

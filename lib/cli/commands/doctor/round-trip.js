@@ -124,7 +124,7 @@ async function* leasedMessage({ channels, execute, key, settings, version }) {
 async function* optionalCommands({ channels, execute, key, settings }) {
     /** @type {[use: string, ...commands: Command[]][]} */
     const uses = [
-        ['for batching and counting crashes', ['EVAL', 'return 1', 0]],
+        ['for batching and counting failures', ['EVAL', 'return 1', 0]],
         ['for queueLength() and atLeastOnce', ['LLEN', key], ['EXISTS', key]],
         ['for cleanup', ['CLIENT SETNAME', `${key}:writer`], ...clientList(channels), ['SCAN', 0]],
     ];

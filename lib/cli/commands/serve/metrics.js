@@ -17,7 +17,7 @@ const QUEUE_METRICS = /** @type {const} */ ([
     ['delayed', 'delayed_messages', 'Delayed messages'],
     ['overdue', 'overdue_messages', 'Delayed messages that should have been delivered'],
     ['leased', 'leased_messages', 'Messages being handled under a lease'],
-    ['dead', 'dead_letters', 'Messages set aside because their consumers kept crashing'],
+    ['dead', 'dead_letters', 'Messages set aside because their handlers kept failing'],
     ['consumers', 'consumers', 'Processes that read the queue'],
 ]);
 

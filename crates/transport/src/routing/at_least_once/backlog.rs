@@ -244,7 +244,6 @@ impl SenderBacklog {
     }
 
     /// Returns every message that this backlog holds in memory, except for the anchors.
-    #[cfg(test)]
     pub(in crate::routing) fn messages(&self) -> impl Iterator<Item = &Rc<Message>> {
         let listed = self.entries.iter().map(|entry| &entry.message);
         let popped = self.popped.iter().map(|(_, message)| message);

@@ -138,7 +138,7 @@ impl Router {
         let broker = self.brokers[index].id;
         for reply in messages
             .iter()
-            .filter(|message| message.answers.get().is_some())
+            .filter(|message| !message.is_job && message.answers.get().is_some())
         {
             reply
                 .is_rerouted

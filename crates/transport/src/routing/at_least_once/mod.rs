@@ -15,15 +15,15 @@
 //! | A call is answered or times out, or its client is destroyed | Discards the copy | `in_flight_calls.rs`: `on_answered`, `discard_calls` |
 //! | This process clears a queue, or a delayed message vanishes early without a drain | Discards the copies | `../router.rs`: `clear`; `redelivery.rs`: `on_poll_result` |
 //! | The writer closes during a write | Redelivers the batch, up to `max_losses` times in a row | `../failures.rs`: `on_unknown` |
-//! | A broker is hung, and another one works | Redelivers its overdue writes and its backlogs, except for calls that may have started | `redelivery.rs`: `redeliver_if_hung` |
-//! | A broker is disconnected for `reconnect_within`, and another is connected | Redelivers its backlogs, with the same exception | `redelivery.rs`: `tick_redelivery` |
+//! | A broker is hung, and another one works | Redelivers its overdue writes and its backlogs, except for calls that may have started. Confirmed jobs wait for `write_timeout` | `redelivery.rs`: `redeliver_if_hung` |
+//! | A broker is disconnected for `reconnect_within`, and another is connected | Redelivers its backlogs, except for calls that may have started | `redelivery.rs`: `tick_redelivery` |
 //! | A broker is dropped or becomes a replica | Redelivers its backlogs, with the same exception if it was dropped for not replying | `redelivery.rs`: `lose_backlogs` |
 //! | A delayed message isn't due soon when its backlog is lost, or vanishes in a drain | Searches every broker, and only redelivers it if it may be lost | `unverified.rs`: `begin_search`, `on_not_found` |
 //! | A different Redis answers at an address, or replies are unreadable for `resend_after` | Resends that Redis's in-flight calls, unless a drain emptied it | `in_flight_calls.rs`: `identify`, `watch_outages` |
 //! | A broker is being drained | Resends its in-flight calls if any other broker is then lost | `in_flight_calls.rs`: `on_drain_state`, `resend` |
 //! | A reply is stored on a different broker than its request | Flags it as *rerouted*, so the lease is held until the client takes it | `in_flight_calls.rs`: `record_rerouted_replies` |
 //! | No broker is available, or all of them reject a reply or redelivery | Keeps trying past `send_timeout` | `../failures.rs`: `may_wait`, `retry_one` |
-//! | Every broker rejects a small job that has no error handler | *Parks* it, and tries again after `retry_after` | `parked.rs`: `park`, `tick_parked` |
+//! | Every broker rejects a small job | *Parks* it, and tries again after `retry_after` | `parked.rs`: `park`, `tick_parked` |
 //! | Parked jobs exceed half of `maxOutboxBytes` | Rejects new ones in `send()` | `parked.rs`: `reject_overflow` |
 //! | A backlog stalls, and two lookups in a row only find readers elsewhere | Avoids that broker for that queue, and moves the *stranded* messages | `unread.rs`: `on_readers`; `stranded.rs`: `tick_stranded` |
 

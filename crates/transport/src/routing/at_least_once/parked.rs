@@ -1,9 +1,9 @@
 //! Holds small jobs while every broker is rejecting them, e.g. because they're all full.
 //!
-//! A rejected message normally fails, so that its sender can back off. But a job without an error
-//! handler has nobody to report to, since its `send()` has already resolved, so it's *parked* until
-//! a broker accepts it. Large jobs still fail: Redis counts an upload toward `maxmemory`, so
-//! retrying them would use up the room that's left.
+//! A rejected call fails, so that its caller can back off. But a job's `send()` has already resolved,
+//! and an error handler rarely does more than log, so the job is *parked* until a broker accepts it.
+//! Large jobs still fail: Redis counts an upload toward `maxmemory`, so retrying them would use up
+//! the room that's left.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -62,7 +62,9 @@ impl Router {
     /// Fails the new jobs whose `send()` can still reject.
     pub(in crate::routing) fn reject_overflow(&mut self, batches: &mut Vec<Batch>) {
         batches.retain_mut(|batch| {
-            let jobs = batch.extract(|message| message.may_be_parked && message.is_awaited.get());
+            let jobs = batch.extract(|job| {
+                job.may_be_parked && job.is_awaited.get() && !job.is_rescheduled_job()
+            });
             self.actions.push(Action::Dequeued(
                 jobs.iter().map(|job| job.packet.len()).sum(),
             ));

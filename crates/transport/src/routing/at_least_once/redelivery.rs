@@ -7,7 +7,7 @@
 //!          retries ◀──────────────────────┘
 //! ```
 
-use std::mem;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use imqueue_redis::keys::is_reply_queue;
@@ -156,16 +156,31 @@ impl Router {
         reason: &str,
         now: Time,
     ) {
+        self.lose_backlogs_where(index, |_| true, loss, reason, now);
+    }
+
+    fn lose_backlogs_where(
+        &mut self,
+        index: usize,
+        is_lost: impl Fn(&SenderBacklog) -> bool,
+        loss: Loss,
+        reason: &str,
+        now: Time,
+    ) {
         let broker = &mut self.brokers[index];
-        if broker.backlogs.is_empty() {
+        let lost = broker
+            .backlogs
+            .extract_if(.., |_, backlog| is_lost(backlog));
+        let lost = BTreeMap::from_iter(lost);
+        if lost.is_empty() {
             return;
         }
         for request in &mut broker.requests {
-            if let RequestKind::Poll(_) = request.kind {
+            if matches!(&request.kind, RequestKind::Poll(name) if lost.contains_key(name)) {
                 request.kind = RequestKind::Other;
             }
         }
-        let messages = mem::take(&mut broker.backlogs)
+        let messages = lost
             .into_values()
             .flat_map(|backlog| backlog.into_lost_messages(loss));
         let is_urgent = |message: &Rc<Message>| message.is_due_by(now + self.config.search_ahead);
@@ -275,7 +290,11 @@ impl Router {
         if !health.is_hung || !self.balancer.has_alternative(&self.brokers, id, now) {
             return;
         }
-        self.lose_backlogs(index, Loss::Suspected, REASON, now);
+        // Nobody is waiting for a job, and a short stall could repeat thousands of them.
+        let is_lost = |backlog: &SenderBacklog| {
+            health.has_timed_out || backlog.messages().any(|message| !message.is_job)
+        };
+        self.lose_backlogs_where(index, is_lost, Loss::Suspected, REASON, now);
 
         let config = &self.config;
         let is_overdue = |batch: &Batch| {

@@ -65,7 +65,7 @@ fn parked_jobs_keep_up_the_backpressure_during_an_outage_until_their_sender_clos
 }
 
 #[test]
-fn message_with_an_error_handler_fails_without_a_warning_about_parked_jobs() {
+fn message_that_cannot_be_parked_fails_without_a_warning_about_parked_jobs() {
     let mut world = full_world();
     world.load(5);
     assert_eq!(world.fates[0].errors, [(Failure::NoBroker, "OOM".into())]);

@@ -105,7 +105,7 @@ impl World {
         for action in mem::take(&mut self.router.actions) {
             match action {
                 Action::Write(id, _)
-                | Action::ForceReplies(id, _)
+                | Action::Force(id, _)
                 | Action::Poll(id, _)
                 | Action::Search(id, _)
                 | Action::Move(id, ..)
@@ -337,7 +337,7 @@ impl World {
         };
         Some(match (action, broker.rejection) {
             (Action::Write(..), Some(error)) => Outcome::Rejected(error.into()),
-            (Action::ForceReplies(..), Some(error)) if broker.list.len() >= 64 => {
+            (Action::Force(..), Some(error)) if broker.list.len() >= 64 => {
                 Outcome::Rejected(error.into())
             }
             (Action::AskDrainState(_), _) => {
@@ -372,7 +372,7 @@ impl World {
                 };
                 Outcome::Found(messages.iter().map(has).collect())
             }
-            (Action::Write(_, messages) | Action::ForceReplies(_, messages), _) => {
+            (Action::Write(_, messages) | Action::Force(_, messages), _) => {
                 match messages[0].delay {
                     Some(_) => broker.delayed.extend(messages.clone()),
                     None => broker.list.extend(messages.iter().cloned().map(Some)),

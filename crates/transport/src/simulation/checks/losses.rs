@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::times::{allowed_time, faults_encountered};
-use super::{MAX_CRASHES, can_finish};
+use super::{MAX_FAILURES, can_finish};
 use crate::simulation::history::{Disturbance, History, Kind, Message};
 use crate::simulation::scenario::{BROKERS, Scenario};
 use crate::simulation::seconds;
@@ -24,7 +24,8 @@ pub(in crate::simulation) fn is_guaranteed(
             Kind::Job => fault.may_lose || fault.may_lose_jobs,
             Kind::Call | Kind::InnerCall => fault.may_lose,
         };
-        may_lose && message.sent_at <= fault.detected_at.min(fault.until)
+        let may_lose_retry = fault.loses_data && message.failures > 0;
+        (may_lose && message.sent_at <= fault.detected_at.min(fault.until)) || may_lose_retry
     };
     // A send may only fail if every broker was affected by a fault.
     let is_valid_rejection = message.rejected_at.is_some_and(|rejected_at| {
@@ -62,9 +63,10 @@ pub(super) fn check_outcome(
                 .any(|interruption| interruption.is_crash && interruption.hits(run))
         };
         let crashes = message.runs.iter().filter(|run| has_crashed(run)).count();
+        let failures = crashes + message.failures;
         let is_at_fault = !can_finish(message.work) || scenario.exceeds_timeout(message.work);
-        if !is_at_fault && crashes < MAX_CRASHES {
-            return Some(format!("is a dead letter after {crashes} crashes"));
+        if !is_at_fault && failures < MAX_FAILURES {
+            return Some(format!("is a dead letter after {failures} failures"));
         }
     }
     let is_settled = message.done_at.is_some() || (is_dead_letter && message.kind == Kind::Job);

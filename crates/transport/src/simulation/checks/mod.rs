@@ -30,7 +30,8 @@ use super::scenario::{Fault, Scenario, Work};
 use super::world::World;
 use crate::api::log_code::LogCode;
 
-const MAX_CRASHES: usize = 5;
+/// A message becomes a dead letter when it fails this many times.
+pub(super) const MAX_FAILURES: usize = 5;
 
 const MAX_SHOWN_VIOLATIONS: usize = 5;
 const MAX_SHOWN_LINES: usize = 70;
@@ -76,21 +77,22 @@ pub(super) fn check_messages(world: &World, dead_letters: &[MessageId]) {
     history.violations.extend(violations);
 
     let is_clean = |fault: Fault| fault.spares_handlers() || fault.is_rollout();
-    // Without `atLeastOnce`, a broker fault can make a reply fail, which counts as a crash.
+    // Without `atLeastOnce`, a broker fault can make a reply fail, which counts as a failure.
     let may_count = |fault| !is_clean(fault) || !scenario.is_safe_against(fault);
-    let crashes: usize = world
+    let counts: usize = world
         .brokers
         .iter()
-        .map(|broker| broker.database.borrow().count_keys("*:crashes:*"))
+        .map(|broker| broker.database.borrow().count_keys("*:failures:*"))
         .sum();
-    if crashes > 0
+    if counts > 0
+        && history.messages.iter().all(|message| message.failures == 0)
         && !scenario.faults_overlap
         && !scenario.has_fault(may_count)
         && !scenario.has_timeouts()
     {
         history.violate(
             None,
-            format!("{crashes} messages have a crash count, but nothing crashed"),
+            format!("{counts} messages have a failure count, but nothing failed"),
         );
     }
 }

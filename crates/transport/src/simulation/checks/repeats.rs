@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::MAX_CRASHES;
+use super::MAX_FAILURES;
 use crate::routing::Config;
 use crate::simulation::history::{HandlerRun, History, Kind, Message, MessageId, Outage};
 use crate::simulation::scenario::{Fault, Scenario, Work};
@@ -32,6 +32,9 @@ pub(super) fn check_runs(scenario: &Scenario, history: &History, id: MessageId) 
         earlier_runs
             .any(|earlier| may_repeat(scenario, history, id, earlier, &message.runs[position]))
     };
+    // A job's failure count stays behind when the job moves to another broker.
+    let has_lost_count =
+        message.failures == MAX_FAILURES && runs == MAX_FAILURES + 1 && !history.drains.is_empty();
     // Timestamps are rounded to whole milliseconds.
     let is_early = |run: &HandlerRun| run.at + ms(2) < message.sent_at + message.delay;
     let has_skew = scenario.has_fault(|fault| matches!(fault, Fault::ClockSkew(..)));
@@ -39,10 +42,11 @@ pub(super) fn check_runs(scenario: &Scenario, history: &History, id: MessageId) 
     if message.kind == Kind::Event {
         (runs > processes.len()).then(|| "has reached a subscriber twice".into())
     } else if matches!(message.work, Work::KillsProcess(_)) && scenario.has_leases {
-        // An overlapping fault could reset or increment the crash count.
-        (runs != MAX_CRASHES && !scenario.faults_overlap)
+        // An overlapping fault could reset or increment the failure count.
+        (runs != MAX_FAILURES && !scenario.faults_overlap)
             .then(|| format!("has killed {runs} processes"))
-    } else if !(1..runs).all(has_reason) {
+    } else if !(1 + message.failures.min(MAX_FAILURES - 1)..runs).all(has_reason) && !has_lost_count
+    {
         Some(format!("has run {runs} times"))
     } else {
         (message.runs.iter().any(is_early) && !has_skew)

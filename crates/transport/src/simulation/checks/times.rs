@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::repeats::may_time_out;
 use crate::simulation::history::{Disturbance, History, Kind, Message};
+use crate::simulation::process::TAKEOVER_TIME;
 use crate::simulation::scenario::{BROKERS, Scenario, Work};
 use crate::simulation::{ms, seconds};
 
@@ -13,7 +14,7 @@ const QUICK: Duration = ms(1700);
 /// How long a pending pop can keep taking messages after a fault begins.
 const IN_FLIGHT_TIME: Duration = ms(1200);
 
-/// The longest backoff after each of the first four crashes.
+/// The longest backoff after each of the first four failures.
 const BACKOFFS: [Duration; 4] = [Duration::ZERO, seconds(5), seconds(20), seconds(80)];
 
 /// Longer than any run.
@@ -48,6 +49,8 @@ pub(super) fn faults_encountered<'a>(
         None => NO_LIMIT,
     };
     let mut backoffs = BACKOFFS.into_iter();
+    allowed += backoffs.by_ref().take(message.failures).sum::<Duration>();
+    allowed += QUICK * message.failures as u32;
     let mut encountered = Vec::new();
     for fault in &history.disturbances {
         let is_for_others = fault
@@ -61,6 +64,10 @@ pub(super) fn faults_encountered<'a>(
         }
         encountered.push(fault);
         allowed += delay_by(fault, message);
+        // No sender has a copy of a job that's being retried, so it waits for its own broker.
+        if message.failures > 0 {
+            allowed += (fault.until - fault.from).min(NO_LIMIT) + TAKEOVER_TIME;
+        }
         let may_be_hit = scenario.faults_overlap
             || message.work == Work::CallsOwnService
             || message.sent_at <= fault.from + IN_FLIGHT_TIME;

@@ -94,14 +94,90 @@ fn messages_that_we_requeued_survive_the_loss_of_their_broker() {
 }
 
 #[test]
-fn fifth_crash_makes_a_dead_letter_and_tells_the_caller() {
+fn requeued_calls_leave_a_silent_broker_sooner_than_requeued_jobs() {
+    let request = r#"{"id":"1","message":{"from":"WorkClient-1:client","method":"run"}}"#;
+    for (packet, is_call) in [(request, true), (r#"{"id":"1","message":{}}"#, false)] {
+        let mut fleet = Fleet::new(2, OUTBOX);
+        fleet.read(QUEUE, options(true));
+        fleet.is_blocked = true;
+        fleet.brokers[0].push(QUEUE, &[packet]);
+        fleet.run(3000);
+        fleet.brokers[0].set_frozen(true);
+        fleet.run(2500);
+        assert_eq!(fleet.stats().outbox.redelivered, u64::from(is_call));
+        fleet.run(4000);
+        assert_eq!(fleet.stats().outbox.redelivered, 1);
+    }
+}
+
+#[test]
+fn failed_job_runs_five_times_and_becomes_a_dead_letter_even_on_a_full_broker() {
+    let mut fleet = Fleet::new(1, OUTBOX);
+    fleet.brokers[0].push(QUEUE, &["a"]);
+    fleet.read(QUEUE, options(true));
+    fleet.brokers[0].set_full(true);
+    for (runs, backoff) in [(1, 0), (2, 5000), (3, 20_000), (4, 80_000), (5, 0)] {
+        assert_eq!(fleet.started.len(), runs);
+        fleet.finish(HandlerOutcome::Failed);
+        fleet.run(backoff + 1500);
+    }
+    assert_eq!(fleet.started.len(), 5);
+    assert_eq!(fleet.brokers[0].list(DEAD_LETTERS), ["a"]);
+}
+
+#[test]
+fn failed_job_goes_to_the_back_of_its_queue_if_scripts_are_forbidden() {
+    let mut fleet = busy_fleet(true);
+    fleet.brokers[0].reject("EVAL", FORBIDDEN);
+    fleet.finish(HandlerOutcome::Failed);
+    assert_eq!(fleet.brokers[0].list(QUEUE), ["c", "a"]);
+}
+
+/// Starts a job from the first of two brokers, and then lets `prepare` break them.
+fn reschedule(delay: Option<u64>, prepare: impl Fn(&Redis)) -> Fleet {
+    let mut fleet = Fleet::new(2, OUTBOX);
+    fleet.brokers[0].push(QUEUE, &["a"]);
+    let reader = fleet.read(QUEUE, options(true));
+    fleet.request(Request::Close(reader), 1000).unwrap();
+    fleet.brokers.iter().for_each(prepare);
+    fleet.send(Outgoing {
+        answers: Some(fleet.started[0].0),
+        delay: delay.map(ms),
+        ..job(QUEUE, "again")
+    });
+    fleet.finish(HandlerOutcome::Finished);
+    fleet
+}
+
+#[test]
+fn rescheduled_job_replaces_its_lease_even_if_every_broker_is_full() {
+    for (delay, key) in [(None, QUEUE), (Some(60_000), "imq:Work:delayed")] {
+        let fleet = reschedule(delay, |broker| broker.set_full(true));
+        assert_eq!(fleet.brokers[0].count_keys(key), 1);
+        assert_eq!(fleet.brokers[0].count_keys(LEASES), 0);
+    }
+}
+
+#[test]
+fn rescheduled_job_keeps_its_lease_until_a_broker_accepts_it() {
+    let mut fleet = reschedule(None, |broker| broker.reject("LPUSH", "MISCONF"));
+    fleet.run(3000);
+    assert_eq!(fleet.brokers[0].count_keys(LEASES), 1);
+    fleet.brokers[1].overrides.take();
+    fleet.run(10_000);
+    assert_eq!(fleet.brokers[1].list(QUEUE), ["again"]);
+    assert_eq!(fleet.brokers[0].count_keys(LEASES), 0);
+}
+
+#[test]
+fn fifth_failure_makes_a_dead_letter_and_tells_the_caller() {
     let request = r#"{"id":"1","message":{"from":"WorkClient-1:client","method":"run"}}"#;
     let mut fleet = Fleet::new(1, None);
-    let crashes = format!(
-        "{QUEUE}:crashes:{}",
+    let count = format!(
+        "{QUEUE}:failures:{}",
         sha1_smol::Sha1::from(request).digest()
     );
-    fleet.brokers[0].execute("SET", (crashes, 4, "PX", 60_000));
+    fleet.brokers[0].execute("SET", (count, 4, "PX", 60_000));
     fleet.brokers[0].push(QUEUE, &[request]);
     fleet.read(
         QUEUE,
@@ -117,7 +193,7 @@ fn fifth_crash_makes_a_dead_letter_and_tells_the_caller() {
 }
 
 #[test]
-fn expired_reply_is_requeued_without_a_crash_but_a_consumer_gets_to_show_its_heartbeat() {
+fn expired_reply_is_requeued_without_a_failure_but_a_consumer_gets_to_show_its_heartbeat() {
     let mut fleet = busy_fleet(true);
     let unindexed = keys::lease_id(&keys::consumer_id(7), 1);
     for (queue, id) in [(REPLY_QUEUE, "stock"), (QUEUE, &unindexed)] {
@@ -125,7 +201,7 @@ fn expired_reply_is_requeued_without_a_crash_but_a_consumer_gets_to_show_its_hea
     }
     fleet.run(4000);
     assert_eq!(fleet.brokers[0].list(REPLY_QUEUE), ["x"]);
-    assert_eq!(fleet.brokers[0].count_keys("*:crashes:*"), 0);
+    assert_eq!(fleet.brokers[0].count_keys("*:failures:*"), 0);
     assert_eq!(fleet.brokers[0].list(QUEUE), ["b", "c"]);
     fleet.run(6000);
     assert_eq!(fleet.brokers[0].list(QUEUE), ["x", "b", "c"]);

@@ -54,6 +54,24 @@ fn backlog_is_redelivered_when_its_broker_becomes_a_replica() {
 }
 
 #[test]
+fn silent_broker_loses_its_calls_after_hung_after_but_its_jobs_after_write_timeout() {
+    for (message, patience) in [
+        (call(None), 1000),
+        (tracked("a"), 5000),
+        (delayed("a", 1500), 5000),
+    ] {
+        let mut fleet = fleet_with(message);
+        fleet.run(500);
+        fleet.brokers[0].set_frozen(true);
+        fleet.run(patience - 100);
+        assert_eq!(fleet.stats().outbox.redelivered, 0);
+        // It can take a second to send the request that goes unanswered.
+        fleet.run(1200);
+        assert_eq!(fleet.stats().outbox.redelivered, 1);
+    }
+}
+
+#[test]
 fn call_is_resent_if_its_broker_accepts_writes_but_its_replies_cannot_be_read() {
     let mut fleet = fleet_with(call(None));
     fleet.brokers[0].server.refuses_connections.set(true);

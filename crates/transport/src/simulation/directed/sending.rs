@@ -122,15 +122,21 @@ fn clear_deletes_earlier_messages_for_good_but_not_later_ones() {
 }
 
 #[test]
-fn small_unwatched_jobs_wait_for_a_full_broker_and_others_fail() {
+fn small_jobs_wait_for_a_full_broker_and_others_fail() {
     let mut fleet = Fleet::new(1, OUTBOX);
     fleet.brokers[0].set_full(true);
-    for packet in ["a", "b", &"x".repeat(300_000)] {
-        fleet.send(job(QUEUE, packet));
-    }
-    let seq = fleet.send(tracked("c"));
+    fleet.send(job(QUEUE, "a"));
+    let watched = fleet.send(tracked("b"));
+    let large = fleet.send(tracked(&"x".repeat(300_000)));
+    let call = fleet.send(Outgoing {
+        call: Some(CallOptions { timeout: None }),
+        ..tracked("c")
+    });
     assert_eq!(fleet.request(Request::Flush, 500), Ok(2));
-    assert_eq!(fleet.failed, [(seq, Failure::NoBroker)]);
+    assert_eq!(
+        fleet.failed,
+        [large, call].map(|seq| (seq, Failure::NoBroker))
+    );
     assert_eq!(fleet.logged(LogCode::JobsBlocked), 1);
     fleet.brokers[0].commands.take();
     fleet.run(2500);
@@ -142,6 +148,7 @@ fn small_unwatched_jobs_wait_for_a_full_broker_and_others_fail() {
     fleet.brokers[0].set_full(false);
     fleet.run(1200);
     assert_eq!(fleet.brokers[0].list(QUEUE), ["a", "b"]);
+    assert_eq!(fleet.confirmed, [watched]);
 }
 
 #[test]

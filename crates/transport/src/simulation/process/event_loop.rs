@@ -174,7 +174,7 @@ impl Process {
             }
             Work::Hangs => pending().await,
             Work::KillsProcess(death) => self.die(death).await,
-            Work::Blocks(_) | Work::Undecodable => {}
+            Work::Fails(_) | Work::Blocks(_) | Work::Undecodable => {}
         }
     }
 
@@ -183,7 +183,8 @@ impl Process {
             self.world.history.borrow().messages[request.message_id()];
         let is_rejected = self.is_destroyed.get() && self.world.scenario.rejects_late_replies;
         let replies = kind != Kind::Job && !is_rejected;
-        if kind == Kind::Job {
+        let has_failed = self.record_if_failed(request.message_id());
+        if kind == Kind::Job && !has_failed {
             self.record_done(request.message_id());
         }
         if replies {
@@ -199,6 +200,8 @@ impl Process {
         // Mirrors `lib/queue/reader.js`.
         let outcome = if self.is_destroyed.get() && !replies && self.world.scenario.has_leases {
             HandlerOutcome::FinishedAfterDestroy
+        } else if has_failed && self.world.scenario.bug != Some(Bug::AcknowledgesFailures) {
+            HandlerOutcome::Failed
         } else {
             HandlerOutcome::Finished
         };
@@ -237,6 +240,18 @@ impl Process {
             Some(id),
             format!("{} starts {id} from {broker}", self.name()),
         );
+    }
+
+    /// Returns whether the handler that just finished has failed.
+    fn record_if_failed(&self, id: MessageId) -> bool {
+        let mut history = self.world.history.borrow_mut();
+        let message = &mut history.messages[id];
+        let has_failed = matches!(message.work, Work::Fails(count) if message.failures < count);
+        if has_failed {
+            message.failures += 1;
+            history.note(Some(id), format!("{} fails {id}", self.name()));
+        }
+        has_failed
     }
 
     fn record_done(&self, id: MessageId) {

@@ -217,7 +217,7 @@ fn renew_renames_existing_leases_up_to_the_byte_limit() {
 }
 
 #[test]
-fn retry_backs_off_until_the_fifth_crash_makes_a_dead_letter() {
+fn retry_backs_off_until_the_fifth_failure_makes_a_dead_letter() {
     let fixture = Fixture::start();
     let mut redis = fixture.connect();
     let [dead_letter, .., retry, _] = SCRIPTS;
@@ -231,7 +231,7 @@ fn retry_backs_off_until_the_fifth_crash_makes_a_dead_letter() {
         assert_eq!(redis.scores("delayed"), delayed);
         assert_eq!(redis.call("EXISTS", ("index", "lease:a")), "0");
     }
-    // The crash count and the timer for stock services both expire.
+    // The failure count and the timer for stock services both expire.
     assert!(redis.call("INFO", "keyspace").contains("keys=4,expires=2"));
 
     redis.lease(&["a"]);
@@ -244,7 +244,7 @@ fn retry_backs_off_until_the_fifth_crash_makes_a_dead_letter() {
         assert_eq!(redis.list("dead"), "[a]");
         assert_eq!(redis.list("replies"), "[error]");
         assert_eq!(redis.scores("index"), "[]");
-        assert_eq!(redis.call("KEYS", "q:crashes:*"), "[]");
+        assert_eq!(redis.call("KEYS", "q:failures:*"), "[]");
     }
 }
 

@@ -14,7 +14,7 @@ fn rollout_with_long_handlers_does_not_delay_quick_calls() {
 }
 
 #[test]
-fn repeated_broker_partitions_do_not_count_as_crashes() {
+fn repeated_broker_partitions_do_not_count_as_failures() {
     let faults = vec![(Fault::CutBroker(BROKERS[0], seconds(8)), seconds(9)); 2];
     Case {
         calls: calls(18, 30),

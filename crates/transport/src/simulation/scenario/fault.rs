@@ -107,7 +107,7 @@ pub(in crate::simulation) enum Fault {
 
 impl Fault {
     /// Whether service processes keep sending heartbeats and all handlers run to completion. If so,
-    /// no crash may be counted, and no long handler may run twice.
+    /// no failure may be counted, and no long handler may run twice.
     pub(in crate::simulation) fn spares_handlers(self) -> bool {
         !self.stops_process()
             && !matches!(self, Self::FreezeProcess(host, _) | Self::CutLink(host, ..) if host != CLIENT)
@@ -197,6 +197,17 @@ impl Fault {
             | Self::MissBroker(_, host, ..)
             | Self::Drain(host)
             | Self::FailedDrain(host, _) => vec![host],
+        }
+    }
+
+    /// Whether the broker loses any of its data.
+    pub(in crate::simulation) fn loses_data(self) -> bool {
+        match self {
+            Self::RestartBroker(_, data, _)
+            | Self::PowerLoss(_, data, _)
+            | Self::LoseHost(_, _, data, _) => !matches!(data, Data::All),
+            Self::FailedDrain(..) => true,
+            _ => false,
         }
     }
 

@@ -55,6 +55,8 @@ pub(super) struct Scenario {
     pub(super) cleared_by: Option<Host>,
     /// Whether the client publishes events so rapidly that switching brokers would reorder them.
     pub(super) has_event_stream: bool,
+    /// Whether some jobs have handlers that fail. Requires `at_least_once`.
+    pub(super) has_failing_jobs: bool,
     /// The faults, each followed by a pause. A fault begins once the previous one has healed and
     /// its pause has elapsed.
     pub(super) faults: Vec<(Fault, Duration)>,
@@ -72,6 +74,8 @@ pub(super) enum Work {
     /// Calls its own service and waits for the reply.
     CallsOwnService,
     Hangs,
+    /// Fails this many times, and then succeeds.
+    Fails(usize),
     /// Blocks the event loop.
     Blocks(Duration),
     KillsProcess(Death),
@@ -85,6 +89,7 @@ impl Work {
         match self {
             Self::Takes(time) | Self::Blocks(time) => Some(time),
             Self::CallsOwnService => Some(ms(300)),
+            Self::Fails(_) => Some(Duration::ZERO),
             Self::Hangs | Self::KillsProcess(_) | Self::Undecodable => None,
         }
     }
@@ -112,6 +117,7 @@ impl Scenario {
             scheduled: 0,
             cleared_by: None,
             has_event_stream: false,
+            has_failing_jobs: false,
             faults: Vec::new(),
             faults_overlap: false,
             bug: None,
@@ -167,6 +173,7 @@ impl Scenario {
         if at_least_once && random.u8(..4) == 0 {
             scenario.cleared_by = Some(pick(random, [CLIENT, SERVICES[0]]));
         }
+        scenario.has_failing_jobs = at_least_once && random.u8(..3) == 0;
         scenario
     }
 
