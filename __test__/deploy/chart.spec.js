@@ -28,7 +28,7 @@ const SWITCHES = [
     'autoscaling.enabled=false',
     'dashboard.enabled=true',
     'networkPolicy.enabled=true,networkPolicy.monitoringFrom[0].ipBlock.cidr=10.0.0.0/8',
-    'persistence.enabled=true',
+    'persistence.enabled=false',
     'podMonitor.enabled=true',
     'redis.image=valkey/valkey:9.1',
     'serviceNamespaces={apps,no,brokers}',
@@ -131,6 +131,32 @@ it('applies labels, the priority class and image digests', () => {
     expect(images).toContain(`team/imqueue-cli:${version}@sha256:1`);
 });
 
+it('gives each broker a volume with an append-only file by default', () => {
+    const objects = render('');
+    const { kind, spec } = brokersOf(objects);
+    const [redis] = spec.template.spec.containers;
+
+    expect(kind).toBe('StatefulSet');
+    expect(spec.volumeClaimTemplates).toMatchObject([{ metadata: { name: 'data' } }]);
+    // An empty class name would turn off the cluster's default class.
+    expect(spec.volumeClaimTemplates[0].spec).not.toHaveProperty('storageClassName');
+    expect(redis.volumeMounts).toContainEqual({ mountPath: '/data', name: 'data' });
+    expect(redis.command[2]).toContain('--dir /data --appendonly yes');
+    expect(ofKind(objects, 'HorizontalPodAutoscaler')[0].spec.scaleTargetRef.kind).toBe(kind);
+});
+
+it.each(['docs/deployment.md', 'deploy/helm/imqueue-fleet/README.md'])(
+    'needs no StorageClass with the opt-out in %s',
+    page => {
+        const text = readFileSync(join(ROOT, page), 'utf8');
+        const [, flag] = /StorageClass.* add `(--set [^`]+)`/.exec(text);
+        const { kind, spec } = brokersOf(render('', 'fleet', { flags: flag.split(' ') }));
+
+        expect(kind).toBe('Deployment');
+        expect(JSON.stringify(spec)).not.toMatch(/VolumeClaim|appendonly/i);
+    },
+);
+
 it('allows enough connections for 1,000 pods with 20 rpc clients each', () => {
     const [redis] = brokersOf(render('')).spec.template.spec.containers;
 
@@ -140,7 +166,11 @@ it('allows enough connections for 1,000 pods with 20 rpc clients each', () => {
 it('requires a Redis password, and keeps it out of `ps`', async () => {
     const [{ command }] = brokersOf(render('dashboard.enabled=true')).spec.template.spec.containers;
     const [port, password] = [await freePort(), `chart-secret-${process.pid}`];
-    const line = command.map(word => word.replace(/.*exec redis-server/, `exec ${findServer()}`));
+    const line = command.map(word =>
+        word
+            .replace(/.*exec redis-server/, `exec ${findServer()}`)
+            .replace('--dir /data', `--dir ${newFolder()}`),
+    );
     const redis = new LoggedProcess([...line, '--bind', '127.0.0.1', '--port', String(port)], {
         env: { DASHBOARD_PASSWORD: password, REDISCLI_AUTH: password },
     });
@@ -158,7 +188,8 @@ it('limits the dashboard to its user from users.acl', () => {
     const [, rules] = /DASHBOARD_PASSWORD (.*)/.exec(
         readFileSync(join(ROOT, 'deploy/users.acl'), 'utf8'),
     );
-    const [redis, dashboard] = ofKind(objects, 'Deployment').map(({ spec }) => spec.template.spec);
+    const redis = brokersOf(objects).spec.template.spec;
+    const dashboard = ofKind(objects, 'Deployment')[0].spec.template.spec;
 
     expect(redis.containers[0].command[2].replaceAll("'", '')).toContain(`${rules} --`);
     expect(JSON.stringify(dashboard).match(/"key":"[^"]*"/g)).toEqual([
@@ -204,7 +235,7 @@ it('keeps two fleets in one parent chart from colliding', () => {
         JSON.stringify({ apiVersion: 'v2', dependencies, name: 'shop', version }),
     );
     const objects = render(values.join(), 'shop', { chart });
-    const brokers = podsOf(ofKind(objects, 'Deployment'));
+    const brokers = podsOf(ofKind(objects, 'StatefulSet'));
 
     expect(idsOf(objects)).toEqual([...new Set(idsOf(objects))]);
     expect(new Set(countSelected(objects, brokers))).toEqual(new Set([1]));
@@ -289,8 +320,8 @@ it('reads existing Secrets by the configured key names', () => {
 });
 
 it.each([
-    ['without persistence', ''],
-    ['with persistence', 'persistence.enabled=true'],
+    ['without persistence', 'persistence.enabled=false'],
+    ['with persistence', ''],
 ])('sets minReadySeconds on the brokers %s', (_, values) => {
     expect(brokersOf(render(`minReadySeconds=35,${values}`)).spec.minReadySeconds).toBe(35);
 });

@@ -11,6 +11,8 @@ const CHART = join(ROOT, 'deploy/helm/imqueue-fleet');
 const REGISTRY = process.env.IMAGE_REGISTRY ?? 'imqueue';
 const MAXMEMORY_MB = 64;
 const SMALL = `redis.resources.requests.cpu=20m,redis.maxmemory=${MAXMEMORY_MB}mb,autoscaling.maxReplicas=3,drainTimeout=40`;
+/** The documented opt-out for clusters without a StorageClass. */
+const NO_PERSISTENCE = 'persistence.enabled=false';
 
 /** Adds 4 KiB messages to a queue that nobody reads. Every tenth one is delayed. */
 const FILL = `
@@ -92,6 +94,12 @@ class Fleet {
         );
     }
 
+    /** Returns the brokers' UIDs. Unlike a name, a UID changes when a StatefulSet replaces a pod. */
+    async uids() {
+        const { items } = await this.namespace.get('pods', ...(await this.brokers()));
+        return items.map(({ metadata }) => metadata.uid);
+    }
+
     reaches(size) {
         return eventually(async () => expect(await this.brokers()).toHaveLength(size));
     }
@@ -151,4 +159,4 @@ class Fleet {
     }
 }
 
-module.exports = { Fleet, REGISTRY };
+module.exports = { Fleet, NO_PERSISTENCE, REGISTRY };

@@ -1,9 +1,10 @@
 'use strict';
 
-// Runs the documented operations on a live fleet. The tests build on each other.
+// Runs the documented operations on a live fleet, which starts out without persistence. The tests
+// build on each other.
 
 const { useNamespace } = require('./cluster.js');
-const { Fleet } = require('./fleet.js');
+const { Fleet, NO_PERSISTENCE } = require('./fleet.js');
 const { Workload } = require('./workload.js');
 
 jest.setTimeout(900_000);
@@ -13,7 +14,7 @@ const fleet = new Fleet(namespace, 'fleet');
 const workload = new Workload(fleet);
 
 beforeAll(async () => {
-    await fleet.install();
+    await fleet.install(NO_PERSISTENCE);
     await workload.deploy();
 });
 
@@ -67,9 +68,7 @@ it('migrates to a second release with persistence', () =>
         const old = await fleet.brokers();
 
         fleet.name = 'durable';
-        await fleet.install(
-            'fleetName=fleet,auth.existingSecret=fleet-auth,persistence.enabled=true',
-        );
+        await fleet.install('fleetName=fleet,auth.existingSecret=fleet-auth');
         await namespace.kubectl('scale', 'deployment/fleet-broker', '--replicas=0');
         await namespace.kubectl('wait', 'pods', ...old, '--for=delete', '--timeout=2m');
         await namespace.helm('uninstall', 'fleet');

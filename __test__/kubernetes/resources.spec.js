@@ -1,6 +1,6 @@
 'use strict';
 
-const { useNamespace } = require('./cluster.js');
+const { eventually, useNamespace } = require('./cluster.js');
 const { Fleet } = require('./fleet.js');
 const { Workload } = require('./workload.js');
 
@@ -28,6 +28,26 @@ describe('the default values', () => {
         await workload.expectNoLoss(() => fleet.upgrade('redis.extraArgs={--maxclients,4000}'));
         expect(await fleet.redis(() => ['CONFIG', 'GET', 'maxclients'])).toContain('4000');
     });
+
+    // No sender has a copy of the backlog, as after a deploy.
+    it('keep waiting and scheduled messages when every broker stops without a drain', () =>
+        fleet.expectBacklogKept(0.15, async () => {
+            const pods = await fleet.brokers();
+
+            // Redis is process 1, so it can't be killed from inside. kubectl may fail as it exits.
+            await Promise.allSettled(
+                pods.map(pod =>
+                    namespace.kubectl('exec', pod, '--', 'redis-cli', 'SHUTDOWN', 'NOSAVE', 'NOW'),
+                ),
+            );
+            await eventually(async () => {
+                for (const { status } of (await namespace.get('pods', ...pods)).items) {
+                    expect(status.containerStatuses).toMatchObject([
+                        { ready: true, restartCount: 1 },
+                    ]);
+                }
+            });
+        }));
 });
 
 describe('the autoscaler', () => {

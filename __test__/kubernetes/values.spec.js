@@ -4,7 +4,7 @@
 // on each other.
 
 const { eventually, useNamespace } = require('./cluster.js');
-const { Fleet } = require('./fleet.js');
+const { Fleet, NO_PERSISTENCE } = require('./fleet.js');
 const { Workload } = require('./workload.js');
 
 jest.setTimeout(900_000);
@@ -32,7 +32,7 @@ beforeAll(async () => {
 });
 
 it('shares a volume between Redis and the extra container', async () => {
-    const command = ['exec', 'deployment/queues-broker', '--', 'cat', '/notes/file'];
+    const command = ['exec', 'statefulset/queues-broker', '--', 'cat', '/notes/file'];
 
     expect(await namespace.kubectl(...command)).toBe('hello\n');
 });
@@ -41,14 +41,18 @@ it('rolls out a new environment variable without losing messages', async () => {
     await workload.expectNoLoss(() =>
         fleet.upgrade('extraEnv[0].name=IMQ_ANNOUNCER_LOG_FORMAT,extraEnv[0].value=json'),
     );
-    const log = await namespace.kubectl('logs', 'deployment/queues-broker', '-c', 'announcer');
+    const log = await namespace.kubectl('logs', 'statefulset/queues-broker', '-c', 'announcer');
 
     expect(log).toMatch(/^\{.*announced at/m);
 });
 
-it.each(['fullnameOverride=other', 'nameOverride=other', 'auth.keyNames.password=other'])(
-    'rejects an upgrade with %s',
-    values => expect(fleet.upgrade(values)).rejects.toThrow('second release'),
+it.each([
+    NO_PERSISTENCE,
+    'fullnameOverride=other',
+    'nameOverride=other',
+    'auth.keyNames.password=other',
+])('rejects an upgrade with %s', values =>
+    expect(fleet.upgrade(values)).rejects.toThrow('second release'),
 );
 
 it('leaves no pods behind after an upgrade, helm test and helm uninstall', async () => {

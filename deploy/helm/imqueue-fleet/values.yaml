@@ -28,7 +28,7 @@ redis:
   maxmemory: 256mb
   # Extra Redis arguments, such as [--loglevel, warning].
   extraArgs: []
-  # Memory defaults to 1.5 times maxmemory (twice with persistence), plus 64 MiB for `drain`.
+  # Memory defaults to twice maxmemory (1.5 times without persistence), plus 64 MiB for `drain`.
   resources:
     requests: {cpu: 200m}
     limits: {cpu: 1}
@@ -86,10 +86,13 @@ auth:
     keys: keys
     dashboardPassword: dashboard-password
 
-# Gives each broker a volume with an append-only file. Can't be changed after installation.
+# Gives each broker a volume with an append-only file. These values can't be changed after installation.
 persistence:
-  enabled: false
+  # Without it, a broker that crashes loses its waiting messages, scheduled jobs and dead letters.
+  enabled: true
+  # At least three times redis.maxmemory.
   size: 4Gi
+  # Leave empty for the cluster's default StorageClass.
   storageClass: ""
 
 # These values and the CA can't be changed after installation.
