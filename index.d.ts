@@ -537,7 +537,8 @@ export interface ClusterStats {
 
     /**
      * The queues this manager reads, keyed by name, excluding rpc clients' reply queues. A closed
-     * queue stays listed only if it has a nonzero counter.
+     * queue stays listed only if it has a nonzero counter. After 100 queues, any new ones are
+     * counted together as `(other)`.
      */
     queues: Record<string, QueueStats>;
 }
@@ -643,8 +644,11 @@ export interface CallStats {
     /** Calls that returned a result. */
     answered: number;
 
-    /** Calls that got an error reply, such as from a method that threw, or couldn't be sent. */
+    /** Calls that the service answered with an error, usually because its method threw. */
     error: number;
+
+    /** Calls that couldn't be sent, or that became dead letters. */
+    failed: number;
 
     /**
      * Calls that got no reply within `callTimeout`, plus their delay. Without that option, an

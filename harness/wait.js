@@ -7,8 +7,11 @@ function monotonicNow() {
     return Number(process.hrtime.bigint()) / 1e6;
 }
 
-/** Polls `condition`. Resolves with its first truthy result, or rejects after `timeout` ms. */
-async function waitFor(condition, timeout = 10_000) {
+/**
+ * Polls `condition` every `interval` ms. Resolves with its first truthy result, or rejects after
+ * `timeout` ms.
+ */
+async function waitFor(condition, timeout = 10_000, interval = 5) {
     const deadline = monotonicNow() + timeout;
 
     for (;;) {
@@ -19,7 +22,7 @@ async function waitFor(condition, timeout = 10_000) {
         if (monotonicNow() > deadline) {
             throw new Error(`not within ${timeout} ms: ${condition}`);
         }
-        await sleep(5);
+        await sleep(interval);
     }
 }
 

@@ -210,6 +210,21 @@ it.each([
     );
 });
 
+it('sets the threshold of each alert that has one', () => {
+    const thresholds = { CallsFailing: 0.25, HandlersFailing: 0.5, TooFewBrokers: 4 };
+    const values = Object.entries(thresholds).map(
+        ([name, value]) => `alerts.thresholds.Imqueue${name}=${value}`,
+    );
+    const [{ spec }] = ofKind(render(`alerts.enabled=true,${values}`), 'PrometheusRule');
+    const exprOf = name => spec.groups[0].rules.find(rule => rule.alert === `Imqueue${name}`).expr;
+
+    expect(Object.keys(thresholds).map(name => /[<>] \S+$/.exec(exprOf(name))[0])).toEqual([
+        '> 0.25',
+        '> 0.5',
+        '< 4',
+    ]);
+});
+
 it('keeps two releases from colliding', () => {
     const [blue, green] = [render(ALL, 'blue'), render(ALL, 'green')];
     const ids = idsOf([...blue, ...green]);
@@ -217,7 +232,12 @@ it('keeps two releases from colliding', () => {
 
     expect(ids).toEqual([...new Set(ids)]);
     expect(new Set(countSelected(blue, podsOf(green)))).toEqual(new Set([0]));
-    rules.forEach(({ expr }) => expect(expr).toContain('{job="brokers/blue"'));
+    // Only the metrics from the user's own pods are left unrestricted.
+    for (const [selector] of rules.flatMap(({ expr }) => [
+        ...expr.matchAll(/\bimq\w+(\{.*?\})?/g),
+    ])) {
+        expect(selector.includes('{job="brokers/blue"')).toBe(!selector.includes('_manager_'));
+    }
 });
 
 it('keeps two fleets in one parent chart from colliding', () => {

@@ -1,6 +1,7 @@
-# Input for `promtool test rules`. The "bad" fleet has every fault, and the "good" one has none,
-# although they share broker and queue names. In "gone", `serve` stops reporting.
-rule_files: [../../deploy/helm/imqueue-fleet/files/alerts.yaml]
+# Input for `promtool test rules`, which checks the real thresholds and durations. The "bad" fleet is
+# just over each limit and the "good" one is just under, although they share broker and queue names.
+# dashboards.spec.js adds the rules and the `job` labels of each installation.
+rule_files: [rules.yaml]
 tests:
   - interval: 1m
     input_series:
@@ -27,16 +28,31 @@ tests:
       - {series: 'imqueue_manager_queue_skipped_total{namespace="bad", queue="q"}', values: 0x20 0+5x20}
       - {series: 'imqueue_manager_queue_skipped_total{namespace="good", queue="q"}', values: 0x10 70x30}
       - {series: 'imqueue_manager_calls_total{namespace="bad", queue="q", outcome="answered"}', values: 0+89x40}
-      - {series: 'imqueue_manager_calls_total{namespace="bad", queue="q", outcome="error"}', values: 0+5x40}
+      - {series: 'imqueue_manager_calls_total{namespace="bad", queue="q", outcome="failed"}', values: 0+5x40}
       - {series: 'imqueue_manager_calls_total{namespace="bad", queue="q", outcome="timeout"}', values: 0+6x40}
       - {series: 'imqueue_manager_calls_total{namespace="good", queue="q", outcome="answered"}', values: 0+91x40}
-      - {series: 'imqueue_manager_calls_total{namespace="good", queue="q", outcome="error"}', values: 0+9x40}
+      - {series: 'imqueue_manager_calls_total{namespace="good", queue="q", outcome="failed"}', values: 0+9x40}
+      - {series: 'imqueue_manager_calls_total{namespace="good", queue="sign-in", outcome="error"}', values: 0+50x40}
       # One burst of timeouts, which is still within the range when the alerts are checked.
       - {series: 'imqueue_manager_calls_total{namespace="good", queue="burst", outcome="timeout"}', values: 0x27 500x12}
-      - {series: 'imqueue_fleet_complete{job="gone"}', values: 1x5}
+      - {series: 'imqueue_manager_queue_handled_total{namespace="bad", queue="q"}', values: 0+100x40}
+      - {series: 'imqueue_manager_queue_failed_total{namespace="bad", queue="q"}', values: 0+11x40}
+      - {series: 'imqueue_manager_queue_handled_total{namespace="good", queue="q"}', values: 0+100x40}
+      - {series: 'imqueue_manager_queue_failed_total{namespace="good", queue="q"}', values: 0+9x40}
+      # Two workers take turns, and a worker is replaced.
+      - {series: 'imqueue_manager_ready{namespace="bad", worker="1"}', values: 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale}
+      - {series: 'imqueue_manager_ready{namespace="bad", worker="2"}', values: stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1}
+      - {series: 'imqueue_manager_ready{namespace="good", worker="1"}', values: 1x20 stale}
+      - {series: 'imqueue_manager_ready{namespace="good", worker="2"}', values: _x21 1x20}
+      # After a restart, `serve` no longer knows that a broker is missing, but its sidecar does.
+      - {series: 'imqueue_fleet_missing_brokers{namespace="bad"}', values: 0x40}
+      - {series: 'imq_announcer_redis_state{namespace="bad", state="stopped"}', values: 1x40}
+      - {series: 'imq_announcer_redis_state{namespace="good", state="leaving"}', values: 1x40}
+      - {series: 'imq_announcer_redis_state{namespace="good", state="loading"}', values: 0x26 1x3 0x10}
+      - {series: 'imqueue_fleet_complete{namespace="gone"}', values: 1x5}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m, exp_samples: []}
-      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+      - expr: count without (alertstate, job, severity) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples:
           - {value: 1, labels: '{alertname="ImqueueTooFewBrokers", namespace="bad"}'}
@@ -49,4 +65,15 @@ tests:
           - {value: 1, labels: '{alertname="ImqueueCallsFailing", namespace="bad", queue="q"}'}
           - {value: 1, labels: '{alertname="ImqueueCallsSkipped", namespace="bad", queue="q"}'}
           - {value: 1, labels: '{alertname="ImqueueMonitoringIncomplete", namespace="bad"}'}
-          - {value: 1, labels: '{alertname="ImqueueMonitoringIncomplete", job="gone"}'}
+          - {value: 1, labels: '{alertname="ImqueueMonitoringIncomplete", namespace="gone"}'}
+          - {value: 1, labels: '{alertname="ImqueueHandlersFailing", namespace="bad", queue="q"}'}
+          - {value: 1, labels: '{alertname="ImqueueMetricsPortShared", namespace="bad"}'}
+          - {value: 1, labels: '{alertname="ImqueueBrokerMissing", namespace="bad"}'}
+
+  # A `serve` that's gone keeps raising one alert, even once its last sample is out of range.
+  - interval: 1m
+    input_series:
+      - {series: 'imqueue_fleet_complete{namespace="gone"}', values: 1x5}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 3h, exp_samples: [{value: 1, labels: '{}'}]}
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25h, exp_samples: [{value: 1, labels: '{}'}]}

@@ -1,16 +1,17 @@
 'use strict';
 
 const { spawnSync } = require('node:child_process');
-const { readFileSync } = require('node:fs');
+const { readFileSync, rmSync, writeFileSync } = require('node:fs');
 const { join } = require('node:path');
 const { chromium } = require('playwright-core');
 
 const grafana = require('../../deploy/grafana/fleet.json');
 const { startWorkload } = require('../../harness/index.js');
 const { waitFor } = require('../../harness/wait.js');
+const { newFolder } = require('../deploy/helm.js');
 const { withFleet } = require('../helpers/cli.js');
 const { noProgram, skipIf, which } = require('../helpers/skip-if.js');
-const { ALERT_RULES, startPrometheus } = require('./prometheus.js');
+const { INSTALLATIONS, startPrometheus } = require('./prometheus.js');
 
 jest.setTimeout(60_000);
 
@@ -110,41 +111,71 @@ needs('chromium')(
     }),
 );
 
-needs('promtool')('each alert fires only for the unhealthy fleet', () => {
-    const result = spawnSync('promtool', ['test', 'rules', join(__dirname, 'alerts.yaml')]);
-    expect([String(result.stderr), result.status]).toEqual(['', 0]);
+describe.each(Object.entries(INSTALLATIONS))('with %s', (_, install) => {
+    const needsHelmAnd = name => skipIf(noProgram('helm') || noProgram(name), it);
+
+    needsHelmAnd('promtool')('each alert fires only for the unhealthy fleet', () => {
+        const { appLabels, fleetLabels, rules } = install();
+        const cwd = newFolder();
+        const jobOf = name => (name.includes('_manager_') ? appLabels : fleetLabels).job;
+        const cases = readFileSync(join(__dirname, 'alerts.yaml'), 'utf8').replaceAll(
+            /series: '(\w+)\{/g,
+            (start, name) => `${start}job="${jobOf(name)}", `,
+        );
+
+        writeFileSync(join(cwd, 'rules.yaml'), JSON.stringify(rules));
+        writeFileSync(join(cwd, 'cases.yaml'), cases);
+        const result = spawnSync('promtool', ['test', 'rules', 'cases.yaml'], { cwd });
+
+        rmSync(cwd, { recursive: true });
+        expect([String(result.stderr), result.status]).toEqual(['', 0]);
+    });
+
+    needsHelmAnd('prometheus')(
+        'Prometheus has data for every panel',
+        serving(async ({ address, brokers, keep, url, workload }) => {
+            const installation = install();
+            const { job, namespace = '' } = installation.fleetLabels;
+            const apps = await Promise.all(workload.processes.map(it => it.call('serveMetrics')));
+            const prometheus = keep(await startPrometheus(installation, { apps, serve: address }));
+            const { allValue } = grafana.templating.list.find(({ includeAll }) => includeAll);
+            const firstResult = async expression => {
+                const query = expression
+                    .replaceAll('$__rate_interval', '4s')
+                    .replaceAll('$job', job)
+                    .replaceAll('$namespace', namespace)
+                    .replaceAll('$service_namespace', allValue);
+                const ask = async () =>
+                    (await prometheus.query(query)).find(it => it.value[1] >= 0);
+
+                // A hard-coded range such as [1m] returns no data with a long scrape interval.
+                expect(expression).not.toMatch(/\[\d/);
+                return waitFor(ask, 20_000).catch(cause => {
+                    throw new Error(`no data: ${query}`, { cause });
+                });
+            };
+            const faults = grafana.panels.find(({ title }) => title.includes('not accepting'));
+            const [, kedaQuery] = /query: (.*)/.exec(readFileSync(OVERLOAD_PAGE, 'utf8'));
+
+            for (const { targets } of grafana.panels.filter(panel => panel !== faults)) {
+                await Promise.all(targets.map(({ expr }) => firstResult(expr)));
+            }
+            await firstResult(kedaQuery.replaceAll('Orders', 'Calculator'));
+            for (const server of [url, ...apps.map(it => `http://${it}`)]) {
+                const input = await (await fetch(`${server}/metrics`)).text();
+                const result = spawnSync('promtool', ['check', 'metrics'], {
+                    encoding: 'utf8',
+                    input,
+                });
+
+                expect([result.stderr, result.status]).toEqual(['', 0]);
+            }
+            await brokers[0].call('CONFIG', 'SET', 'maxmemory', 1);
+            expect((await firstResult(faults.targets[0].expr)).metric.broker).toBe(
+                brokers[0].address,
+            );
+            await brokers[1].kill();
+            await firstResult(faults.targets[1].expr);
+        }),
+    );
 });
-
-needs('prometheus')(
-    'Prometheus has data for every panel and alert',
-    serving(async ({ address, keep, url, workload }) => {
-        const processes = await Promise.all(workload.processes.map(it => it.call('serveMetrics')));
-        const prometheus = keep(await startPrometheus([address, ...processes]));
-        const panels = grafana.panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
-        for (const expression of [
-            ...panels,
-            /query: (sum.*)/
-                .exec(readFileSync(OVERLOAD_PAGE, 'utf8'))[1]
-                .replaceAll('Orders', 'Calculator'),
-            ...ALERT_RULES.match(/imqueue_\w+/g),
-        ]) {
-            // A hard-coded range such as [1m] returns no data with a long scrape interval.
-            expect(expression).not.toMatch(/\[\d/);
-            const query = expression
-                .replaceAll('$__rate_interval', '4s')
-                .replaceAll('$job', 'imqueue')
-                .replaceAll('$namespace', '');
-            const hasData = async () => (await prometheus.query(query))[0]?.value[1] >= 0;
-
-            await waitFor(hasData, 20_000).catch(cause => {
-                throw new Error(`no data: ${query}`, { cause });
-            });
-        }
-        for (const server of [url, ...processes.map(it => `http://${it}`)]) {
-            const input = await (await fetch(`${server}/metrics`)).text();
-            const result = spawnSync('promtool', ['check', 'metrics'], { encoding: 'utf8', input });
-
-            expect([result.stderr, result.status]).toEqual(['', 0]);
-        }
-    }),
-);

@@ -5,24 +5,19 @@
 const { spawn } = require('node:child_process');
 const { once } = require('node:events');
 const fs = require('node:fs');
-const { tmpdir } = require('node:os');
-const { join, resolve } = require('node:path');
+const { join } = require('node:path');
 const { createInterface } = require('node:readline');
 
 const { startFleet } = require('../../lib/testing/index.js');
 const { freePort } = require('../helpers/ports.js');
 const { reapOnExit } = require('../../lib/testing/reaper.js');
-const { runNode } = require('../helpers/run-node.js');
-const { coreVersion } = require('../../harness/imqueue.js');
+const { EXAMPLE, MODULES, compileExample } = require('../helpers/production-example.js');
+const { ROOT } = require('../helpers/run-node.js');
 const { monotonicNow, waitFor } = require('../../harness/wait.js');
-
-const ROOT = join(__dirname, '..', '..');
-const EXAMPLE = join(ROOT, 'examples', 'production');
 
 const CALL_INTERVAL_MS = 50;
 const HANDLER_MS = 1500;
 
-const MODULES = resolve(process.env.IMQ_CORE_DIR || ROOT, 'node_modules');
 const RPC_VERSION = require(join(MODULES, '@imqueue/rpc/package.json')).version;
 const HAS_DRAIN = RPC_VERSION.localeCompare('3.8', 'en', { numeric: true }) >= 0;
 
@@ -34,11 +29,6 @@ const SHUTDOWN_TIMEOUT_MS = HAS_DRAIN ? undefined : 4000;
 
 /** The site cuts off longer lines of code. */
 const MAX_COLUMNS = 80;
-
-/** The example targets rpc 3, but rpc 1.x uses legacy decorators and has no `callTimeout`. */
-const RPC_1_FLAGS = ['--experimentalDecorators', '--emitDecoratorMetadata'];
-const RPC_1_TYPES = `import '@imqueue/rpc';
-declare module '@imqueue/rpc' { interface IMQClientOptions { callTimeout?: number } }`;
 
 const probe = port => fetch(`http://127.0.0.1:${port}/ready`).catch(() => undefined);
 
@@ -100,36 +90,7 @@ describe('the production example', () => {
     }
 
     beforeAll(async () => {
-        const isRpc1 = coreVersion.startsWith('2.');
-
-        directory = fs.mkdtempSync(join(tmpdir(), 'imqueue-production-'));
-        const link = (target, name) =>
-            fs.symlinkSync(target, join(directory, 'node_modules', name));
-
-        fs.cpSync(EXAMPLE, directory, { recursive: true });
-        fs.mkdirSync(join(directory, 'node_modules'));
-        link(join(MODULES, '@imqueue'), '@imqueue');
-        link(join(ROOT, 'node_modules', '@types'), '@types');
-        link(ROOT, 'imqueue-udp-cluster');
-        // Our types must see the project's core, not the one in this checkout.
-        const paths = { '@imqueue/core': [join(MODULES, '@imqueue/core/index.d.ts')] };
-        const config = join(directory, 'tsconfig.test.json');
-
-        fs.writeFileSync(
-            config,
-            JSON.stringify({ compilerOptions: { paths }, extends: './tsconfig.json' }),
-        );
-        if (isRpc1) {
-            fs.writeFileSync(join(directory, 'rpc-1.d.ts'), RPC_1_TYPES);
-        }
-        const tsc = [
-            require.resolve('typescript/bin/tsc'),
-            '--project',
-            config,
-            ...(isRpc1 ? RPC_1_FLAGS : []),
-        ];
-
-        expect(await runNode(tsc, { timeout: 80_000 })).toMatchObject({ code: 0, stdout: '' });
+        directory = await compileExample();
     });
 
     afterAll(() => fs.rmSync(directory, { recursive: true }));
@@ -141,7 +102,7 @@ describe('the production example', () => {
 
     /** Starts two services, and a client that keeps calling them. */
     async function startTraffic() {
-        const client = start('client.js');
+        const client = start('client.js', { PROBES_PORT: await freePort() });
 
         client.lines.on('line', line => {
             const [, id] = /^placed (\d+)$/.exec(line) ?? [];

@@ -1,7 +1,6 @@
 'use strict';
 
 const { LateCalls, timeInQueue } = require('../../lib/queue/late-calls.js');
-const { HandlerStats } = require('../../lib/transport/handler-stats.js');
 
 const NOW = Date.UTC(2027, 0);
 const TIMEOUT = 5000;
@@ -125,19 +124,4 @@ describe('a call', () => {
         }
         expect(rule.isLate(TIMEOUT, 4000, A, 11_000)).toBe(isRemembered);
     });
-});
-
-it('HandlerStats keeps counters for 1,000 closed queues, plus any open ones', () => {
-    const all = new HandlerStats();
-
-    for (let number = 0; number < 1500; number += 1) {
-        all.acquire(`Task${number}`).handled += 1;
-        all.release(`Task${number}`);
-    }
-    all.acquire('Late').handled += 1;
-    all.acquire('Late').handled += 1;
-    all.release('Late');
-
-    expect(all.names).toHaveLength(1001);
-    expect(all.snapshot('Late').handled).toBe(2);
 });

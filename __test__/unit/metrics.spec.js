@@ -18,7 +18,7 @@ const createStats = () => ({
             written: 7,
         },
     },
-    calls: { s: { answered: 32, error: 33, timeout: 34 } },
+    calls: { s: { answered: 32, error: 33, failed: 35, timeout: 34 } },
     discovery: {
         ignored: { late: 8 },
         rejected: { id: 9 },
@@ -70,6 +70,7 @@ it('exports every statistic under its own name, with durations in seconds', asyn
         'broker_written_total{broker="a"} 7',
         'calls_total{queue="s",outcome="answered"} 32',
         'calls_total{queue="s",outcome="error"} 33',
+        'calls_total{queue="s",outcome="failed"} 35',
         'calls_total{queue="s",outcome="timeout"} 34',
         'discovery_total{counter="ignored.late"} 8',
         'discovery_total{counter="rejected.id"} 9',

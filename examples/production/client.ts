@@ -1,5 +1,6 @@
 import { createInterface } from 'node:readline';
 import { RustUDPClusterManager } from 'imqueue-udp-cluster';
+import { serveProbes } from 'imqueue-udp-cluster/probes';
 import { OrdersClient } from './orders.js';
 
 const manager = new RustUDPClusterManager({
@@ -12,6 +13,7 @@ const client = new OrdersClient({
     callTimeout: 60_000,
 });
 
+serveProbes(manager).listen(process.env.PROBES_PORT ?? 9466);
 await client.start();
 await manager.ready({ signal: AbortSignal.timeout(30_000) });
 

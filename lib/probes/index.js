@@ -2,6 +2,9 @@
 
 // A readiness probe and Prometheus metrics for a service. See types.d.ts for the public API.
 
+const cluster = /** @type {import('node:cluster').Cluster} */ (
+    /** @type {unknown} */ (require('node:cluster'))
+);
 const { createServer } = require('node:http');
 const { Counter, Gauge, Registry } = require('prom-client');
 
@@ -9,6 +12,12 @@ const validate = require('../util/validate.js');
 const { HISTOGRAMS, METRICS } = require('./metrics.js');
 
 const PREFIX = 'imqueue_manager_';
+
+/**
+ * `node:cluster` workers can share a port, and then take turns answering scrapes. Without a label
+ * to tell them apart, their counters would look like one that keeps resetting.
+ */
+const OWN_LABELS = cluster.worker ? { worker: String(cluster.worker.id) } : {};
 
 /** @type {typeof import('./types.js').registerMetrics} */
 function registerMetrics(manager, registry) {
@@ -31,14 +40,14 @@ function registerMetrics(manager, registry) {
         const metric = new Metric({
             name: PREFIX + name,
             help,
-            labelNames,
+            labelNames: [...labelNames, ...Object.keys(OWN_LABELS)],
             registers: [],
             collect() {
                 // Start from scratch, since the manager reports totals and a removed broker's
                 // series has to disappear.
                 metric.reset();
                 for (const [value, labels = {}] of read(takeSnapshot())) {
-                    metric.inc(labels, value);
+                    metric.inc({ ...labels, ...OWN_LABELS }, value);
                 }
             },
         });
@@ -61,7 +70,11 @@ function createHistogram({ field, help, name: suffix }, takeSnapshot) {
     const name = PREFIX + suffix;
     const description = { aggregator: 'sum', help, name, type: 'histogram' };
     /** @type {(part: string, value: number, labels: object) => object} */
-    const sample = (part, value, labels) => ({ labels, metricName: `${name}_${part}`, value });
+    const sample = (part, value, labels) => ({
+        labels: { ...labels, ...OWN_LABELS },
+        metricName: `${name}_${part}`,
+        value,
+    });
 
     async function get() {
         const values = Object.entries(takeSnapshot().queues).flatMap(([queue, stats]) => {

@@ -37,15 +37,15 @@ const METRICS = [
     perBroker('circuitOpens', 'circuit_opens_total', 'Times the circuit breaker has opened'),
     {
         name: 'calls_total',
-        help: 'Calls made by rpc clients, by outcome: answered, error or timeout',
+        help: 'Calls made by rpc clients, by outcome: answered, error, failed or timeout',
         // A service's queue has its name. The Prometheus Operator already uses a `service` label.
         labelNames: ['queue', 'outcome'],
         read: ({ calls }) =>
-            Object.entries(calls).flatMap(([queue, { answered, error, timeout }]) => [
-                [answered, { queue, outcome: 'answered' }],
-                [error, { queue, outcome: 'error' }],
-                [timeout, { queue, outcome: 'timeout' }],
-            ]),
+            Object.entries(calls).flatMap(([queue, counts]) =>
+                Object.entries(counts).map(
+                    ([outcome, count]) => /** @type {Sample} */ ([count, { queue, outcome }]),
+                ),
+            ),
     },
     perQueue('handled', 'handled_total', 'Messages whose handlers have finished'),
     perQueue('failed', 'failed_total', 'Handled messages whose handlers threw or rejected'),

@@ -42,7 +42,8 @@ export declare function serveProbes(
  * service already has a metrics endpoint. The metrics are prefixed with `imqueue_manager_` and
  * listed in docs/monitoring.md.
  *
- * Values are read on every scrape. A broker's counters reset if it leaves and rejoins.
+ * Values are read on every scrape. A broker's counters reset if it leaves and rejoins. In a
+ * `node:cluster` worker, as under PM2, every metric also has a `worker` label.
  *
  * @throws `TypeError` if `manager` is not a manager or `registry` is not a registry.
  * @throws `Error` if the registry already contains a manager's metrics.

@@ -178,7 +178,7 @@ class Queue {
     async #sendCall(id, to, message, delay, onError) {
         const calls = this.#pendingCalls;
         const onFailed = (/** @type {Error} */ error) => {
-            calls.finish(id, 'error');
+            calls.finish(id, 'failed');
             return onError?.(error);
         };
 
@@ -193,7 +193,7 @@ class Queue {
             }
             return id;
         } catch (error) {
-            calls.finish(id, 'error');
+            calls.finish(id, 'failed');
             throw error;
         }
     }
@@ -406,7 +406,6 @@ class Queue {
             this.#reader.receiver.isClosed = true;
             this.#trackClosing(transport.closeReceiver(this.#reader.receiver));
             this.#reader = undefined;
-            this.#pool.handlerStats.release(this.#imq.name);
         }
     }
 
@@ -432,7 +431,7 @@ class Queue {
             running: this.#running,
             send: (to, message) => this.send(to, message),
             skipLateCalls,
-            counters: this.#isReplyQueue ? undefined : handlerStats.acquire(this.#imq.name),
+            counters: this.#isReplyQueue ? undefined : handlerStats.of(this.#imq.name),
         });
 
         debug('queue %s: started reading with %j', this.#key, settings);

@@ -203,7 +203,7 @@ class Reader {
         const needsClaim = this.#context.isAtLeastOnce && typeof request === 'string';
 
         if (envelope && (!needsClaim || this.#transport.native.claimReply(request))) {
-            this.#context.pendingCalls.finish(request, reply?.error ? 'error' : 'answered');
+            this.#context.pendingCalls.finish(request, outcomeOf(reply));
             this.#callListeners(envelope, this.#onHandlerFailed)?.catch(this.#onHandlerFailed);
         }
     }
@@ -291,6 +291,14 @@ class Reader {
             code: 'handlerFailed',
             message: 'a message handler failed',
         });
+}
+
+/** Classifies a reply for `stats().calls`. A dead letter's error comes from us, not the service. */
+function outcomeOf(/** @type {any} */ reply) {
+    if (!reply?.error) {
+        return 'answered';
+    }
+    return reply.error.code === 'ERR_DEAD_LETTER' ? 'failed' : 'error';
 }
 
 exports.Reader = Reader;

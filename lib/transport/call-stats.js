@@ -21,7 +21,7 @@ class CallStats {
         let counters = this.#services.get(name);
 
         if (!counters) {
-            counters = { answered: 0, error: 0, timeout: 0 };
+            counters = { answered: 0, error: 0, failed: 0, timeout: 0 };
             this.#services.set(name, counters);
         }
         return counters;

@@ -5,10 +5,11 @@ const { Histogram } = require('../util/histogram.js');
 /** @typedef {ReturnType<typeof createCounters>} HandlerCounters */
 
 /**
- * Beyond this many queues, we discard a queue's counters when its last reader closes. Otherwise, a
- * process that creates a queue per task would leak memory.
+ * Each queue has over 50 Prometheus series, and some processes create a queue per task. Beyond this
+ * many, new queues share one set of counters.
  */
-const MAX_KEPT_QUEUES = 1000;
+const MAX_QUEUES = 100;
+const OTHER_QUEUES = '(other)';
 
 function createCounters() {
     return {
@@ -22,36 +23,33 @@ function createCounters() {
 
 /** The counters in `stats().queues` that readers maintain in JavaScript, by queue name. */
 class HandlerStats {
-    /** @type {Map<string, { readers: number, counters: HandlerCounters }>} */
+    /** @type {Map<string, HandlerCounters>} */
     #queues = new Map();
 
-    /** Returns the counters for a new reader to update. Call `release` when it closes. */
-    acquire(/** @type {string} */ name) {
-        const queue = this.#queues.get(name) ?? { readers: 0, counters: createCounters() };
+    /** Returns the counters for a new reader to update. */
+    of(/** @type {string} */ queue) {
+        const name = this.nameOf(queue);
+        const counters = this.#queues.get(name) ?? createCounters();
 
-        queue.readers += 1;
-        this.#queues.set(name, queue);
-        return queue.counters;
+        this.#queues.set(name, counters);
+        return counters;
     }
 
-    release(/** @type {string} */ name) {
-        const queue = this.#queues.get(name);
-
-        if (queue && --queue.readers === 0 && this.#queues.size > MAX_KEPT_QUEUES) {
-            this.#queues.delete(name);
-        }
+    /** Returns the name under which a queue is counted. */
+    nameOf(/** @type {string} */ queue) {
+        return this.#queues.has(queue) || this.#queues.size < MAX_QUEUES ? queue : OTHER_QUEUES;
     }
 
     /** The names of the queues that have handled or skipped a message. */
     get names() {
         return [...this.#queues]
-            .filter(([, { counters }]) => counters.handled + counters.skipped > 0)
+            .filter(([, counters]) => counters.handled + counters.skipped > 0)
             .map(([name]) => name);
     }
 
     snapshot(/** @type {string} */ name) {
         const { failed, handled, handlerTime, skipped, waitTime } =
-            this.#queues.get(name)?.counters ?? createCounters();
+            this.#queues.get(name) ?? createCounters();
 
         return {
             failed,

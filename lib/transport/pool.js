@@ -265,7 +265,7 @@ class TransportPool {
         const { outbox, queues } = structuredClone(this.#closedStats);
         const stats = { brokers: {}, outbox: { bytes: 0, messages: 0, ...outbox }, queues };
 
-        this.#transports.forEach(transport => addStats(transport, stats));
+        this.#transports.forEach(transport => addStats(transport, stats, this.handlerStats));
         for (const name of new Set([...Object.keys(queues), ...this.handlerStats.names])) {
             const counts = ownEntry(queues, name);
 
@@ -378,7 +378,11 @@ class TransportPool {
 
     /** Saves a closing transport's counters. Gauges such as `running` are reset to 0. */
     #keepCounts(/** @type {Transport} */ transport) {
-        const { outbox, queues } = addStats(transport, { brokers: {}, ...this.#closedStats });
+        const { outbox, queues } = addStats(
+            transport,
+            { brokers: {}, ...this.#closedStats },
+            this.handlerStats,
+        );
         const closed = Object.entries(queues).map(([name, counts]) => [
             name,
             { ...counts, oldestRunningMs: 0, running: 0 },
@@ -399,10 +403,12 @@ class TransportPool {
  *
  * @param {Transport} transport
  * @param {Record<'brokers' | 'outbox' | 'queues', Record<string, any>>} stats
+ * @param {HandlerStats} handlerStats - decides which queues are counted together
  */
-function addStats(transport, stats) {
+function addStats(transport, stats, handlerStats) {
     transport.native.stats((group, subject, name, value) => {
-        const values = group === 'outbox' ? stats.outbox : ownEntry(stats[group], subject);
+        const entry = group === 'queues' ? handlerStats.nameOf(subject) : subject;
+        const values = group === 'outbox' ? stats.outbox : ownEntry(stats[group], entry);
 
         if (name === 'oldestRunningMs') {
             values[name] = Math.max(values[name] ?? 0, Number(value));

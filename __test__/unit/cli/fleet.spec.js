@@ -48,6 +48,7 @@ describe('Redis names', () => {
 describe('the fleet model', () => {
     const SERVER = { name: 'imq', timeout: 1000 };
     const REFUSED = { fault: { code: 'refused', message: 'is refusing connections' } };
+    const DAY_MS = 86_400_000;
     let fleet, a, b;
 
     const reading = (waiting, ...owners) => ({
@@ -77,6 +78,41 @@ describe('the fleet model', () => {
         expect(fleet.update(0).queues).toMatchObject([{ consumers: null, waiting: null }]);
         expect(queueTable(fleet.update(0))[1]).toMatch(/^Orders +at least 1 +at least 3 /);
     });
+
+    it('counts a lost broker as missing until another one takes its place', () => {
+        const replacement = new ObservedBroker({ host: '10.244.100.101', port: 2 });
+
+        fleet.update(0);
+        b.removed = 'unlisted';
+        b.polled(REFUSED, 0);
+        expect(fleet.update(0).missingBrokers).toBe(1);
+        expect(fleet.update(DAY_MS)).toMatchObject({
+            brokers: [{ address: a.address }],
+            missingBrokers: 1,
+        });
+        fleet.brokers.set(replacement.address, replacement);
+        replacement.announced(SERVER, DAY_MS);
+        expect(fleet.update(DAY_MS).missingBrokers).toBe(0);
+    });
+
+    it.each([
+        ['emptied it', 0, 0],
+        ['left messages behind', 3, 1],
+    ])(
+        'only excuses a stopped broker if its drain succeeded: one that %s',
+        (_, waiting, missing) => {
+            fleet.update(0);
+            b.removed = 'leaving';
+            b.polled({ ...reading(waiting), isDraining: true }, 0);
+            fleet.update(0);
+            b.polled({ ...reading(waiting), isDraining: false }, 0);
+            b.polled(REFUSED, 0);
+            expect([0, 1000].map(now => fleet.update(now).missingBrokers)).toEqual([
+                missing,
+                missing,
+            ]);
+        },
+    );
 
     it("gives consumers time to connect before reporting that they're missing a broker", () => {
         a.polled(reading(0, 'x', 'y'), 0);

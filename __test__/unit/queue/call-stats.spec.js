@@ -2,7 +2,7 @@
 
 const { CLIENT, aPacket, advance, settle, startQueue } = require('./setup.js');
 
-const NONE = { answered: 0, error: 0, timeout: 0 };
+const NONE = { answered: 0, error: 0, failed: 0, timeout: 0 };
 const REQUEST = { args: [], from: CLIENT, method: 'add' };
 
 async function startClient(queueOptions) {
@@ -24,16 +24,16 @@ async function startClient(queueOptions) {
 }
 
 describe('stats().calls', () => {
-    it('counts results and error replies separately, and never times them out', async () => {
+    it('counts results, errors and dead letters separately, and never times them out', async () => {
         const { call, counts, reply } = await startClient();
         const ids = [await call(), await call(), await call()];
 
         expect(counts()).toEqual(NONE);
         await reply(ids[0]);
         await reply(ids[1], { code: 'IMQ_RPC_CALL_ERROR' });
-        await reply(ids[2]);
+        await reply(ids[2], { code: 'ERR_DEAD_LETTER' });
         await advance(1000);
-        expect(counts()).toEqual({ answered: 2, error: 1, timeout: 0 });
+        expect(counts()).toEqual({ answered: 1, error: 1, failed: 1, timeout: 0 });
     });
 
     it.each([
@@ -97,7 +97,7 @@ describe('stats().calls', () => {
         expect(counts()).toEqual({ ...NONE, timeout: 2 });
     });
 
-    it('counts a call that no broker accepts as an error, and still tells the caller', async () => {
+    it('counts a call that no broker accepts as failed, and still tells the caller', async () => {
         const { call, counts, native } = await startClient();
         const onError = jest.fn();
 
@@ -110,14 +110,14 @@ describe('stats().calls', () => {
         await advance(1000);
         expect(onError.mock.calls).toMatchObject([[{ code: 'ERR_NO_BROKER' }]]);
         expect(await rejected).toBe('ERR_NO_BROKER');
-        expect(counts()).toEqual({ ...NONE, error: 2 });
+        expect(counts()).toEqual({ ...NONE, failed: 2 });
     });
 
-    it("counts a call that can't be encoded as an error", async () => {
+    it("counts a call that can't be encoded as failed", async () => {
         const { counts, queue } = await startClient();
 
         await expect(queue.send('Orders', { ...REQUEST, args: [1n] })).rejects.toThrow('BigInt');
-        expect(counts()).toEqual({ ...NONE, error: 1 });
+        expect(counts()).toEqual({ ...NONE, failed: 1 });
     });
 
     it("isn't changed by later calls once it has been read", async () => {

@@ -3,7 +3,7 @@
 const { settle } = require('./virtual-time.js');
 
 const ENDPOINT = '10.0.0.1:6379';
-const OUTCOMES = ['finished', 'finishedAfterDestroy', 'undecodable'];
+const OUTCOMES = ['finished', 'finishedAfterDestroy', 'undecodable', 'failed'];
 
 /** The methods that complete through `onDone`, with their argument names after the request ID. */
 const REQUESTS = {

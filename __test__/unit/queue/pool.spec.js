@@ -344,19 +344,27 @@ describe('stats', () => {
         expect(Object.entries(manager.stats().queues)).toMatchObject([[name, { handled: 1 }]]);
     });
 
-    it('drop a queue when its last reader stops, if there are over 1,000 queues', async () => {
-        const { createQueue, handler, manager, native, queue } = await startQueue();
-        const start = name => createQueue({ name }).on('message', handler).start();
-        const twin = await start('Work');
+    it('name 100 queues, and count the rest together even after they close', async () => {
+        const { createQueue, handler, manager, native } = await startQueue();
 
         await native.deliver([aPacket()]);
-        for (let number = 0; number < 1000; number += 1) {
-            await start(`Task${number}`);
+        for (let number = 1; number < 150; number += 1) {
+            const queue = await createQueue({ name: `Task${number}` })
+                .on('message', handler)
+                .start();
+
+            await native.deliver([aPacket()]);
+            await queue.stop();
         }
-        await queue.stop();
-        expect(Object.keys(manager.stats().queues)).toEqual(['Work']);
-        await twin.stop();
-        expect(manager.stats().queues).toEqual({});
+        native.counters = [
+            ['queues', 'Task120', 'retries', 2],
+            ['queues', 'Task130', 'retries', 3],
+        ];
+        const { queues } = manager.stats();
+
+        expect(Object.keys(queues)).toHaveLength(101);
+        expect(queues.Task99.handled).toBe(1);
+        expect(queues['(other)']).toMatchObject({ handled: 50, retries: 5 });
     });
 
     it.each([

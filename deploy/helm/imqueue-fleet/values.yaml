@@ -131,6 +131,13 @@ alerts:
   labels: {}
   # Base URL for runbook links: where your copy of docs/ is published, without the trailing "docs/".
   runbookBaseUrl: ""
+  thresholds:
+    # The share of a service's calls that may time out or be undeliverable.
+    ImqueueCallsFailing: 0.1
+    # The share of a queue's handlers that may throw or reject.
+    ImqueueHandlersFailing: 0.1
+    # The number of usable brokers that you need.
+    ImqueueTooFewBrokers: 2
 
 # The brokers' service account.
 serviceAccount:

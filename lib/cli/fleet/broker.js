@@ -58,6 +58,8 @@ class ObservedBroker {
     backlog = 0;
     /** Whether a drain was running at the last count, in which case `backlog` may have moved. */
     wasDraining = false;
+    /** Whether we've seen a drain since the broker was last announced. */
+    #hasSeenDrain = false;
     /** When the broker was last announced or last responded. */
     aliveAt = 0;
     /**
@@ -100,6 +102,11 @@ class ObservedBroker {
         return this.removed === 'lapsed' ? 'silent' : 'unannounced';
     }
 
+    /** Whether a drain has emptied the broker, so that nobody expects it back. */
+    get isDrained() {
+        return this.#hasSeenDrain && this.backlog === 0;
+    }
+
     /** Whether the broker has several announcers, each using its own ID. */
     get isContested() {
         return this.#restarts.length > 2;
@@ -113,6 +120,7 @@ class ObservedBroker {
             this.reading = {};
         }
         this.#restarts = this.removed ? [] : [...this.#restarts.slice(-2), now];
+        this.#hasSeenDrain = false;
         this.name = name;
         this.interval = timeout;
         this.removed = undefined;
@@ -142,6 +150,7 @@ class ObservedBroker {
         this.backlog =
             this.#sum(({ dead, delayed, waiting }) => waiting + delayed + dead) ?? this.backlog;
         this.wasDraining = reading.isDraining ?? this.wasDraining;
+        this.#hasSeenDrain ||= Boolean(reading.isDraining);
         if (this.state !== 'lost') {
             this.aliveAt = now;
         }

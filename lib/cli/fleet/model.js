@@ -57,6 +57,10 @@ class Fleet {
      * @type {Set<string>}
      */
     unresolved = new Set();
+    /** How many brokers there should be. See `#countMissing`. */
+    #expected = 0;
+    /** The brokers that weren't lost at the last update. @type {ObservedBroker[]} */
+    #live = [];
     #listens;
     /** When each queue last had a consumer. @type {Map<string, number>} */
     #consumedAt = new Map();
@@ -166,7 +170,23 @@ class Fleet {
         }));
         const hasPending = problems.length < fromBrokers.length + fromQueues.length;
 
-        return { brokers: all.map(broker => broker.view()), queues, problems, hasPending, unknown };
+        const brokers = all.map(broker => broker.view());
+        const missingBrokers = this.#countMissing(live);
+
+        return { brokers, missingBrokers, queues, problems, hasPending, unknown };
+    }
+
+    /**
+     * Counts the brokers that left without a drain. A broker can return at a different address, so
+     * we compare sizes: the fleet should only shrink through drains.
+     */
+    #countMissing(/** @type {ObservedBroker[]} */ live) {
+        const retired = this.#live.filter(({ isDrained, state }) => isDrained && state === 'lost');
+        const working = live.filter(({ reading, removed }) => reading.pingMs && !removed);
+
+        this.#expected = Math.max(this.#expected - retired.length, working.length);
+        this.#live = live;
+        return Math.max(this.#expected - live.length, 0);
     }
 
     /**

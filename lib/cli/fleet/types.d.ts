@@ -2,6 +2,8 @@
 
 export interface Snapshot {
     brokers: BrokerView[];
+    /** How many brokers were lost without a drain since the command started, and not replaced. */
+    missingBrokers: number;
     /** All queues except rpc clients' reply queues. */
     queues: QueueView[];
     /** Errors first, and causes before their effects. */

@@ -47,8 +47,8 @@ struct Departure {
     last_return: Option<(Instant, Arc<str>)>,
 }
 
-/// How long to wait for the first broker before logging a warning. Brokers normally send a
-/// heartbeat every second.
+/// How long to listen before warning that there are no brokers. They normally send a heartbeat
+/// every second.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The minimum time before `fleetFound` or `fleetEmpty` is logged again.
@@ -138,11 +138,13 @@ impl Diagnostics {
 
     /// Returns when [`check`](Self::check) is next due, assuming the fleet doesn't change first.
     pub(super) fn poll_timeout(&self, fleet: &Fleet) -> Option<Instant> {
+        let discovered_at = self.listening_since.map(|since| since + DISCOVERY_TIMEOUT);
         match (self.reported(), fleet.is_empty()) {
-            (Reported::Nothing, true) => {
-                self.listening_since.map(|since| since + DISCOVERY_TIMEOUT)
+            (Reported::Nothing, true) => discovered_at,
+            // A new process may hear from a leaving broker before it hears from the others.
+            (Reported::Found, true) => {
+                discovered_at.max(self.empty_at.map(|empty_at| empty_at + LOG_INTERVAL))
             }
-            (Reported::Found, true) => self.empty_at.map(|empty_at| empty_at + LOG_INTERVAL),
             (Reported::Nothing | Reported::Empty, false) => {
                 self.found_at.map(|found_at| found_at + LOG_INTERVAL)
             }
@@ -289,9 +291,20 @@ mod tests {
         assert_eq!(world.receive(1, "n a up h:1 1"), "fleetFound");
         assert_eq!(world.receive(2, "n b up h:2 1"), "");
         assert_eq!(world.receive(3, "n a down h:1"), "");
-        assert_eq!(world.receive(4, "n b down h:2"), "fleetEmpty");
+        assert_eq!(world.receive(4, "n b down h:2"), "");
+        assert_eq!(world.wait(15), "fleetEmpty");
         assert_eq!(world.wait(99), "");
         assert_eq!(world.timeout(), None);
+    }
+
+    #[test]
+    fn new_process_does_not_warn_if_the_first_broker_it_hears_is_leaving() {
+        let mut world = World::new();
+        assert_eq!(world.receive(1, "n a up h:1 1"), "fleetFound");
+        assert_eq!(world.receive(1, "n a down h:1"), "");
+        assert_eq!(world.receive(2, "n b up h:2 60"), "");
+        assert_eq!(world.wait(20), "");
+        assert_eq!(world.receive(21, "n b down h:2"), "fleetEmpty");
     }
 
     #[test]
@@ -329,8 +342,8 @@ mod tests {
     fn logs_fleet_found_at_most_once_a_minute() {
         let mut world = World::new();
         assert_eq!(world.receive(1, "n a up h:1 1"), "fleetFound");
-        assert_eq!(world.receive(2, "n a down h:1"), "fleetEmpty");
-        assert_eq!(world.receive(4, "n b up h:2 1"), "");
+        assert_eq!(world.receive(16, "n a down h:1"), "fleetEmpty");
+        assert_eq!(world.receive(18, "n b up h:2 1"), "");
         // It's logged again a minute after the first one, as long as the broker is still there.
         assert_eq!(world.timeout(), Some(61));
         assert_eq!(world.wait(60), "");

@@ -1,17 +1,43 @@
-# Prometheus alert rules for the metrics of `imqueue-udp-cluster serve`.
-# `namespace` and `job` keep fleets apart. `max` merges the replicas of one `serve`.
-# `runbook_url` is relative to the package. The chart prefixes it with `alerts.runbookBaseUrl`.
+# Prometheus alert rules. `critical` means that delivery is failing, and `warning` that it soon may.
+#
+# The `imqueue_manager_*` metrics come from your own processes, and the other `imqueue_*` metrics
+# from `imqueue-udp-cluster serve`. `namespace` and `job` keep fleets apart. `max` merges the
+# replicas of one `serve`.
+#
+# The chart limits the fleet's metrics to its own job, sets the number at the end of an `expr` from
+# `alerts.thresholds`, and prefixes each `runbook_url` with `alerts.runbookBaseUrl`.
 groups:
   - name: imqueue
     rules:
+      - alert: ImqueueNoBrokers
+        expr: max by (namespace, job) (imqueue_fleet_usable_brokers) == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No broker is accepting messages."
+          runbook_url: "docs/troubleshooting.md#imqueuenobrokers"
+
       - alert: ImqueueTooFewBrokers
         expr: max by (namespace, job) (imqueue_fleet_usable_brokers) < 2
         for: 5m
         labels:
-          severity: critical
+          severity: warning
         annotations:
-          summary: "Usable brokers: {{ $value }}. Failover needs two."
+          summary: "Too few brokers are usable: {{ $value }}."
           runbook_url: "docs/troubleshooting.md#imqueuetoofewbrokers"
+
+      # A sidecar still knows about its broker if `serve` has restarted or the fleet has scaled out.
+      - alert: ImqueueBrokerMissing
+        expr: >-
+          max by (namespace, job) (imqueue_fleet_missing_brokers) > 0
+          or sum by (namespace, job) (imq_announcer_redis_state{state=~"stopped|starting|loading|hanging|unreachable|refused"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Brokers that stopped without a drain and have not returned: {{ $value }}."
+          runbook_url: "docs/troubleshooting.md#imqueuebrokermissing"
 
       - alert: ImqueueBrokerUnusable
         expr: max by (namespace, job, broker) (imqueue_broker_up) == 0
@@ -33,7 +59,9 @@ groups:
 
       # Evaluated per broker, so it fires even if the consumers only miss one of them.
       - alert: ImqueueNoConsumer
-        expr: max by (namespace, job, queue) (imqueue_queue_waiting_messages > 0 and imqueue_queue_consumers == 0)
+        expr: >-
+          max by (namespace, job, queue) (
+          (imqueue_queue_waiting_messages > 0 or imqueue_queue_leased_messages > 0) and imqueue_queue_consumers == 0)
         for: 2m
         labels:
           severity: critical
@@ -68,18 +96,29 @@ groups:
           summary: "The {{ $labels.queue }} backlog has been growing for 10 minutes."
           runbook_url: "docs/troubleshooting.md#imqueuequeuegrowing"
 
-      # The next two metrics come from your own processes, not from `serve`.
+      # An `error` is an answer from the service, so it doesn't count.
       # `for` matches the range, so a momentary burst of failures doesn't fire.
       - alert: ImqueueCallsFailing
         expr: >-
-          sum by (namespace, queue) (rate(imqueue_manager_calls_total{outcome!="answered"}[3m]))
+          sum by (namespace, queue) (rate(imqueue_manager_calls_total{outcome=~"failed|timeout"}[3m]))
           / sum by (namespace, queue) (rate(imqueue_manager_calls_total[3m])) > 0.1
         for: 3m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value | humanizePercentage }} of calls to {{ $labels.queue }} are failing or timing out."
+          summary: "{{ $value | humanizePercentage }} of calls to {{ $labels.queue }} are timing out or cannot be delivered."
           runbook_url: "docs/troubleshooting.md#imqueuecallsfailing"
+
+      - alert: ImqueueHandlersFailing
+        expr: >-
+          sum by (namespace, queue) (rate(imqueue_manager_queue_failed_total[3m]))
+          / sum by (namespace, queue) (rate(imqueue_manager_queue_handled_total[3m])) > 0.1
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the handlers for {{ $labels.queue }} are failing."
+          runbook_url: "docs/troubleshooting.md#imqueuehandlersfailing"
 
       - alert: ImqueueCallsSkipped
         expr: sum by (namespace, queue) (rate(imqueue_manager_queue_skipped_total[5m])) > 0
@@ -89,11 +128,25 @@ groups:
           summary: "{{ $labels.queue }} is overloaded and is skipping calls that have waited too long."
           runbook_url: "docs/troubleshooting.md#imqueuecallsskipped"
 
-      # The rules above can't fire for anything that `serve` can't see.
+      # Workers that share a port take turns answering, so each scrape only sees one of them.
+      - alert: ImqueueMetricsPortShared
+        expr: >-
+          count by (namespace, job, instance) (last_over_time(imqueue_manager_ready{worker!=""}[5m]))
+          > count by (namespace, job, instance) (imqueue_manager_ready{worker!=""})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Several processes share {{ $labels.instance }}, so their metrics are incomplete."
+          runbook_url: "docs/troubleshooting.md#imqueuemetricsportshared"
+
+      # The fleet's rules can't fire for anything that `serve` can't see. `absent` covers a `serve`
+      # that was never scraped or has been gone for over a day.
       - alert: ImqueueMonitoringIncomplete
         expr: >-
           max by (namespace, job) (imqueue_fleet_complete) == 0
-          or (max by (namespace, job) (max_over_time(imqueue_fleet_complete[1h])) unless max by (namespace, job) (imqueue_fleet_complete))
+          or (max by (namespace, job) (max_over_time(imqueue_fleet_complete[1d])) unless max by (namespace, job) (imqueue_fleet_complete))
+          or on () absent(imqueue_fleet_complete)
         for: 15m
         labels:
           severity: warning

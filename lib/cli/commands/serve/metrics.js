@@ -26,10 +26,10 @@ const QUEUE_METRICS = /** @type {const} */ ([
  * Unknown values are omitted.
  */
 function collectMetrics(/** @type {import('../../fleet/types.js').Snapshot} */ snapshot) {
-    const { brokers, unknown } = snapshot;
+    const { brokers, missingBrokers, unknown } = snapshot;
     const queues = snapshot.queues.map(queue => ({ ...queue, name: printable(queue.name) }));
     const registry = new Registry();
-    // Omit lost brokers so that scaling in doesn't trigger alerts.
+    // A lost broker may have been drained or have a new address, so it only counts as missing.
     const live = brokers.filter(({ state }) => state !== 'lost');
 
     /** @type {(name: string, help: string, samples: Sample[]) => void} */
@@ -66,6 +66,7 @@ function collectMetrics(/** @type {import('../../fleet/types.js').Snapshot} */ s
 
     add('fleet_complete', 'Whether all queues are known', [[{}, unknown.length === 0]]);
     add('fleet_usable_brokers', 'Brokers accepting messages', [[{}, usable]]);
+    add('fleet_missing_brokers', 'Brokers lost without a drain', [[{}, missingBrokers]]);
     add(
         'brokers',
         'Brokers in each state',

@@ -1,0 +1,49 @@
+'use strict';
+
+const fs = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+
+const { coreVersion, directory: coreDirectory } = require('../../harness/imqueue.js');
+const { ROOT, runNode } = require('./run-node.js');
+
+const EXAMPLE = join(ROOT, 'examples', 'production');
+const MODULES = join(coreDirectory, 'node_modules');
+
+/** The example targets rpc 3, but rpc 1.x uses legacy decorators and has no `callTimeout`. */
+const RPC_1_FLAGS = ['--experimentalDecorators', '--emitDecoratorMetadata'];
+const RPC_1_TYPES = `import '@imqueue/rpc';
+declare module '@imqueue/rpc' { interface IMQClientOptions { callTimeout?: number } }`;
+
+/** Compiles the example from docs/production.md in a new project, and resolves with its path. */
+async function compileExample() {
+    const isRpc1 = coreVersion.startsWith('2.');
+    const directory = fs.mkdtempSync(join(tmpdir(), 'imqueue-production-'));
+    const link = (target, name) => fs.symlinkSync(target, join(directory, 'node_modules', name));
+
+    fs.cpSync(EXAMPLE, directory, { recursive: true });
+    fs.mkdirSync(join(directory, 'node_modules'));
+    link(join(MODULES, '@imqueue'), '@imqueue');
+    link(join(ROOT, 'node_modules', '@types'), '@types');
+    link(ROOT, 'imqueue-udp-cluster');
+    // Our types must see the project's core, not the one in this checkout.
+    const paths = { '@imqueue/core': [join(MODULES, '@imqueue/core/index.d.ts')] };
+    const config = join(directory, 'tsconfig.test.json');
+
+    fs.writeFileSync(
+        config,
+        JSON.stringify({ compilerOptions: { paths }, extends: './tsconfig.json' }),
+    );
+    if (isRpc1) {
+        fs.writeFileSync(join(directory, 'rpc-1.d.ts'), RPC_1_TYPES);
+    }
+    const flags = ['--project', config, ...(isRpc1 ? RPC_1_FLAGS : [])];
+    const result = await runNode([require.resolve('typescript/bin/tsc'), ...flags], {
+        timeout: 80_000,
+    });
+
+    expect(result).toMatchObject({ code: 0, stdout: '' });
+    return directory;
+}
+
+module.exports = { EXAMPLE, MODULES, compileExample };
