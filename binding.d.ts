@@ -263,6 +263,8 @@ export interface ReadOptions {
   handlerTimeout: number
   /** Whether a leased message is retried if its handler exceeds `handlerTimeout`. */
   retriesAfterTimeout: boolean
+  /** Whether the queue has jobs that are retried if their handlers fail. */
+  retriesFailedJobs: boolean
   /** Whether each read also fetches the queue's length. */
   watchesLength: boolean
   /** The pattern of keys to clean up. Only set with `cleanup`. */

@@ -23,11 +23,6 @@ function isRequest(message) {
     );
 }
 
-/** Whether a queue belongs to an rpc service, which passes it all of the service's options. */
-function isServiceQueue(/** @type {import('../native/types.js').CoreQueue} */ imq) {
-    return 'multiProcess' in imq.options;
-}
-
 /**
  * Builds an error reply to replace a message that can't be encoded.
  *
@@ -81,4 +76,4 @@ function buildReply(service, id, { from, method }, cause) {
     };
 }
 
-module.exports = { errorReply, isRequest, isServiceQueue, missingReply };
+module.exports = { errorReply, isRequest, missingReply };

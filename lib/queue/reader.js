@@ -1,9 +1,10 @@
 'use strict';
 
 const { SHUTDOWN_ADVICE } = require('../native/process-exit.js');
-const { isRequest, isServiceQueue, missingReply } = require('./error-reply.js');
+const { isRequest, missingReply } = require('./error-reply.js');
 const { LateCalls, timeInQueue } = require('./late-calls.js');
 const { decode } = require('./packet.js');
+const { isService } = require('./settings.js');
 const { isPromise, now } = require('../util/time.js');
 
 /** @import { Receiver, CoreQueue, ReportError } from '../native/types.js' */
@@ -150,12 +151,9 @@ class Reader {
     #settle(message, isAsync) {
         const { imq, isAtLeastOnce, isDestroyed, logger } = this.#context;
 
-        if (!this.hasLeases || message.isAnswered) {
-            return 'finished';
-        }
         // Core 3.5.2 and newer rejects replies after `destroy()` before they reach us.
         // Acknowledging the message could lose the call, so it has to run again.
-        if (isAsync && isDestroyed()) {
+        if (this.hasLeases && isAsync && isDestroyed() && !message.isAnswered) {
             const line =
                 `a handler for ${imq.name} finished after destroy(), so its message will ` +
                 `run again. ${SHUTDOWN_ADVICE}`;
@@ -166,15 +164,15 @@ class Reader {
         if (!isAtLeastOnce) {
             return 'finished';
         }
-        if (!isRequest(message.body)) {
-            return message.hasFailed ? 'failed' : 'finished';
-        }
         // rpc 3 hides its own failures, so a missing reply is the only sign of one. Other listeners
         // may still reply later. A call that timed out is being retried, so that run will reply.
-        if (!message.isReleased && (message.hasFailed || (isAsync && isServiceQueue(imq)))) {
+        const needsReply = !message.isAnswered && !message.isReleased;
+        const cannotReply = message.hasFailed || (isAsync && isService(imq.options));
+
+        if (needsReply && cannotReply && isRequest(message.body)) {
             this.#failCall(message, message.body);
         }
-        return 'finished';
+        return message.hasFailed && !isRequest(message.body) ? 'failed' : 'finished';
     }
 
     /** @type {(message: RunningMessage, request: import('./error-reply.js').Request) => void} */

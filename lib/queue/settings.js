@@ -52,9 +52,15 @@ function readerSettings(options, { concurrency, handlerTimeout, isAtLeastOnce, s
         // Setting `safeDelivery` doesn't opt in to running slow jobs twice, since @imqueue/job
         // always sets it.
         retriesAfterTimeout: isAtLeastOnce || handlerTimeout !== undefined,
+        retriesFailedJobs: isAtLeastOnce && !isService(options),
         sweepInterval: Math.max(sweepInterval, MIN_SWEEP_INTERVAL_MS),
         watchesLength: skipLateCalls,
     };
+}
+
+/** Whether a queue belongs to an rpc service, which passes it all of the service's options. */
+function isService(/** @type {QueueOptions} */ options) {
+    return 'multiProcess' in options;
 }
 
 /** Reads the `publishSettleTime` option, falling back to IMQ_PUBLISH_SETTLE_TIME. */
@@ -96,4 +102,11 @@ function keyOf(imq, name) {
     return `${imq.options.prefix}:${name}`;
 }
 
-module.exports = { keyOf, publishSettleMs, readDelay, readerSettings, shutdownTimeoutMs };
+module.exports = {
+    isService,
+    keyOf,
+    publishSettleMs,
+    readDelay,
+    readerSettings,
+    shutdownTimeoutMs,
+};

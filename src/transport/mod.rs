@@ -241,6 +241,7 @@ impl Transport {
             concurrency: options.concurrency.map(|limit| limit as usize),
             handler_timeout: duration(options.handler_timeout),
             retries_after_timeout: options.retries_after_timeout,
+            retries_failed_jobs: options.retries_failed_jobs,
             watches_length: options.watches_length,
             cleanup_filter: options.cleanup_filter,
             sweep_interval: duration(options.sweep_interval),

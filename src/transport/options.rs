@@ -66,6 +66,8 @@ pub struct ReadOptions {
     pub handler_timeout: f64,
     /// Whether a leased message is retried if its handler exceeds `handlerTimeout`.
     pub retries_after_timeout: bool,
+    /// Whether the queue has jobs that are retried if their handlers fail.
+    pub retries_failed_jobs: bool,
     /// Whether each read also fetches the queue's length.
     pub watches_length: bool,
     /// The pattern of keys to clean up. Only set with `cleanup`.

@@ -21,6 +21,7 @@ describe('read settings', () => {
         handlerTimeout: 1_800_000,
         prefix: 'imq',
         retriesAfterTimeout: false,
+        retriesFailedJobs: false,
         sender: expect.any(Number),
         sweepInterval: 5000,
         watchesLength: false,
@@ -45,7 +46,7 @@ describe('read settings', () => {
             'enable leases and retries after a timeout with atLeastOnce',
             {},
             { atLeastOnce: true },
-            { leaseTtl: 300_000, retriesAfterTimeout: true },
+            { leaseTtl: 300_000, retriesAfterTimeout: true, retriesFailedJobs: true },
         ],
         [
             'enable retries after a timeout with safeDelivery and handlerTimeout',

@@ -6,6 +6,7 @@ const { sleep } = require('../../../../harness/wait.js');
 const { runNode } = require('../../../helpers/run-node.js');
 const {
     SAFE,
+    failureCounts,
     lastingKeys,
     leases,
     onAll,
@@ -57,6 +58,7 @@ exports['failing handlers: a job is retried however its handler fails'] = scenar
         await world.expectEqual('every job succeeds', () => world.lost, 0);
     }
     await world.expectEqual('no lease is left', () => leases(world), []);
+    await world.expectEqual('no failure count is left', () => failureCounts(world), []);
     const { failed: failures, handled, retries } = statsOf(world);
 
     world.checkEqual('stats() counts them', [failures, retries, handled], [15, 15, 30]);
@@ -124,20 +126,25 @@ for (const [mode, options] of Object.entries({ 'by default': {}, 'with safeDeliv
     );
 }
 
-exports['failing handlers: a job that reschedules itself before it throws has only one successor'] =
-    scenario(async world => {
-        const worker = await startWorker(world, [
-            async job => throwError(await worker.send('Work', job, 3_600_000)),
-        ]);
+exports['failing handlers: a job is retried even if it has already sent its next page'] = scenario(
+    async world => {
+        const pages = [];
+        const handler = async job => {
+            const { page } = job;
 
-        await world.send(worker);
-        await world.expectEqual('the handler fails', () => statsOf(world)?.failed, 1);
-        await world.expectEqual('the lease ends', () => leases(world), []);
-        world.checkEqual("it isn't retried", statsOf(world).retries, 0);
-        (await onAll(world, 'ZRANGE', 'imq:Work:delayed', 0, -1))
-            .flat()
-            .forEach(packet => world.receive(JSON.parse(packet).message));
-    }, AT_LEAST_ONCE);
+            if (page === 1) {
+                await worker.send('Work', Object.assign(job, { page: 2 }));
+            }
+            return pages.push(page) === 1 && throwError();
+        };
+        const worker = await startWorker(world, [handler]);
+
+        await worker.send('Work', { page: 1 });
+        await world.expectEqual('the first page runs again', () => pages.toSorted(), [1, 1, 2, 2]);
+        world.receive(world.message());
+    },
+    AT_LEAST_ONCE,
+);
 
 /** rpc can't build an error reply for any of these. */
 const UNANSWERABLE = {

@@ -54,6 +54,9 @@ pub struct QueueOptions {
     pub handler_timeout: Duration,
     /// Whether a leased message is retried when its handler times out. If not, it keeps its lease.
     pub retries_after_timeout: bool,
+    /// Whether handlers that fail are retried. Failure counts are then common, so each
+    /// acknowledgment also deletes its message's count.
+    pub retries_failed_jobs: bool,
     /// Whether each read also fetches the queue's length, which makes `since_empty` in
     /// [`Notification::Messages`] exact. Without it, only an empty read shows that the queue is
     /// empty.

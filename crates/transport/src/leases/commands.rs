@@ -196,6 +196,11 @@ impl Step {
                     Verdict::Retry => move_to(queue, BACK),
                     Verdict::DeadLetter => move_to(&dead_letter_key(queue), BACK),
                 };
+                let counts = self.keys().iter().flat_map(|key| &key.failure_count_key);
+                let counts = Vec::from_iter(counts);
+                if *verdict == Verdict::Acknowledge && !counts.is_empty() {
+                    commands.push(command("DEL", counts));
+                }
                 if *is_indexed {
                     commands.extend(self.remove_from_index());
                 }

@@ -125,6 +125,8 @@ pub(super) struct Lease {
     pub(super) protection: Protection,
     /// Set if we need to recognize duplicates of this message.
     pub(super) fingerprint: Option<Fingerprint>,
+    /// The key to delete along with the lease if the message succeeds.
+    pub(super) failure_count_key: Option<String>,
     /// The highest redelivery marker among the message's copies, i.e. the client's resend count.
     pub(super) marker: Marker,
     /// Where the client expects the reply: the broker of the copy with the highest marker.
@@ -150,6 +152,7 @@ impl Lease {
             keys,
             protection: Protection::NotNeeded,
             fingerprint: None,
+            failure_count_key: None,
             marker: 0,
             reply_broker: None,
             has_replied: false,

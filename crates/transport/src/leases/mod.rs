@@ -39,6 +39,7 @@
 //! | `commands.rs`, `*.lua` | The Redis commands for each step |
 //! | `indexes.rs`, `index_page.rs` | Takeovers and audits, which read an index page by page |
 //! | `limits.rs` | Size limits for pages, steps and rounds |
+//! | `failure_count.rs` | The key that counts a message's failures |
 //! | `peers.rs` | Dead consumer detection |
 //! | `duplicates.rs`, `recent.rs` | Duplicate detection |
 //! | `queue.rs` | Per-queue settings, concurrency limits and counters |
@@ -46,6 +47,7 @@
 
 mod commands;
 mod duplicates;
+mod failure_count;
 mod handlers;
 mod index_page;
 mod indexes;

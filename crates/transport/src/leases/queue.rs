@@ -20,6 +20,7 @@ pub(crate) struct QueueSettings {
     pub(crate) concurrency: Option<usize>,
     pub(crate) handler_timeout: Duration,
     pub(crate) retries_after_timeout: bool,
+    pub(crate) retries_failed_jobs: bool,
 }
 
 /// Per-queue stats, documented in index.d.ts.

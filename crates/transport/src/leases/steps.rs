@@ -94,6 +94,7 @@ pub(crate) struct LeaseKey {
     /// `None` if the lease isn't in this table.
     pub(super) lease: Option<LeaseId>,
     pub(crate) name: String,
+    pub(super) failure_count_key: Option<String>,
 }
 
 /// The table's pending work on one broker.
@@ -286,6 +287,7 @@ impl LeaseTable {
                 let key = LeaseKey {
                     lease: Some(*id),
                     name: stored.name.clone(),
+                    failure_count_key: lease.failure_count_key.clone(),
                 };
                 match (lease.verdict(), &lease.state) {
                     (Some(verdict), _) => completed
@@ -495,6 +497,10 @@ impl Step {
 
 impl LeaseKey {
     pub(super) fn foreign(name: String) -> Self {
-        Self { lease: None, name }
+        Self {
+            lease: None,
+            name,
+            failure_count_key: None,
+        }
     }
 }

@@ -9,6 +9,7 @@ use imqueue_redis::keys;
 use tracing::{debug, field};
 
 use super::duplicates::{Duplicates, Fingerprint, FirstCopy};
+use super::failure_count::failure_count_key;
 use super::lease::{Lease, LeaseState, Protection, StoredKey, Verdict};
 use super::queue::{ConcurrencyLimiter, Queue, QueueSettings, QueueStats, Slot};
 use super::steps::BrokerWork;
@@ -198,6 +199,10 @@ impl LeaseTable {
                     "a pop has taken a message",
                 );
                 lease.fingerprint = fingerprint;
+                let settings = self.queues.get(queue).map(|queue| &queue.settings);
+                if settings.is_some_and(|settings| settings.retries_failed_jobs) {
+                    lease.failure_count_key = failure_count_key(queue, packet);
+                }
                 lease.marker = marker;
                 lease.reply_broker = Some(Endpoint::clone(broker));
                 return Some(id);

@@ -194,6 +194,7 @@ fn new_receiver(context: &Context, id: u32, queue: Rc<str>, kind: ReceiverKind) 
             concurrency: options.concurrency,
             handler_timeout: options.handler_timeout,
             retries_after_timeout: options.retries_after_timeout,
+            retries_failed_jobs: options.retries_failed_jobs,
         };
         let limiter = context.leases(|table, _| table.open_reader(&receiver.queue, settings));
         receiver.admission = Admission::new(limiter);

@@ -74,6 +74,7 @@ impl World {
             concurrency,
             handler_timeout: HANDLER_TIMEOUT,
             retries_after_timeout,
+            retries_failed_jobs: false,
         };
         world.table.open_reader(&world.queue, settings);
         world.table.on_broker_connected(&world.broker, world.now);

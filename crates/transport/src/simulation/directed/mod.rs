@@ -389,6 +389,7 @@ fn options(has_leases: bool) -> QueueOptions {
         concurrency: None,
         handler_timeout: seconds(600),
         retries_after_timeout: true,
+        retries_failed_jobs: true,
         watches_length: false,
         cleanup_filter: None,
         sweep_interval: seconds(5),

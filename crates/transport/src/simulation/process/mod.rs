@@ -233,6 +233,7 @@ impl Process {
                 concurrency,
                 handler_timeout: scenario.handler_timeout,
                 retries_after_timeout: true,
+                retries_failed_jobs: self.world.scenario.has_failing_jobs,
                 watches_length: scenario.seed.is_multiple_of(3),
                 cleanup_filter: Some("*:client".into()),
                 sweep_interval: seconds(5),
