@@ -8,7 +8,7 @@ const { once } = require('node:events');
 const { readFileSync, writeFileSync } = require('node:fs');
 const { join } = require('node:path');
 
-const { waitFor } = require('../../harness/wait.js');
+const { monotonicNow, waitFor } = require('../../harness/wait.js');
 const { reapOnExit } = require('../../lib/testing/reaper.js');
 const { modulePath } = require('../helpers/broker.js');
 const { withFleet } = require('../helpers/cli.js');
@@ -146,8 +146,15 @@ class Shop {
             freeze: () => child.kill('SIGSTOP'),
             send: () => child.stdin.write(`${++sent}\n`),
             setRate(perSecond) {
+                let dueAt = monotonicNow();
+
                 clearInterval(timer);
-                timer = setInterval(program.send, 1000 / perSecond);
+                // Catch up after a late timer, so that a busy machine doesn't lower the rate.
+                timer = setInterval(() => {
+                    for (; dueAt < monotonicNow(); dueAt += 1000 / perSecond) {
+                        program.send();
+                    }
+                }, 50);
                 return program;
             },
         };
