@@ -19,6 +19,12 @@ async function work({ args: [{ awaitMs, blockMs }] }) {
     Atomics.wait(neverNotified, 0, 0, blockMs);
 }
 
+/** Blocks for `ms` in every event loop turn. */
+function doOtherWork(ms) {
+    Atomics.wait(neverNotified, 0, 0, ms);
+    setImmediate(doOtherWork, ms);
+}
+
 /** Resolves with a call's latency in ms, excluding the time spent in its handler. */
 async function measureWait({ awaitMs, blockMs }) {
     const sentAt = performance.now();
@@ -28,8 +34,11 @@ async function measureWait({ awaitMs, blockMs }) {
 }
 
 serveCommands({
-    async startService() {
+    async startService({ otherMs }) {
         await new Calculator({ ...options, beforeCall: work }).start();
+        if (otherMs) {
+            doOtherWork(otherMs);
+        }
     },
 
     async startClient() {

@@ -3,7 +3,7 @@
 const { runNode } = require('../helpers/run-node.js');
 const { onLinux } = require('../helpers/skip-if.js');
 
-const timeout = 90_000;
+const timeout = 300_000;
 jest.setTimeout(timeout);
 
 const bench = (line, env) => runNode(['bench', ...line.split(' ')], { env, timeout });
@@ -41,7 +41,8 @@ onLinux('benchmarks read /proc', describe)('npm run bench', () => {
         const { code, stderr, stdout } = await bench('latency --brokers 2 --seconds 1');
 
         expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
-        expect(stdout.match(/^\| 2 .*%( \| \d+ \/ \d+){5} \|$/gm)).toHaveLength(9);
+        expect(stdout.match(/^\| 2 .*%( \| \d+ \/ \d+){5} \|$/gm)).toHaveLength(7);
+        expect(stdout.match(/^\| block .* ms( \| \d+ \/ \d+){3} \|$/gm)).toHaveLength(4);
     });
 
     it('measures job throughput for every queue', async () => {

@@ -233,18 +233,19 @@ impl Context {
     }
 
     /// Hands a batch to the event loop, using the first message's ID as the batch ID. Once the
-    /// event loop is done with it, the future resolves to how long its handlers blocked.
+    /// event loop is done with it, the result resolves to how long its handlers blocked.
     pub(crate) fn offer(
         &self,
         receiver: u32,
         link: &Link,
         ids: Vec<LeaseId>,
         packets: Vec<Bytes>,
-    ) -> impl Future<Output = Duration> + use<> {
+        previous: Option<u64>,
+    ) -> oneshot::Receiver<Duration> {
         let batch = ids[0];
         let (sender, answer) = oneshot::channel();
         self.batches.borrow_mut().insert(batch, sender);
-        self.mailbox.offer(batch, ids);
+        self.mailbox.offer(batch, ids, previous);
         self.emit(Notification::Messages {
             receiver,
             batch,
@@ -252,7 +253,7 @@ impl Context {
             packets,
             since_empty: link.empty_at.get().map(|time| time.elapsed()),
         });
-        async { answer.await.unwrap_or_default() }
+        answer
     }
 
     /// Tells a batch's reader that the event loop won't start any more of its messages.

@@ -45,8 +45,14 @@ impl StartTimeout {
         }
     }
 
+    /// How long the event loop has had for a batch, not counting its work on other batches.
+    pub(crate) fn elapsed(&self, offered_at: Time, now: Time) -> Duration {
+        now - offered_at.max(self.progress_at)
+    }
+
     /// Records a finished batch. `was_missed` means that none of its messages started in time.
     pub(crate) fn on_batch_done(&mut self, offered_at: Time, was_missed: bool, now: Time) {
+        let sample = self.elapsed(offered_at, now);
         let previous = std::mem::replace(&mut self.progress_at, now);
         // One stall can hold up a batch from every broker, but must only count once.
         if was_missed && offered_at < previous {
@@ -61,7 +67,6 @@ impl StartTimeout {
         };
 
         // Cap a single outlier, but treat two in a row as a trend.
-        let sample = now - offered_at.max(previous);
         let capped = sample.min(self.timeout().max(self.last_sample));
         self.last_sample = sample;
         let smoothing = if sample < INSTANT_BATCH {

@@ -256,37 +256,109 @@ for (const atLeastOnce of [false, true]) {
     );
 }
 
+/**
+ * Starts a worker whose handlers block for `blockMs(message)`, and whose event loop blocks for
+ * `otherMs` in every turn. The result's `started` lists each message, with the turn that it ran in.
+ */
+function startBlockingWorker(world, { blockMs, manager, otherMs = 0 }) {
+    const source = `const block = ${block};
+        let turn = 0;
+        const doOtherWork = () => (turn++, block(${otherMs}), setImmediate(doOtherWork).unref());
+
+        await queue.on('message', message => {
+            process.send({ ...message, turn });
+            block((${blockMs})(message));
+        }).start();
+        if (${otherMs}) doOtherWork();`;
+    const child = world.process(source, { manager, name: 'Work' });
+    const started = [];
+
+    child.on('message', world.receive).on('message', message => started.push(message));
+    return { child, started };
+}
+
 for (const atLeastOnce of [false, true]) {
-    exports[
-        `CPU-bound: a process only takes the message it's running (atLeastOnce: ${atLeastOnce})`
-    ] = scenario(
-        async (world, ...brokers) => {
-            const source = `await queue.on('message', message => {
-                    process.send(message);
-                    (${block})(150);
-                }).start();`;
-            const worker = world.process(source, { manager: { atLeastOnce }, name: 'Work' });
+    const manager = { atLeastOnce };
+    const mode = `(atLeastOnce: ${atLeastOnce})`;
+    const ONE_BROKER = { brokers: 1 };
+
+    exports[`CPU-bound: a busy process hands back a message that has just arrived ${mode}`] =
+        scenario(async (world, first, second) => {
+            startBlockingWorker(world, { blockMs: () => 700, manager });
+            await world.push(first, 4);
+            await world.expectEqual('the queue turns out to be CPU-bound', () => world.lost, 0);
+            await world.push(first, 1);
+            await world.expectEqual('another handler starts', () => world.lost, 0);
+            await world.push(second, 1);
+            await world.expectEqual('the new message goes back', () => waiting(second), 1);
+        });
+
+    exports[`reading ahead: a busy event loop starts a slow handler in every turn ${mode}`] =
+        scenario(async (world, broker) => {
+            await world.push(broker, 40);
+            const { started } = startBlockingWorker(world, {
+                blockMs: () => 45,
+                manager,
+                otherMs: 60,
+            });
+
+            await world.expectEqual('all messages are handled', () => world.lost, 0, 30_000);
+            world.checkAtMost(
+                '30 messages take about 30 turns',
+                started[35].turn - started[5].turn,
+                36,
+            );
+        }, ONE_BROKER);
+
+    exports[`reading ahead: one worker keeps a broker's jobs in order ${mode}`] = scenario(
+        async (world, broker) => {
+            // The long handlers make the worker hand back its batches.
+            const blockMs = ({ number }) => (number % 97 === 0 ? 150 : number % 7 === 0 ? 8 : 1);
+
+            await world.push(broker, 2000);
+            const { started } = startBlockingWorker(world, { blockMs, manager });
+
+            await world.expectEqual('all messages are handled', () => world.lost, 0, 60_000);
+            const misplaced = started.filter(({ number }, index) => number !== index + 1);
+
+            world.checkEqual('none is out of order', misplaced, []);
+        },
+        ONE_BROKER,
+    );
+
+    exports[`reading ahead: long jobs are left in Redis for other workers ${mode}`] = scenario(
+        async (world, broker) => {
+            await world.push(broker, 12);
+            const { child } = startBlockingWorker(world, { blockMs: () => 400, manager });
             const heldCounts = [];
 
-            worker.on('message', world.receive).on('message', async () => {
-                const lengths = await Promise.all(brokers.map(waiting));
-
-                heldCounts.push(lengths.reduce((held, length) => held - length, world.lost));
-            });
-            await world.connected(brokers, 'Work:reader');
-            await Promise.all(brokers.map(broker => world.push(broker, 10)));
-            await world.expect('all messages are handled', () => world.lost === 0, 30_000);
-            // Ignore the first messages, which reveal that the queue is CPU-bound, and the last,
-            // when there's little left to take.
-            const heldNone = heldCounts.slice(5, 25).filter(count => count === 0);
-
-            world.checkAtLeast(
-                `the worker usually holds no extra messages: ${heldCounts}`,
-                heldNone.length,
-                10,
+            child.on('message', async () => heldCounts.push(world.lost - (await waiting(broker))));
+            await world.expectEqual('all messages are handled', () => world.lost, 0, 30_000);
+            world.checkAtMost(
+                `the worker rarely holds a second job: ${heldCounts}`,
+                heldCounts.filter(count => count > 0).length,
+                2,
             );
         },
-        { brokers: 3 },
+        ONE_BROKER,
+    );
+
+    exports[`reading ahead: workers that shut down lose and repeat nothing ${mode}`] = scenario(
+        async (world, ...brokers) => {
+            await Promise.all(brokers.map(broker => world.push(broker, 300)));
+            for (const remaining of [550, 450, 350]) {
+                const { child } = startBlockingWorker(world, {
+                    blockMs: () => 5,
+                    manager,
+                    otherMs: 10,
+                });
+
+                await world.expectBelow('the worker makes progress', () => world.lost, remaining);
+                child.kill('SIGTERM');
+                await once(child, 'close');
+            }
+            await world.queue();
+        },
     );
 }
 

@@ -70,7 +70,7 @@ pub(crate) struct Mailbox {
     /// The messages that the event loop may still start, by batch. It removes each one as it starts
     /// it, and the transport removes the rest to requeue them. The lock ensures that no message is
     /// both started and requeued.
-    offers: Mutex<HashMap<u64, vec::IntoIter<LeaseId>>>,
+    offers: Mutex<HashMap<u64, Offer>>,
     /// Recently answered calls, so that a duplicate reply can be dropped.
     answered_calls: Mutex<RecentMap<CallId, ()>>,
     waker: Waker,
@@ -201,16 +201,29 @@ impl Mailbox {
         lock(&self.to_event_loop).notifications.reply_bytes
     }
 
-    /// Allows the event loop to start these messages.
-    pub(crate) fn offer(&self, batch: u64, messages: Vec<LeaseId>) {
-        lock(&self.offers).insert(batch, messages.into_iter());
+    /// Allows the event loop to start these messages, but only if it has started all of the
+    /// `previous` batch. Otherwise, they would overtake the ones that get requeued.
+    pub(crate) fn offer(&self, batch: u64, messages: Vec<LeaseId>, previous: Option<u64>) {
+        let messages = messages.into_iter();
+        lock(&self.offers).insert(batch, Offer { messages, previous });
     }
 
     /// Claims a batch's next message for the event loop.
     pub(crate) fn start_next(&self, batch: u64) -> Option<LeaseId> {
-        let message = lock(&self.offers).get_mut(&batch)?.next()?;
+        let mut offers = lock(&self.offers);
+        let previous = offers.get(&batch)?.previous;
+        if previous.is_some_and(|previous| offers.get(&previous).is_some_and(Offer::has_more)) {
+            return None;
+        }
+        let message = offers.get_mut(&batch)?.messages.next()?;
+        drop(offers);
         self.post_quietly(Input::Started(message));
         Some(message)
+    }
+
+    /// Whether any of a batch's messages have yet to start.
+    pub(crate) fn has_unstarted(&self, batch: u64) -> bool {
+        lock(&self.offers).get(&batch).is_some_and(Offer::has_more)
     }
 
     /// Returns whether this is the first reply to the call.
@@ -229,7 +242,18 @@ impl Mailbox {
     pub(crate) fn withdraw(&self, batch: u64) -> usize {
         lock(&self.offers)
             .remove(&batch)
-            .map_or(0, |rest| rest.len())
+            .map_or(0, |offer| offer.messages.len())
+    }
+}
+
+struct Offer {
+    messages: vec::IntoIter<LeaseId>,
+    previous: Option<u64>,
+}
+
+impl Offer {
+    fn has_more(&self) -> bool {
+        self.messages.len() > 0
     }
 }
 

@@ -1,6 +1,5 @@
 //! Hands the messages that a reader has popped to the event loop, or requeues them.
 
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,10 +8,11 @@ use futures_util::future::join;
 use imqueue_redis::keys::scratch_key;
 use imqueue_udp::Level;
 use tokio::select;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::lease_manager;
-use crate::admission::Permits;
+use crate::admission::{Occupied, Permits};
 use crate::api::log_code::LogCode;
 use crate::client::connection::command;
 use crate::client::resp::Reply;
@@ -55,13 +55,47 @@ enum RequeueOutcome {
     Unknown,
 }
 
-/// The result of delivering a batch.
+/// What a pop found out about its queue, if it asked for the length.
 #[derive(Clone, Copy)]
+pub(crate) struct QueueState {
+    /// Whether the queue was empty when the pop arrived, so that its messages haven't waited.
+    pub(crate) was_empty: bool,
+    /// When the pop ran, if it emptied the queue.
+    pub(crate) emptied_at: Option<Instant>,
+}
+
+/// A batch that the event loop may start. It must be passed to [`Deliverer::settle`].
+pub(crate) struct Offer {
+    /// The batch's ID, and the event loop's answer. `None` if no message had a permit.
+    pending: Option<(u64, oneshot::Receiver<Duration>)>,
+    /// The messages that haven't been withdrawn. The first `offered_count` have a permit.
+    messages: Vec<Accepted>,
+    offered_count: usize,
+    duplicate_count: usize,
+    /// Whether any message has been or will be requeued.
+    is_cut_short: bool,
+    offered_at: Time,
+    emptied_at: Option<Instant>,
+    /// `None` if the batch is going straight back, so that an idle process can take it.
+    occupied: Option<Occupied>,
+}
+
+impl Offer {
+    /// Whether every message may still start, so that a later batch can follow in order.
+    pub(crate) fn is_intact(&self) -> bool {
+        self.occupied.is_some() && !self.is_cut_short
+    }
+}
+
+/// The result of delivering a batch.
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Delivery {
     /// How many messages were started or dropped as duplicates. The rest were requeued.
     pub(crate) handled_count: usize,
     /// How long the handlers blocked the event loop.
     pub(crate) duration: Duration,
+    /// How long the batch waited for the process's other work.
+    pub(crate) wait: Duration,
 }
 
 /// Delivers one reader's messages from one broker.
@@ -88,76 +122,112 @@ impl Deliverer {
             .update(|latest| latest.max(Some(time)));
     }
 
-    /// Offers messages to the event loop, oldest first, and requeues any that don't start.
-    /// `permits` were reserved before the pop, and `emptied_at` is when it ran, if it emptied the
-    /// queue.
-    ///
-    /// Returns once the event loop is ready for more.
-    pub(crate) async fn deliver(
+    /// Offers messages to the event loop, oldest first. `permits` were reserved before the pop, and
+    /// `previous` is the batch that's still running if we read ahead.
+    pub(crate) fn offer(
         &self,
         taken: Vec<Taken>,
         permits: Permits,
-        emptied_at: Option<Instant>,
-    ) -> Delivery {
+        queue: QueueState,
+        previous: Option<&Offer>,
+    ) -> Offer {
         let read_count = taken.len();
         let messages = self.without_duplicates(taken);
-        let duplicate_count = read_count - messages.len();
-        let permits = self.admit(&messages, permits);
-        let offered = &messages[..permits.count];
-        if offered.is_empty() {
-            drop(permits);
-            self.requeue(&messages).await;
-            return Delivery {
-                handled_count: duplicate_count,
-                duration: Duration::ZERO,
-            };
+        let offered = &messages[..self.admit(&messages, permits)];
+        let pending = offered.first().map(|first| {
+            let ids = offered.iter().map(|message| message.id).collect();
+            let packets = offered.iter().map(|message| message.packet.clone());
+            let previous = previous.and_then(|offer| Some(offer.pending.as_ref()?.0));
+            let answer = self.context.offer(
+                self.receiver.id,
+                &self.link,
+                ids,
+                packets.collect(),
+                previous,
+            );
+            (first.id, answer)
+        });
+        let admission = &self.receiver.admission;
+        let is_declined = queue.was_empty && admission.is_busy() && self.context.is_available();
+        Offer {
+            occupied: (pending.is_some() && !is_declined).then(|| admission.occupy()),
+            pending,
+            offered_count: offered.len(),
+            duplicate_count: read_count - messages.len(),
+            is_cut_short: offered.len() < messages.len(),
+            offered_at: self.context.started_at.elapsed(),
+            emptied_at: queue.emptied_at,
+            messages,
         }
+    }
 
-        let offered_at = self.context.started_at.elapsed();
-        let batch = offered[0].id;
-        let ids = offered.iter().map(|message| message.id).collect();
-        let packets = offered
-            .iter()
-            .map(|message| message.packet.clone())
-            .collect();
-        let mut answer = pin!(
-            self.context
-                .offer(self.receiver.id, &self.link, ids, packets)
-        );
-        let timely_answer = select! {
-            biased;
-            duration = answer.as_mut() => Some(duration),
-            () = self.start_is_overdue(offered_at) => None,
+    /// Waits for the event loop to work through a batch, and requeues whatever it doesn't start in
+    /// time. In that case, the `next` batch goes back too.
+    ///
+    /// Returns once the event loop is ready for more.
+    pub(crate) async fn settle(&self, mut offer: Offer, next: Option<&mut Offer>) -> Delivery {
+        let Some((batch, answer)) = &mut offer.pending else {
+            self.requeue(&offer.messages).await;
+            return Delivery {
+                handled_count: offer.duplicate_count,
+                ..Delivery::default()
+            };
         };
-        let started_count = offered.len() - self.context.mailbox.withdraw(batch);
+        let timely_answer = match offer.occupied {
+            Some(_) => select! {
+                biased;
+                duration = answer => Some(duration.unwrap_or_default()),
+                () = self.start_is_overdue(offer.offered_at) => None,
+            },
+            None => None,
+        };
+        // Withdraw the next batch first, or it could start as soon as this one is gone.
+        let is_stuck = timely_answer.is_none() || self.context.mailbox.has_unstarted(*batch);
+        let later = next.filter(|_| is_stuck).map(|next| self.withdraw(next));
+        let mut unstarted = self.withdraw(&mut offer);
+        unstarted.extend(later.into_iter().flatten());
         // Record this after the offer, since these messages may have waited a long time. If any are
         // requeued, the queue isn't empty after all.
-        if let Some(time) = emptied_at.filter(|_| started_count == messages.len()) {
+        if let Some(time) = offer.emptied_at.filter(|_| !offer.is_cut_short) {
             self.record_empty(time);
         }
-        let dispatched = async {
-            let duration = match timely_answer {
-                Some(duration) => duration,
-                // Reading more while the event loop is blocked would only hold up more messages.
-                None => {
-                    let answer = self.receiver.run_until_closed(&self.link, answer).await;
-                    answer.unwrap_or_default()
-                }
-            };
-            drop(permits);
-            self.receiver
-                .admission
-                .on_dispatched(started_count, duration);
-            let was_missed = timely_answer.is_none() && started_count == 0;
-            let now = self.context.started_at.elapsed();
-            let mut start_timeout = self.receiver.start_timeout.borrow_mut();
-            start_timeout.on_batch_done(offered_at, was_missed, now);
-            duration
+        let (delivery, ()) =
+            join(self.finish(offer, timely_answer), self.requeue(&unstarted)).await;
+        delivery
+    }
+
+    /// Stops a batch from starting any more messages, and returns those that never started.
+    fn withdraw(&self, offer: &mut Offer) -> Vec<Accepted> {
+        if let Some((batch, _)) = offer.pending {
+            offer.offered_count -= self.context.mailbox.withdraw(batch);
+        }
+        offer.is_cut_short |= offer.offered_count < offer.messages.len();
+        offer.messages.split_off(offer.offered_count)
+    }
+
+    /// Waits until the event loop is done with a withdrawn batch, and records how long that took.
+    /// Reading more while it's blocked would only hold up more messages.
+    async fn finish(&self, offer: Offer, timely_answer: Option<Duration>) -> Delivery {
+        let duration = match (timely_answer, offer.pending) {
+            (None, Some((_, answer))) => {
+                let answer = self.receiver.run_until_closed(&self.link, answer).await;
+                answer.and_then(Result::ok).unwrap_or_default()
+            }
+            _ => timely_answer.unwrap_or_default(),
         };
-        let (duration, ()) = join(dispatched, self.requeue(&messages[started_count..])).await;
+        let started_count = offer.messages.len();
+        self.receiver
+            .admission
+            .on_dispatched(started_count, duration);
+        let was_missed = timely_answer.is_none() && started_count == 0;
+        let now = self.context.started_at.elapsed();
+        let mut start_timeout = self.receiver.start_timeout.borrow_mut();
+        let elapsed = start_timeout.elapsed(offer.offered_at, now);
+        start_timeout.on_batch_done(offer.offered_at, was_missed, now);
         Delivery {
-            handled_count: duplicate_count + started_count,
+            handled_count: offer.duplicate_count + started_count,
             duration,
+            wait: elapsed.saturating_sub(duration),
         }
     }
 
@@ -193,9 +263,10 @@ impl Deliverer {
     }
 
     /// Gets permits for as many messages as possible, and moves their slots into the lease table.
-    fn admit(&self, messages: &[Accepted], reserved: Permits) -> Permits {
+    /// Returns how many messages may start.
+    fn admit(&self, messages: &[Accepted], reserved: Permits) -> usize {
         if self.receiver.closed.is_cancelled() {
-            return Permits::default();
+            return 0;
         }
         let mut permits = self.receiver.admission.resize(reserved, messages.len());
         if !permits.slots.is_empty() {
@@ -205,7 +276,7 @@ impl Deliverer {
                 }
             });
         }
-        permits
+        permits.count
     }
 
     /// Returns messages to the front of their queue, in order. If their own broker can't take them,

@@ -131,6 +131,51 @@ fn blocked_event_loop_gives_its_messages_back_in_order() {
     }
 }
 
+/// Starts slow handlers on a backlog, and then blocks the event loop. Returns the reader's ID.
+fn block_while_reading_ahead(fleet: &mut Fleet, options: QueueOptions) -> u32 {
+    let backlog = Vec::from_iter((0..100).map(|number| number.to_string()));
+    fleet.batch_time = 5;
+    fleet.brokers[0].execute("LPUSH", (QUEUE, backlog));
+    let reader = fleet.read(QUEUE, options);
+    fleet.is_blocked = true;
+    fleet.run(40);
+    reader
+}
+
+fn unstarted_count(fleet: &Fleet) -> usize {
+    100 - fleet.started.len() - fleet.brokers[0].list(QUEUE).len()
+}
+
+#[test]
+fn batch_that_was_read_ahead_goes_back_in_order_if_the_event_loop_blocks_or_the_queue_stops() {
+    for (has_leases, stops) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut fleet = Fleet::new(1, None);
+        let reader = block_while_reading_ahead(&mut fleet, options(has_leases));
+        assert_eq!(unstarted_count(&fleet), 2);
+        if stops {
+            fleet.begin(Request::Close(reader));
+        }
+        fleet.run(1000);
+        let started = fleet.started.len();
+        let rest = Vec::from_iter((started..100).map(|number| number.to_string()));
+        assert_eq!(fleet.brokers[0].list(QUEUE), rest);
+        fleet.is_blocked = false;
+        fleet.run(3000);
+        assert_eq!(fleet.started.len(), if stops { started } else { 100 });
+    }
+}
+
+#[test]
+fn reading_ahead_stays_within_the_concurrency_limit() {
+    let mut fleet = Fleet::new(1, None);
+    let limited = QueueOptions {
+        concurrency: Some(5),
+        ..options(true)
+    };
+    block_while_reading_ahead(&mut fleet, limited);
+    assert_eq!((fleet.started.len(), unstarted_count(&fleet)), (5, 0));
+}
+
 #[test]
 fn closing_interrupts_the_pop_and_leaves_later_messages_alone() {
     for queue in [QUEUE, REPLY_QUEUE] {
@@ -368,12 +413,14 @@ fn event_loop_that_always_blocks_for_long_still_gets_to_start_a_message() {
 }
 
 #[test]
-fn cpu_bound_queue_takes_from_one_broker_at_a_time() {
+fn cpu_bound_queue_only_keeps_one_of_the_messages_that_arrive_together() {
     for (batch_time, expected) in [(0, 2), (200, 1)] {
         let mut fleet = Fleet::new(2, None);
         fleet.batch_time = batch_time;
         fleet.brokers[0].push(QUEUE, &["1", "2", "3"]);
         fleet.read(QUEUE, options(false));
+        // Let the pops from before the first handler time out.
+        fleet.run(1000);
         fleet.started.clear();
         fleet.is_blocked = true;
         fleet

@@ -1,8 +1,9 @@
 //! Reads one queue on one connection.
 //!
 //! Each read is a blocking pop for the first message, pipelined with a second command for the rest
-//! of the batch. The next one starts once the event loop has dispatched that batch. The reader also
-//! records when its queue was last empty, for `skipLateCalls`.
+//! of the batch. The next one starts once the event loop has dispatched that batch, or right away if
+//! slow handlers have a backlog. The reader also records when its queue was last empty, for
+//! `skipLateCalls`.
 //!
 //! This file contains the loop. `pacing.rs` decides when and how much to read, `pops.rs` builds the
 //! commands, `replies.rs` is the fast path for rpc replies, and `watch.rs` cancels reads that are
@@ -38,7 +39,7 @@ use crate::receiver::{Link, Receiver};
 use crate::routing::is_not_primary;
 use crate::system::unix_millis;
 use crate::tasks::broker_io::probe;
-use crate::tasks::delivery::{Deliverer, Delivery, Taken};
+use crate::tasks::delivery::{Deliverer, Delivery, Offer, QueueState, Taken};
 use crate::{Notification, ReceiverKind};
 
 /// How often a reader sends a command while waiting for permits, so that `doctor` can tell a busy
@@ -107,7 +108,9 @@ pub(crate) async fn read(
         connection,
         pacing,
         has_leases: options.lease_ttl.is_some(),
-        watches_length: options.watches_length,
+        always_watches_length: options.watches_length,
+        watches_length: false,
+        running: None,
         allows_rpop: true,
         allows_due_script: true,
         arrived_batch: None,
@@ -151,7 +154,11 @@ struct Reader {
     connection: Connection,
     pacing: Pacing,
     has_leases: bool,
+    always_watches_length: bool,
+    /// Whether the current read also asks for the queue's length.
     watches_length: bool,
+    /// The batch that the event loop is working on while we read ahead.
+    running: Option<(Offer, BatchReport)>,
     /// These two are cleared once the ACL rejects the command.
     allows_rpop: bool,
     allows_due_script: bool,
@@ -171,6 +178,7 @@ impl Reader {
     async fn run(mut self) -> String {
         loop {
             if let Err(ReaderExit(reason)) = self.read_once().await {
+                self.settle_running(None).await;
                 return reason;
             }
         }
@@ -192,7 +200,15 @@ impl Reader {
     async fn read_batch(&mut self) -> Result<(), ReaderExit> {
         let receiver = Rc::clone(&self.deliverer.receiver);
         let admission = &receiver.admission;
-        let free_share = admission.free_share(receiver.links.borrow().len());
+        if !admission.has_free_slot() {
+            self.settle_running(None).await;
+        }
+        self.watches_length = self.always_watches_length || admission.is_slow();
+        // Nothing watches the running batch during a pop, so that pop must not block.
+        let free_share = match self.running {
+            Some(_) => 0,
+            None => admission.free_share(receiver.links.borrow().len()),
+        };
         let plan = self.pacing.plan(free_share);
         let mut permits = Permits::default();
         if let Read::Reserved(count) = plan {
@@ -207,11 +223,13 @@ impl Reader {
 
         let popped_at = Instant::now();
         let length = self.length_before_pop.take();
-        let emptied_at = length
-            .is_some_and(|length| length <= taken.len())
-            .then_some(popped_at);
+        let waiting = length.map(|length| length.saturating_sub(taken.len()));
+        let queue = QueueState {
+            was_empty: length == Some(0),
+            emptied_at: (waiting == Some(0)).then_some(popped_at),
+        };
         // A pop that blocks on an empty queue gets messages as they arrive, so they haven't waited.
-        if length == Some(0) || (taken.is_empty() && matches!(result, Ok(PopOutcome::Done))) {
+        if queue.was_empty || (taken.is_empty() && matches!(result, Ok(PopOutcome::Done))) {
             self.deliverer.record_empty(popped_at);
         }
         if let Some(largest_bytes) = taken.iter().map(|message| message.packet.len()).max() {
@@ -226,24 +244,28 @@ impl Reader {
                     Err(_) => was_starved = true,
                 }
             }
-            let delivery = if receiver.is_reply_queue {
-                self.deliver_replies(taken).await;
-                Delivery {
-                    handled_count: count,
-                    duration: Duration::ZERO,
-                }
-            } else {
-                self.deliverer.deliver(taken, permits, emptied_at).await
-            };
-            self.pacing.on_batch(BatchReport {
+            let report = BatchReport {
                 count,
                 largest_bytes,
                 pop_duration: popped_at - sent_at,
                 was_starved,
-                delivery,
-            });
+                delivery: Delivery {
+                    handled_count: count,
+                    ..Delivery::default()
+                },
+            };
+            if receiver.is_reply_queue {
+                self.deliver_replies(taken).await;
+                self.pacing.on_batch(report);
+            } else {
+                let previous = self.running.as_ref().map(|(offer, _)| offer);
+                let offer = self.deliverer.offer(taken, permits, queue, previous);
+                self.deliver(offer, report, waiting.unwrap_or_default())
+                    .await;
+            }
         } else {
             drop(permits);
+            self.settle_running(None).await;
             self.pacing.on_empty_read();
         }
         let outcome = result?;
@@ -254,6 +276,26 @@ impl Reader {
         match outcome {
             PopOutcome::Rejected(error) => self.on_rejected_pop(&error).await,
             PopOutcome::Done => Ok(()),
+        }
+    }
+
+    /// Waits for the previous batch, and then for this one unless we should read ahead. `waiting` is
+    /// the number of messages left in Redis.
+    async fn deliver(&mut self, mut offer: Offer, report: BatchReport, waiting: usize) {
+        self.settle_running(Some(&mut offer)).await;
+        let reads_ahead = self.deliverer.receiver.admission.is_slow()
+            && offer.is_intact()
+            && self.pacing.should_read_ahead(waiting, report.pop_duration);
+        self.running = Some((offer, report));
+        if !reads_ahead {
+            self.settle_running(None).await;
+        }
+    }
+
+    async fn settle_running(&mut self, next: Option<&mut Offer>) {
+        if let Some((offer, report)) = self.running.take() {
+            let delivery = self.deliverer.settle(offer, next).await;
+            self.pacing.on_batch(BatchReport { delivery, ..report });
         }
     }
 

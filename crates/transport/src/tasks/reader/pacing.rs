@@ -6,6 +6,10 @@
 //! A reader usually blocks without holding any permits (see `admission.rs`), so an empty broker
 //! can't keep them from the others. When permits are scarce or there's a backlog, it reserves them
 //! first and pops without blocking, so that messages beyond the limit stay in Redis.
+//!
+//! Between two batches, the event loop sits idle for a round trip, or spends a turn on other work.
+//! With small batches, that gap costs a lot of capacity, so a reader with a backlog *reads ahead*: it
+//! pops the next batch while the current one is still running.
 
 use std::time::Duration;
 
@@ -18,6 +22,9 @@ pub(super) const MAX_BATCH_BYTES: usize = 128_000;
 /// A batch is fast if all its handlers start within this time. The limit is low because timers and
 /// I/O are blocked until they do.
 const FAST_BATCH: Duration = Duration::from_millis(5);
+/// If the event loop is busy with other work, a batch may take as long as it waited, up to this
+/// limit. Twice as many messages still start before `lib/native/dispatcher.js` cuts a batch short.
+const FAST_BATCH_IF_BUSY: Duration = Duration::from_millis(20);
 /// A pop that takes this long to return a single message suggests a quiet queue.
 const QUIET_POP: Duration = Duration::from_millis(10);
 /// Asking for a second message costs a command, so a quiet queue only does it once in this many
@@ -94,7 +101,8 @@ impl Pacing {
         }
     }
 
-    /// `free_share` is how many messages this reader can take without reserving permits.
+    /// `free_share` is how many messages this reader can take without reserving permits. It's 0 for
+    /// a read that must not block.
     pub(super) fn plan(&self, free_share: usize) -> Read {
         let Some(last) = self.last_batch else {
             return Read::Blocking(1);
@@ -106,6 +114,18 @@ impl Pacing {
         } else {
             Read::Blocking(self.batch_size.min(free_share))
         }
+    }
+
+    /// Whether to read ahead, given how many messages are `waiting` and how long the last pop took.
+    ///
+    /// The next batch has to wait for the current one even if another process becomes free, which
+    /// costs half a batch on average. That's only worthwhile if the backlog would lose more time to
+    /// the gaps between batches.
+    pub(super) fn should_read_ahead(&self, waiting: usize, round_trip: Duration) -> bool {
+        self.last_batch.is_some_and(|BatchReport { delivery, .. }| {
+            let gaps = (round_trip + delivery.wait).saturating_mul(waiting as u32);
+            delivery.handled_count > 0 && gaps > delivery.duration / 2
+        })
     }
 
     pub(super) fn permit_hold_time(&self) -> Duration {
@@ -155,7 +175,8 @@ impl Pacing {
         self.quiet_reads = if is_quiet { self.quiet_reads + 1 } else { 0 };
 
         let handled = batch.delivery.handled_count;
-        let is_fast = batch.delivery.duration < FAST_BATCH;
+        let Delivery { duration, wait, .. } = batch.delivery;
+        let is_fast = duration < wait.clamp(FAST_BATCH, FAST_BATCH_IF_BUSY);
         let shrunk = self.batch_size - self.batch_size.div_ceil(SHRINK_DIVISOR);
         let wanted = match (is_fast, handled == batch.count) {
             (true, true) => shrunk.max(2 * handled),
@@ -190,7 +211,7 @@ mod tests {
             was_starved: false,
             delivery: Delivery {
                 handled_count: count,
-                duration: Duration::ZERO,
+                ..Delivery::default()
             },
         }
     }
@@ -201,6 +222,7 @@ mod tests {
             delivery: Delivery {
                 handled_count,
                 duration,
+                ..Delivery::default()
             },
             ..fast(count)
         }
@@ -247,6 +269,22 @@ mod tests {
     }
 
     #[test]
+    fn batches_of_slow_handlers_grow_if_each_one_waits_for_other_work() {
+        let after_wait = |wait_ms| {
+            move |count| BatchReport {
+                delivery: Delivery {
+                    handled_count: count,
+                    duration: FAST_BATCH * count as u32,
+                    wait: Duration::from_millis(wait_ms),
+                },
+                ..fast(count)
+            }
+        };
+        assert_eq!(sizes(1, after_wait(0)), [1; 8]);
+        assert_eq!(sizes(1, after_wait(500)), [2, 4, 2, 4, 2, 4, 2, 4]);
+    }
+
+    #[test]
     fn a_quiet_queue_is_read_one_message_at_a_time() {
         assert_eq!(sizes(16, |_| after_waiting(1)), [14, 1, 1, 1, 1, 1, 1, 2]);
     }
@@ -260,6 +298,27 @@ mod tests {
             pacing.on_batch(after_waiting(pacing.batch_size));
         }
         assert_eq!(pacing.batch_size, MAX_COUNT);
+    }
+
+    #[test]
+    fn reads_ahead_once_the_backlog_loses_more_to_gaps_than_half_a_batch() {
+        let shortest_backlog = |handler_ms, wait_ms, round_trip_ms| {
+            let mut pacing = Pacing::new(false, true);
+            let delivery = Delivery {
+                handled_count: 1,
+                duration: Duration::from_millis(handler_ms),
+                wait: Duration::from_millis(wait_ms),
+            };
+            pacing.on_batch(BatchReport {
+                delivery,
+                ..fast(1)
+            });
+            let round_trip = Duration::from_millis(round_trip_ms);
+            (0..10_000).find(|waiting| pacing.should_read_ahead(*waiting, round_trip))
+        };
+        assert_eq!(shortest_backlog(45, 60, 1), Some(1));
+        assert_eq!(shortest_backlog(20, 0, 5), Some(3));
+        assert_eq!(shortest_backlog(5000, 0, 1), Some(2501));
     }
 
     #[test]
