@@ -225,6 +225,38 @@ it('sets the threshold of each alert that has one', () => {
     ]);
 });
 
+it('lets Prometheus and the documented ScaledObject reach their ports', () => {
+    const objects = render(
+        'podMonitor.enabled=true,networkPolicy.enabled=true,networkPolicy.monitoringFrom[0].ipBlock.cidr=10.0.0.0/8',
+    );
+    const page = readFileSync(join(ROOT, 'docs/overload.md'), 'utf8');
+    const [trigger] = parse(/```yaml\n(apiVersion: keda.*?)```/s.exec(page)[1]).spec.triggers;
+    const { hostname, port } = new URL(trigger.metadata.url);
+    const service = ofKind(objects, 'Service').find(
+        ({ metadata }) => hostname === `${metadata.name}.default.svc`,
+    );
+    const [monitor] = ofKind(objects, 'PodMonitor');
+    const [policy] = ofKind(objects, 'NetworkPolicy');
+    const [{ port: portName }] = monitor.spec.podMetricsEndpoints;
+    const pods = [brokersOf(objects), ...ofKind(objects, 'Deployment')].map(
+        ({ spec }) => spec.template,
+    );
+    const [sidecarPort, dashboardPort] = pods.map(
+        pod =>
+            named(
+                containersOf(pod).flatMap(({ ports }) => ports ?? []),
+                portName,
+            ).containerPort,
+    );
+
+    expect(countSelected([monitor, policy, service], pods)).toEqual([2, 2, 1]);
+    expect([Number(port), service.spec.ports[0].port]).toEqual([dashboardPort, dashboardPort]);
+    expect(policy.spec.ingress[1].ports.map(rule => rule.port)).toEqual([
+        sidecarPort,
+        dashboardPort,
+    ]);
+});
+
 it('keeps two releases from colliding', () => {
     const [blue, green] = [render(ALL, 'blue'), render(ALL, 'green')];
     const ids = idsOf([...blue, ...green]);

@@ -16,6 +16,7 @@ const { INSTALLATIONS, startPrometheus } = require('./prometheus.js');
 jest.setTimeout(60_000);
 
 const OVERLOAD_PAGE = join(__dirname, '../../docs/overload.md');
+const [, KEDA_QUERY] = /query: (.*)/.exec(readFileSync(OVERLOAD_PAGE, 'utf8'));
 
 const needs = name => skipIf(noProgram(name), it);
 
@@ -111,6 +112,33 @@ needs('chromium')(
     }),
 );
 
+needs('promtool')("KEDA's query counts a backlog once, even with two replicas of serve", () => {
+    const input = JSON.stringify({
+        tests: [
+            {
+                input_series: ['a', 'b'].flatMap(pod => [
+                    {
+                        series: `imqueue_fleet_waiting_messages{queue="Orders", pod="${pod}"}`,
+                        values: '100',
+                    },
+                    {
+                        series: `imqueue_manager_queue_running_handlers{queue="Orders", pod="${pod}"}`,
+                        values: '3',
+                    },
+                ]),
+                promql_expr_test: [{ exp_samples: [{ value: 106 }], expr: KEDA_QUERY }],
+            },
+        ],
+    });
+    const cwd = newFolder();
+
+    writeFileSync(join(cwd, 'cases.yaml'), input);
+    const result = spawnSync('promtool', ['test', 'rules', 'cases.yaml'], { cwd });
+
+    rmSync(cwd, { recursive: true });
+    expect([String(result.stderr), result.status]).toEqual(['', 0]);
+});
+
 describe.each(Object.entries(INSTALLATIONS))('with %s', (_, install) => {
     const needsHelmAnd = name => skipIf(noProgram('helm') || noProgram(name), it);
 
@@ -135,16 +163,11 @@ describe.each(Object.entries(INSTALLATIONS))('with %s', (_, install) => {
         'Prometheus has data for every panel',
         serving(async ({ address, brokers, keep, url, workload }) => {
             const installation = install();
-            const { job, namespace = '' } = installation.fleetLabels;
             const apps = await Promise.all(workload.processes.map(it => it.call('serveMetrics')));
             const prometheus = keep(await startPrometheus(installation, { apps, serve: address }));
-            const { allValue } = grafana.templating.list.find(({ includeAll }) => includeAll);
+            const variables = { __rate_interval: '4s' };
             const firstResult = async expression => {
-                const query = expression
-                    .replaceAll('$__rate_interval', '4s')
-                    .replaceAll('$job', job)
-                    .replaceAll('$namespace', namespace)
-                    .replaceAll('$service_namespace', allValue);
+                const query = expression.replaceAll(/\$(\w+)/g, (_match, name) => variables[name]);
                 const ask = async () =>
                     (await prometheus.query(query)).find(it => it.value[1] >= 0);
 
@@ -155,12 +178,20 @@ describe.each(Object.entries(INSTALLATIONS))('with %s', (_, install) => {
                 });
             };
             const faults = grafana.panels.find(({ title }) => title.includes('not accepting'));
-            const [, kedaQuery] = /query: (.*)/.exec(readFileSync(OVERLOAD_PAGE, 'utf8'));
 
+            // Like Grafana, default to "All", or else to the first value or an empty string.
+            for (const { allValue, name, query, type } of grafana.templating.list) {
+                if (type === 'query') {
+                    const [, series, label] = /^label_values\((.*), (\w+)\)$/.exec(query);
+                    const { metric } = await firstResult(series);
+
+                    variables[name] = allValue ?? metric[label] ?? '';
+                }
+            }
             for (const { targets } of grafana.panels.filter(panel => panel !== faults)) {
                 await Promise.all(targets.map(({ expr }) => firstResult(expr)));
             }
-            await firstResult(kedaQuery.replaceAll('Orders', 'Calculator'));
+            await firstResult(KEDA_QUERY.replaceAll('Orders', 'Calculator'));
             for (const server of [url, ...apps.map(it => `http://${it}`)]) {
                 const input = await (await fetch(`${server}/metrics`)).text();
                 const result = spawnSync('promtool', ['check', 'metrics'], {
