@@ -14,9 +14,13 @@ const SMALL = `redis.resources.requests.cpu=20m,redis.maxmemory=${MAXMEMORY_MB}m
 /** The documented opt-out for clusters without a StorageClass. */
 const NO_PERSISTENCE = 'persistence.enabled=false';
 
-/** Adds 4 KiB messages to a queue that nobody reads. Every tenth one is delayed. */
+/** Redis buffers a script's writes for the AOF, so filling a broker in one go would OOM-kill it. */
+const FILL_BATCH = 250;
+
+/** Adds a batch of 4 KiB messages to a queue that nobody reads. Every tenth one is delayed. */
 const FILL = `
-    for count = 1, tonumber(ARGV[2]) do
+    local done = redis.call('LLEN', 'imq:Backlog') + redis.call('ZCARD', 'imq:Backlog:delayed')
+    for count = done + 1, math.min(done + ${FILL_BATCH}, tonumber(ARGV[2])) do
         local packet = '{"id":"' .. ARGV[1] .. count .. '","from":"test","message":"' .. ('x'):rep(4000) .. '"}'
         if count % 10 == 0 then redis.call('ZADD', 'imq:Backlog:delayed', ARGV[3], packet)
         else redis.call('LPUSH', 'imq:Backlog', packet) end
@@ -140,9 +144,10 @@ class Fleet {
      */
     async expectBacklogKept(share, operation) {
         const count = Math.ceil((share * MAXMEMORY_MB * 1024) / 4);
+        const fill = ['-r', Math.ceil(count / FILL_BATCH), 'EVAL', FILL, 0];
 
         try {
-            await this.redis(pod => ['EVAL', FILL, 0, `${pod}/`, count, Date.now() + 86_400_000]);
+            await this.redis(pod => [...fill, `${pod}/`, count, Date.now() + 86_400_000]);
             const before = await this.#listBacklog();
             await operation();
             const after = await this.#listBacklog();
