@@ -24,7 +24,8 @@ tests:
       - {series: 'imqueue_queue_dead_letters{namespace="bad", broker="b", queue="q"}', values: 1x40}
       - {series: 'imqueue_queue_dead_letters{namespace="good", broker="b", queue="q"}', values: 0x40}
       - {series: 'imqueue_fleet_waiting_messages{namespace="bad", queue="q"}', values: 0+50x40}
-      - {series: 'imqueue_fleet_waiting_messages{namespace="good", queue="q"}', values: 5000-50x40}
+      - {series: 'imqueue_fleet_waiting_messages{namespace="bad", queue="stuck"}', values: 101x40}
+      - {series: 'imqueue_fleet_waiting_messages{namespace="good", queue="q"}', values: 5000-1x40}
       - {series: 'imqueue_manager_queue_skipped_total{namespace="bad", queue="q"}', values: 0x20 0+5x20}
       - {series: 'imqueue_manager_queue_skipped_total{namespace="good", queue="q"}', values: 0x10 70x30}
       - {series: 'imqueue_manager_calls_total{namespace="bad", queue="q", outcome="answered"}', values: 0+89x40}
@@ -62,6 +63,7 @@ tests:
           - {value: 1, labels: '{alertname="ImqueueOverdueMessages", namespace="bad", queue="q"}'}
           - {value: 1, labels: '{alertname="ImqueueDeadLetters", namespace="bad", queue="q"}'}
           - {value: 1, labels: '{alertname="ImqueueQueueGrowing", namespace="bad", queue="q"}'}
+          - {value: 1, labels: '{alertname="ImqueueQueueGrowing", namespace="bad", queue="stuck"}'}
           - {value: 1, labels: '{alertname="ImqueueCallsFailing", namespace="bad", queue="q"}'}
           - {value: 1, labels: '{alertname="ImqueueCallsSkipped", namespace="bad", queue="q"}'}
           - {value: 1, labels: '{alertname="ImqueueMonitoringIncomplete", namespace="bad"}'}

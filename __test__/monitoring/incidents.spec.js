@@ -47,6 +47,10 @@ const INCIDENTS = {
             (await shop.launch('jobs.js', 'sender', 0)).setRate(30);
         },
     },
+    'Job handlers hang with a backlog': {
+        alerts: ['QueueGrowing'],
+        cause: shop => shop.launch('jobs.js', 'worker', 'slow').then(() => shop.storeJobs(120)),
+    },
     'A broker never returns': {
         alerts: ['BrokerMissing'],
         cause: damageAppendOnlyFile,

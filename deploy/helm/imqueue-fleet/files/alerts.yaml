@@ -88,12 +88,12 @@ groups:
           runbook_url: "docs/troubleshooting.md#imqueuedeadletters"
 
       - alert: ImqueueQueueGrowing
-        expr: max by (namespace, job, queue) (imqueue_fleet_waiting_messages > 100 and delta(imqueue_fleet_waiting_messages[5m]) > 0)
+        expr: max by (namespace, job, queue) (imqueue_fleet_waiting_messages > 100 and delta(imqueue_fleet_waiting_messages[5m]) >= 0)
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "The {{ $labels.queue }} backlog has been growing for 10 minutes."
+          summary: "The {{ $labels.queue }} backlog has been growing or stuck for 10 minutes."
           runbook_url: "docs/troubleshooting.md#imqueuequeuegrowing"
 
       # An `error` is an answer from the service, so it doesn't count.
