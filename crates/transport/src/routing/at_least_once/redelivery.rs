@@ -8,6 +8,7 @@
 //! ```
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::rc::Rc;
 
 use imqueue_redis::keys::is_reply_queue;
@@ -168,10 +169,10 @@ impl Router {
         now: Time,
     ) {
         let broker = &mut self.brokers[index];
-        let lost = broker
-            .backlogs
-            .extract_if(.., |_, backlog| is_lost(backlog));
-        let lost = BTreeMap::from_iter(lost);
+        let (lost, kept): (BTreeMap<_, _>, _) = mem::take(&mut broker.backlogs)
+            .into_iter()
+            .partition(|(_, backlog)| is_lost(backlog));
+        broker.backlogs = kept;
         if lost.is_empty() {
             return;
         }
