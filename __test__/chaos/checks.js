@@ -9,7 +9,7 @@ const { ALL, OUTAGES, around, findAllowedFailure } = require('./allowed-failures
 const CONNECTIONS_PER_BROKER = 3;
 /** Keys that can outlive the traffic: lease and presence bookkeeping, failure counts and locks. */
 const PERMANENT_KEY =
-    /:(lease-heartbeats|reader-presence|sweeper|watch:lock)$|:(lease-index|crashes):[^:]+$/;
+    /:(lease-heartbeats|reader-presence|sweeper|watch:lock)$|:(lease-index|failures):[^:]+$/;
 /** How soon a call must start if no fault affects it, regardless of other calls. */
 const START_WITHIN_MS = 2000;
 /** How soon a killed service's calls must be answered, not counting the handler's own time. */
