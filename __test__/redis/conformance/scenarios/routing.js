@@ -137,6 +137,8 @@ exports['messages written to a permanently frozen broker fail with ERR_OUTCOME_U
         await new Promise(setImmediate);
         await send();
         world.traffic(send);
+        // A busy transport merges those two, and an event could then reveal the freeze first.
+        await world.flow(10);
         await world.resolves('publish()', queue.publish({}, 'News'));
         await world.expect(
             'each lost message gets an error',
