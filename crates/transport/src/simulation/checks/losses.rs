@@ -12,6 +12,9 @@ use crate::simulation::seconds;
 /// that's still connecting.
 const REJECTION_TIME: Duration = seconds(6);
 
+/// How long a dead consumer keeps its leases.
+const TAKEOVER: Duration = seconds(5);
+
 /// Whether the message is guaranteed to complete or become a dead letter.
 pub(in crate::simulation) fn is_guaranteed(
     scenario: &Scenario,
@@ -48,6 +51,17 @@ pub(in crate::simulation) fn is_guaranteed(
             .any(is_exposed)
 }
 
+/// Whether a consumer may have leased the message and crashed before its first run. Redis keeps
+/// serving a dead host's pop, so that includes messages sent just after the crash.
+fn may_have_died_unstarted(history: &History, message: &Message) -> bool {
+    let first_run = message.runs.first();
+    history.interruptions.iter().any(|interruption| {
+        interruption.is_crash
+            && message.sent_at <= interruption.until + TAKEOVER
+            && first_run.is_some_and(|run| interruption.from < run.at && !interruption.hits(run))
+    })
+}
+
 /// Checks that a message either completed or was dead-lettered for a valid reason.
 pub(super) fn check_outcome(
     scenario: &Scenario,
@@ -63,7 +77,8 @@ pub(super) fn check_outcome(
                 .any(|interruption| interruption.is_crash && interruption.hits(run))
         };
         let crashes = message.runs.iter().filter(|run| has_crashed(run)).count();
-        let failures = crashes + message.failures;
+        let failures =
+            crashes + message.failures + usize::from(may_have_died_unstarted(history, message));
         let is_at_fault = !can_finish(message.work) || scenario.exceeds_timeout(message.work);
         if !is_at_fault && failures < MAX_FAILURES {
             return Some(format!("is a dead letter after {failures} failures"));
