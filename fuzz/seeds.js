@@ -5,7 +5,7 @@
 const { mkdirSync, writeFileSync } = require('node:fs');
 const { join } = require('node:path');
 
-const examples = require('../__test__/fixtures/datagrams.json');
+const examples = require('../__test__/support/fixtures/datagrams.json');
 
 const folder = join(__dirname, 'corpus', 'datagram');
 

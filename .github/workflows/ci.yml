@@ -74,7 +74,7 @@ jobs:
             -p '[{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": "--kubelet-insecure-tls"}]'
           kubectl wait apiservice v1beta1.metrics.k8s.io --for=condition=Available --timeout=3m
       - run: npm ci
-      - run: npm run test:kubernetes
+      - run: npx jest --verbose release/kubernetes
         env:
           KUBE_CONTEXT: kind-test
           IMAGE_REGISTRY: test
@@ -100,7 +100,7 @@ jobs:
           gh release download ${{ matrix.compose }} --repo docker/compose --pattern docker-compose-linux-x86_64
           install -D docker-compose-linux-x86_64 ~/.docker/cli-plugins/docker-compose
       - run: npm ci
-      - run: npm run test:docker
+      - run: npx jest --verbose release/docker
 
   linux:
     name: ${{ matrix.os }}, Node ${{ matrix.node }}
@@ -123,7 +123,7 @@ jobs:
       - run: npm ci
       - run: npm test
       - if: ${{ !cancelled() }}
-        run: npm run test:redis:slow
+        run: npm run test:redis -- slow.spec
       # How core's manager shares its UDP port depends on the Node.js version.
       - if: ${{ !cancelled() }}
         run: sudo env "PATH=$PATH" npx jest network/mixed
@@ -154,7 +154,7 @@ jobs:
       - run: echo "$HOME/.cargo/bin" >> "$GITHUB_PATH"
       - run: npm ci
       - run: npm run build
-      - run: npm run test:portable
+      - run: npx jest unit/lib addon/announcer package/binding package/entrypoints
 
   macos:
     name: macOS
@@ -171,7 +171,7 @@ jobs:
       - run: npm ci
       - run: npm test
       - if: ${{ !cancelled() }}
-        run: npm run test:redis:slow
+        run: npm run test:redis -- slow.spec
 
   windows:
     name: Windows
@@ -186,4 +186,4 @@ jobs:
       - uses: Swatinem/rust-cache@c19371144df3bb44fab255c43d04cbc2ab54d1c4 # v2.9.1
       - run: npm ci
       - run: npm run build
-      - run: npm run test:portable
+      - run: npx jest unit/lib addon/announcer package/binding package/entrypoints

@@ -7,7 +7,7 @@ const { once } = require('node:events');
 const { createInterface } = require('node:readline');
 
 const { startFleet } = require('../../lib/testing/index.js');
-const { ROOT, runScript } = require('../helpers/run-node.js');
+const { ROOT, runScript } = require('../support/run-node.js');
 
 /** A worker that gets SIGTERM mid-handler. Its passwords and its message contain "secret". */
 const worker = address => `

@@ -2,9 +2,9 @@
 
 const { startFleet } = require('../../lib/testing/index.js');
 const { median } = require('../../harness/median.js');
-const { runNode } = require('../helpers/run-node.js');
+const { runNode } = require('../support/run-node.js');
 
-const PROGRAM = require.resolve('../fixtures/heap-process.js');
+const PROGRAM = require.resolve('../support/fixtures/heap-process.js');
 
 /** Less than one small object or closure. */
 const MAX_BYTES_PER_CALL = 20;

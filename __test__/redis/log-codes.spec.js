@@ -8,7 +8,7 @@ const core = require('@imqueue/core');
 
 const { RustUDPClusterManager } = require('../../index.js');
 const { startFleet } = require('../../lib/testing/index.js');
-const { createLogger } = require('../helpers/harness.js');
+const { createLogger } = require('../support/fake-package.js');
 const { waitFor } = require('../../harness/wait.js');
 
 describe("a queue's logger", () => {

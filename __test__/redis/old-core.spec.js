@@ -4,7 +4,7 @@ const { mkdirSync, mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { runScript } = require('../helpers/run-node.js');
+const { runScript } = require('../support/run-node.js');
 
 test('startFleet() and the manager warn about core 1.x before the service can crash', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'imqueue-old-core-'));

@@ -6,8 +6,8 @@ const { dirname, join } = require('node:path');
 
 const { startFleet } = require('../../lib/testing/index.js');
 const { corePath } = require('../../harness/imqueue.js');
-const { ROOT, runNode } = require('../helpers/run-node.js');
-const { freePort } = require('../helpers/udp.js');
+const { ROOT, runNode } = require('../support/run-node.js');
+const { freePort } = require('../support/udp.js');
 
 const REGISTER = 'imqueue-udp-cluster/register';
 const SCOPE = dirname(dirname(corePath));

@@ -6,7 +6,7 @@ require('reflect-metadata');
 // Load core directly, since the harness's IMQ_CORE_DIR may point to one that Jest can't load.
 const core = require('@imqueue/core');
 
-const { declaredStats } = require('../fixtures/declared-stats.js');
+const { declaredStats } = require('../support/fixtures/declared-stats.js');
 const { startFleet } = require('../../lib/testing/index.js');
 const { waitFor } = require('../../harness/wait.js');
 

@@ -8,7 +8,7 @@ const { startFleet } = require('imqueue-udp-cluster/testing');
 const { probeTcp } = require('../../lib/cli/fleet/probe-tcp.js');
 const { withTimeout } = require('../../lib/util/time.js');
 const { waitFor, waitForEvent } = require('../../harness/wait.js');
-const { runScript } = require('../helpers/run-node.js');
+const { runScript } = require('../support/run-node.js');
 
 describe('startFleet', () => {
     const fleets = [];

@@ -1,10 +1,10 @@
 'use strict';
 
 const { startFleet } = require('../../lib/testing/index.js');
-const { runNode } = require('../helpers/run-node.js');
-const { freePort } = require('../helpers/udp.js');
+const { runNode } = require('../support/run-node.js');
+const { freePort } = require('../support/udp.js');
 
-const PROGRAM = require.resolve('../fixtures/worker-exit-process.js');
+const PROGRAM = require.resolve('../support/fixtures/worker-exit-process.js');
 
 let fleet;
 

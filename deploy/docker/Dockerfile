@@ -52,7 +52,7 @@ WORKDIR /app
 COPY --from=cli /app ./
 RUN npm ci
 COPY examples examples
-# Used by the pods in `npm run test:kubernetes`.
+# Used by the pods in `npx jest release/kubernetes`.
 COPY harness harness
 ENV NAPI_RS_NATIVE_LIBRARY_PATH=/app/addon.node
 USER 65534

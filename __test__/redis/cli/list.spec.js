@@ -1,8 +1,8 @@
 'use strict';
 
-const { freePort } = require('../../helpers/ports.js');
-const { RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
-const { TcpProxy } = require('../../helpers/tcp-proxy.js');
+const { freePort } = require('../../support/ports.js');
+const { RunningCli, runCli, withFleet } = require('../../support/cli.js');
+const { TcpProxy } = require('../../support/tcp-proxy.js');
 
 const FLEET = { brokers: 2 };
 

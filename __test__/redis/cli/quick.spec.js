@@ -6,8 +6,8 @@ const { once } = require('node:events');
 const { request } = require('node:http');
 
 const { encode } = require('../../../lib/queue/packet.js');
-const { RunningCli, runCli, withFleet } = require('../../helpers/cli.js');
-const { freePort } = require('../../helpers/ports.js');
+const { RunningCli, runCli, withFleet } = require('../../support/cli.js');
+const { freePort } = require('../../support/ports.js');
 
 const [QUEUE, DEAD] = ['imq:Orders', 'imq:Orders:dead-letters'];
 const IDS = Array.from({ length: 45 }, (_, index) => `id-${index}`);

@@ -10,7 +10,7 @@ const { rmSync } = require('node:fs');
 
 const { coreVersion } = require('../../../harness/imqueue.js');
 const { makeTmpdir } = require('../../../harness/own-tmpdir.js');
-const { runNode } = require('../../helpers/run-node.js');
+const { runNode } = require('../../support/run-node.js');
 const { SCENARIOS } = require('./scenarios/index.js');
 
 const TIMEOUT_MS = 120_000;

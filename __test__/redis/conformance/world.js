@@ -6,7 +6,7 @@ const { readFileSync, readdirSync, readlinkSync } = require('node:fs');
 
 const { Announcer, RustUDPClusterManager } = require('../../../index.js');
 const imqueue = require('../../../harness/imqueue.js');
-const { TcpProxy } = require('../../helpers/tcp-proxy.js');
+const { TcpProxy } = require('../../support/tcp-proxy.js');
 const { sleep, waitFor } = require('../../../harness/wait.js');
 const { Checks, show } = require('./checks.js');
 

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 const TABLE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/../../__test__/fixtures/datagrams.json"
+    "/../../__test__/support/fixtures/datagrams.json"
 );
 
 /// The expected number of rows, so that missing fixtures fail the test.

@@ -118,7 +118,7 @@ struct Row {
 
 #[test]
 fn signatures_match_the_shared_fixtures() {
-    let path = "/../../__test__/fixtures/signatures.json";
+    let path = "/../../__test__/support/fixtures/signatures.json";
     let text = fs::read_to_string(env!("CARGO_MANIFEST_DIR").to_owned() + path).unwrap();
     let rows: Vec<Row> = serde_json::from_str(&text).unwrap();
     assert_eq!(rows.len(), 6);

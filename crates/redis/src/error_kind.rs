@@ -1,6 +1,6 @@
 //! Classifies Redis error replies, whose wording varies between versions and proxies.
 //!
-//! `__test__/fixtures/redis-errors.json` has examples. The CLI is tested against the same file.
+//! `__test__/support/fixtures/redis-errors.json` has examples. The CLI is tested against the same file.
 
 /// What an error reply means.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn classifies_every_reply_in_the_fixture() {
-        let json = include_str!("../../../__test__/fixtures/redis-errors.json");
+        let json = include_str!("../../../__test__/support/fixtures/redis-errors.json");
         for example in serde_json::from_str::<Vec<Value>>(json).unwrap() {
             let reply = example["reply"].as_str().unwrap();
             let kind = RedisErrorKind::of(reply);

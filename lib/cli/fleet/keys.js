@@ -1,7 +1,7 @@
 'use strict';
 
 // Parses the key and connection names that @imqueue/core, our transport and `imq-announcer drain`
-// use in Redis. See __test__/fixtures/keys.json for examples.
+// use in Redis. See __test__/support/fixtures/keys.json for examples.
 
 const { decode, isReplyQueue } = require('../../queue/packet.js');
 

@@ -4,8 +4,8 @@
 
 const { inspect } = require('node:util');
 
-const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
-const { TcpProxy } = require('../../../helpers/tcp-proxy.js');
+const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
+const { TcpProxy } = require('../../../support/tcp-proxy.js');
 const imqueue = require('../../../../harness/imqueue.js');
 const { sleep } = require('../../../../harness/wait.js');
 const { SAFE, scenario } = require('./lease-helpers.js');

@@ -3,7 +3,7 @@
 // Handlers that throw or reject, and jobs that ask to run again.
 
 const { sleep } = require('../../../../harness/wait.js');
-const { runNode } = require('../../../helpers/run-node.js');
+const { runNode } = require('../../../support/run-node.js');
 const {
     SAFE,
     failureCounts,

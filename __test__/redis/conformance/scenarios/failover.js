@@ -1,12 +1,12 @@
 'use strict';
 
 // Primaries and replicas swapping roles, and servers that can't act as a primary. See
-// __test__/network/dns.spec.js for failover by DNS.
+// __test__/system/network/dns.spec.js for failover by DNS.
 
-const { freePort } = require('../../../helpers/ports.js');
-const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
-const { QUICK_SYNC, failOver, replicate } = require('../../../helpers/replication.js');
-const { TcpProxy } = require('../../../helpers/tcp-proxy.js');
+const { freePort } = require('../../../support/ports.js');
+const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
+const { QUICK_SYNC, failOver, replicate } = require('../../../support/replication.js');
+const { TcpProxy } = require('../../../support/tcp-proxy.js');
 const { SAFE, scenario } = require('./lease-helpers.js');
 const { useList } = require('./list-helpers.js');
 

@@ -1,7 +1,7 @@
 'use strict';
 
 // An rpc client keeps each request until the reply arrives or `callTimeout` expires. The simulation
-// covers cases that take minutes, and __test__/broker/drain/under-load.spec.js covers drains.
+// covers cases that take minutes, and __test__/system/broker/drain/under-load.spec.js covers drains.
 
 const { leases, scenario, times } = require('./lease-helpers.js');
 

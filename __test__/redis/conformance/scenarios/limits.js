@@ -5,7 +5,7 @@
 const { once } = require('node:events');
 const { gzipSync } = require('node:zlib');
 
-const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
+const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
 const { sleep } = require('../../../../harness/wait.js');
 const { SAFE, scenario, times } = require('./lease-helpers.js');
 

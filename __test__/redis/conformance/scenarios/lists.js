@@ -1,11 +1,11 @@
 'use strict';
 
 // The `brokers` option and readiness. Tests that need a DNS server are in
-// __test__/network/dns.spec.js.
+// __test__/system/network/dns.spec.js.
 
 const { once } = require('node:events');
 
-const { TcpProxy } = require('../../../helpers/tcp-proxy.js');
+const { TcpProxy } = require('../../../support/tcp-proxy.js');
 const { sleep } = require('../../../../harness/wait.js');
 const { useList } = require('./list-helpers.js');
 

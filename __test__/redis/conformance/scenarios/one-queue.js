@@ -4,7 +4,7 @@
 
 const { once } = require('node:events');
 
-const { TcpProxy } = require('../../../helpers/tcp-proxy.js');
+const { TcpProxy } = require('../../../support/tcp-proxy.js');
 const { block, scenario, times } = require('./lease-helpers.js');
 
 const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };

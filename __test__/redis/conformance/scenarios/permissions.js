@@ -2,7 +2,7 @@
 
 // Restrictive ACLs. describe-scenarios.js also runs many other scenarios under core's ACL.
 
-const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
+const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
 const { SAFE, scenario } = require('./lease-helpers.js');
 
 const CREDENTIALS = { password: 'secret', username: 'app' };

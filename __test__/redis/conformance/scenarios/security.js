@@ -10,9 +10,9 @@ const { join } = require('node:path');
 const tls = require('node:tls');
 
 const { clusterOptions } = require('../../../../index.js');
-const { makeCertificates } = require('../../../helpers/kubernetes/certificates.js');
-const { sign } = require('../../../helpers/signature.js');
-const { Sender, datagram, freePort } = require('../../../helpers/udp.js');
+const { makeCertificates } = require('../../../support/kubernetes/certificates.js');
+const { sign } = require('../../../support/signature.js');
+const { Sender, datagram, freePort } = require('../../../support/udp.js');
 const { SILENT } = require('../world.js');
 const { scenario } = require('./lease-helpers.js');
 

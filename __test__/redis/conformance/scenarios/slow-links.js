@@ -2,7 +2,7 @@
 
 // Healthy brokers behind links that are too slow for the traffic.
 
-const { startSlowLink } = require('../../../helpers/slow-link.js');
+const { startSlowLink } = require('../../../support/slow-link.js');
 
 const MBIT = 125_000;
 

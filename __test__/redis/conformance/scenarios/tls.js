@@ -8,9 +8,9 @@ const { mkdtempSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { freePort } = require('../../../helpers/ports.js');
-const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
-const { makeCertificates } = require('../../../helpers/kubernetes/certificates.js');
+const { freePort } = require('../../../support/ports.js');
+const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
+const { makeCertificates } = require('../../../support/kubernetes/certificates.js');
 
 /** Announces a broker that requires a client certificate. Returns working TLS options. */
 async function addTlsBroker(world, args = []) {

@@ -2,8 +2,8 @@
 
 // Brokers that are announced but unusable.
 
-const { freePort } = require('../../../helpers/ports.js');
-const { startFakeTcpServer } = require('../../../helpers/fake-tcp-server.js');
+const { freePort } = require('../../../support/ports.js');
+const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
 
 const fake = reply => async world => {
     const server = await startFakeTcpServer(reply);

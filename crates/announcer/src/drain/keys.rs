@@ -1,4 +1,4 @@
-//! Recognizes @imqueue keys and messages. See `__test__/fixtures/keys.json` for examples from every
+//! Recognizes @imqueue keys and messages. See `__test__/support/fixtures/keys.json` for examples from every
 //! version of core.
 
 use std::io::{BufReader, Read};
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     fn examples(part: &str) -> Vec<Value> {
-        let all: Value = include_str!("../../../../__test__/fixtures/keys.json")
+        let all: Value = include_str!("../../../../__test__/support/fixtures/keys.json")
             .parse()
             .unwrap();
         all[part].as_array().unwrap().clone()

@@ -1,5 +1,5 @@
 //! A model of `imq-announcer drain`. The real one opens its own sockets, so it can't run here, and
-//! is tested in `__test__/broker/drain/` instead.
+//! is tested in `__test__/system/broker/drain/` instead.
 
 use std::rc::Rc;
 use std::time::Duration;

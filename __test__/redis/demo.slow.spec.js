@@ -1,0 +1,18 @@
+'use strict';
+
+const { runNode } = require('../support/run-node.js');
+
+const timeout = 90_000;
+jest.setTimeout(timeout);
+
+describe('npm run demo', () => {
+    it('answers calls while brokers join, leave, crash, fill up and freeze, and a host dies', async () => {
+        const { code, stderr, stdout } = await runNode(['scripts/demo'], { timeout });
+
+        expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
+        expect(stdout).toMatch(/[\d,]+ {2}@imqueue\/core alone\n +[\d,]+ {2}with this package/);
+        expect(stdout).toMatch(/A \d+ +B - +C \d+ +D \d+\n\nCalls answered: \d{4}/);
+        expect(stdout).toContain('Calls failed for another reason: 0\n');
+        expect(stdout).toMatch(/took over [1-9]\d* calls. Answered: (\d+) of \1\n/);
+    });
+});

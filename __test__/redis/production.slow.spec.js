@@ -1,0 +1,186 @@
+'use strict';
+
+// Compiles and runs the service and client from docs/production.md, unchanged, in a user's project.
+
+const { spawn } = require('node:child_process');
+const { once } = require('node:events');
+const fs = require('node:fs');
+const { join } = require('node:path');
+const { createInterface } = require('node:readline');
+
+const { startFleet } = require('../../lib/testing/index.js');
+const { freePort } = require('../support/ports.js');
+const { reapOnExit } = require('../../lib/testing/reaper.js');
+const { EXAMPLE, MODULES, compileExample } = require('../support/production-example.js');
+const { ROOT } = require('../support/run-node.js');
+const { monotonicNow, waitFor } = require('../../harness/wait.js');
+
+const CALL_INTERVAL_MS = 50;
+const HANDLER_MS = 1500;
+
+const RPC_VERSION = require(join(MODULES, '@imqueue/rpc/package.json')).version;
+const HAS_DRAIN = RPC_VERSION.localeCompare('3.8', 'en', { numeric: true }) >= 0;
+
+/**
+ * Only for an rpc that has no `drain`. The docs use 20 s, to allow for slower handlers, but every
+ * exit takes the full timeout.
+ */
+const SHUTDOWN_TIMEOUT_MS = HAS_DRAIN ? undefined : 4000;
+
+/** The site cuts off longer lines of code. */
+const MAX_COLUMNS = 80;
+
+const probe = port => fetch(`http://127.0.0.1:${port}/ready`).catch(() => undefined);
+
+jest.setTimeout(90_000);
+
+describe.each(['service.ts', 'client.ts', 'orders.ts'])('%s', file => {
+    const code = fs.readFileSync(join(EXAMPLE, file), 'utf8');
+
+    it('is in docs/production.md verbatim', () => {
+        expect(fs.readFileSync(join(ROOT, 'docs', 'production.md'), 'utf8')).toContain(code);
+    });
+
+    it('fits the width of the page', () => {
+        expect(code.split('\n').filter(line => line.length > MAX_COLUMNS)).toEqual([]);
+    });
+});
+
+describe('the production example', () => {
+    let answerTimes, children, directory, fleet, runs, sentAt, services, timer;
+
+    function start(file, env) {
+        const child = spawn(process.execPath, [join(directory, file)], {
+            env: {
+                ...process.env,
+                REDIS_CLUSTER: fleet.brokers.map(({ address }) => address).join(),
+                IMQ_SHUTDOWN_TIMEOUT: SHUTDOWN_TIMEOUT_MS,
+                ...env,
+            },
+            stdio: ['pipe', 'pipe', 'ignore'],
+        });
+
+        child.exited = once(child, 'close').finally(reapOnExit({ pid: child.pid }));
+        child.lines = createInterface({ input: child.stdout });
+        children.push(child);
+        return child;
+    }
+
+    /** Resolves once the service is ready and has started a handler. */
+    async function startService() {
+        const port = await freePort();
+        const service = start('service.js', { PROBES_PORT: port });
+        let isWorking = false;
+
+        service.lines.on('line', line => {
+            if (line.startsWith('placing ')) {
+                isWorking = true;
+                runs.push(line);
+            }
+        });
+        await waitFor(async () => (await probe(port))?.ok && isWorking, 30_000);
+        return service;
+    }
+
+    /** Stops making calls and waits for every answer. Resolves with the longest latency in ms. */
+    async function finish() {
+        clearInterval(timer);
+        await waitFor(() => answerTimes.size === sentAt.length, 40_000);
+        return Math.max(...answerTimes.values());
+    }
+
+    beforeAll(async () => {
+        directory = await compileExample();
+    });
+
+    afterAll(() => fs.rmSync(directory, { recursive: true }));
+
+    beforeEach(async () => {
+        [answerTimes, children, runs, sentAt] = [new Map(), [], [], []];
+        fleet = await startFleet({ brokers: 2 });
+    });
+
+    /** Starts two services, and a client that keeps calling them. */
+    async function startTraffic() {
+        const client = start('client.js', { PROBES_PORT: await freePort() });
+
+        client.lines.on('line', line => {
+            const [, id] = /^placed (\d+)$/.exec(line) ?? [];
+
+            if (id) {
+                answerTimes.set(id, monotonicNow() - sentAt[id]);
+            }
+        });
+        timer = setInterval(() => {
+            client.stdin.write(`${sentAt.length}\n`);
+            sentAt.push(monotonicNow());
+        }, CALL_INTERVAL_MS);
+        services = await Promise.all([startService(), startService()]);
+
+        // Ignore the latency of the calls so far, since it includes startup time.
+        const early = sentAt.length;
+
+        await waitFor(() => sentAt.slice(0, early).every((_, id) => answerTimes.has(String(id))));
+        answerTimes.forEach((_, id) => answerTimes.set(id, 0));
+    }
+
+    afterEach(async () => {
+        clearInterval(timer);
+        children.forEach(child => child.kill('SIGKILL'));
+        await Promise.all(children.map(child => child.exited));
+        await fleet.stop();
+    });
+
+    // The installed rpc may ignore these options, so check what the service's constructor gets.
+    it("turns on rpc's drain", async () => {
+        const stub = `export class Orders {
+            constructor({ drain, drainTimeout }) {
+                console.log(JSON.stringify({ drain, drainTimeout }));
+            }
+            start() {}
+        }`;
+
+        fs.cpSync(join(directory, 'service.js'), join(directory, 'stub', 'service.js'));
+        fs.writeFileSync(join(directory, 'stub', 'orders.js'), stub);
+        const service = start('stub/service.js', { PROBES_PORT: await freePort() });
+        const [line] = await once(service.lines, 'line');
+
+        expect(JSON.parse(line)).toEqual({ drain: true, drainTimeout: 20_000 });
+    });
+
+    it('exits cleanly on SIGTERM before it is ready', async () => {
+        await Promise.all(fleet.brokers.map(broker => broker.kill()));
+        const port = await freePort();
+        const service = start('service.js', { PROBES_PORT: port });
+
+        await waitFor(async () => (await probe(port))?.status === 503, 30_000);
+        service.kill('SIGTERM');
+        expect(await service.exited).toEqual([0, null]);
+    });
+
+    it('answers every call promptly during a rolling deploy, without duplicates', async () => {
+        await startTraffic();
+        for (const old of services) {
+            await startService();
+            old.kill('SIGTERM');
+            expect(await old.exited).toEqual([0, null]);
+        }
+
+        expect(await finish()).toBeLessThan(HANDLER_MS + 3000);
+        expect(runs).toHaveLength(sentAt.length);
+    });
+
+    it('answers every call after losing a host with a broker and a service', async () => {
+        await startTraffic();
+        // A service that took all of the early calls has just finished them, and may be idle.
+        await once(services[0].lines, 'line');
+        services[0].kill('SIGKILL');
+        await fleet.brokers[0].kill();
+        const before = sentAt.length;
+
+        await waitFor(() => sentAt.length > before + 20);
+        expect(await finish()).toBeLessThan(30_000);
+        // If no call ran twice, the host was idle and the test proved nothing.
+        expect(runs.length).toBeGreaterThan(sentAt.length);
+    });
+});

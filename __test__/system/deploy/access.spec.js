@@ -1,0 +1,203 @@
+'use strict';
+
+// Runs each Redis configuration that we ship or document, straight from its file.
+// chart.spec.js does the same for the Helm chart.
+
+const { execFileSync } = require('node:child_process');
+const { existsSync, mkdtempSync, readFileSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { dirname, join } = require('node:path');
+const { parse } = require('yaml');
+
+const { findServer } = require('../../../lib/testing/find-server.js');
+const { SERVERS } = require('../../../scripts/other-servers.js');
+const { exit, fill, ids, message, numbers, testFleet } = require('../broker/drain/fleet.js');
+const { callAs, expectLocked } = require('../../support/access.js');
+const { runCli } = require('../../support/cli.js');
+const { LoggedProcess } = require('../../support/logged-process.js');
+const { freePort } = require('../../support/ports.js');
+const { ROOT } = require('../../support/run-node.js');
+const { skipIf } = require('../../support/skip-if.js');
+
+const read = path => readFileSync(join(ROOT, path), 'utf8');
+
+function file(name, content) {
+    const path = join(mkdtempSync(join(tmpdir(), 'imqueue-access-')), name);
+
+    writeFileSync(path, content, { mode: 0o700 });
+    return path;
+}
+
+const DOCS = read('docs/acl.md');
+const DOCS_USERS = DOCS.match(/^user .*/gm).join('\n');
+const [, DROPPED, PATTERN, REPLACEMENT] =
+    /On Redis 6\.2, drop `(.+?)` and replace `(.+?)` with `(.+?)`/.exec(DOCS) ?? [];
+const OLD_DOCS_USERS = DOCS_USERS.replace(` ${DROPPED}`, '').replace(PATTERN, REPLACEMENT);
+const FILE_USERS = read('deploy/users.acl');
+
+/** The docs recommend adding an admin user, and the tests need one to inspect Redis. */
+const ADMIN = 'user admin on >secret ~* &* +@all';
+const SERVICE = { username: 'imqueue', password: 'PASSWORD' };
+const ANNOUNCER = { IMQ_ANNOUNCER_USER: 'announcer', IMQ_ANNOUNCER_PASSWORD: 'ANNOUNCER_PASSWORD' };
+
+const inConfig = users => ['--include', file('redis.conf', `${users}\n${ADMIN}\n`)];
+const inAclFile = users => ['--aclfile', file('users.acl', `${users}\n${ADMIN}\n`)];
+
+function start(fleet, options) {
+    Object.assign(fleet.env, ANNOUNCER);
+    return fleet.broker({ setup: ['AUTH', 'admin', 'secret'], ...options });
+}
+
+describe('an anonymous FLUSHALL', () => {
+    const requirepass = ['--requirepass', 'secret'];
+
+    for (const [name, config] of Object.entries({
+        requirepass,
+        'the users of docs/acl.md': inConfig(DOCS_USERS),
+        'users.acl': inAclFile(FILE_USERS),
+        'requirepass and users.acl': [...requirepass, ...inAclFile(FILE_USERS)],
+    })) {
+        testFleet(`fails with ${name}`, async fleet => {
+            await expectLocked(await fleet.broker({ announcer: null, config, setup: ['QUIT'] }));
+        });
+    }
+
+    testFleet('fails after the documented Debian setup', async fleet => {
+        const broker = await fleet.broker({ announcer: null });
+        const [, settings] = /^CONFIG SET (.*)/m.exec(read('docs/deployment.md'));
+        const words = settings.replace('$(cat password)', 'secret').replace('""', '').split(' ');
+
+        await broker.call('CONFIG', 'SET', ...words);
+        await expectLocked(broker);
+    });
+});
+
+/** Declares the tests for one ACL configuration. `server` defaults to the installed Redis. */
+function testUsers(name, config, server) {
+    testFleet(`${name} allow services and doctor, but reject dangerous commands`, async fleet => {
+        const broker = await start(fleet, { config, server });
+        const settings = JSON.stringify({ brokers: [broker.address], queue: SERVICE });
+        const features = fleet.keep(
+            new LoggedProcess([
+                process.execPath,
+                require.resolve('../../support/fixtures/features-process.js'),
+                settings,
+            ]),
+        );
+        const env = { REDIS_USERNAME: SERVICE.username, REDIS_PASSWORD: SERVICE.password };
+        const announcer = { username: 'announcer', password: 'ANNOUNCER_PASSWORD' };
+        const asService = (...command) => callAs(broker, SERVICE, ...command);
+
+        expect(await features.logged(/^\[/)).toMatchObject({ text: '[]' });
+        expect(
+            await runCli(['doctor', '--at-least-once', '--no-queues', broker.address], { env }),
+        ).toMatchObject({ code: 0 });
+        expect(await asService('LPUSH', 'imq-job:Mail', 'job')).toBe(1);
+        expect(await asService('EXISTS', 'imqueue-broker:leaving', 'imqueue-broker:drained')).toBe(
+            0,
+        );
+
+        // If this were allowed, the announcer would restore the element to billing:Payments.
+        await expect(
+            asService('LPUSH', 'imqueue-broker:drain:1:billing:Payments', 'forged'),
+        ).rejects.toThrow('NOPERM');
+        await expect(asService('FLUSHALL')).rejects.toThrow('NOPERM');
+        await expect(callAs(broker, announcer, 'FLUSHALL')).rejects.toThrow('NOPERM');
+        await expectLocked(broker);
+    });
+
+    testFleet(`${name} allow a drain and the recovery of staged messages`, async fleet => {
+        const [from, to] = await Promise.all(
+            ['sidecar', 'module'].map(announcer => start(fleet, { announcer, config, server })),
+        );
+
+        await fill(from, 10, { key: 'imqueue-broker:drain:1:imq:A' });
+        await fill(to, 10, { key: 'imqueue-broker:drain:1:imq:B' });
+        await from.call('ZADD', 'imq:A:delayed', Date.now() + 60_000, message(0));
+        await from.sidecar.logged('messages are back in their queues');
+        await to.logged('messages are back in their queues');
+        const result = await fleet.drain(from);
+
+        expect(result).toEqual(exit(0));
+        expect(result.log).not.toMatch('WARN');
+        expect([await ids(to, 'imq:A'), await ids(to, 'imq:B')]).toEqual([
+            numbers(10),
+            numbers(10),
+        ]);
+        expect(await to.call('ZCARD', 'imq:A:delayed')).toBe(1);
+        expect([await from.call('ACL', 'LOG'), await to.call('ACL', 'LOG')]).toEqual([[], []]);
+    });
+
+    // Redis replays transactions from its AOF with the default user's permissions.
+    testFleet(`${name} don't lose scripted writes on restart`, async fleet => {
+        const options = { announcer: null, config: [...config, '--appendonly', 'yes'], server };
+        const broker = await start(fleet, options);
+        const script = 'for i = 1, 2 do redis.call("LPUSH", KEYS[1], i) end';
+
+        await callAs(broker, SERVICE, 'EVAL', script, 1, 'imq:A');
+        await broker.stop();
+        const restarted = await start(fleet, { ...options, dir: broker.dir });
+
+        expect(await restarted.call('LLEN', 'imq:A')).toBe(2);
+    });
+}
+
+// Jest only runs tests concurrently if they're in the same block.
+skipIf(
+    !SERVERS.every(({ program }) => existsSync(program)) && 'run scripts/other-servers.js',
+    describe,
+)('the ACL users', () => {
+    testUsers('in users.acl', inAclFile(FILE_USERS));
+    for (const { program, spec } of [{ spec: 'the installed Redis' }, ...SERVERS]) {
+        const users = spec.includes('6.2') ? OLD_DOCS_USERS : DOCS_USERS;
+
+        testUsers(`in docs/acl.md, on ${spec},`, inConfig(users), program);
+    }
+
+    testFleet('in users.acl let the dashboard read queues', async fleet => {
+        const broker = await start(fleet, { config: inAclFile(FILE_USERS) });
+        const env = { REDIS_USERNAME: 'dashboard', REDIS_PASSWORD: 'DASHBOARD_PASSWORD' };
+
+        await fill(broker, 7, { key: 'imq:Orders' });
+        const { stdout } = await runCli(['queues', '--brokers', broker.address], { env });
+
+        expect(stdout).toMatch(/^Orders +\S+ +7 /m);
+    });
+});
+
+describe('the broker image', () => {
+    const ENTRY_POINT = join(ROOT, 'deploy/docker/drain-on-stop.sh');
+    const stub = file('docker-entrypoint.sh', '#!/bin/sh\nshift; exec "$SERVER" "$@"\n');
+    const env = { PATH: `${dirname(stub)}:${process.env.PATH}`, SERVER: findServer() };
+
+    it('requires the password from compose.yaml, and keeps it out of `ps`', async () => {
+        const password = `secret-${process.pid}`;
+        const compose = read('deploy/docker/compose.yaml').replaceAll(
+            '${REDIS_PASSWORD}',
+            password,
+        );
+        const { command, environment } = parse(compose, { merge: true }).services.broker;
+        const port = await freePort();
+        const local = `--bind 127.0.0.1 --port ${port} --dir ${dirname(stub)}`;
+        const line = `exec ${ENTRY_POINT} ${command.replace(/--loadmodule \S+/, local)}`;
+        // Use a new process group, so that one signal kills both the script and Redis.
+        const broker = new LoggedProcess(['setsid', 'sh', '-c', line], {
+            env: { ...env, ...environment },
+        });
+
+        try {
+            await broker.logged('Ready to accept connections');
+            await expectLocked({ port }, password);
+        } finally {
+            process.kill(-broker.pid, 'SIGKILL');
+        }
+    });
+
+    it("doesn't start without a password", () => {
+        const options = { env: { ...env, SERVER: 'true' }, stdio: 'pipe' };
+
+        expect(() => execFileSync(ENTRY_POINT, ['redis-server'], options)).toThrow(
+            'IMQ_ANNOUNCER_PASSWORD',
+        );
+    });
+});

@@ -1,0 +1,74 @@
+'use strict';
+
+// npm scans each new version before serving it. packaging/release.spec.js covers the rest of a
+// release, with the real npm client.
+
+const { existsSync, readdirSync, symlinkSync } = require('node:fs');
+const { delimiter, join } = require('node:path');
+
+const { name, version } = require('../../../package.json');
+const { Project, ROOT } = require('../../support/project.js');
+const { runNode } = require('../../support/run-node.js');
+
+const HELD = `${name}-linux-arm64-musl`;
+
+describe('publishing while the registry holds back a platform package', () => {
+    let job;
+
+    const isMainPublished = () => existsSync(join(job.directory, name));
+    const publish = env =>
+        runNode(['scripts/publish-npm.js', job.directory], {
+            env: {
+                GITHUB_SHA: 'first',
+                HELD,
+                NPM_SCOPE: '',
+                NPM_WAIT_SECONDS: '0',
+                PATH: job.directory + delimiter + process.env.PATH,
+                REPOSITORY_URL: 'https://example.com/owner/repository',
+                STORE: job.directory,
+                ...env,
+            },
+        });
+
+    beforeEach(() => {
+        job = new Project();
+        symlinkSync(
+            join(ROOT, '__test__/support/fixtures/slow-npm.sh'),
+            join(job.directory, 'npm'),
+        );
+        readdirSync(join(ROOT, 'npm')).forEach(platform =>
+            job.write(`${name}.${platform}.node`, ''),
+        );
+    });
+
+    afterEach(() => job.remove());
+
+    it('waits for the held package, then publishes the main one', async () => {
+        expect(await publish({ IS_BRIEF: '1', NPM_WAIT_SECONDS: '15' })).toMatchObject({
+            code: 0,
+            stderr: expect.stringContaining(`waiting for the registry to serve ${HELD}`),
+        });
+        expect(isMainPublished()).toBe(true);
+    });
+
+    it('times out without publishing the main package, and finishes on a rerun', async () => {
+        expect(await publish()).toMatchObject({ code: 1, stderr: expect.stringContaining(HELD) });
+        expect(isMainPublished()).toBe(false);
+
+        expect(await publish({ IS_BRIEF: '1' })).toMatchObject({
+            code: 0,
+            stdout: expect.stringContaining(`pending ${HELD}`),
+        });
+        expect(isMainPublished()).toBe(true);
+    });
+
+    it('stops if the held package turns out to be from another commit', async () => {
+        job.write(HELD, JSON.stringify({ gitHead: 'other', version }));
+
+        expect(await publish({ IS_BRIEF: '1' })).toMatchObject({
+            code: 1,
+            stderr: expect.stringContaining('is from another commit'),
+        });
+        expect(isMainPublished()).toBe(false);
+    });
+});

@@ -1,0 +1,41 @@
+'use strict';
+
+// The README's headline figures must match the latest benchmark results. For its code, see
+// ../redis/readme.spec.js.
+
+const { readFileSync } = require('node:fs');
+const { join } = require('node:path');
+
+const { calls, failover } = require('../../../docs/gain.json');
+
+const read = path => readFileSync(join(__dirname, '../../..', path), 'utf8');
+const readme = read('README.md');
+
+/** Returns the first value in a row of the first table that has this label. */
+const benchmark = label =>
+    new RegExp(`^\\| ${label}[^|]*\\| ([\\d,]+)`, 'm').exec(read('docs/benchmarks.md'))[1];
+
+describe('the README', () => {
+    it('quotes the same losses to a full broker as the chart', () => {
+        const [core, ours] = failover.rows['runs out of memory'];
+
+        expect(ours).toBe(0);
+        expect(readme).toContain(`core loses ${core.toLocaleString('en')} of`);
+    });
+
+    it('quotes the same call throughput as the chart', () => {
+        const [, [core, ours]] = Object.entries(calls.rows).find(([label]) =>
+            label.startsWith('1 ms RTT, 256 in flight'),
+        );
+
+        expect(readme).toContain(`${(ours / core).toFixed(1)} times core's call throughput`);
+    });
+
+    it('quotes the same job throughput as docs/benchmarks.md', () => {
+        const [ours, bullmq] = ['This package, with `atLeastOnce`', 'BullMQ'].map(benchmark);
+
+        expect(readme).toContain(
+            `${ours} at-least-once jobs per second, against BullMQ's ${bullmq}`,
+        );
+    });
+});

@@ -1,0 +1,73 @@
+'use strict';
+
+// The release workflow can only run on GitHub, so these tests read it. zizmor checks the rest.
+
+const { execFileSync, spawnSync } = require('node:child_process');
+const { mkdtempSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
+const { parse } = require('yaml');
+
+const { ROOT } = require('../../support/run-node.js');
+
+const { jobs } = parse(readFileSync(join(ROOT, '.github/workflows/release.yml'), 'utf8'));
+
+describe('the release workflow', () => {
+    it('only grants write permissions to jobs in the protected environment', () => {
+        const writers = Object.values(jobs).filter(({ permissions = {} }) =>
+            Object.values(permissions).includes('write'),
+        );
+
+        expect(new Set(writers.map(job => job.environment))).toEqual(new Set(['release']));
+    });
+
+    it('only runs the tests in a rehearsal, since they install unpinned packages', () => {
+        const callers = Object.values(jobs).filter(job => job.uses);
+
+        expect(new Set(callers.map(job => job.if))).toEqual(
+            new Set(["github.event_name != 'push'"]),
+        );
+        expect(jobs.npm.needs).toContain('rehearsed');
+    });
+
+    it.each(['npm', 'registry', 'github'])(
+        'verifies the artifacts that the %s job downloads',
+        name => {
+            const { steps } = jobs[name];
+            const lastDownload = steps.findLastIndex(step =>
+                step.uses?.includes('download-artifact'),
+            );
+
+            expect(steps[lastDownload + 1].run).toBe('node scripts/digests.js check artifacts');
+        },
+    );
+
+    it.each(['registry', 'github'])('attests what the %s job publishes', name => {
+        expect(jobs[name].steps.map(step => step.uses)).toContainEqual(
+            expect.stringMatching(/^actions\/attest@[\da-f]{40}$/),
+        );
+    });
+});
+
+describe('scripts/digests.js', () => {
+    const script = join(ROOT, 'scripts/digests.js');
+
+    it.each([
+        ['accepts unchanged files', () => {}, 0],
+        ['rejects a replaced file', folder => writeFileSync(join(folder, 'b'), 'forged'), 1],
+        ['rejects an added file', folder => writeFileSync(join(folder, 'c'), 'c'), 1],
+        ['rejects a missing file', folder => rmSync(join(folder, 'b')), 1],
+    ])('%s', (_, change, status) => {
+        const folder = mkdtempSync(join(tmpdir(), 'imqueue-digests-'));
+        const outputs = ['b', 'a'].map(name => {
+            writeFileSync(join(folder, name), name);
+            const line = execFileSync('node', [script, 'record', name, join(folder, name)]);
+
+            return String(line).trim().replace(`${name}=`, '');
+        });
+        const env = { ...process.env, DIGESTS: JSON.stringify({ ...outputs }, null, 2) };
+
+        change(folder);
+        expect(spawnSync('node', [script, 'check', folder], { env })).toMatchObject({ status });
+    });
+});

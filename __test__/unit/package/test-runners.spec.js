@@ -1,0 +1,92 @@
+'use strict';
+
+const path = require('node:path');
+const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+
+const { ROOT, runNode } = require('../../support/run-node.js');
+const { freePort } = require('../../support/udp.js');
+
+/** Test runners hang or complain if we leave anything open. */
+describe("a service's tests", () => {
+    let directory;
+    let port;
+
+    beforeEach(async () => {
+        directory = mkdtempSync(path.join(tmpdir(), 'imqueue-udp-runner-'));
+        port = await freePort();
+    });
+
+    afterEach(() => rmSync(directory, { recursive: true }));
+
+    function write(name, hooks) {
+        const file = path.join(directory, name);
+        writeFileSync(
+            file,
+            `
+            'use strict';
+            ${hooks}
+            const { once } = require('node:events');
+            const { RustUDPClusterManager, Announcer } = require(${JSON.stringify(ROOT)});
+            const logger = { log() {}, info() {}, warn() {}, error() {} };
+
+            describe('a service', () => {
+                let manager;
+                beforeEach(() => {
+                    manager = new RustUDPClusterManager({ port: ${port}, logger });
+                    manager.init({ add() {}, remove() {} });
+                });
+                afterEach(() => manager.destroy());
+
+                for (const number of [1, 2, 3]) {
+                    it('finds broker ' + number, async () => {
+                        const announcer = new Announcer({
+                            host: '10.0.0.1',
+                            port: number,
+                            destinations: ['127.0.0.1:${port}'],
+                            logger,
+                        });
+                        const added = once(manager, 'add');
+                        await announcer.start();
+                        await added;
+                        await announcer.stop();
+                    });
+                }
+            });
+        `,
+        );
+        return file;
+    }
+
+    it('exit on their own under node --test', async () => {
+        const file = write(
+            'service.test.js',
+            "const { afterEach, beforeEach, describe, it } = require('node:test');",
+        );
+        const { code, signal, stdout } = await runNode(['--test', '--test-reporter=tap', file]);
+
+        expect([code, signal]).toEqual([0, null]);
+        expect(stdout).toMatch(/^# pass 3$/m);
+    });
+
+    it.each([
+        ['real timers', ''],
+        ['fake timers', "beforeEach(() => jest.useFakeTimers({ doNotFake: ['nextTick'] }));"],
+        ['browser-style timers', 'globalThis.setInterval = globalThis.setTimeout = () => 1;'],
+    ])('pass under Jest with %s, leaving no open handles', async (_, hooks) => {
+        write('service.spec.js', hooks);
+        const { code, signal, stderr } = await runJest(directory, '--detectOpenHandles');
+
+        expect(stderr).toMatch(/^Tests:\s+3 passed, 3 total$/m);
+        expect(stderr).not.toMatch(/open handle|did not exit/);
+        expect([code, signal]).toEqual([0, null]);
+    });
+});
+
+/** Runs Jest without Babel, which wouldn't transform an installed package either. */
+function runJest(directory, ...args) {
+    const bin = path.join(ROOT, 'node_modules', 'jest', 'bin', 'jest.js');
+    return runNode([bin, '--config={"transform":{}}', '--rootDir', directory, ...args], {
+        env: { NODE_V8_COVERAGE: '' },
+    });
+}
