@@ -15,14 +15,13 @@ const { parseArgs, promisify } = require('node:util');
 
 const { freePort } = require('../lib/testing/ports.js');
 const { corePath } = require('../harness/imqueue.js');
-const { median } = require('../harness/median.js');
+const { median, silentLogger } = require('../harness/helpers.js');
 const { sleep, waitFor } = require('../harness/wait.js');
 const { printHeader, printRow } = require('./report.js');
 
 const ROOT = join(__dirname, '..');
 const SENDER = resolve(ROOT, process.env.CARGO_TARGET_DIR ?? 'target', 'release/examples/flood');
 const MANAGERS = { core: corePath, ours: join(ROOT, 'index.js') };
-const SILENT = { log() {}, info() {}, warn() {}, error() {} };
 const [BROKERS, FLOOD_RATE, SECONDS] = [1000, 100_000, 10];
 
 /** Each scenario resolves with its measurements, keyed by row title. */
@@ -122,7 +121,7 @@ async function runTrial(scenario, name) {
     function listen(options, onAdd) {
         const manager = new Manager({
             port,
-            ...(name === 'ours' && { logger: SILENT }),
+            ...(name === 'ours' && { logger: silentLogger }),
             ...options,
         });
         const servers = new Map();

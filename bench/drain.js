@@ -13,7 +13,7 @@ const { parseArgs, promisify } = require('node:util');
 
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
-const { median } = require('../harness/median.js');
+const { median } = require('../harness/helpers.js');
 const { monotonicNow, sleep } = require('../harness/wait.js');
 const { printHeader, printRow } = require('./report.js');
 

@@ -14,10 +14,11 @@ const { execFileSync, spawnSync } = require('node:child_process');
 const { join } = require('node:path');
 const { parseArgs } = require('node:util');
 
+const { countCommand } = require('../harness/info.js');
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
 const { coreVersion } = require('../harness/imqueue.js');
-const { countMessages, startWorkload, waitForReaders } = require('../harness/index.js');
+const { startWorkload, waitForReaders } = require('../harness/index.js');
 const { monotonicNow, sleep, waitFor } = require('../harness/wait.js');
 const { printHeader, printRow, updateChart } = require('./report.js');
 
@@ -128,11 +129,11 @@ async function dropTcp(broker) {
 async function recoveryTime(broker) {
     const start = monotonicNow();
     const hasShare = async () => {
-        const before = await countMessages(broker);
+        const before = await countCommand(broker, 'lpush');
 
         await sleep(250);
         // Each call is two messages, spread across three brokers.
-        return (await countMessages(broker)) - before > 0.85 * 0.25 * ((2 * RATE) / 3);
+        return (await countCommand(broker, 'lpush')) - before > 0.85 * 0.25 * ((2 * RATE) / 3);
     };
 
     return waitFor(hasShare, RECOVERY_MS).then(

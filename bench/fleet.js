@@ -10,6 +10,8 @@
 //                   its connection count is only realistic with one process per manager
 //   --seconds N     how long to measure. Default: 20
 
+const { sum } = require('../harness/helpers.js');
+const { readInfo } = require('../harness/info.js');
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
 const { CommandProcess } = require('../harness/command-process.js');
@@ -26,7 +28,6 @@ const COMPARED = ['core alone', 'this package', 'this package, with `atLeastOnce
 /** How long to wait for a broker's readers once all queues have started. */
 const READERS_TIMEOUT_MS = 120_000;
 
-const sum = numbers => numbers.reduce((total, number) => total + number, 0);
 const format = (number, digits = 0) =>
     number.toLocaleString('en', { maximumFractionDigits: digits, minimumFractionDigits: digits });
 
@@ -65,10 +66,8 @@ async function readUsage(brokers, children) {
 }
 
 async function countConnections(broker) {
-    const info = await broker.call('INFO', 'clients');
-
     // Exclude our own connection.
-    return Number(/connected_clients:(\d+)/.exec(info)[1]) - 1;
+    return (await readInfo(broker, 'connected_clients')) - 1;
 }
 
 /**

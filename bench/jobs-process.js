@@ -3,7 +3,7 @@
 // A producer or worker process, started by jobs.js.
 
 const { serveCommands } = require('../harness/command-process.js');
-const { median } = require('../harness/median.js');
+const { median } = require('../harness/helpers.js');
 const { queueOptions } = require('../harness/queue-options.js');
 const { monotonicNow, sleep } = require('../harness/wait.js');
 

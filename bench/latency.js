@@ -9,9 +9,9 @@
 //   --seconds N   how long to measure each cell. Default: 12
 //   --brokers N   measure the pool with only this fleet size
 
+const { chance } = require('../harness/helpers.js');
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
-const { chance } = require('../harness/chance.js');
 const { CommandProcess } = require('../harness/command-process.js');
 const { coreVersion } = require('../harness/imqueue.js');
 const { waitForReaders } = require('../harness/index.js');

@@ -3,7 +3,7 @@
 const { readFileSync, writeFileSync } = require('node:fs');
 const { join } = require('node:path');
 
-const { median } = require('../harness/median.js');
+const { median } = require('../harness/helpers.js');
 const { MAX_STEAL, isDisturbed } = require('./steal.js');
 
 const CHART = join(__dirname, '..', 'docs', 'gain');

@@ -2,6 +2,7 @@
 
 // A queue that sends messages to itself in a closed loop, started by throughput.js.
 
+const { silentLogger } = require('../harness/helpers.js');
 const { RustUDPClusterManager } = require('../index.js');
 const { serveCommands } = require('../harness/command-process.js');
 const { core } = require('../harness/imqueue.js');
@@ -10,9 +11,11 @@ const { monotonicNow, sleep } = require('../harness/wait.js');
 const MESSAGE = { text: 'x'.repeat(100) };
 
 const name = `Bench${process.pid}`;
-const logger = { log() {}, info() {}, warn() {}, error() {} };
-const manager = new RustUDPClusterManager({ ...JSON.parse(process.argv[2]), logger });
-const queue = new core.ClusteredRedisQueue(name, { clusterManagers: [manager], logger });
+const manager = new RustUDPClusterManager({ ...JSON.parse(process.argv[2]), logger: silentLogger });
+const queue = new core.ClusteredRedisQueue(name, {
+    clusterManagers: [manager],
+    logger: silentLogger,
+});
 let received = 0;
 
 async function messagesPerSecond(inFlight) {

@@ -10,7 +10,7 @@ const { CommandProcess } = require('../harness/command-process.js');
 const { limitCpu } = require('../harness/cpu-quota.js');
 const { coreVersion } = require('../harness/imqueue.js');
 const { waitForReaders } = require('../harness/index.js');
-const { median } = require('../harness/median.js');
+const { median } = require('../harness/helpers.js');
 const { judge, printHeader, printRow } = require('./report.js');
 
 /** Each broker's share of one CPU. The weak broker gets a fifth of it, Linux's minimum. */

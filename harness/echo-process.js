@@ -4,7 +4,7 @@
 
 const { serveCommands } = require('./command-process.js');
 const { IMQClient, IMQService, expose } = require('./imqueue.js').rpc;
-const { median } = require('./median.js');
+const { median } = require('./helpers.js');
 const { queueOptions } = require('./queue-options.js');
 const { sleep } = require('./wait.js');
 

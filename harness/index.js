@@ -110,12 +110,6 @@ function startProcess(role, { within, ...settings }, directory) {
     return new CommandProcess(require.resolve('./process.js'), { ...settings, role }, options);
 }
 
-/** Counts the LPUSH commands a broker has run. At low rates, each one carries a single message. */
-async function countMessages(broker) {
-    const info = await broker.call('INFO', 'commandstats');
-    return Number(/cmdstat_lpush:calls=(\d+)/.exec(info)?.[1] ?? 0);
-}
-
 /** Waits until at least `count` queues are reading from a broker. A default workload has two. */
 function waitForReaders(broker, count = 2, timeout = undefined) {
     const readers = async () =>
@@ -128,4 +122,4 @@ function wasInFlight({ sentAt }, crashedAt) {
     return Math.abs(sentAt - crashedAt) < IN_FLIGHT_MS;
 }
 
-module.exports = { countMessages, startWorkload, waitForReaders, wasInFlight };
+module.exports = { startWorkload, waitForReaders, wasInFlight };

@@ -3,8 +3,8 @@
 // A service or client process, started by overload.js.
 
 const { Calculator, CalculatorClient } = require('./calculator.js');
-const { chance } = require('./chance.js');
 const { serveCommands } = require('./command-process.js');
+const { chance } = require('./helpers.js');
 const { queueOptions } = require('./queue-options.js');
 const { sleep } = require('./wait.js');
 

@@ -9,6 +9,7 @@ const { setImmediate } = require('node:timers/promises');
 const { UDPClusterManager } = require('../index.js');
 const { Calculator, CalculatorClient } = require('./calculator.js');
 const { emitEvent, serveCommands } = require('./command-process.js');
+const { silentLogger } = require('./helpers.js');
 const { core, rpc } = require('./imqueue.js');
 const { monotonicNow, sleep, waitFor } = require('./wait.js');
 
@@ -19,8 +20,7 @@ const {
     workMs,
     ...settings
 } = JSON.parse(process.argv[2]);
-const logger = { log() {}, info() {}, warn() {}, error() {} };
-const options = { ...settings.queue, clusterManagers: [createManager()], logger };
+const options = { ...settings.queue, clusterManagers: [createManager()], logger: silentLogger };
 
 serveCommands({ serveMetrics, ...(role === 'service' ? createService() : createClient()) });
 
@@ -39,7 +39,7 @@ function createManager() {
         process.on('uncaughtException', () => {});
         return new core.UDPClusterManager(settings.manager);
     }
-    const manager = new UDPClusterManager({ ...settings.manager, logger });
+    const manager = new UDPClusterManager({ ...settings.manager, logger: silentLogger });
 
     for (const event of ['add', 'remove']) {
         manager.on(event, ({ host, port }, reason) => {

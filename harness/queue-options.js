@@ -3,8 +3,7 @@
 // The setups that the benchmarks compare. They all use a fixed list of brokers.
 
 const { RustUDPClusterManager } = require('../index.js');
-
-const logger = { log() {}, info() {}, warn() {}, error() {} };
+const { silentLogger } = require('./helpers.js');
 
 /** `manager` holds the options for our manager. If it's omitted, core delivers the messages. */
 const SUBJECTS = {
@@ -24,12 +23,18 @@ const SUBJECTS = {
  */
 function queueOptions({ manager, safeDelivery = false }, brokers) {
     if (!manager) {
-        return { cluster: brokers.map(({ host, port }) => ({ host, port })), logger, safeDelivery };
+        return {
+            cluster: brokers.map(({ host, port }) => ({ host, port })),
+            logger: silentLogger,
+            safeDelivery,
+        };
     }
     const addresses = brokers.map(({ host, port }) => `${host}:${port}`);
-    const clusterManagers = [new RustUDPClusterManager({ ...manager, brokers: addresses, logger })];
+    const clusterManagers = [
+        new RustUDPClusterManager({ ...manager, brokers: addresses, logger: silentLogger }),
+    ];
 
-    return { clusterManagers, logger, safeDelivery };
+    return { clusterManagers, logger: silentLogger, safeDelivery };
 }
 
 module.exports = { SUBJECTS, queueOptions };

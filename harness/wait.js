@@ -7,6 +7,11 @@ function monotonicNow() {
     return Number(process.hrtime.bigint()) / 1e6;
 }
 
+/** Blocks the event loop without using any CPU. */
+function block(ms) {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
 /**
  * Polls `condition` every `interval` ms. Resolves with its first truthy result, or rejects after
  * `timeout` ms.
@@ -38,4 +43,4 @@ function waitForEvent(emitter, event, matches = () => true) {
     });
 }
 
-module.exports = { monotonicNow, sleep, waitFor, waitForEvent };
+module.exports = { block, monotonicNow, sleep, waitFor, waitForEvent };

@@ -4,7 +4,7 @@
 // machine. If a change needs a larger budget, compare `npm run bench -- calls` before and after.
 
 const { startEcho } = require('../../harness/echo.js');
-const { countRequests } = require('../../harness/requests.js');
+const { countRequests } = require('../../harness/info.js');
 const { withFleet } = require('../support/cli.js');
 
 jest.setTimeout(120_000);

@@ -7,14 +7,15 @@ const { once } = require('node:events');
 const { createInterface } = require('node:readline');
 
 const { startFleet } = require('../../lib/testing/index.js');
-const { ROOT, runScript } = require('../support/run-node.js');
+const { ROOT } = require('../support/repository.js');
+const { runScript } = require('../support/run-node.js');
 
 /** A worker that gets SIGTERM mid-handler. Its passwords and its message contain "secret". */
 const worker = address => `
     require('reflect-metadata');
     const { ClusteredRedisQueue } = require('@imqueue/core');
     const { RustUDPClusterManager } = require('./index.js');
-    const logger = { log() {}, info() {}, warn() {}, error() {} };
+    const logger = require('./harness/helpers.js').silentLogger;
     const manager = new RustUDPClusterManager({
         brokers: ['${address}', 'redis://user:secret-of-url@127.0.0.1:1'],
         credentials: () => ({ username: 'worker', password: 'secret-token' }),
@@ -30,7 +31,7 @@ const busyWorker = address => `
     require('reflect-metadata');
     const { ClusteredRedisQueue } = require('@imqueue/core');
     const { RustUDPClusterManager } = require('./index.js');
-    const logger = { log() {}, info() {}, warn() {}, error() {} };
+    const logger = require('./harness/helpers.js').silentLogger;
     const manager = new RustUDPClusterManager({ brokers: ['${address}'], logger });
     const queue = new ClusteredRedisQueue('Work', { clusterManagers: [manager], logger, safeDelivery: true });
     let left = 5000;

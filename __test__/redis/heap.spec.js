@@ -1,7 +1,7 @@
 'use strict';
 
 const { startFleet } = require('../../lib/testing/index.js');
-const { median } = require('../../harness/median.js');
+const { median } = require('../../harness/helpers.js');
 const { runNode } = require('../support/run-node.js');
 
 const PROGRAM = require.resolve('../support/fixtures/heap-process.js');

@@ -4,12 +4,11 @@ const { once } = require('node:events');
 const { Gauge, Registry } = require('prom-client');
 const { serveProbes } = require('imqueue-udp-cluster/probes');
 
+const { silentLogger } = require('../../harness/helpers.js');
 const { startFleet } = require('../../lib/testing/index.js');
 // Use the example, since the harness's IMQ_CORE_DIR may point to a core that Jest can't load.
 const { Calculator, CalculatorClient } = require('../../examples/calculator.js');
 const { waitFor } = require('../../harness/wait.js');
-
-const logger = { log() {}, info() {}, warn() {}, error() {} };
 
 describe('serveProbes', () => {
     let fleet, manager, registry, server;
@@ -30,7 +29,7 @@ describe('serveProbes', () => {
     });
 
     it('reports ready once a service starts, and exports its metrics', async () => {
-        const options = { ...fleet.options, logger };
+        const options = { ...fleet.options, logger: silentLogger };
         const parties = [new Calculator(options), new CalculatorClient(options)];
         const broker = `broker="${fleet.brokers[0].address}"`;
 

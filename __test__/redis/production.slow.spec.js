@@ -12,8 +12,8 @@ const { startFleet } = require('../../lib/testing/index.js');
 const { freePort } = require('../support/ports.js');
 const { reapOnExit } = require('../../lib/testing/reaper.js');
 const { EXAMPLE, MODULES, compileExample } = require('../support/production-example.js');
-const { ROOT } = require('../support/run-node.js');
 const { monotonicNow, waitFor } = require('../../harness/wait.js');
+const { ROOT } = require('../support/repository.js');
 
 const CALL_INTERVAL_MS = 50;
 const HANDLER_MS = 1500;

@@ -12,11 +12,11 @@ const { createInterface } = require('node:readline');
 
 const { startFleet } = require('../../lib/testing/index.js');
 const { reapOnExit } = require('../../lib/testing/reaper.js');
+const { ROOT } = require('../support/repository.js');
 const { runNode } = require('../support/run-node.js');
 const { coreVersion } = require('../../harness/imqueue.js');
 const { waitFor } = require('../../harness/wait.js');
 
-const ROOT = join(__dirname, '../..');
 const MODULES = resolve(process.env.IMQ_CORE_DIR || ROOT, 'node_modules');
 const CODE_BLOCK = /^```ts\n(?<code>\/\/ (?<file>\w+\.ts)\n.*?)^```/gms;
 
@@ -68,7 +68,7 @@ describe("the README's example", () => {
         write('tsconfig.json', JSON.stringify({ compilerOptions, include: ['*.ts'] }));
         fs.cpSync(join(ROOT, 'examples'), join(directory, 'examples'), { recursive: true });
         write('examples/package.json', '{ "type": "commonjs" }');
-        const readme = fs.readFileSync(join(ROOT, 'README.md'), 'utf8');
+        const readme = fs.readSource('README.md');
 
         for (const { groups } of readme.matchAll(CODE_BLOCK)) {
             write(groups.file, groups.code);

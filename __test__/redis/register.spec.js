@@ -6,7 +6,8 @@ const { dirname, join } = require('node:path');
 
 const { startFleet } = require('../../lib/testing/index.js');
 const { corePath } = require('../../harness/imqueue.js');
-const { ROOT, runNode } = require('../support/run-node.js');
+const { ROOT } = require('../support/repository.js');
+const { runNode } = require('../support/run-node.js');
 const { freePort } = require('../support/udp.js');
 
 const REGISTER = 'imqueue-udp-cluster/register';

@@ -5,7 +5,8 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { coreVersion, directory: coreDirectory } = require('../../harness/imqueue.js');
-const { ROOT, runNode } = require('./run-node.js');
+const { ROOT } = require('./repository.js');
+const { runNode } = require('./run-node.js');
 
 const EXAMPLE = join(ROOT, 'examples', 'production');
 const MODULES = join(coreDirectory, 'node_modules');

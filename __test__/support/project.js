@@ -7,8 +7,7 @@ const { dirname, join } = require('node:path');
 const { promisify } = require('node:util');
 
 const { CACHE } = require('../../lib/testing/conda.js');
-
-const ROOT = join(__dirname, '../..');
+const { ROOT } = require('./repository.js');
 
 /** A user's project outside this repository. Install scripts are disabled, so nothing compiles. */
 class Project {
@@ -86,4 +85,4 @@ class Project {
     }
 }
 
-module.exports = { Project, ROOT };
+module.exports = { Project };

@@ -4,7 +4,7 @@ const path = require('node:path');
 const { execFile } = require('node:child_process');
 const { readdirSync } = require('node:fs');
 
-const ROOT = path.join(__dirname, '../..');
+const { ROOT } = require('./repository.js');
 
 /**
  * Runs a new Node.js process, by default in the package root.
@@ -41,4 +41,4 @@ function builtBinding() {
     );
 }
 
-module.exports = { ROOT, builtBinding, runModule, runNode, runScript };
+module.exports = { builtBinding, runModule, runNode, runScript };

@@ -3,6 +3,7 @@
 const dgram = require('node:dgram');
 const { once } = require('node:events');
 
+const { silentLogger } = require('../../harness/helpers.js');
 const { Announcer } = require('../../index.js');
 const { freePort } = require('./ports.js');
 
@@ -45,7 +46,7 @@ async function announceToHost(port, id) {
         host: id,
         id,
         interval: 60,
-        logger: { log() {}, info() {}, warn() {}, error() {} },
+        logger: silentLogger,
         port: 6379,
     });
 

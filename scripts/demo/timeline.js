@@ -1,6 +1,6 @@
 'use strict';
 
-const { countMessages } = require('../../harness/index.js');
+const { countCommand } = require('../../harness/info.js');
 const { monotonicNow, sleep } = require('../../harness/wait.js');
 
 /** Prints the demo's progress, with a timestamp on each line. */
@@ -49,7 +49,7 @@ class Timeline {
         const { answered, sent } = await this.#workload.stats();
         // A stopped or frozen broker can't report its count.
         const counts = this.#fleet.brokers.map(broker =>
-            Promise.race([countMessages(broker).catch(() => NaN), sleep(250, NaN)]),
+            Promise.race([countCommand(broker, 'lpush').catch(() => NaN), sleep(250, NaN)]),
         );
 
         return { answered, at: monotonicNow(), messages: await Promise.all(counts), sent };

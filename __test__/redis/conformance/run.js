@@ -5,7 +5,7 @@
 
 const { startFleet } = require('../../../lib/testing/index.js');
 const { SCENARIOS } = require('./scenarios/index.js');
-const { CORE_ACL } = require('./scenarios/lease-helpers.js');
+const { CORE_ACL } = require('./scenarios/helpers.js');
 const { World } = require('./world.js');
 
 const CORE_USER = ['--user', 'app', 'on', '>secret', '~imq*', '~shop*', '&*', ...CORE_ACL];

@@ -3,10 +3,13 @@
 // An rpc service in its own process, with rpc's SIGTERM handling.
 
 const { Calculator } = require('../../../harness/calculator.js');
-const { SILENT, createManager } = require('./world.js');
+const { silentLogger } = require('../../../harness/helpers.js');
+const { createManager } = require('./world.js');
 
 const [kind, port] = process.argv.slice(2);
 const clusterManagers = [createManager(kind, { port: Number(port) })];
 
-new Calculator({ clusterManagers, logger: SILENT }).start().then(() => process.send('started'));
+new Calculator({ clusterManagers, logger: silentLogger })
+    .start()
+    .then(() => process.send('started'));
 process.on('disconnect', () => process.exit());

@@ -4,19 +4,19 @@ const { fork, spawn } = require('node:child_process');
 const { once } = require('node:events');
 const { readFileSync, readdirSync, readlinkSync } = require('node:fs');
 
+const { silentLogger } = require('../../../harness/helpers.js');
+const { countCommand } = require('../../../harness/info.js');
 const { Announcer, RustUDPClusterManager } = require('../../../index.js');
 const imqueue = require('../../../harness/imqueue.js');
 const { TcpProxy } = require('../../support/tcp-proxy.js');
 const { sleep, waitFor } = require('../../../harness/wait.js');
 const { Checks, show } = require('./checks.js');
 
-const SILENT = { log() {}, info() {}, warn() {}, error() {} };
-
 /** How long after its last heartbeat a broker lapses. */
 const LAPSE_MS = 1000;
 
 /** Creates our manager, or core's for the control run. */
-function createManager(kind, { logger = SILENT, ...given }) {
+function createManager(kind, { logger = silentLogger, ...given }) {
     const options = { aliveTimeoutCorrection: LAPSE_MS - 100, ...given };
 
     return kind === 'ours'
@@ -70,13 +70,13 @@ class World extends Checks {
         this.isControl = isControl;
         this.createManager = options =>
             createManager(kind, {
-                logger: { ...SILENT, error: warn, warn },
+                logger: { ...silentLogger, error: warn, warn },
                 port: fleet.port,
                 ...managerOptions,
                 ...options,
             });
         this.manager = this.createManager();
-        this.options = { ...credentials, clusterManagers: [this.manager], logger: SILENT };
+        this.options = { ...credentials, clusterManagers: [this.manager], logger: silentLogger };
     }
 
     get lost() {
@@ -125,7 +125,7 @@ class World extends Checks {
         const cluster = this.fleet.brokers.map(({ host, port }) => ({ host, port }));
         const queue = new imqueue.core.ClusteredRedisQueue(name, {
             cluster,
-            logger: SILENT,
+            logger: silentLogger,
             ...options,
         });
 
@@ -140,10 +140,11 @@ class World extends Checks {
      * `queue` in scope.
      */
     script(body, { kind = 'ours', manager, messages = [], name = 'Sender', options }) {
-        return `const { SILENT, createManager } = require(${JSON.stringify(__filename)});
+        return `const { createManager } = require(${JSON.stringify(__filename)});
+            const { silentLogger } = require(${JSON.stringify(require.resolve('../../../harness/helpers.js'))});
             const { core } = require(${JSON.stringify(require.resolve('../../../harness/imqueue.js'))});
             const manager = createManager('${kind}', { ...${JSON.stringify(manager)}, port: ${this.fleet.port} });
-            const queue = new core.ClusteredRedisQueue('${name}', { ...${JSON.stringify({ ...this.#credentials, ...options })}, clusterManagers: [manager], logger: SILENT });
+            const queue = new core.ClusteredRedisQueue('${name}', { ...${JSON.stringify({ ...this.#credentials, ...options })}, clusterManagers: [manager], logger: silentLogger });
             const messages = ${JSON.stringify(messages)};
             (async () => { ${body} })();`;
     }
@@ -242,7 +243,7 @@ class World extends Checks {
             destinations,
             host: '127.0.0.1',
             interval: 0.1,
-            logger: SILENT,
+            logger: silentLogger,
             port,
             ...options,
         });
@@ -299,10 +300,8 @@ class World extends Checks {
     }
 
     /** How many times a broker has run `command`. A batch of messages counts as one LPUSH. */
-    async count(broker, command = 'lpush') {
-        const stats = await broker.call('INFO', 'commandstats');
-
-        return Number(new RegExp(`cmdstat_${command}:calls=(\\d+)`).exec(stats)?.[1] ?? 0);
+    count(broker, command = 'lpush') {
+        return countCommand(broker, command);
     }
 
     /** Waits until the traffic reaches a broker. */
@@ -352,4 +351,4 @@ class World extends Checks {
     }
 }
 
-module.exports = { LAPSE_MS, SILENT, World, createManager };
+module.exports = { LAPSE_MS, World, createManager };

@@ -4,7 +4,7 @@ const { mkdtempSync, rmSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { ROOT } = require('../../support/run-node.js');
+const { ROOT } = require('../../support/repository.js');
 const { eventually, run } = require('./cluster.js');
 
 const CHART = join(ROOT, 'deploy/helm/imqueue-fleet');

@@ -7,7 +7,7 @@ const { copyFileSync, mkdtempSync, rmSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { ROOT } = require('../../support/run-node.js');
+const { ROOT } = require('../../support/repository.js');
 const { noNamespaces, noProgram, skipIf } = require('../../support/skip-if.js');
 
 const run = (program, ...args) =>

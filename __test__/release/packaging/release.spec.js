@@ -6,7 +6,8 @@ const { copyFileSync, cpSync, existsSync, readdirSync } = require('node:fs');
 const { delimiter, dirname, join } = require('node:path');
 
 const { files, name, version: builtVersion } = require('../../../package.json');
-const { Project, ROOT } = require('../../support/project.js');
+const { Project } = require('../../support/project.js');
+const { ROOT } = require('../../support/repository.js');
 const { Registry } = require('./registry.js');
 
 const PLATFORMS = readdirSync(join(ROOT, 'npm'));

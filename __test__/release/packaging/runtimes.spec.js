@@ -6,7 +6,7 @@ const { execFile } = require('node:child_process');
 const { promisify } = require('node:util');
 
 const { startFleet } = require('../../../lib/testing/index.js');
-const { ROOT } = require('../../support/run-node.js');
+const { ROOT } = require('../../support/repository.js');
 const { noProgram, skipIf } = require('../../support/skip-if.js');
 
 const RUNTIMES = { bun: ['--no-install'], deno: ['run', '--allow-all', '--no-lock'] };

@@ -4,22 +4,20 @@
 // chart.spec.js does the same for the Helm chart.
 
 const { execFileSync } = require('node:child_process');
-const { existsSync, mkdtempSync, readFileSync, writeFileSync } = require('node:fs');
+const { existsSync, mkdtempSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
 const { parse } = require('yaml');
 
 const { findServer } = require('../../../lib/testing/find-server.js');
 const { SERVERS } = require('../../../scripts/other-servers.js');
+const { ROOT, readSource } = require('../../support/repository.js');
 const { exit, fill, ids, message, numbers, testFleet } = require('../broker/drain/fleet.js');
 const { callAs, expectLocked } = require('../../support/access.js');
 const { runCli } = require('../../support/cli.js');
 const { LoggedProcess } = require('../../support/logged-process.js');
 const { freePort } = require('../../support/ports.js');
-const { ROOT } = require('../../support/run-node.js');
 const { skipIf } = require('../../support/skip-if.js');
-
-const read = path => readFileSync(join(ROOT, path), 'utf8');
 
 function file(name, content) {
     const path = join(mkdtempSync(join(tmpdir(), 'imqueue-access-')), name);
@@ -28,12 +26,12 @@ function file(name, content) {
     return path;
 }
 
-const DOCS = read('docs/acl.md');
+const DOCS = readSource('docs/acl.md');
 const DOCS_USERS = DOCS.match(/^user .*/gm).join('\n');
 const [, DROPPED, PATTERN, REPLACEMENT] =
     /On Redis 6\.2, drop `(.+?)` and replace `(.+?)` with `(.+?)`/.exec(DOCS) ?? [];
 const OLD_DOCS_USERS = DOCS_USERS.replace(` ${DROPPED}`, '').replace(PATTERN, REPLACEMENT);
-const FILE_USERS = read('deploy/users.acl');
+const FILE_USERS = readSource('deploy/users.acl');
 
 /** The docs recommend adding an admin user, and the tests need one to inspect Redis. */
 const ADMIN = 'user admin on >secret ~* &* +@all';
@@ -64,7 +62,7 @@ describe('an anonymous FLUSHALL', () => {
 
     testFleet('fails after the documented Debian setup', async fleet => {
         const broker = await fleet.broker({ announcer: null });
-        const [, settings] = /^CONFIG SET (.*)/m.exec(read('docs/deployment.md'));
+        const [, settings] = /^CONFIG SET (.*)/m.exec(readSource('docs/deployment.md'));
         const words = settings.replace('$(cat password)', 'secret').replace('""', '').split(' ');
 
         await broker.call('CONFIG', 'SET', ...words);
@@ -172,7 +170,7 @@ describe('the broker image', () => {
 
     it('requires the password from compose.yaml, and keeps it out of `ps`', async () => {
         const password = `secret-${process.pid}`;
-        const compose = read('deploy/docker/compose.yaml').replaceAll(
+        const compose = readSource('deploy/docker/compose.yaml').replaceAll(
             '${REDIS_PASSWORD}',
             password,
         );

@@ -6,7 +6,7 @@ const { readFileSync } = require('node:fs');
 const { join } = require('node:path');
 const { parse } = require('yaml');
 
-const { ROOT } = require('../../support/run-node.js');
+const { ROOT } = require('../../support/repository.js');
 
 const read = name => readFileSync(join(ROOT, 'deploy/helm/imqueue-fleet', name), 'utf8');
 

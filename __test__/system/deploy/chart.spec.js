@@ -14,7 +14,7 @@ const { expectLocked } = require('../../support/access.js');
 const { modulePath } = require('../../support/broker.js');
 const { LoggedProcess } = require('../../support/logged-process.js');
 const { freePort } = require('../../support/ports.js');
-const { ROOT } = require('../../support/run-node.js');
+const { readSource } = require('../../support/repository.js');
 const { noProgram, skipIf } = require('../../support/skip-if.js');
 const { CHART, helm, newFolder, ofKind, render } = require('./helm.js');
 
@@ -148,7 +148,7 @@ it('gives each broker a volume with an append-only file by default', () => {
 it.each(['docs/deployment.md', 'deploy/helm/imqueue-fleet/README.md'])(
     'needs no StorageClass with the opt-out in %s',
     page => {
-        const text = readFileSync(join(ROOT, page), 'utf8');
+        const text = readSource(page);
         const [, flag] = /StorageClass.* add `(--set [^`]+)`/.exec(text);
         const { kind, spec } = brokersOf(render('', 'fleet', { flags: flag.split(' ') }));
 
@@ -185,9 +185,7 @@ it('requires a Redis password, and keeps it out of `ps`', async () => {
 
 it('limits the dashboard to its user from users.acl', () => {
     const objects = render('dashboard.enabled=true');
-    const [, rules] = /DASHBOARD_PASSWORD (.*)/.exec(
-        readFileSync(join(ROOT, 'deploy/users.acl'), 'utf8'),
-    );
+    const [, rules] = /DASHBOARD_PASSWORD (.*)/.exec(readSource('deploy/users.acl'));
     const redis = brokersOf(objects).spec.template.spec;
     const dashboard = ofKind(objects, 'Deployment')[0].spec.template.spec;
 
@@ -229,7 +227,7 @@ it('lets Prometheus and the documented ScaledObject reach their ports', () => {
     const objects = render(
         'podMonitor.enabled=true,networkPolicy.enabled=true,networkPolicy.monitoringFrom[0].ipBlock.cidr=10.0.0.0/8',
     );
-    const page = readFileSync(join(ROOT, 'docs/overload.md'), 'utf8');
+    const page = readSource('docs/overload.md');
     const [trigger] = parse(/```yaml\n(apiVersion: keda.*?)```/s.exec(page)[1]).spec.triggers;
     const { hostname, port } = new URL(trigger.metadata.url);
     const service = ofKind(objects, 'Service').find(

@@ -6,7 +6,7 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { parseAllDocuments } = require('yaml');
 
-const { ROOT } = require('../../support/run-node.js');
+const { ROOT } = require('../../support/repository.js');
 
 const CHART = join(ROOT, 'deploy/helm/imqueue-fleet');
 

@@ -3,7 +3,7 @@
 const { spawnSync } = require('node:child_process');
 const { join } = require('node:path');
 
-const { ROOT } = require('../../support/run-node.js');
+const { ROOT } = require('../../support/repository.js');
 const { noProgram, skipIf } = require('../../support/skip-if.js');
 
 /** systemd rates exposure from 0 to 10, but takes the threshold in tenths. */

@@ -5,6 +5,7 @@
 const { once } = require('node:events');
 const { connect } = require('node:net');
 
+const { countCommand } = require('../../../harness/info.js');
 const { startFleet } = require('../../../lib/testing/index.js');
 const { sleep, waitFor } = require('../../../harness/wait.js');
 const { RunningCli, runCli } = require('../../support/cli.js');
@@ -53,11 +54,6 @@ async function doctor(...brokers) {
     return JSON.parse((await runCli(['doctor', '--json', ...listOf(brokers)])).stdout);
 }
 
-async function countClientLists(broker) {
-    const stats = await broker.call('INFO', 'commandstats');
-    return Number(/cmdstat_client\|list:calls=(\d+)/.exec(stats)?.[1] ?? 0);
-}
-
 beforeAll(async () => {
     fleet = await startFleet({ brokers: 2, args: RECOMMENDED });
     [a, b] = fleet.brokers;
@@ -81,7 +77,7 @@ afterAll(async () => {
 it('doctor passes on a healthy broker without repeatedly listing its connections', async () => {
     expect(await doctor(a)).toMatchObject({ findings: [], skipped: [] });
     // A slow machine may take long enough to need a second listing.
-    expect(await countClientLists(a)).toBeLessThanOrEqual(2);
+    expect(await countCommand(a, 'client|list')).toBeLessThanOrEqual(2);
 });
 
 it('serve reports real problems, but none for a service that has just started', async () => {
@@ -110,7 +106,7 @@ it('serve reports real problems, but none for a service that has just started', 
         expect([...seen].sort()).toEqual(expected);
         expect(snapshot.unknown).toEqual([]);
         expect(snapshot.queues).toHaveLength(SERVICES + 2);
-        expect(await countClientLists(b)).toBeLessThanOrEqual(3);
+        expect(await countCommand(b, 'client|list')).toBeLessThanOrEqual(3);
     } finally {
         await serve.close();
     }

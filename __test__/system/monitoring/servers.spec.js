@@ -4,7 +4,7 @@
 // See doctor.spec.js for faults in a previously working fleet.
 
 const { execFile } = require('node:child_process');
-const { existsSync, readFileSync, writeFileSync } = require('node:fs');
+const { existsSync, writeFileSync } = require('node:fs');
 const { connect } = require('node:net');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
@@ -19,6 +19,7 @@ const { waitFor } = require('../../../harness/wait.js');
 const { runCli, withFleet } = require('../../support/cli.js');
 const { startFakeTcpServer } = require('../../support/fake-tcp-server.js');
 const { LoggedProcess } = require('../../support/logged-process.js');
+const { readSource } = require('../../support/repository.js');
 const { skipIf } = require('../../support/skip-if.js');
 
 jest.setTimeout(90_000);
@@ -34,7 +35,7 @@ const ENV = { REDIS_USERNAME: CREDENTIALS.username, REDIS_PASSWORD: CREDENTIALS.
 
 /** The permissions that docs/acl.md recommends. Everything up to `+quit` is core's own ACL. */
 const [, DOCUMENTED_ACL, CORE_ACL] = /^user imqueue on >PASSWORD ((.* \+quit).*)/m.exec(
-    readFileSync(join(__dirname, '../../../docs/acl.md'), 'utf8'),
+    readSource('docs/acl.md'),
 );
 
 const without = rules => ({ acl: `~* &* +@all ${rules}` });

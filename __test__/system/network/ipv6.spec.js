@@ -6,7 +6,8 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { promisify } = require('node:util');
 
-const { countMessages, waitForReaders } = require('../../../harness/index.js');
+const { waitForReaders } = require('../../../harness/index.js');
+const { countCommand } = require('../../../harness/info.js');
 const { waitFor } = require('../../../harness/wait.js');
 const { modulePath } = require('../../support/broker.js');
 const { runCli } = require('../../support/cli.js');
@@ -65,7 +66,7 @@ describeHosts('hosts with IPv6', () => {
         expect(doctor).toMatchObject({ code: 0 });
 
         await workload.setRate(100);
-        await waitFor(async () => (await countMessages(drained)) > 10);
+        await waitFor(async () => (await countCommand(drained, 'lpush')) > 10);
         await drained.call('LPUSH', 'imq:Backlog', ...Array(MESSAGES).keys());
         await run(MODULE, modulePath('imq-announcer'), 'drain');
         await drained.kill();

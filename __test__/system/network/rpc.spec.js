@@ -4,7 +4,8 @@
 // other hosts. Runs once per module, and once per imq-announcer command that finds services
 // automatically.
 
-const { countMessages, waitForReaders } = require('../../../harness/index.js');
+const { waitForReaders } = require('../../../harness/index.js');
+const { countCommand } = require('../../../harness/info.js');
 const { sleep, waitFor } = require('../../../harness/wait.js');
 const { isRemove } = require('../../support/events.js');
 const { createFixture } = require('../../support/lan-fixture.js');
@@ -99,8 +100,8 @@ async function expectCallsThrough(servers, workloads) {
     for (const workload of workloads) {
         await workload.setRate(100);
         for (const redis of servers) {
-            const before = await countMessages(redis);
-            await waitFor(async () => (await countMessages(redis)) > before + 10);
+            const before = await countCommand(redis, 'lpush');
+            await waitFor(async () => (await countCommand(redis, 'lpush')) > before + 10);
         }
         expect((await workload.finish()).unanswered).toEqual([]);
     }

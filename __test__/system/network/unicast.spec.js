@@ -1,5 +1,6 @@
 'use strict';
 
+const { sum } = require('../../../harness/helpers.js');
 const { sleep } = require('../../../harness/wait.js');
 const { isAdd, isAnnounced, isRemove, outcome } = require('../../support/events.js');
 const { Lan, describeHosts } = require('../../support/lan.js');
@@ -9,8 +10,6 @@ const PROCESSES = [2, 2, 2, 2];
 
 const BROKERS = { brokers: 5, host: '10.77.0.1', port: 6379, interval: 0.1 };
 const OURS = { ...BROKERS, id: 'ours', destinations: [POD] };
-
-const sum = numbers => numbers.reduce((total, number) => total + number, 0);
 
 describeHosts('four processes in a pod that receives unicasts', () => {
     let lan;

@@ -6,6 +6,7 @@
 const { ClusteredRedisQueue } = require('@imqueue/core');
 
 const { BacklogProcess, QUEUE_KEY, waitForHandlers } = require('../../../harness/backlog.js');
+const { commandStats } = require('../../../harness/info.js');
 const { queueOptions } = require('../../../harness/queue-options.js');
 const { monotonicNow, sleep, waitFor } = require('../../../harness/wait.js');
 const { withFleet } = require('../../support/cli.js');
@@ -40,11 +41,8 @@ function withBacklog(count, settings, test) {
  * Returns a command's call count and mean duration. The maximum would mostly measure how long other
  * processes kept Redis off the CPU.
  */
-async function commandStats(broker, name) {
-    const pattern = new RegExp(`cmdstat_${name}:calls=(\\d+),usec=(\\d+)`);
-    const [, calls = 0, micros = 0] = pattern.exec(await broker.call('INFO', 'commandstats')) ?? [];
-
-    return { calls: Number(calls), meanMs: micros / 1000 / Math.max(calls, 1) };
+async function statsOf(broker, name) {
+    return (await commandStats(broker))[name] ?? { calls: 0, meanMs: 0 };
 }
 
 it('reports and recovers 100,000 leases left by a killed service', () => {
@@ -62,7 +60,7 @@ it('reports and recovers 100,000 leases left by a killed service', () => {
         expect((await doctor()).filter(orphaned)).toEqual([]);
         expect((await victim.call('stats')).warnings).toEqual([]);
         // Renewals are batched, so there are far fewer script calls than leases.
-        expect((await commandStats(broker, 'eval')).calls).toBeLessThan(count / 2);
+        expect((await statsOf(broker, 'eval')).calls).toBeLessThan(count / 2);
 
         await victim.kill();
         expect((await doctor()).find(orphaned)).toMatchObject({
@@ -81,7 +79,7 @@ it('reports and recovers 100,000 leases left by a killed service', () => {
         expect(monotonicNow() - startedAt).toBeLessThan(30_000);
         expect(stats.repeated).toBe(0);
         expect(stats.warnings.filter(line => !line.includes('leasesRecovered'))).toEqual([]);
-        expect((await commandStats(broker, 'eval')).meanMs).toBeLessThan(5);
+        expect((await statsOf(broker, 'eval')).meanMs).toBeLessThan(5);
         await waitFor(async () => !(await get('/fleet.json')).problems.some(orphaned));
     });
 });
@@ -93,7 +91,7 @@ it('works through a million messages without searching the whole queue', () => {
         const { broker, sender, startWorker } = world;
         const workers = await Promise.all(['uneven', 'uneven'].map(startWorker));
         const stats = await waitForHandlers(workers, count);
-        const searches = await commandStats(broker, 'lpos');
+        const searches = await statsOf(broker, 'lpos');
 
         expect(stats.map(({ repeated }) => repeated)).toEqual([0, 0]);
         expect(stats[0].started + stats[1].started).toBe(count);
@@ -140,7 +138,7 @@ it('keeps reading in batches while 20,000 handlers are waiting', () => {
 
     return withBacklog(count, { manager: {} }, async ({ broker, startWorker }) => {
         await waitForHandlers([await startWorker('waiting')], count);
-        expect((await commandStats(broker, 'brpop')).calls).toBeLessThan(count / 4);
+        expect((await statsOf(broker, 'brpop')).calls).toBeLessThan(count / 4);
     });
 });
 
@@ -172,7 +170,7 @@ it('moves 100,000 messages from several senders off an unread broker without blo
             60_000,
         );
         expect(await unread.call('LINDEX', QUEUE_KEY, 0)).toBe('from another sender');
-        expect((await commandStats(unread, 'eval')).meanMs).toBeLessThan(5);
+        expect((await statsOf(unread, 'eval')).meanMs).toBeLessThan(5);
     });
 });
 
@@ -192,9 +190,7 @@ it('uses under 2% of a Redis core while 100 senders wait for a service', () => {
             await Promise.all(senders.map(sender => sender.send('Down', {})));
             await sleep(periodMs);
             const commands = ['exists', 'eval', 'info', 'llen'];
-            const stats = await Promise.all(
-                commands.map(name => commandStats(world.brokers[0], name)),
-            );
+            const stats = await Promise.all(commands.map(name => statsOf(world.brokers[0], name)));
             const busyMs = stats.reduce((sum, { calls, meanMs }) => sum + calls * meanMs, 0);
 
             expect(stats[0].calls).toBeGreaterThanOrEqual(1000);

@@ -6,8 +6,8 @@ const { execFile } = require('node:child_process');
 const { promisify } = require('node:util');
 
 const { waitFor } = require('../../../harness/wait.js');
+const { ROOT } = require('../../support/repository.js');
 const { startFixture } = require('../../support/start-fixture.js');
-const { ROOT } = require('../../support/run-node.js');
 const { onLinux } = require('../../support/skip-if.js');
 const {
     LOOPBACK,

@@ -30,7 +30,7 @@ describe('creating and destroying 10,000 managers', () => {
             const { readdirSync } = require('node:fs');
             const { once } = require('node:events');
             const { RustUDPClusterManager } = require('./index.js');
-            const logger = { log() {}, info() {}, warn() {}, error() {} };
+            const logger = require('./harness/helpers.js').silentLogger;
 
             async function cycle(count) {
                 for (let number = 0; number < count; number += 1) {
@@ -75,7 +75,7 @@ describe('creating and destroying 1,000 transports', () => {
             const { startFleet } = require('./lib/testing/index.js');
             const { core } = require('./harness/imqueue.js');
             const { sleep } = require('./harness/wait.js');
-            const logger = { log() {}, info() {}, warn() {}, error() {} };
+            const logger = require('./harness/helpers.js').silentLogger;
             const text = 'x'.repeat(20_000);
 
             async function use(manager, number) {

@@ -1,6 +1,6 @@
 'use strict';
 
-const { median } = require('../../../harness/median.js');
+const { median } = require('../../../harness/helpers.js');
 const { sleep } = require('../../../harness/wait.js');
 const { fleetOf, isAdd, isRemove, outcome } = require('../../support/events.js');
 const { Sender } = require('../../support/udp.js');

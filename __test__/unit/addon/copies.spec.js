@@ -6,7 +6,7 @@ const { join } = require('node:path');
 
 const { waitForEvent } = require('../../../harness/wait.js');
 const { createLogger } = require('../../support/fake-package.js');
-const { ROOT } = require('../../support/run-node.js');
+const { ROOT } = require('../../support/repository.js');
 const { onLinux } = require('../../support/skip-if.js');
 const { Sender, announceToHost, freePort } = require('../../support/udp.js');
 

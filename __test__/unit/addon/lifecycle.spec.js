@@ -13,7 +13,7 @@ async function runFlooded(source, options) {
         `
         const { RustUDPClusterManager, Announcer } = require('./index.js');
         const { flood } = require('./__test__/unit/addon/flood.js');
-        const silent = { log() {}, info() {}, warn() {}, error() {} };
+        const silent = require('./harness/helpers.js').silentLogger;
         const port = ${port};
         const options = { port, logger: silent, maxBrokers: 100000 };
         const manager = new RustUDPClusterManager(options);
@@ -30,7 +30,7 @@ async function runQuiet(source, options) {
     return runScript(
         `
         const { RustUDPClusterManager, Announcer } = require('./index.js');
-        const logger = { log() {}, info() {}, warn() {}, error() {} };
+        const logger = require('./harness/helpers.js').silentLogger;
         const manager = new RustUDPClusterManager({ port: ${port}, logger });
         const announcer = new Announcer({
             host: '10.0.0.1',
@@ -227,7 +227,7 @@ describe('worker threads', () => {
             const source = \`
                 const { RustUDPClusterManager } = require('./index.js');
                 const { Sender } = require('./__test__/support/udp.js');
-                const logger = { log() {}, info() {}, warn() {}, error() {} };
+                const logger = require('./harness/helpers.js').silentLogger;
                 const manager = new RustUDPClusterManager({ port: ${port}, logger });
                 const sender = new Sender(${port});
                 manager.once('listening', () => sender.up());

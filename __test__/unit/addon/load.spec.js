@@ -2,7 +2,7 @@
 
 const { setImmediate } = require('node:timers/promises');
 
-const { sleep, waitForEvent } = require('../../../harness/wait.js');
+const { block, sleep, waitForEvent } = require('../../../harness/wait.js');
 const { collect, startListener } = require('./fixture.js');
 
 const BROKERS = Array.from({ length: 500 }, (_, number) => ({
@@ -45,7 +45,7 @@ describe('a backlog of changes that spans several event loop turns', () => {
         for (let count = 0; count < 3; count += 1) {
             await new Promise(process.nextTick);
         }
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
+        block(200);
     };
 
     it("doesn't hide changes that arrive while it's being delivered", async () => {

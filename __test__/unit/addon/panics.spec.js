@@ -4,7 +4,7 @@ const { readFileSync, readdirSync } = require('node:fs');
 const { join } = require('node:path');
 
 const binding = require('../../../binding.js');
-const { ROOT } = require('../../support/run-node.js');
+const { ROOT } = require('../../support/repository.js');
 
 // Expect Rust to print the panic to stderr.
 describe('a Rust panic', () => {

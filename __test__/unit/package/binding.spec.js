@@ -1,25 +1,19 @@
 'use strict';
 
-const {
-    cpSync,
-    mkdtempSync,
-    readFileSync,
-    realpathSync,
-    rmSync,
-    writeFileSync,
-} = require('node:fs');
+const { cpSync, mkdtempSync, realpathSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { basename, dirname, join } = require('node:path');
 
 const { createExports } = require('../../../lib/exports.js');
 const { version } = require('../../../package.json');
-const { ROOT, builtBinding, runNode, runScript } = require('../../support/run-node.js');
+const { ROOT, readSource } = require('../../support/repository.js');
+const { builtBinding, runNode, runScript } = require('../../support/run-node.js');
 const { onLinux } = require('../../support/skip-if.js');
 
 const BUILT = builtBinding();
 const PLATFORM_PACKAGE = basename(BUILT, '.node').replace('.', '-');
 
-const cargo = readFileSync(join(ROOT, 'Cargo.toml'), 'utf8');
+const cargo = readSource('Cargo.toml');
 const fromCargo = name => new RegExp(`^${name} = "(.*)"$`, 'm').exec(cargo)[1];
 
 describe('the native binding', () => {

@@ -5,7 +5,8 @@ const { createRequire } = require('node:module');
 const path = require('node:path');
 const ts = require('typescript');
 
-const { ROOT, runModule, runScript } = require('../../support/run-node.js');
+const { ROOT } = require('../../support/repository.js');
+const { runModule, runScript } = require('../../support/run-node.js');
 
 const NAMES = [
     'Announcer',

@@ -2,11 +2,12 @@
 
 // docs/environment.md must list every variable that a service reads.
 
-const { readFileSync, readdirSync } = require('node:fs');
+const { readdirSync } = require('node:fs');
 const { join } = require('node:path');
 
-const ROOT = join(__dirname, '../../..');
-const PAGE = readFileSync(join(ROOT, 'docs/environment.md'), 'utf8');
+const { ROOT, readSource } = require('../../support/repository.js');
+
+const PAGE = readSource('docs/environment.md');
 
 const VARIABLE_PATTERNS = [
     // env.NAME, env['NAME'] and read(env, 'NAME')
@@ -24,7 +25,7 @@ function sources(directory, pattern) {
     return readdirSync(join(ROOT, directory), { recursive: true })
         .map(file => `${directory}/${file.replaceAll('\\', '/')}`)
         .filter(path => pattern.test(path))
-        .map(path => readFileSync(join(ROOT, path), 'utf8'));
+        .map(path => readSource(path));
 }
 
 const unlisted = names => [...new Set(names)].filter(name => !PAGE.includes(`\`${name}\``));

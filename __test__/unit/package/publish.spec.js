@@ -7,7 +7,8 @@ const { existsSync, readdirSync, symlinkSync } = require('node:fs');
 const { delimiter, join } = require('node:path');
 
 const { name, version } = require('../../../package.json');
-const { Project, ROOT } = require('../../support/project.js');
+const { Project } = require('../../support/project.js');
+const { ROOT } = require('../../support/repository.js');
 const { runNode } = require('../../support/run-node.js');
 
 const HELD = `${name}-linux-arm64-musl`;

@@ -3,17 +3,14 @@
 // The README's headline figures must match the latest benchmark results. For its code, see
 // ../redis/readme.spec.js.
 
-const { readFileSync } = require('node:fs');
-const { join } = require('node:path');
-
 const { calls, failover } = require('../../../docs/gain.json');
+const { readSource } = require('../../support/repository.js');
 
-const read = path => readFileSync(join(__dirname, '../../..', path), 'utf8');
-const readme = read('README.md');
+const readme = readSource('README.md');
 
 /** Returns the first value in a row of the first table that has this label. */
 const benchmark = label =>
-    new RegExp(`^\\| ${label}[^|]*\\| ([\\d,]+)`, 'm').exec(read('docs/benchmarks.md'))[1];
+    new RegExp(`^\\| ${label}[^|]*\\| ([\\d,]+)`, 'm').exec(readSource('docs/benchmarks.md'))[1];
 
 describe('the README', () => {
     it('quotes the same losses to a full broker as the chart', () => {

@@ -3,14 +3,14 @@
 // The release workflow can only run on GitHub, so these tests read it. zizmor checks the rest.
 
 const { execFileSync, spawnSync } = require('node:child_process');
-const { mkdtempSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
+const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { parse } = require('yaml');
 
-const { ROOT } = require('../../support/run-node.js');
+const { ROOT, readSource } = require('../../support/repository.js');
 
-const { jobs } = parse(readFileSync(join(ROOT, '.github/workflows/release.yml'), 'utf8'));
+const { jobs } = parse(readSource('.github/workflows/release.yml'));
 
 describe('the release workflow', () => {
     it('only grants write permissions to jobs in the protected environment', () => {

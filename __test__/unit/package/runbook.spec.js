@@ -1,18 +1,15 @@
 'use strict';
 
-const { readFileSync } = require('node:fs');
-const { join } = require('node:path');
 const { parse } = require('yaml');
 
 const { logCodes } = require('../../../binding.js');
 const { ERROR_CODES, LOG_CODES, NATIVE_LOG_CODES } = require('../../../lib/util/codes.js');
+const { readSource } = require('../../support/repository.js');
 
-const ROOT = join(__dirname, '../../..');
 const RUNBOOK = 'docs/troubleshooting.md';
 
-const read = path => readFileSync(join(ROOT, path), 'utf8');
-const runbook = read(RUNBOOK);
-const { groups } = parse(read('deploy/helm/imqueue-fleet/files/alerts.yaml'));
+const runbook = readSource(RUNBOOK);
+const { groups } = parse(readSource('deploy/helm/imqueue-fleet/files/alerts.yaml'));
 const alerts = groups.flatMap(group => group.rules);
 /** The runbook only uses third-level headings for codes and alerts. */
 const sections = runbook

@@ -2,11 +2,9 @@
 
 // Each promise in SECURITY.md names its tests in comments: `<!-- FILE: TITLE -->`.
 
-const { readFileSync } = require('node:fs');
-const { join } = require('node:path');
+const { readSource } = require('../../support/repository.js');
 
-const read = path => readFileSync(join(__dirname, '../../..', path), 'utf8');
-const policy = read('SECURITY.md');
+const policy = readSource('SECURITY.md');
 const [, promises] = /^## What we promise\n(.*?)^## /ms.exec(policy);
 
 it('SECURITY.md cites a test for each guarantee', () => {
@@ -19,6 +17,6 @@ it('SECURITY.md cites a test for each guarantee', () => {
 it.each([...policy.matchAll(/<!-- (\S+): (.*?) -->/g)].map(([, ...test]) => test))(
     '%s contains the test "%s"',
     (file, title) => {
-        expect(read(file).includes(title)).toBe(true);
+        expect(readSource(file).includes(title)).toBe(true);
     },
 );

@@ -4,7 +4,8 @@ const path = require('node:path');
 const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 
-const { ROOT, runNode } = require('../../support/run-node.js');
+const { ROOT } = require('../../support/repository.js');
+const { runNode } = require('../../support/run-node.js');
 const { freePort } = require('../../support/udp.js');
 
 /** Test runners hang or complain if we leave anything open. */

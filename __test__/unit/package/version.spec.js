@@ -6,8 +6,8 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
 const { version } = require('../../../package.json');
+const { ROOT } = require('../../support/repository.js');
 
-const ROOT = join(__dirname, '../../..');
 const CHART = 'deploy/helm/imqueue-fleet/Chart.yaml';
 const FILES = [
     ...['package.json', 'package-lock.json', 'binding.js', 'npm', 'CHANGELOG.md'],

@@ -8,8 +8,9 @@ const { setImmediate } = require('node:timers/promises');
 const { setFlagsFromString } = require('node:v8');
 const { runInNewContext } = require('node:vm');
 
-const { sleep } = require('../../../../harness/wait.js');
-const { SAFE, block, leases, scenario, times } = require('./lease-helpers.js');
+const { times } = require('../../../../harness/helpers.js');
+const { block, sleep } = require('../../../../harness/wait.js');
+const { SAFE, leases, scenario } = require('./helpers.js');
 
 const MB = 1_000_000;
 

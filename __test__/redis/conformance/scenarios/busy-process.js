@@ -2,7 +2,9 @@
 
 // A process whose event loop is never idle must still keep up with replies, events and completions.
 
-const { block, scenario, times } = require('./lease-helpers.js');
+const { times } = require('../../../../harness/helpers.js');
+const { block } = require('../../../../harness/wait.js');
+const { scenario } = require('./helpers.js');
 
 const TURN_MS = 200;
 

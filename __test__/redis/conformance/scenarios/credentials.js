@@ -8,8 +8,7 @@ const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
 const { TcpProxy } = require('../../../support/tcp-proxy.js');
 const imqueue = require('../../../../harness/imqueue.js');
 const { sleep } = require('../../../../harness/wait.js');
-const { SAFE, scenario } = require('./lease-helpers.js');
-const { useList } = require('./list-helpers.js');
+const { SAFE, scenario, useList } = require('./helpers.js');
 
 const ALL_PERMISSIONS = ['on', '~*', '&*', '+@all'];
 

@@ -2,7 +2,7 @@
 
 // Messages that crash their consumer or can't be handled at all.
 
-const { SAFE, failureCounts, scenario, withoutBackoff } = require('./lease-helpers.js');
+const { SAFE, failureCounts, scenario, withoutBackoff } = require('./helpers.js');
 
 const CRASHES = {
     'process.exit(1)': 'process.exit(1);',

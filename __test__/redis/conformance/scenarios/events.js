@@ -2,8 +2,9 @@
 
 // Event ordering and delivery, and bursts that mustn't monopolize the event loop.
 
-const { sleep } = require('../../../../harness/wait.js');
-const { block, scenario, times } = require('./lease-helpers.js');
+const { times } = require('../../../../harness/helpers.js');
+const { block, sleep } = require('../../../../harness/wait.js');
+const { scenario } = require('./helpers.js');
 
 /** Two full batches, doubled to allow for more that arrive during the turn. */
 const MAX_CALLBACKS_PER_TURN = 256;

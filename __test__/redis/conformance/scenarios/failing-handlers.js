@@ -2,6 +2,7 @@
 
 // Handlers that throw or reject, and jobs that ask to run again.
 
+const { times } = require('../../../../harness/helpers.js');
 const { sleep } = require('../../../../harness/wait.js');
 const { runNode } = require('../../../support/run-node.js');
 const {
@@ -11,9 +12,8 @@ const {
     leases,
     onAll,
     scenario,
-    times,
     withoutBackoff,
-} = require('./lease-helpers.js');
+} = require('./helpers.js');
 
 const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };
 

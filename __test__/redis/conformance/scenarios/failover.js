@@ -7,8 +7,7 @@ const { freePort } = require('../../../support/ports.js');
 const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
 const { QUICK_SYNC, failOver, replicate } = require('../../../support/replication.js');
 const { TcpProxy } = require('../../../support/tcp-proxy.js');
-const { SAFE, scenario } = require('./lease-helpers.js');
-const { useList } = require('./list-helpers.js');
+const { SAFE, scenario, useList } = require('./helpers.js');
 
 const SETTINGS = {
     'by default': [{}, {}],

@@ -3,8 +3,10 @@
 // The load that many processes put on a broker must not grow quadratically. Each manager has its
 // own transport and connections, so it stands in for a process.
 
+const { times } = require('../../../../harness/helpers.js');
+const { readInfo } = require('../../../../harness/info.js');
 const { sleep } = require('../../../../harness/wait.js');
-const { keys, scenario, times } = require('./lease-helpers.js');
+const { keys, scenario } = require('./helpers.js');
 
 const AT_LEAST_ONCE = { brokers: 1, manager: { atLeastOnce: true } };
 
@@ -22,10 +24,6 @@ function startProcesses(world, count, name, options) {
     return Promise.all(times(count, start));
 }
 
-async function stat(broker, field) {
-    return Number(new RegExp(`${field}:(\\d+)`).exec(await broker.call('INFO', 'stats'))[1]);
-}
-
 /** Measures how much a counter grows per second. */
 async function rate(read, seconds) {
     const [before, startedAt] = [await read(), performance.now()];
@@ -38,14 +36,14 @@ exports['fleet cost: replies to 300 dead clients cause little polling'] = scenar
     async (world, broker) => {
         const service = await world.queue();
 
-        await Promise.all(times(300, (_, number) => service.send(`Gone-${number}:client`, {})));
+        await Promise.all(times(300, number => service.send(`Gone-${number}:client`, {})));
         await world.expect(
             'the service starts looking for the clients',
             async () => (await world.count(broker, 'exists')) > 0,
         );
         await world.expectBelow(
             'polling drops below 500 commands per second',
-            () => rate(() => stat(broker, 'total_commands_processed'), 8),
+            () => rate(() => readInfo(broker, 'total_commands_processed'), 8),
             500,
             15_000,
         );
@@ -133,7 +131,7 @@ exports["fleet cost: a scheduled job doesn't wake every sender and reader"] = sc
         const senders = await startProcesses(world, 20, 'Sender');
 
         await startProcesses(world, 20, 'Work');
-        await Promise.all(times(100, (_, job) => world.send(senders[job % 20], 1000 + 30 * job)));
+        await Promise.all(times(100, job => world.send(senders[job % 20], 1000 + 30 * job)));
         await world.expect('all jobs arrive', () => world.lost === 0);
         // The script runs this command once per call, plus once for each job it moves.
         const runs = (await world.count(broker, 'zremrangebyscore')) - world.sent;
@@ -151,7 +149,7 @@ exports["fleet cost: other processes don't download a large scheduled job"] = sc
         await large.send('Work', { ...world.message(), padding: 'x'.repeat(5_000_000) }, 3000);
         await Promise.all(others.map(sender => world.send(sender, 4000)));
         await world.expect('all jobs arrive', () => world.lost === 0);
-        const megabytes = (await stat(broker, 'total_net_output_bytes')) / 1e6;
+        const megabytes = (await readInfo(broker, 'total_net_output_bytes')) / 1e6;
 
         world.checkBelow('the broker sends less than 30 MB', megabytes, 30);
     },

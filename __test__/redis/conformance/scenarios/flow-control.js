@@ -2,12 +2,11 @@
 
 // The `concurrency` option and `flush()`.
 
+const { sum, times } = require('../../../../harness/helpers.js');
 const { sleep } = require('../../../../harness/wait.js');
+const { scenario } = require('./helpers.js');
 
-const scenario = (run, more) => ({ control: false, run, ...more });
-const times = (count, action) => Array.from({ length: count }, action);
 const lengths = brokers => Promise.all(brokers.map(broker => broker.call('LLEN', 'imq:Work')));
-const sum = numbers => numbers.reduce((total, one) => total + one, 0);
 
 for (const [concurrency, safeDelivery] of [
     [1, false],

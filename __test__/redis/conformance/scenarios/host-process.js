@@ -9,8 +9,9 @@ const { subscribe } = require('node:diagnostics_channel');
 const { once } = require('node:events');
 const { gzipSync } = require('node:zlib');
 
+const { times } = require('../../../../harness/helpers.js');
 const imqueue = require('../../../../harness/imqueue.js');
-const { SAFE, failureCounts, leases, scenario, times } = require('./lease-helpers.js');
+const { SAFE, failureCounts, leases, scenario } = require('./helpers.js');
 
 const MB = 1_000_000;
 
@@ -371,7 +372,7 @@ for (const [name, manager] of [
                 ...times(5, () => packet('nightly', 'report')),
                 ...times(5, () => packet('x'.repeat(36), 'report')),
                 ...times(5, () => packet(undefined, { id: uuid })),
-                ...times(5, (_, index) => packet(uuid, index)),
+                ...times(5, index => packet(uuid, index)),
                 ...(world.isControl ? [] : times(5, () => gzip(packet('nightly', 'report')))),
             ];
             const expected = packets.map(() => world.message());

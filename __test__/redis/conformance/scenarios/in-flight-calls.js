@@ -3,7 +3,8 @@
 // An rpc client keeps each request until the reply arrives or `callTimeout` expires. The simulation
 // covers cases that take minutes, and __test__/system/broker/drain/under-load.spec.js covers drains.
 
-const { leases, scenario, times } = require('./lease-helpers.js');
+const { times } = require('../../../../harness/helpers.js');
+const { leases, scenario } = require('./helpers.js');
 
 const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };
 

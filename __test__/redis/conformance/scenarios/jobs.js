@@ -5,9 +5,11 @@
 const { spawn } = require('node:child_process');
 const { once } = require('node:events');
 
+const { times } = require('../../../../harness/helpers.js');
 const { directory } = require('../../../../harness/imqueue.js');
+const { readInfo } = require('../../../../harness/info.js');
 const { sleep } = require('../../../../harness/wait.js');
-const { leases, onAll, scenario, times } = require('./lease-helpers.js');
+const { leases, onAll, scenario } = require('./helpers.js');
 
 const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };
 const PERSISTENT = { ...AT_LEAST_ONCE, args: ['--appendonly', 'yes'] };
@@ -160,7 +162,7 @@ for (const clearer of ['their sender', 'another process']) {
 
         await sender.start();
         await world.manager.ready();
-        await Promise.all(times(100, (_, job) => sender.send('Work', {}, HOUR_MS + 100 * job)));
+        await Promise.all(times(100, job => sender.send('Work', {}, HOUR_MS + 100 * job)));
         await world.manager.flush();
         await (clearer === 'their sender'
             ? sender.clear()
@@ -169,7 +171,7 @@ for (const clearer of ['their sender', 'another process']) {
             world.checkEqual('clear() drops the copies immediately', copies(), 0);
         }
         // Schedule a replacement batch for roughly the same times.
-        await Promise.all(times(100, (_, job) => world.send(sender, HOUR_MS + 100 * job)));
+        await Promise.all(times(100, job => world.send(sender, HOUR_MS + 100 * job)));
         await world.manager.flush();
         await world.expectEqual('only the new copies are left', copies, 100, 3000);
         await restartInTurn(world, brokers, 100);
@@ -351,8 +353,7 @@ for (const [code, rejectWrites] of Object.entries(REJECTIONS)) {
 exports["jobs: a job too large for the broker fails once, and doesn't block small ones"] = scenario(
     async (world, broker) => {
         const queue = await world.queue();
-        const received = async () =>
-            Number(/total_net_input_bytes:(\d+)/.exec(await broker.call('INFO'))[1]);
+        const received = () => readInfo(broker, 'total_net_input_bytes');
 
         await setMaxMemory(world, 8_000_000);
         await queue.send('Work', { padding: 'x'.repeat(10_000_000) });

@@ -5,9 +5,10 @@
 
 const { randomUUID } = require('node:crypto');
 
+const { times } = require('../../../../harness/helpers.js');
 const { decode } = require('../../../../lib/queue/packet.js');
-const { sleep } = require('../../../../harness/wait.js');
-const { SAFE, leases, scenario, times } = require('./lease-helpers.js');
+const { block, sleep } = require('../../../../harness/wait.js');
+const { SAFE, leases, scenario } = require('./helpers.js');
 
 const TIMEOUT_MS = 300;
 const SKIPPING = { skipLateCalls: true };
@@ -128,7 +129,7 @@ for (const [name, manager, options] of [
                 if (world.sent < 40) {
                     push();
                 }
-                Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+                block(20);
             });
             // Have the first call arrive long after Redis last replied.
             await sleep(2 * TIMEOUT_MS);

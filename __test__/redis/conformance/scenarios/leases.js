@@ -6,15 +6,8 @@
 const { once } = require('node:events');
 const { Redis } = require('ioredis');
 
-const {
-    CORE_ACL,
-    SAFE,
-    failureCounts,
-    lastingKeys,
-    leases,
-    scenario,
-    times,
-} = require('./lease-helpers.js');
+const { times } = require('../../../../harness/helpers.js');
+const { CORE_ACL, SAFE, failureCounts, lastingKeys, leases, scenario } = require('./helpers.js');
 
 /** Starts a worker that takes `count` messages and never finishes any of them. */
 async function stuckWorker(
@@ -288,7 +281,7 @@ exports['leases: 30 queues with spaces in their names keep their leases on a slo
     async world => {
         const { broker, proxy } = await world.remoteBroker();
         const options = { ...SAFE, watcherCheckDelay: 500 };
-        const names = times(30, (_, index) => `Send mail ${index}`);
+        const names = times(30, index => `Send mail ${index}`);
         const direct = world.createManager({ brokers: [broker.address], port: undefined });
         const child = world.process(
             `for (const name of ${JSON.stringify(names)}) {

@@ -5,9 +5,11 @@
 const { once } = require('node:events');
 const { gzipSync } = require('node:zlib');
 
+const { times } = require('../../../../harness/helpers.js');
+const { readInfo } = require('../../../../harness/info.js');
 const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
-const { sleep } = require('../../../../harness/wait.js');
-const { SAFE, scenario, times } = require('./lease-helpers.js');
+const { block, sleep } = require('../../../../harness/wait.js');
+const { SAFE, scenario } = require('./helpers.js');
 
 const MB = 1_000_000;
 
@@ -21,7 +23,7 @@ function watchMemory() {
 }
 
 async function peakMb(broker) {
-    return Number(/used_memory_peak:(\d+)/.exec(await broker.call('INFO', 'memory'))[1]) / MB;
+    return (await readInfo(broker, 'used_memory_peak')) / MB;
 }
 
 exports["limits: a handler's microtasks finish before the next handler starts"] = {
@@ -116,7 +118,7 @@ exports['limits: a flood of events leaves time for timers'] = scenario(
         await world.subscribed(broker);
         broker.call('EVAL', flood, 0);
         // Block the event loop so that they all pile up.
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000);
+        block(1000);
         for (
             const deadline = Date.now() + 10_000;
             count < 20_000 && Date.now() < deadline;
@@ -139,9 +141,9 @@ for (const [exit, source] of Object.entries({
     exports[`limits: the log accounts for every failed message, even on ${exit}`] = scenario(
         async (world, broker) => {
             const child = world.process(
-                `const logger = { ...SILENT, error: line => require('node:fs').writeSync(1, line + '\\n') };
+                `const logger = { ...silentLogger, error: line => require('node:fs').writeSync(1, line + '\\n') };
             const own = createManager('ours', { logger, port: ${world.fleet.port} });
-            const sender = await new core.ClusteredRedisQueue('Sender', { clusterManagers: [own], logger: SILENT }).start();
+            const sender = await new core.ClusteredRedisQueue('Sender', { clusterManagers: [own], logger: silentLogger }).start();
 
             await own.ready();
             process.send('ready');
@@ -300,10 +302,10 @@ for (const [what, [start, ...parts]] of Object.entries(HOSTILE_REPLIES)) {
 
 /** Builds a zstd frame of `count` blocks, each of which expands one byte to 128 KiB. */
 function zstdBomb(count) {
-    const block = isLast => Buffer.from([2 + Number(isLast), 0, 0x10, 0x20]);
+    const zstdBlock = isLast => Buffer.from([2 + Number(isLast), 0, 0x10, 0x20]);
     const header = Buffer.from([0x28, 0xb5, 0x2f, 0xfd, 0, 0x58]);
 
-    return Buffer.concat([header, ...times(count - 1, () => block(false)), block(true)]);
+    return Buffer.concat([header, ...times(count - 1, () => zstdBlock(false)), zstdBlock(true)]);
 }
 
 exports['limits: a compression bomb and an oversized message become dead letters'] = scenario(

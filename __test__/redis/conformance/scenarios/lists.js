@@ -7,9 +7,7 @@ const { once } = require('node:events');
 
 const { TcpProxy } = require('../../../support/tcp-proxy.js');
 const { sleep } = require('../../../../harness/wait.js');
-const { useList } = require('./list-helpers.js');
-
-const scenario = (run, more) => ({ control: false, run, ...more });
+const { scenario, useList } = require('./helpers.js');
 
 for (const [fault, { begin, end, inFlight }] of Object.entries({
     'is full': {
@@ -278,11 +276,11 @@ exports['list: a service that starts while all brokers are down logs why, and co
         async (world, broker) => {
             await broker.kill();
             const child = world.process(
-                `const list = createManager('ours', { brokers: ['${broker.address}'], logger: { ...SILENT, warn: line => process.send(line) } });
+                `const list = createManager('ours', { brokers: ['${broker.address}'], logger: { ...silentLogger, warn: line => process.send(line) } });
 
             await manager.destroy();
             process.channel.unref();
-            await new core.ClusteredRedisQueue('Work', { clusterManagers: [list], logger: SILENT }).on('message', message => process.send(message)).start();`,
+            await new core.ClusteredRedisQueue('Work', { clusterManagers: [list], logger: silentLogger }).on('message', message => process.send(message)).start();`,
                 {},
             );
 

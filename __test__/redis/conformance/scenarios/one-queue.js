@@ -4,8 +4,10 @@
 
 const { once } = require('node:events');
 
+const { times } = require('../../../../harness/helpers.js');
+const { block } = require('../../../../harness/wait.js');
 const { TcpProxy } = require('../../../support/tcp-proxy.js');
-const { block, scenario, times } = require('./lease-helpers.js');
+const { scenario } = require('./helpers.js');
 
 const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };
 /** A move takes about 3 s. The rest is slack for a busy machine. */
@@ -142,8 +144,8 @@ exports["one queue: jobs move off a broker that the worker can't reach, even whi
         const proxy = await TcpProxy.start(unread);
         const brokers = [read.address, `127.0.0.1:${proxy.port}`];
         const source = `const { RustUDPClusterManager } = require(${JSON.stringify(require.resolve('../../../../index.js'))});
-            const listed = new RustUDPClusterManager({ atLeastOnce: true, brokers: ${JSON.stringify(brokers)}, logger: SILENT });
-            const worker = new core.ClusteredRedisQueue('Work', { clusterManagers: [listed], logger: SILENT });
+            const listed = new RustUDPClusterManager({ atLeastOnce: true, brokers: ${JSON.stringify(brokers)}, logger: silentLogger });
+            const worker = new core.ClusteredRedisQueue('Work', { clusterManagers: [listed], logger: silentLogger });
             await worker.on('message', message => process.send(message)).start();
             await worker.subscribe('News', () => {});`;
 

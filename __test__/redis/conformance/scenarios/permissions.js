@@ -3,7 +3,7 @@
 // Restrictive ACLs. describe-scenarios.js also runs many other scenarios under core's ACL.
 
 const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
-const { SAFE, scenario } = require('./lease-helpers.js');
+const { SAFE, scenario } = require('./helpers.js');
 
 const CREDENTIALS = { password: 'secret', username: 'app' };
 

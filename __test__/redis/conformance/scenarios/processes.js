@@ -7,9 +7,8 @@ const { execFileSync } = require('node:child_process');
 const { once } = require('node:events');
 const { Worker } = require('node:worker_threads');
 
-const { sleep } = require('../../../../harness/wait.js');
-const { block } = require('./lease-helpers.js');
-const times = (count, action) => Array.from({ length: count }, action);
+const { times } = require('../../../../harness/helpers.js');
+const { block, sleep } = require('../../../../harness/wait.js');
 const length = async (brokers, key = 'imq:Work') =>
     (await Promise.all(brokers.map(broker => broker.call('LLEN', key)))).reduce(
         (sum, one) => sum + one,
@@ -258,7 +257,7 @@ exports['1,000 clients reconnect without tying up the event loop'] = {
     brokers: 1,
     control: false,
     async run(world, broker) {
-        const queues = times(1000, (_, index) => world.createQueue(`Client-${index}:client`));
+        const queues = times(1000, index => world.createQueue(`Client-${index}:client`));
         const readers = async () => (await world.connections(broker, 'reader')).length;
 
         await Promise.all(queues.map(queue => queue.start()));

@@ -4,15 +4,12 @@
 
 const { once } = require('node:events');
 
+const { readInfo } = require('../../../../harness/info.js');
 const { sleep } = require('../../../../harness/wait.js');
+const { scenario } = require('./helpers.js');
 
-const scenario = (run, more) => ({
-    control: false,
-    manager: { atLeastOnce: true },
-    settleTimeout: 7000,
-    run,
-    ...more,
-});
+const withAtLeastOnce = (run, more) =>
+    scenario(run, { manager: { atLeastOnce: true }, settleTimeout: 7000, ...more });
 const total = (manager, counter) =>
     Object.values(manager.stats().brokers).reduce((sum, stats) => sum + stats[counter], 0);
 
@@ -38,7 +35,7 @@ async function consume(world, options) {
 }
 
 for (const [how, fail] of Object.entries({ 'is killed': 'kill', freezes: 'freeze' })) {
-    exports[`atLeastOnce: a backlog is redelivered when its broker ${how}`] = scenario(
+    exports[`atLeastOnce: a backlog is redelivered when its broker ${how}`] = withAtLeastOnce(
         async (world, broker, other) => {
             await sendBacklog(world, { useGzip: true });
             await broker[fail]();
@@ -57,7 +54,7 @@ for (const [how, fail] of Object.entries({ 'is killed': 'kill', freezes: 'freeze
 }
 
 exports['atLeastOnce: a backlog is redelivered when the only broker restarts immediately'] =
-    scenario(
+    withAtLeastOnce(
         async (world, broker) => {
             await sendBacklog(world);
             await broker.kill();
@@ -67,18 +64,17 @@ exports['atLeastOnce: a backlog is redelivered when the only broker restarts imm
         { brokers: 1 },
     );
 
-exports['atLeastOnce: nothing is redelivered if a broker only closes its connections'] = scenario(
-    async (world, broker) => {
+exports['atLeastOnce: nothing is redelivered if a broker only closes its connections'] =
+    withAtLeastOnce(async (world, broker) => {
         await sendBacklog(world);
         const ids = await world.connections(broker);
 
         await Promise.all(ids.map(id => broker.call('CLIENT', 'KILL', 'ID', id)));
         await consume(world);
         world.checkEqual('nothing is written twice', total(world.manager, 'written'), 200);
-    },
-);
+    });
 
-exports['atLeastOnce: a full outbox evicts copies and logs a warning'] = scenario(
+exports['atLeastOnce: a full outbox evicts copies and logs a warning'] = withAtLeastOnce(
     async world => {
         await sendBacklog(world);
         const { bytes, evicted, messages } = world.manager.stats().outbox;
@@ -94,7 +90,7 @@ exports['atLeastOnce: a full outbox evicts copies and logs a warning'] = scenari
 );
 
 exports['atLeastOnce: eight senders restore a shared backlog, repeating at most its last second'] =
-    scenario(
+    withAtLeastOnce(
         async (world, broker) => {
             const senders = await Promise.all([...'ABCDEFGH'].map(name => world.queue({ name })));
             const takenAt = [];
@@ -120,7 +116,7 @@ exports['atLeastOnce: eight senders restore a shared backlog, repeating at most 
         { brokers: 1 },
     );
 
-exports["atLeastOnce: another sender's writes don't make ours look consumed"] = scenario(
+exports["atLeastOnce: another sender's writes don't make ours look consumed"] = withAtLeastOnce(
     async (world, broker) => {
         await sendBacklog(world);
         const polls = await world.count(broker, 'llen');
@@ -139,7 +135,7 @@ exports["atLeastOnce: another sender's writes don't make ours look consumed"] = 
 );
 
 exports['atLeastOnce: an idle sender redelivers its backlog when a broker becomes a replica'] =
-    scenario(async (world, broker, other) => {
+    withAtLeastOnce(async (world, broker, other) => {
         await sendBacklog(world);
         await broker.call('REPLICAOF', '127.0.0.1', 1);
         // We don't open readers on replicas.
@@ -147,7 +143,7 @@ exports['atLeastOnce: an idle sender redelivers its backlog when a broker become
     });
 
 exports['atLeastOnce: a backlog is redelivered after a reboot that leaves a half-open reader'] =
-    scenario(
+    withAtLeastOnce(
         async world => {
             const { broker, proxy } = await world.remoteBroker();
 
@@ -166,7 +162,7 @@ exports['atLeastOnce: a backlog is redelivered after a reboot that leaves a half
 
 exports[
     'atLeastOnce: an ACL that forbids the polling script is logged, and messages still arrive'
-] = scenario(async (world, broker) => {
+] = withAtLeastOnce(async (world, broker) => {
     await broker.call('ACL', 'SETUSER', 'default', '-eval');
     await sendBacklog(world);
     await world.expect('the missing permission is logged', () =>
@@ -176,7 +172,7 @@ exports[
 });
 
 exports["atLeastOnce: delayed messages aren't duplicated when each broker stalls for 2 s"] =
-    scenario(
+    withAtLeastOnce(
         async (world, ...brokers) => {
             const queue = await world.queue();
 
@@ -199,7 +195,7 @@ exports["atLeastOnce: delayed messages aren't duplicated when each broker stalls
     );
 
 exports['atLeastOnce: delayed messages moved by a drain are redelivered if their new broker dies'] =
-    scenario(
+    withAtLeastOnce(
         async (world, source, target, other) => {
             const queue = await world.queue();
 
@@ -237,7 +233,7 @@ exports['atLeastOnce: delayed messages moved by a drain are redelivered if their
     );
 
 exports['atLeastOnce: a large message that a blocked consumer requeued survives a broker crash'] =
-    scenario(
+    withAtLeastOnce(
         async (world, broker) => {
             const child = world.process(
                 `await queue.on('message', ({ number }) => process.send({ number })).start();
@@ -247,8 +243,7 @@ exports['atLeastOnce: a large message that a blocked consumer requeued survives 
                 { manager: { atLeastOnce: true }, name: 'Work' },
             );
             const message = { ...world.message(), text: 'x'.repeat(5_000_000) };
-            const sentBytes = async () =>
-                Number(/total_net_output_bytes:(\d+)/.exec(await broker.call('INFO', 'stats'))[1]);
+            const sentBytes = () => readInfo(broker, 'total_net_output_bytes');
 
             await world.connected([broker], 'Work:reader');
             child.on('message', world.receive).send('block');
@@ -269,7 +264,7 @@ exports['atLeastOnce: a large message that a blocked consumer requeued survives 
         { brokers: 1 },
     );
 
-exports['atLeastOnce: a message requeued by stop() survives a broker crash'] = scenario(
+exports['atLeastOnce: a message requeued by stop() survives a broker crash'] = withAtLeastOnce(
     async (world, broker) => {
         const queue = world.createQueue();
         const kept = () => world.manager.stats().outbox.messages;

@@ -2,6 +2,8 @@
 
 // Brokers that are announced and connected, but unhealthy.
 
+const { block } = require('../../../../harness/wait.js');
+
 const statsOf = (world, { address }) => world.manager.stats?.().brokers[address] ?? {};
 const fill = broker => broker.call('CONFIG', 'SET', 'maxmemory', 1);
 
@@ -245,7 +247,7 @@ exports["blocking the event loop for 2 s doesn't make distant brokers look unhea
         remotes.forEach(({ proxy }) => (proxy.latency = 50));
         world.traffic(() => world.send(queue));
         await world.flow();
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000);
+        block(2000);
         await world.flow(90);
         for (const { circuitOpens, redelivered, written } of Object.values(
             world.manager.stats().brokers,

@@ -9,12 +9,12 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const tls = require('node:tls');
 
+const { silentLogger } = require('../../../../harness/helpers.js');
 const { clusterOptions } = require('../../../../index.js');
 const { makeCertificates } = require('../../../support/kubernetes/certificates.js');
 const { sign } = require('../../../support/signature.js');
 const { Sender, datagram, freePort } = require('../../../support/udp.js');
-const { SILENT } = require('../world.js');
-const { scenario } = require('./lease-helpers.js');
+const { scenario } = require('./helpers.js');
 
 const KEY = 'the key of this fleet';
 const PASSWORD = 'hunter2';
@@ -59,7 +59,7 @@ exports['TLS: renewed files are used without a restart, and half-written ones ar
             const { broker, tlsPort } = await addTlsBroker(world, brokerFiles);
             const warnings = [];
             const { clusterManagers } = clusterOptions(
-                { logger: { ...SILENT, warn: line => warnings.push(line) } },
+                { logger: { ...silentLogger, warn: line => warnings.push(line) } },
                 {
                     IMQ_REDIS_TLS_CA_FILE: files.authority,
                     IMQ_REDIS_TLS_CERT_FILE: files.cert,

@@ -4,10 +4,8 @@
 
 const { setTimeout: sleep } = require('node:timers/promises');
 
+const { silentLogger, times } = require('../../../../harness/helpers.js');
 const imqueue = require('../../../../harness/imqueue.js');
-const { SILENT } = require('../world.js');
-
-const times = (count, action) => Promise.all(Array.from({ length: count }, action));
 
 exports['300 short-lived clients all get their replies'] = {
     brokers: 1,
@@ -22,12 +20,14 @@ exports['300 short-lived clients all get their replies'] = {
         world.traffic(() => world.call(steady));
         // Give up after a few failures, or the control would spend minutes timing out.
         for (let round = 0; round < 100 && world.problems.length < 6; round += 1) {
-            await times(3, async () => {
-                const client = await world.client();
+            await Promise.all(
+                times(3, async () => {
+                    const client = await world.client();
 
-                await world.resolves('a call', world.call(client));
-                await world.destroy(client);
-            });
+                    await world.resolves('a call', world.call(client));
+                    await world.destroy(client);
+                }),
+            );
         }
         await world.flow();
     },
@@ -63,7 +63,7 @@ exports['calls made before any broker exists are answered once one joins'] = {
         await world.service();
         const client = await world.client();
 
-        times(10, (_, index) => world.call(client, index * 10));
+        Promise.all(times(10, index => world.call(client, index * 10)));
         await world.fleet.add();
     },
     settleTimeout: 10_000,
@@ -105,7 +105,7 @@ for (const safeDelivery of [false, true]) {
         async run(world, broker) {
             const producer = await world.queue({ name: 'Producer' });
 
-            world.traffic(() => times(5, () => world.send(producer)));
+            world.traffic(() => Promise.all(times(5, () => world.send(producer))));
             for (let round = 0; round < 6; round += 1) {
                 await world.push(broker, 300);
                 const worker = await world.queue({ safeDelivery, safeDeliveryTtl: 60_000 });
@@ -124,7 +124,7 @@ exports['a destroyed queue can still send, and closes its connections afterward'
         const queue = await world.queue();
 
         await world.destroy(queue);
-        await times(4, () => world.send(queue));
+        await Promise.all(times(4, () => world.send(queue)));
         await world.push(broker, 10);
         await world.expectEqual('no connection is left', () => world.connections(broker), []);
         await world.queue({ clusterManagers: [world.createManager()] });
@@ -140,7 +140,7 @@ exports['a queue keeps working after its manager is destroyed'] = {
         await broker.start();
         await world.connected([broker], 'Work:reader');
         await queue.stop();
-        await times(10, () => world.send(queue));
+        await Promise.all(times(10, () => world.send(queue)));
         await world.destroy(queue);
         await world.queue({ clusterManagers: [world.createManager()] });
     },
@@ -169,7 +169,11 @@ for (const isFirst of [false, true]) {
         brokers: 1,
         settleTimeout: 7000,
         async run(world, { host, port }) {
-            const plain = new imqueue.core.RedisQueue('Plain', { host, logger: SILENT, port });
+            const plain = new imqueue.core.RedisQueue('Plain', {
+                host,
+                logger: silentLogger,
+                port,
+            });
 
             await (isFirst && plain.start());
             const queue = await world.queue({ safeDelivery: true, safeDeliveryTtl: 60_000 });
@@ -231,7 +235,7 @@ exports['subscriptions made before any broker exists receive events, once per su
             [first, second, second, world.receive].map(one => queue.subscribe('News', one)),
         );
         await world.subscribed(await world.fleet.add());
-        await times(10, () => world.publish(queue));
+        await Promise.all(times(10, () => world.publish(queue)));
         await world.expectEqual('each subscription gets every event', () => counts, [10, 20]);
     },
 };

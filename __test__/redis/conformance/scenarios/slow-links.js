@@ -68,7 +68,7 @@ exports['slow links: leases are acknowledged even if a round trip exceeds readTi
 };
 
 for (const atLeastOnce of [false, true]) {
-    const scenario = run => ({
+    const inThisMode = run => ({
         brokers: 0,
         control: !atLeastOnce,
         manager: atLeastOnce ? { atLeastOnce } : {},
@@ -78,7 +78,7 @@ for (const atLeastOnce of [false, true]) {
     const mode = atLeastOnce ? ', with atLeastOnce' : '';
 
     exports[`slow links: destroy() waits until 400 messages of 100 kB are written${mode}`] =
-        scenario(async world => {
+        inThisMode(async world => {
             const { count, queue, send } = await overSlowLinks(world, [20 * MBIT, 20 * MBIT]);
 
             for (let sent = 0; sent < 400; sent += 1) {
@@ -89,14 +89,14 @@ for (const atLeastOnce of [false, true]) {
         });
 
     exports[`slow links: a burst of 1 MB messages arrives over links of different speeds${mode}`] =
-        scenario(async world => {
+        inThisMode(async world => {
             const { count, send } = await overSlowLinks(world, [25 * MBIT, 8 * MBIT]);
 
             await Promise.all(Array.from({ length: 30 }, () => send(1_000_000)));
             await world.expect('all messages arrive', count, 30_000);
         });
 
-    exports[`slow links: a 16 MB message arrives without being resent${mode}`] = scenario(
+    exports[`slow links: a 16 MB message arrives without being resent${mode}`] = inThisMode(
         async world => {
             const rates = [16 * MBIT, 16 * MBIT];
             const { count, isStored, queue, send } = await overSlowLinks(world, rates);

@@ -2,7 +2,8 @@
 
 // Handlers that hang or block, and the limits that apply to them.
 
-const { SAFE, leases, scenario, times } = require('./lease-helpers.js');
+const { times } = require('../../../../harness/helpers.js');
+const { SAFE, leases, scenario } = require('./helpers.js');
 
 for (const safeDelivery of [false, true]) {
     exports[

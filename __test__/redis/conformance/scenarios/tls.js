@@ -132,7 +132,7 @@ exports['TLS: a queue from an unrecognized core throws instead of connecting in 
             const unknown = { init: cluster => manager.init(wrap(cluster)), remove() {} };
 
             process.on('uncaughtException', error => require('node:fs').writeSync(1, error.message) && process.exit(1));
-            await new core.ClusteredRedisQueue('Work', { clusterManagers: [unknown], logger: SILENT, password: 'hunter2', tls: true }).start();`,
+            await new core.ClusteredRedisQueue('Work', { clusterManagers: [unknown], logger: silentLogger, password: 'hunter2', tls: true }).start();`,
             {},
         );
         const [[text]] = await Promise.all([once(child.stdout, 'data'), once(child, 'exit')]);

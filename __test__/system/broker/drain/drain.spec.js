@@ -5,6 +5,8 @@ const { join } = require('node:path');
 const { gzipSync } = require('node:zlib');
 const { RedisQueue } = require('@imqueue/core');
 
+const { silentLogger } = require('../../../../harness/helpers.js');
+const { readInfo } = require('../../../../harness/info.js');
 const { sleep, waitFor } = require('../../../../harness/wait.js');
 const { foreignElements } = require('../../../support/fixtures/keys.json');
 const { RedisProcess } = require('../../../support/broker.js');
@@ -12,11 +14,8 @@ const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
 const { Sender, datagram } = require('../../../support/udp.js');
 const { allIds, exit, fill, ids, message, numbers, testFleet } = require('./fleet.js');
 
-const logger = { log() {}, info() {}, warn() {}, error() {} };
 const MB = 2 ** 20;
 
-const info = async (broker, name) =>
-    Number(new RegExp(`^${name}:(\\d+)`, 'm').exec(await broker.call('INFO'))[1]);
 const limited = (megabytes, ...more) => ({ config: ['--maxmemory', `${megabytes}mb`, ...more] });
 const isLeaving = broker => broker.sidecar.logged('it is being drained');
 
@@ -89,7 +88,7 @@ describe('draining queues', () => {
         ]) {
             const sender = new RedisQueue('Sender', {
                 host: '127.0.0.1',
-                logger,
+                logger: silentLogger,
                 port: from.port,
                 prefix,
                 useGzip,
@@ -170,7 +169,7 @@ describe('draining queues', () => {
         const [from, to] = await fleet.brokers(2);
         const queue = await new RedisQueue('A', {
             host: '127.0.0.1',
-            logger,
+            logger: silentLogger,
             port: from.port,
         }).start();
         const drain = fleet.drain(from);
@@ -220,11 +219,11 @@ describe('choosing drain targets', () => {
         const [from, ...others] = await fleet.brokers(4, limited(40));
         await fill(from, 5200, { size: 4000 });
         await Promise.all(others.map(broker => fill(broker, 5200, { key: 'imq:B', size: 4000 })));
-        expect((await info(from, 'used_memory')) / (40 * MB)).toBeCloseTo(0.55, 1);
+        expect((await readInfo(from, 'used_memory')) / (40 * MB)).toBeCloseTo(0.55, 1);
 
         expect(await fleet.drain(from)).toEqual(exit(0));
         for (const broker of others) {
-            expect((await info(broker, 'used_memory')) / (40 * MB)).toBeLessThan(0.8);
+            expect((await readInfo(broker, 'used_memory')) / (40 * MB)).toBeLessThan(0.8);
         }
         expect(await allIds(others)).toEqual(numbers(5200));
     });
@@ -336,7 +335,7 @@ describe('finishing a drain', () => {
             const config = ['--maxmemory-policy', 'allkeys-lru'];
             const [from, to] = await fleet.brokers(2, { config });
             await fill(from, 20, { size: 500_000 });
-            const maxmemory = (await info(from, 'used_memory')) + 300_000;
+            const maxmemory = (await readInfo(from, 'used_memory')) + 300_000;
             await from.call(
                 'CONFIG',
                 'SET',

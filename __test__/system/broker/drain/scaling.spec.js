@@ -3,6 +3,8 @@
 const { ClusteredRedisQueue } = require('@imqueue/core');
 const { IMQDelay } = require('@imqueue/rpc');
 
+const { silentLogger } = require('../../../../harness/helpers.js');
+const { readInfo } = require('../../../../harness/info.js');
 const { RustUDPClusterManager } = require('../../../../index.js');
 const { Calculator, CalculatorClient } = require('../../../../harness/calculator.js');
 const { waitForReaders } = require('../../../../harness/index.js');
@@ -11,12 +13,13 @@ const { exit, fill, ids, numbers, testFleet } = require('./fleet.js');
 
 const RESEND_AFTER_MS = 3000;
 const READERS = 4;
-const SILENT = { error() {}, info() {}, log() {}, warn() {} };
 
 const optionsFor = manager => ({
-    clusterManagers: [new RustUDPClusterManager({ atLeastOnce: true, logger: SILENT, ...manager })],
+    clusterManagers: [
+        new RustUDPClusterManager({ atLeastOnce: true, logger: silentLogger, ...manager }),
+    ],
     handleSignals: false,
-    logger: SILENT,
+    logger: silentLogger,
 });
 
 /** Keeps sending calls and jobs, half of them delayed, and counts how often each one runs. */
@@ -27,7 +30,7 @@ async function startTraffic(fleet) {
     const warn = line => warnings.push(line);
     const options = () =>
         optionsFor({
-            logger: { ...SILENT, error: warn, warn },
+            logger: { ...silentLogger, error: warn, warn },
             port: fleet.port,
             routing: { resendAfter: RESEND_AFTER_MS },
         });
@@ -143,17 +146,15 @@ testFleet(
     async fleet => {
         const [source, target] = await fleet.brokers(2);
         const queues = numbers(20).map(number => `shop:Reports${number}`);
-        const memory = async field =>
-            Number(new RegExp(`${field}:(\\d+)`).exec(await source.call('INFO', 'memory'))[1]);
 
         for (const key of queues) {
             await fill(source, 1, { key, size: 5_000_000 });
         }
-        const before = await memory('used_memory');
+        const before = await readInfo(source, 'used_memory');
 
         expect(await fleet.drain(source)).toEqual(exit(0));
         expect(await target.call('EXISTS', ...queues)).toBe(20);
-        expect((await memory('used_memory_peak')) - before).toBeLessThan(50_000_000);
+        expect((await readInfo(source, 'used_memory_peak')) - before).toBeLessThan(50_000_000);
     },
 );
 

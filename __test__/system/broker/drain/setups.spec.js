@@ -1,6 +1,6 @@
 'use strict';
 
-const { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
+const { existsSync, mkdtempSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
@@ -8,13 +8,12 @@ const { SERVERS } = require('../../../../scripts/other-servers.js');
 const { makeCertificates } = require('../../../support/kubernetes/certificates.js');
 const { waitFor } = require('../../../../harness/wait.js');
 const { replicaOf } = require('../../../support/broker.js');
+const { readSource } = require('../../../support/repository.js');
 const { skipIf } = require('../../../support/skip-if.js');
 const { exit, fill, ids, message, numbers, testFleet } = require('./fleet.js');
 
 const ANNOUNCERS = ['sidecar', 'module'];
-const [, ANNOUNCER_RULES] = /^user announcer on >\S+ (.*)/m.exec(
-    readFileSync(join(__dirname, '../../../../docs/acl.md'), 'utf8'),
-);
+const [, ANNOUNCER_RULES] = /^user announcer on >\S+ (.*)/m.exec(readSource('docs/acl.md'));
 const directory = mkdtempSync(join(tmpdir(), 'imqueue-drain-'));
 
 afterAll(() => rmSync(directory, { recursive: true }));

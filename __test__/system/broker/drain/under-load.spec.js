@@ -5,6 +5,7 @@ const { promisify } = require('node:util');
 
 const { ClusteredRedisQueue } = require('@imqueue/core');
 
+const { silentLogger } = require('../../../../harness/helpers.js');
 const { RustUDPClusterManager } = require('../../../../index.js');
 const { startFleet } = require('../../../../lib/testing/index.js');
 const { startWorkload, waitForReaders } = require('../../../../harness/index.js');
@@ -49,7 +50,7 @@ describe('draining brokers under load', () => {
             interval: 0.5,
             sidecar: modulePath('imq-announcer'),
         });
-        const logger = { error: jest.fn(), info() {}, log() {}, warn() {} };
+        const logger = { ...silentLogger, error: jest.fn() };
         const resolvers = [];
         const workers = [1, 2].map(() => {
             const manager = new RustUDPClusterManager({

@@ -1,6 +1,6 @@
 'use strict';
 
-// Helpers for leases, and a few that most scenario files share.
+// Helpers that several scenario files share.
 
 /** The TTL is the default in newer cores, and long enough that no lease expires in a scenario. */
 const SAFE = { safeDelivery: true, safeDeliveryTtl: 300_000 };
@@ -12,9 +12,8 @@ const CORE_ACL =
         .split(/\s+/)
         .map(command => `+${command}`);
 
-const block = ms => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+/** A scenario that has no useful comparison with core's manager. See index.js for `more`. */
 const scenario = (run, more) => ({ control: false, run, ...more });
-const times = (count, action) => Array.from({ length: count }, action);
 const onAll = (world, ...command) =>
     Promise.all(world.fleet.brokers.map(broker => broker.call(...command)));
 const keys = async (world, pattern) => (await onAll(world, 'KEYS', pattern)).flat();
@@ -35,16 +34,23 @@ const withoutBackoff =
         return condition();
     };
 
+/** Switches the world to a manager with a fixed broker list. Existing queues aren't affected. */
+function useList(world, brokers, options) {
+    const manager = world.createManager({ brokers, port: undefined, ...options });
+
+    world.options.clusterManagers = [manager];
+    return manager;
+}
+
 module.exports = {
     CORE_ACL,
     SAFE,
-    block,
     failureCounts,
     keys,
     lastingKeys,
     leases,
     onAll,
     scenario,
-    times,
+    useList,
     withoutBackoff,
 };
