@@ -12,7 +12,7 @@ const { createInterface } = require('node:readline');
 
 const { startFleet } = require('../../lib/testing/index.js');
 const { reapOnExit } = require('../../lib/testing/reaper.js');
-const { ROOT } = require('../support/repository.js');
+const { ROOT, readSource } = require('../support/repository.js');
 const { runNode } = require('../support/run-node.js');
 const { coreVersion } = require('../../harness/imqueue.js');
 const { waitFor } = require('../../harness/wait.js');
@@ -68,7 +68,7 @@ describe("the README's example", () => {
         write('tsconfig.json', JSON.stringify({ compilerOptions, include: ['*.ts'] }));
         fs.cpSync(join(ROOT, 'examples'), join(directory, 'examples'), { recursive: true });
         write('examples/package.json', '{ "type": "commonjs" }');
-        const readme = fs.readSource('README.md');
+        const readme = readSource('README.md');
 
         for (const { groups } of readme.matchAll(CODE_BLOCK)) {
             write(groups.file, groups.code);
