@@ -86,9 +86,9 @@ describe('the debug log', () => {
             `broker changed broker=${broker.address} from=Connecting(Up) to=Connected(Up)`,
             `connection opened broker=${broker.address} role=reader queue=imq:Work`,
             'connection failed broker=127.0.0.1:1 role=writer queue=imq:Work reason="ECONNREFUSED"',
-            'verdict=Requeue reason="the process is exiting before the handler has finished"',
+            'outcome=Requeue reason="the process is exiting before the handler has finished"',
             // This one is logged after `process.exit()` is called.
-            'verdict=Requeue outcome=Done',
+            'outcome=Requeue result=Done',
         ]) {
             expect(stderr).toContain(line);
         }

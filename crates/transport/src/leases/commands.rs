@@ -6,9 +6,9 @@ use imqueue_redis::keys::{
 use redis::Cmd;
 
 use super::index_page::lease_number;
-use super::lease::Verdict;
-use super::outcomes::{KeyOutcome, StepOutcome};
+use super::lease::Outcome;
 use super::peers::ConsumerHeartbeat;
+use super::results::{KeyResult, StepResult};
 use super::steps::{Step, Task};
 use crate::Settings;
 use crate::client::connection::command;
@@ -48,18 +48,18 @@ impl Step {
         let max_bytes = settings.lease_limits.step_bytes;
         let only = match &self.task {
             Task::Complete {
-                verdict,
+                outcome,
                 failure_count_ttl,
                 ..
-            } => match verdict {
+            } => match outcome {
                 // This is the hot path, and plain commands cost Redis less than a script.
-                Verdict::Acknowledge => return self.commands_without_scripts(),
-                Verdict::Requeue => MOVE.eval((index, queue, leases), (max_bytes, FRONT, "remove")),
-                Verdict::DeadLetter => MOVE.eval(
+                Outcome::Acknowledge => return self.commands_without_scripts(),
+                Outcome::Requeue => MOVE.eval((index, queue, leases), (max_bytes, FRONT, "remove")),
+                Outcome::DeadLetter => MOVE.eval(
                     (index, dead_letter_key(queue), leases),
                     (max_bytes, BACK, "remove"),
                 ),
-                Verdict::Retry => {
+                Outcome::Retry => {
                     let fractions = Vec::from_iter(leases.iter().map(|_| random()));
                     RETRY.eval(
                         (index, queue, delayed_key(queue), leases),
@@ -119,26 +119,26 @@ impl Step {
     }
 
     /// Parses the replies to [`commands`](Self::commands).
-    pub(crate) fn outcome(&self, replies: &[Reply]) -> StepOutcome {
+    pub(crate) fn result(&self, replies: &[Reply]) -> StepResult {
         if replies.iter().any(|reply| reply.error().is_some()) {
-            return StepOutcome::Rejected;
+            return StepResult::Rejected;
         }
         let items = replies.first().map_or(&[][..], Reply::items);
         match self.task {
             Task::Complete {
-                verdict: Verdict::Acknowledge,
+                outcome: Outcome::Acknowledge,
                 ..
-            } => self.outcome_without_scripts(replies),
+            } => self.result_without_scripts(replies),
             // A script that's given keys returns at least one result, so an empty reply means that
             // it failed.
-            _ if !self.keys().is_empty() && items.is_empty() => StepOutcome::Rejected,
+            _ if !self.keys().is_empty() && items.is_empty() => StepResult::Rejected,
             _ if !self.keys().is_empty() => {
-                let outcomes = items.iter().map(|reply| match reply {
-                    Reply::Integer(0) => KeyOutcome::Missing,
-                    Reply::Integer(2) => KeyOutcome::TooManyFailures,
-                    _ => KeyOutcome::Done,
+                let results = items.iter().map(|reply| match reply {
+                    Reply::Integer(0) => KeyResult::Missing,
+                    Reply::Integer(2) => KeyResult::TooManyFailures,
+                    _ => KeyResult::Done,
                 });
-                StepOutcome::Keys(outcomes.collect())
+                StepResult::Keys(results.collect())
             }
             Task::ReadHeartbeats => {
                 let heartbeats = items.chunks_exact(2).filter_map(|pair| {
@@ -148,10 +148,10 @@ impl Step {
                         ConsumerHeartbeat(score as i64),
                     ))
                 });
-                StepOutcome::Heartbeats(heartbeats.collect())
+                StepResult::Heartbeats(heartbeats.collect())
             }
             Task::ReadDeadLetter(_) => {
-                StepOutcome::Packet(replies.first().and_then(Reply::bytes).cloned())
+                StepResult::Packet(replies.first().and_then(Reply::bytes).cloned())
             }
             Task::Audit(_) | Task::TakeOver(..) => {
                 // Anyone who can write to this queue can also plant keys in an index, including
@@ -159,9 +159,9 @@ impl Step {
                 let lease_prefix = format!("{}:worker:", self.queue);
                 let names = items.iter().filter_map(Reply::as_str);
                 let names = names.filter(|name| name.starts_with(&lease_prefix));
-                StepOutcome::Index(names.map(String::from).collect())
+                StepResult::Index(names.map(String::from).collect())
             }
-            _ => StepOutcome::Done,
+            _ => StepResult::Done,
         }
     }
 
@@ -183,22 +183,22 @@ impl Step {
         };
         match &self.task {
             Task::Complete {
-                verdict,
+                outcome,
                 is_indexed,
                 ..
             } => {
-                let mut commands = match verdict {
-                    Verdict::Acknowledge => {
+                let mut commands = match outcome {
+                    Outcome::Acknowledge => {
                         Vec::from_iter(leases.iter().map(|lease| command("DEL", lease)))
                     }
-                    Verdict::Requeue => move_to(queue, FRONT),
+                    Outcome::Requeue => move_to(queue, FRONT),
                     // There's no backoff, so messages that keep failing would starve the others.
-                    Verdict::Retry => move_to(queue, BACK),
-                    Verdict::DeadLetter => move_to(&dead_letter_key(queue), BACK),
+                    Outcome::Retry => move_to(queue, BACK),
+                    Outcome::DeadLetter => move_to(&dead_letter_key(queue), BACK),
                 };
                 let counts = self.keys().iter().flat_map(|key| &key.failure_count_key);
                 let counts = Vec::from_iter(counts);
-                if *verdict == Verdict::Acknowledge && !counts.is_empty() {
+                if *outcome == Outcome::Acknowledge && !counts.is_empty() {
                     commands.push(command("DEL", counts));
                 }
                 if *is_indexed {
@@ -225,18 +225,18 @@ impl Step {
     }
 
     /// Parses the replies to [`commands_without_scripts`](Self::commands_without_scripts).
-    pub(crate) fn outcome_without_scripts(&self, replies: &[Reply]) -> StepOutcome {
+    pub(crate) fn result_without_scripts(&self, replies: &[Reply]) -> StepResult {
         if replies.is_empty() || replies.iter().any(|reply| reply.error().is_some()) {
-            return StepOutcome::Rejected;
+            return StepResult::Rejected;
         }
-        let outcomes = replies
+        let results = replies
             .iter()
             .take(self.keys().len())
             .map(|reply| match reply {
-                Reply::Nil | Reply::Integer(0) => KeyOutcome::Missing,
-                _ => KeyOutcome::Done,
+                Reply::Nil | Reply::Integer(0) => KeyResult::Missing,
+                _ => KeyResult::Done,
             });
-        StepOutcome::Keys(outcomes.collect())
+        StepResult::Keys(results.collect())
     }
 
     /// Leases in a batch are numbered consecutively, so one command usually removes them all.

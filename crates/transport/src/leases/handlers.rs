@@ -15,7 +15,7 @@
 //! A handler can also *reschedule* its job by sending it to the same queue again, as `@imqueue/job`
 //! does. The new copy counts as the job's reply, so the job is always stored in Redis.
 
-use super::lease::{HandlerOutcome, Lease, LeaseState, Verdict};
+use super::lease::{HandlerOutcome, Lease, LeaseState, Outcome};
 use super::{Endpoint, LeaseId, LeaseTable, Time};
 
 impl LeaseTable {
@@ -49,19 +49,19 @@ impl LeaseTable {
             }
             HandlerOutcome::FinishedAfterDestroy if lease.has_seen_exception => self.complete(
                 id,
-                Verdict::Retry,
+                Outcome::Retry,
                 "the handler finished after an uncaught exception, without a reply",
                 now,
             ),
             HandlerOutcome::FinishedAfterDestroy => self.complete(
                 id,
-                Verdict::Requeue,
+                Outcome::Requeue,
                 "the handler finished after destroy(), without a reply",
                 now,
             ),
-            HandlerOutcome::Failed => self.complete(id, Verdict::Retry, "the handler failed", now),
+            HandlerOutcome::Failed => self.complete(id, Outcome::Retry, "the handler failed", now),
             HandlerOutcome::Undecodable => {
-                self.complete(id, Verdict::DeadLetter, "the packet cannot be decoded", now)
+                self.complete(id, Outcome::DeadLetter, "the packet cannot be decoded", now)
             }
         }
     }
@@ -119,11 +119,11 @@ impl LeaseTable {
             None => {}
         }
         if lease.has_failed_reply {
-            self.complete(id, Verdict::Retry, "no broker has confirmed the reply", now);
+            self.complete(id, Outcome::Retry, "no broker has confirmed the reply", now);
         } else {
             self.complete(
                 id,
-                Verdict::Acknowledge,
+                Outcome::Acknowledge,
                 "the handler finished, and no reply is pending",
                 now,
             );

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use tracing::debug;
 
 use super::index_page::{IndexPage, lease_number};
-use super::lease::{StoredKey, Verdict};
+use super::lease::{Outcome, StoredKey};
 use super::peers::ConsumerHeartbeat;
 use super::steps::{LeaseKey, Step, Task};
 use super::{Endpoint, LeaseTable, Time};
@@ -42,16 +42,16 @@ impl LeaseTable {
             !work.queued.iter().any(is_in_progress)
         });
         for (consumer, last) in dead {
-            let verdict = if last.has_stopped() {
-                Verdict::Requeue
+            let outcome = if last.has_stopped() {
+                Outcome::Requeue
             } else {
-                Verdict::Retry
+                Outcome::Retry
             };
-            debug!(%broker, %queue, consumer, ?verdict, "taking over from a dead consumer");
+            debug!(%broker, %queue, consumer, ?outcome, "taking over from a dead consumer");
             let step = Step {
                 queue: Rc::clone(queue),
                 consumer,
-                task: Task::TakeOver(IndexPage::first(self.limits.page_keys), verdict),
+                task: Task::TakeOver(IndexPage::first(self.limits.page_keys), outcome),
             };
             self.add_step(broker, step);
         }
@@ -62,7 +62,7 @@ impl LeaseTable {
         &self,
         queue: &Rc<str>,
         page: IndexPage,
-        verdict: Verdict,
+        outcome: Outcome,
         names: Vec<String>,
     ) -> Vec<Task> {
         let next = page.next(&names, &self.limits);
@@ -70,8 +70,8 @@ impl LeaseTable {
         let keys = names.into_iter().rev().map(LeaseKey::foreign).collect();
         let tasks = self
             .in_chunks(keys)
-            .map(|keys| self.completion_step(queue, verdict, keys).task);
-        let last = next.map_or(Task::Unlist, |next| Task::TakeOver(next, verdict));
+            .map(|keys| self.completion_step(queue, outcome, keys).task);
+        let last = next.map_or(Task::Unlist, |next| Task::TakeOver(next, outcome));
         tasks.chain([last]).collect()
     }
 
@@ -118,7 +118,7 @@ impl LeaseTable {
         // The table doesn't expect these keys, so either Redis restored an older state or a pop
         // arrived very late. Requeue their messages, since a duplicate is better than a loss.
         for keys in self.in_chunks(unknown) {
-            self.add_step(broker, self.completion_step(queue, Verdict::Requeue, keys));
+            self.add_step(broker, self.completion_step(queue, Outcome::Requeue, keys));
         }
         if let Some(next) = next {
             self.add_step(broker, self.own_step(queue, Task::Audit(next)));

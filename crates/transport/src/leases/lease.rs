@@ -43,8 +43,8 @@ pub(super) enum LeaseState {
     Duplicate,
     /// The process is crashing mid-handler. The lease stays in Redis for another consumer to retry.
     Abandoned,
-    /// The verdict is final, and the table keeps the lease until Redis has applied it.
-    Completed { since: Time, verdict: Verdict },
+    /// The outcome is final, and the table keeps the lease until Redis has applied it.
+    Completed { since: Time, outcome: Outcome },
 }
 
 impl LeaseState {
@@ -65,7 +65,7 @@ impl LeaseState {
 
 /// What to do with a message once this process is done with it.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(crate) enum Verdict {
+pub(crate) enum Outcome {
     /// Deletes the message.
     Acknowledge,
     /// Puts the message at the front of its queue.
@@ -102,7 +102,7 @@ pub(super) struct StoredKey {
 /// Whether the message would survive a crash of this process.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Protection {
-    /// The message isn't leased, or its verdict has been applied.
+    /// The message isn't leased, or its outcome has been applied.
     NotNeeded,
     /// Redis holds the message in a lease key.
     Held,
@@ -176,7 +176,7 @@ impl Lease {
                 broker = self.keys.first().map(|key| field::display(&key.broker)),
                 from = %before.name(),
                 to = %self.state.name(),
-                verdict = self.verdict().map(field::debug),
+                outcome = self.outcome().map(field::debug),
                 reason,
                 "lease changed"
             );
@@ -186,7 +186,7 @@ impl Lease {
     pub(super) fn set_protection(&mut self, id: LeaseId, protection: Protection) {
         if mem::replace(&mut self.protection, protection) != protection {
             let reason = match protection {
-                Protection::NotNeeded => "the verdict was executed",
+                Protection::NotNeeded => "the outcome was executed",
                 Protection::Held => "a broker has the key again",
                 Protection::ProbablyAcknowledged => "the acknowledgement got no reply",
                 Protection::Missing { .. } => "the key or its broker is gone",
@@ -197,10 +197,10 @@ impl Lease {
     }
 
     /// What Redis should do with the message, or `None` while this process still needs the lease.
-    pub(super) fn verdict(&self) -> Option<Verdict> {
+    pub(super) fn outcome(&self) -> Option<Outcome> {
         match self.state {
-            LeaseState::TimedOut { .. } => Some(Verdict::Retry),
-            LeaseState::Completed { verdict, .. } => Some(verdict),
+            LeaseState::TimedOut { .. } => Some(Outcome::Retry),
+            LeaseState::Completed { outcome, .. } => Some(outcome),
             _ => None,
         }
     }

@@ -35,7 +35,7 @@
 //! | `handlers.rs` | Transitions triggered by handlers and their replies |
 //! | `shutdown.rs` | Transitions triggered by process exit |
 //! | `timeouts.rs` | Time-based transitions |
-//! | `steps.rs`, `outcomes.rs` | Planning the steps to run on a broker, and applying their results |
+//! | `steps.rs`, `results.rs` | Planning the steps to run on a broker, and applying their results |
 //! | `commands.rs`, `*.lua` | The Redis commands for each step |
 //! | `indexes.rs`, `index_page.rs` | Takeovers and audits, which read an index page by page |
 //! | `limits.rs` | Size limits for pages, steps and rounds |
@@ -54,10 +54,10 @@ mod indexes;
 mod lease;
 mod limits;
 mod log;
-mod outcomes;
 mod peers;
 mod queue;
 pub(crate) mod recent;
+mod results;
 mod shutdown;
 mod steps;
 mod table;
@@ -73,9 +73,9 @@ pub(crate) use commands::SCRIPTS;
 pub use lease::HandlerOutcome;
 pub use limits::LeaseLimits;
 pub(crate) use log::LogRecord;
-pub(crate) use outcomes::StepOutcome;
 pub use queue::QueueStats;
 pub(crate) use queue::{ConcurrencyLimiter, QueueSettings, Slot};
+pub(crate) use results::StepResult;
 pub(crate) use steps::Step;
 pub(crate) use table::{LeaseTable, Reservation};
 

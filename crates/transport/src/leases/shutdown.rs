@@ -24,7 +24,7 @@
 //! another consumer takes over (`peers.rs`). The messages are then requeued if the broker stored
 //! the "stopped" heartbeat. Otherwise they are retried, which counts as a failure.
 
-use super::lease::{LeaseState, Protection, Verdict};
+use super::lease::{LeaseState, Outcome, Protection};
 use super::{LeaseTable, LogRecord, Time};
 
 impl LeaseTable {
@@ -56,7 +56,7 @@ impl LeaseTable {
             } else {
                 self.complete(
                     id,
-                    Verdict::Requeue,
+                    Outcome::Requeue,
                     "the process is exiting before the handler has finished",
                     now,
                 );
@@ -72,7 +72,7 @@ impl LeaseTable {
         for id in self.ids_where(|lease| matches!(lease.state, LeaseState::Replying)) {
             self.complete(
                 id,
-                Verdict::Requeue,
+                Outcome::Requeue,
                 "the process is exiting before the reply is confirmed",
                 now,
             );
@@ -88,8 +88,8 @@ impl LeaseTable {
         for id in self.ids_where(|lease| lease.protection != Protection::NotNeeded) {
             if let Some(lease) = self.remove(id)
                 && lease
-                    .verdict()
-                    .is_some_and(|verdict| verdict != Verdict::Acknowledge)
+                    .outcome()
+                    .is_some_and(|outcome| outcome != Outcome::Acknowledge)
             {
                 self.log(&lease.queue, LogRecord::LeftBehind, 1);
             }

@@ -1,7 +1,7 @@
-//! Plans the steps to run on a broker. `outcomes.rs` handles the replies.
+//! Plans the steps to run on a broker. `results.rs` handles the replies.
 //!
 //! Work proceeds in *rounds*. The table's owner takes the [next steps](LeaseTable::next_steps) for
-//! a broker, runs them in order, and reports the outcomes or a failure before the next round can
+//! a broker, runs them in order, and reports the results or a failure before the next round can
 //! begin.
 //!
 //! A connection can fail mid-round, so every step is safe to run twice or late. The table doesn't
@@ -20,7 +20,7 @@ use bytes::Bytes;
 use imqueue_redis::keys;
 
 use super::index_page::IndexPage;
-use super::lease::{LeaseState, Verdict};
+use super::lease::{LeaseState, Outcome};
 use super::peers::{ConsumerHeartbeat, Peers};
 use super::queue::Queue;
 use super::{Endpoint, LeaseAction, LeaseId, LeaseTable, Time};
@@ -48,9 +48,9 @@ pub(crate) struct Step {
 
 #[derive(Debug)]
 pub(crate) enum Task {
-    /// Applies a verdict.
+    /// Applies an outcome.
     Complete {
-        verdict: Verdict,
+        outcome: Outcome,
         keys: Vec<LeaseKey>,
         is_indexed: bool,
         failure_count_ttl: Duration,
@@ -78,8 +78,8 @@ pub(crate) enum Task {
     ReadHeartbeats,
     /// Reads a page of our own index.
     Audit(IndexPage),
-    /// Reads a page of a dead consumer's index, and gives its leases this verdict.
-    TakeOver(IndexPage, Verdict),
+    /// Reads a page of a dead consumer's index, and gives its leases this outcome.
+    TakeOver(IndexPage, Outcome),
     /// Removes the heartbeat of a consumer that has no leases.
     Unlist,
     /// Makes sure that a lease is in its consumer's index and that the consumer has a heartbeat.
@@ -143,7 +143,7 @@ impl BrokerWork {
 
 impl LeaseTable {
     /// Registers a new or returning broker. Its first round renews the leases that are still
-    /// running and applies the others' verdicts.
+    /// running and applies the others' outcomes.
     pub(crate) fn on_broker_connected(&mut self, broker: &Endpoint, now: Time) {
         self.brokers
             .insert(Endpoint::clone(broker), BrokerWork::default());
@@ -180,7 +180,7 @@ impl LeaseTable {
             },
             None => self.completion_step(
                 &queue,
-                Verdict::Retry,
+                Outcome::Retry,
                 vec![LeaseKey::foreign(key.to_owned())],
             ),
         };
@@ -220,7 +220,7 @@ impl LeaseTable {
             .is_some_and(|work| !work.queued.is_empty())
     }
 
-    /// Marks a lease's keys as due, so that the next round renews them or applies the verdict.
+    /// Marks a lease's keys as due, so that the next round renews them or applies the outcome.
     pub(super) fn schedule(&mut self, id: LeaseId, now: Time) {
         if let Some(lease) = self.leases.get_mut(&id) {
             lease.keys.iter_mut().for_each(|key| key.due_at = now);
@@ -289,9 +289,9 @@ impl LeaseTable {
                     name: stored.name.clone(),
                     failure_count_key: lease.failure_count_key.clone(),
                 };
-                match (lease.verdict(), &lease.state) {
-                    (Some(verdict), _) => completed
-                        .entry((&lease.queue, verdict))
+                match (lease.outcome(), &lease.state) {
+                    (Some(outcome), _) => completed
+                        .entry((&lease.queue, outcome))
                         .or_default()
                         .push(key),
                     (None, LeaseState::Reserved) => {}
@@ -307,10 +307,10 @@ impl LeaseTable {
                 }
             }
         }
-        for ((queue, verdict), keys) in completed {
+        for ((queue, outcome), keys) in completed {
             steps.extend(
                 self.in_chunks(keys)
-                    .map(|keys| self.completion_step(queue, verdict, keys)),
+                    .map(|keys| self.completion_step(queue, outcome, keys)),
             );
         }
         for (queue, keys) in in_doubt {
@@ -424,7 +424,7 @@ impl LeaseTable {
     pub(super) fn completion_step(
         &self,
         queue: &Rc<str>,
-        verdict: Verdict,
+        outcome: Outcome,
         keys: Vec<LeaseKey>,
     ) -> Step {
         let settings = self.queues.get(queue).map(|queue| &queue.settings);
@@ -434,16 +434,16 @@ impl LeaseTable {
             |settings| settings.is_reply_queue,
         );
         // A reply can't have caused the crash, so don't count a failure.
-        let verdict = match verdict {
-            Verdict::Retry if is_reply_queue => Verdict::Requeue,
-            verdict => verdict,
+        let outcome = match outcome {
+            Outcome::Retry if is_reply_queue => Outcome::Requeue,
+            outcome => outcome,
         };
         let handler_timeout = settings.map(|settings| settings.handler_timeout);
         let failure_count_ttl = FAILURE_COUNT_TTL + handler_timeout.unwrap_or_default();
         self.own_step(
             queue,
             Task::Complete {
-                verdict,
+                outcome,
                 keys,
                 is_indexed: !is_reply_queue,
                 failure_count_ttl,

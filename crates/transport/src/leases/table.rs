@@ -10,7 +10,7 @@ use tracing::{debug, field};
 
 use super::duplicates::{Duplicates, Fingerprint, FirstCopy};
 use super::failure_count::failure_count_key;
-use super::lease::{Lease, LeaseState, Protection, StoredKey, Verdict};
+use super::lease::{Lease, LeaseState, Outcome, Protection, StoredKey};
 use super::queue::{ConcurrencyLimiter, Queue, QueueSettings, QueueStats, Slot};
 use super::steps::BrokerWork;
 use super::{Endpoint, LeaseAction, LeaseId, LeaseLimits, LogRecord, Time};
@@ -140,12 +140,12 @@ impl LeaseTable {
             // The key isn't in an index, so there's nothing to clean up in Redis.
             lease.keys.clear();
         }
-        self.complete(id, Verdict::Acknowledge, "the queue was empty", now);
+        self.complete(id, Outcome::Acknowledge, "the queue was empty", now);
     }
 
     /// Acknowledges a key whose replies arrived, if the reader didn't delete it itself.
     pub(crate) fn on_replies_arrived(&mut self, id: LeaseId, now: Time) {
-        self.complete(id, Verdict::Acknowledge, "the replies have arrived", now);
+        self.complete(id, Outcome::Acknowledge, "the replies have arrived", now);
     }
 
     /// Handles a pop whose connection was closed or abandoned before the reply arrived.
@@ -214,7 +214,7 @@ impl LeaseTable {
             }
             FirstCopy::InProgress(_) | FirstCopy::Done => self.complete(
                 id,
-                Verdict::Acknowledge,
+                Outcome::Acknowledge,
                 "this process already had the message",
                 now,
             ),
@@ -263,7 +263,7 @@ impl LeaseTable {
     pub(crate) fn on_not_started(&mut self, id: LeaseId, now: Time) {
         self.complete(
             id,
-            Verdict::Requeue,
+            Outcome::Requeue,
             "no handler has started the message",
             now,
         );
@@ -303,17 +303,17 @@ impl LeaseTable {
         stats.collect()
     }
 
-    /// Gives a lease its final verdict. `reason` is for the debug log.
-    pub(super) fn complete(&mut self, id: LeaseId, verdict: Verdict, reason: &str, now: Time) {
+    /// Gives a lease its final outcome. `reason` is for the debug log.
+    pub(super) fn complete(&mut self, id: LeaseId, outcome: Outcome, reason: &str, now: Time) {
         let completed = LeaseState::Completed {
             since: now,
-            verdict,
+            outcome,
         };
         self.decide(id, completed, reason, now);
     }
 
-    /// Moves a lease to a state with a verdict, which frees its concurrency slot. Any duplicates
-    /// waiting for it get the same verdict.
+    /// Moves a lease to a state with an outcome, which frees its concurrency slot. Any duplicates
+    /// waiting for it get the same outcome.
     pub(super) fn decide(&mut self, id: LeaseId, state: LeaseState, reason: &str, now: Time) {
         let Some(lease) = self.leases.get_mut(&id) else {
             return;
@@ -322,9 +322,9 @@ impl LeaseTable {
         if let Some(message) = lease.fingerprint {
             self.duplicates.release(message, id);
         }
-        if let Some(verdict) = lease.verdict() {
+        if let Some(outcome) = lease.outcome() {
             for duplicate in mem::take(&mut lease.duplicates) {
-                self.complete(duplicate, verdict, "the first copy finished", now);
+                self.complete(duplicate, outcome, "the first copy finished", now);
             }
         }
         self.schedule(id, now);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::lease::{Lease, LeaseState, Protection, Verdict};
+use super::lease::{Lease, LeaseState, Outcome, Protection};
 use super::{LeaseAction, LeaseTable, LogRecord, QueueStats, Time};
 
 /// How often we scan the whole table, which is too expensive to do on every tick. Any timeout can
@@ -118,7 +118,7 @@ impl LeaseTable {
         for id in self.ids_where(is_over) {
             self.complete(
                 id,
-                Verdict::Requeue,
+                Outcome::Requeue,
                 "the unanswered pop can no longer arrive",
                 now,
             );

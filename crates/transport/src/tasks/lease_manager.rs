@@ -20,7 +20,7 @@ use crate::broker::Broker;
 use crate::client::connection::{Connection, MAX_CONTROL_STRING_BYTES, describe, even_if_full};
 use crate::client::resp::Reply;
 use crate::context::Context;
-use crate::leases::{Step, StepOutcome};
+use crate::leases::{Step, StepResult};
 use crate::system::{random, unix_millis};
 use crate::tasks::broker_io::Backoff;
 
@@ -93,9 +93,9 @@ impl LeaseManager<'_> {
             let is_idle = steps.is_empty();
             if !is_idle {
                 match self.execute_steps(&steps).await {
-                    Ok(outcomes) => {
+                    Ok(results) => {
                         self.context.leases(|table, now| {
-                            table.on_round_done(endpoint, steps, outcomes, now)
+                            table.on_round_done(endpoint, steps, results, now)
                         });
                         backoff = Backoff::new();
                     }
@@ -186,7 +186,7 @@ impl LeaseManager<'_> {
     }
 
     /// Executes one round of steps. Only fails if the connection does.
-    async fn execute_steps(&self, steps: &[Step]) -> io::Result<Vec<StepOutcome>> {
+    async fn execute_steps(&self, steps: &[Step]) -> io::Result<Vec<StepResult>> {
         let settings = &self.context.settings;
         if let Some(connection) = &mut *self.connection.borrow_mut() {
             let packet_bytes = match steps.iter().any(Step::reads_packet) {
@@ -200,11 +200,11 @@ impl LeaseManager<'_> {
             .iter()
             .map(|step| step.commands(settings, unix_millis(), fraction));
         let replies = self.execute_groups(commands.collect()).await?;
-        let mut outcomes = Vec::from_iter(
+        let mut results = Vec::from_iter(
             steps
                 .iter()
                 .zip(&replies)
-                .map(|(step, replies)| step.outcome(replies)),
+                .map(|(step, replies)| step.result(replies)),
         );
 
         let forbidden = Vec::from_iter(
@@ -215,9 +215,9 @@ impl LeaseManager<'_> {
             .map(|index| steps[*index].commands_without_scripts());
         let replies = self.execute_groups(substitutes.collect()).await?;
         for (index, replies) in forbidden.into_iter().zip(replies) {
-            outcomes[index] = steps[index].outcome_without_scripts(&replies);
+            results[index] = steps[index].result_without_scripts(&replies);
         }
-        Ok(outcomes)
+        Ok(results)
     }
 
     /// Runs groups of commands in one round trip, and returns the replies in the same groups.

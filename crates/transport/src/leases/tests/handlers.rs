@@ -1,22 +1,22 @@
 //! Tests what happens to a lease as its handler runs, replies, times out or is abandoned.
 
 use super::{HANDLER_TIMEOUT, PACKET, World};
-use crate::leases::lease::Verdict;
+use crate::leases::lease::Outcome;
 use crate::leases::peers::ConsumerHeartbeat;
 use crate::leases::{HandlerOutcome, LeaseAction, LogRecord, QueueStats};
 
 #[test]
 fn lease_is_held_until_the_reply_is_confirmed_or_fails() {
-    for (is_confirmed, verdict) in [(true, Verdict::Acknowledge), (false, Verdict::Retry)] {
+    for (is_confirmed, outcome) in [(true, Outcome::Acknowledge), (false, Outcome::Retry)] {
         let mut world = World::new(None);
         let id = world.receive(PACKET).unwrap();
         world.table.on_reply_sent(id);
         world.finish(id);
         world.wait(20);
-        assert_eq!(world.verdicts(), []);
+        assert_eq!(world.outcomes(), []);
 
         world.table.on_reply_completed(id, is_confirmed, world.now);
-        assert_eq!(world.verdicts(), [verdict]);
+        assert_eq!(world.outcomes(), [outcome]);
         assert!(world.table.leases.is_empty());
     }
 }
@@ -31,14 +31,14 @@ fn rerouted_reply_holds_lease_for_a_minute_or_until_shutdown() {
         world.wait(1);
         world.table.on_reply_rerouted(id, world.now);
         world.wait(59);
-        assert_eq!(world.verdicts(), []);
+        assert_eq!(world.outcomes(), []);
 
         if closes_early {
             world.table.close(world.now)
         } else {
             world.wait(2)
         }
-        assert_eq!(world.verdicts(), [Verdict::Acknowledge]);
+        assert_eq!(world.outcomes(), [Outcome::Acknowledge]);
     }
 }
 
@@ -72,8 +72,8 @@ fn exit_requeues_running_messages_unless_it_is_a_crash() {
         world.table.abandon_handlers(is_error, world.now);
         world.table.close(world.now);
         assert_eq!(
-            world.verdicts(),
-            Vec::from_iter((!is_crash).then_some(Verdict::Requeue))
+            world.outcomes(),
+            Vec::from_iter((!is_crash).then_some(Outcome::Requeue))
         );
         assert_eq!(
             world.own_heartbeat == Some(ConsumerHeartbeat::CRASHED),
@@ -88,11 +88,11 @@ fn uncaught_exception_only_counts_against_running_handlers() {
     let earlier = world.receive(b"{}").unwrap();
     world.table.on_uncaught_exception();
     let later = world.receive(b"{}").unwrap();
-    for (id, verdict) in [(earlier, Verdict::Retry), (later, Verdict::Requeue)] {
+    for (id, outcome) in [(earlier, Outcome::Retry), (later, Outcome::Requeue)] {
         world
             .table
             .on_handler_finished(id, HandlerOutcome::FinishedAfterDestroy, world.now);
-        assert_eq!(world.verdicts(), [verdict]);
+        assert_eq!(world.outcomes(), [outcome]);
     }
 }
 
@@ -102,10 +102,10 @@ fn duplicate_is_acknowledged_together_with_the_first_copy() {
     let id = world.receive(PACKET).unwrap();
     assert_eq!(world.receive(PACKET), None);
     world.wait(20);
-    assert_eq!((world.verdicts(), world.index.len()), (vec![], 2));
+    assert_eq!((world.outcomes(), world.index.len()), (vec![], 2));
 
     world.finish(id);
-    assert_eq!(world.verdicts(), [Verdict::Acknowledge; 2]);
+    assert_eq!(world.outcomes(), [Outcome::Acknowledge; 2]);
 }
 
 #[test]
@@ -115,12 +115,12 @@ fn duplicate_request_is_dropped_only_if_the_first_was_answered() {
     world
         .table
         .on_handler_finished(first, HandlerOutcome::FinishedAfterDestroy, world.now);
-    assert_eq!(world.verdicts(), [Verdict::Requeue]);
+    assert_eq!(world.outcomes(), [Outcome::Requeue]);
 
     let second = world.receive(PACKET).unwrap();
     world.finish(second);
     assert_eq!(world.receive(PACKET), None);
-    assert_eq!(world.verdicts(), [Verdict::Acknowledge; 2]);
+    assert_eq!(world.outcomes(), [Outcome::Acknowledge; 2]);
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn timed_out_message_is_retried_until_a_handler_finishes() {
         (1, world.now)
     );
     world.wait(2);
-    assert_eq!(world.verdicts(), [Verdict::Retry]);
+    assert_eq!(world.outcomes(), [Outcome::Retry]);
     assert_eq!(
         world.stats(),
         QueueStats {
@@ -180,7 +180,7 @@ fn timeout_without_retries_keeps_the_lease_and_logs_once() {
     let mut world = World::with(None, false);
     let slow = world.receive(PACKET).unwrap();
     world.wait(3 * HANDLER_TIMEOUT.as_secs());
-    assert_eq!(world.verdicts(), []);
+    assert_eq!(world.outcomes(), []);
     assert!(matches!(
         world.log_records[..],
         [LogRecord::TimedOut {
@@ -190,7 +190,7 @@ fn timeout_without_retries_keeps_the_lease_and_logs_once() {
     ));
     world.finish(slow);
     world.wait(1);
-    assert_eq!(world.verdicts(), [Verdict::Acknowledge]);
+    assert_eq!(world.outcomes(), [Outcome::Acknowledge]);
 }
 
 #[test]
@@ -241,7 +241,7 @@ fn shutdown_requeues_a_request_with_an_unconfirmed_reply_along_with_its_duplicat
     world.table.on_reply_sent(id);
     world.finish(id);
     world.table.close(world.now);
-    assert_eq!(world.verdicts(), [Verdict::Requeue; 2]);
+    assert_eq!(world.outcomes(), [Outcome::Requeue; 2]);
     assert_eq!(world.stats().duplicates, 1);
 }
 
@@ -252,16 +252,16 @@ fn one_failed_reply_runs_the_request_again_even_if_a_timed_out_run_succeeded() {
     world.wait(HANDLER_TIMEOUT.as_secs());
     let retry = world.receive(PACKET).unwrap();
     world.finish(slow);
-    assert_eq!(world.verdicts(), [Verdict::Retry]);
+    assert_eq!(world.outcomes(), [Outcome::Retry]);
     for is_confirmed in [false, true] {
         assert_eq!(world.table.on_reply_sent(retry).as_deref(), Some("a:1"));
         world
             .table
             .on_reply_completed(retry, is_confirmed, world.now);
-        assert_eq!(world.verdicts(), []);
+        assert_eq!(world.outcomes(), []);
     }
     world.finish(retry);
-    assert_eq!(world.verdicts(), [Verdict::Retry]);
+    assert_eq!(world.outcomes(), [Outcome::Retry]);
     assert!(world.receive(PACKET).is_some());
 }
 
@@ -314,7 +314,7 @@ fn newest_reader_decides_the_handler_timeout() {
     world.table.open_reader(&world.queue, settings);
     world.receive(PACKET);
     world.wait(HANDLER_TIMEOUT.as_secs() / 10);
-    assert_eq!(world.verdicts(), [Verdict::Retry]);
+    assert_eq!(world.outcomes(), [Outcome::Retry]);
 }
 
 #[test]
@@ -323,5 +323,5 @@ fn handler_that_finishes_during_a_crash_leaves_its_lease_for_another_consumer() 
     let id = world.receive(PACKET).unwrap();
     world.table.abandon_handlers(true, world.now);
     world.finish(id);
-    assert_eq!(world.verdicts(), []);
+    assert_eq!(world.outcomes(), []);
 }

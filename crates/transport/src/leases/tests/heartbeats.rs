@@ -128,8 +128,8 @@ fn clean_exit_removes_the_heartbeat_in_the_same_round_as_the_last_lease() {
     world.table.abandon_handlers(false, world.now);
     world.table.close(world.now);
     assert_eq!(
-        (world.verdicts(), world.own_heartbeat),
-        (vec![Verdict::Requeue], None)
+        (world.outcomes(), world.own_heartbeat),
+        (vec![Outcome::Requeue], None)
     );
 }
 

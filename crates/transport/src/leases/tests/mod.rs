@@ -10,13 +10,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::index_page::lease_number;
-use super::lease::Verdict;
-use super::outcomes::KeyOutcome;
+use super::lease::Outcome;
 use super::peers::ConsumerHeartbeat;
+use super::results::KeyResult;
 use super::steps::Task;
 use super::{
     Endpoint, HandlerOutcome, LeaseAction, LeaseId, LeaseLimits, LeaseTable, LogRecord,
-    QueueSettings, QueueStats, StepOutcome, Time,
+    QueueSettings, QueueStats, StepResult, Time,
 };
 
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(100);
@@ -32,9 +32,9 @@ struct World {
     own_heartbeat: Option<ConsumerHeartbeat>,
     /// The heartbeat that the broker reports for another consumer.
     peer_heartbeat: Option<ConsumerHeartbeat>,
-    /// The verdicts applied since `verdicts()` was last called.
-    verdicts: Vec<Verdict>,
-    takeovers: Vec<(Time, Verdict)>,
+    /// The outcomes applied since `outcomes()` was last called.
+    outcomes: Vec<Outcome>,
+    takeovers: Vec<(Time, Outcome)>,
     log_records: Vec<LogRecord>,
     /// The name of each task that the broker has received.
     tasks: Vec<String>,
@@ -59,7 +59,7 @@ impl World {
             index: Vec::new(),
             own_heartbeat: None,
             peer_heartbeat: None,
-            verdicts: Vec::new(),
+            outcomes: Vec::new(),
             takeovers: Vec::new(),
             log_records: Vec::new(),
             tasks: Vec::new(),
@@ -104,10 +104,10 @@ impl World {
         }
     }
 
-    /// Runs a round, and returns the verdicts applied since the last call.
-    fn verdicts(&mut self) -> Vec<Verdict> {
+    /// Runs a round, and returns the outcomes applied since the last call.
+    fn outcomes(&mut self) -> Vec<Outcome> {
         self.round();
-        std::mem::take(&mut self.verdicts)
+        std::mem::take(&mut self.outcomes)
     }
 
     /// Waits, and returns how many tasks with this name the broker received in that time.
@@ -146,9 +146,9 @@ impl World {
         let steps = self
             .table
             .next_steps(&self.broker, self.unix_ms(), self.now);
-        let outcomes = steps.iter().map(|step| self.execute(&step.task)).collect();
+        let results = steps.iter().map(|step| self.execute(&step.task)).collect();
         self.table
-            .on_round_done(&self.broker, steps, outcomes, self.now);
+            .on_round_done(&self.broker, steps, results, self.now);
         for action in self.table.take_actions() {
             if let LeaseAction::Log { record, .. } = action {
                 self.log_records.push(record);
@@ -156,7 +156,7 @@ impl World {
         }
     }
 
-    fn execute(&mut self, task: &Task) -> StepOutcome {
+    fn execute(&mut self, task: &Task) -> StepResult {
         let name = String::from_iter(
             format!("{task:?}")
                 .chars()
@@ -165,41 +165,39 @@ impl World {
         let is_rejected = self.rejected_task == Some(&name);
         self.tasks.push(name);
         let mut take = |name: &String| match self.index.extract_if(.., |key| key == name).count() {
-            0 => KeyOutcome::Missing,
-            _ => KeyOutcome::Done,
+            0 => KeyResult::Missing,
+            _ => KeyResult::Done,
         };
         match task {
-            _ if is_rejected => StepOutcome::Rejected,
-            Task::Recover { keys } => StepOutcome::Keys(vec![
-                KeyOutcome::Missing;
+            _ if is_rejected => StepResult::Rejected,
+            Task::Recover { keys } => StepResult::Keys(vec![
+                KeyResult::Missing;
                 keys.len().min(self.keys_per_script)
             ]),
             Task::Unlist => {
                 self.own_heartbeat = None;
-                StepOutcome::Done
+                StepResult::Done
             }
-            Task::Complete { verdict, keys, .. } => {
+            Task::Complete { outcome, keys, .. } => {
                 let keys = keys.iter().take(self.keys_per_script);
-                let outcomes = Vec::from_iter(keys.map(|key| take(&key.name)));
-                let found = outcomes
-                    .iter()
-                    .filter(|outcome| **outcome == KeyOutcome::Done);
-                self.verdicts.extend(found.map(|_| *verdict));
-                StepOutcome::Keys(outcomes)
+                let results = Vec::from_iter(keys.map(|key| take(&key.name)));
+                let found = results.iter().filter(|result| **result == KeyResult::Done);
+                self.outcomes.extend(found.map(|_| *outcome));
+                StepResult::Keys(results)
             }
             Task::Renew { keys, new_names } => {
                 let keys = keys.iter().take(self.keys_per_script);
-                let outcomes = Vec::from_iter(keys.map(|key| take(&key.name)));
+                let results = Vec::from_iter(keys.map(|key| take(&key.name)));
                 let renamed = new_names
                     .iter()
-                    .zip(&outcomes)
-                    .filter(|(_, outcome)| **outcome == KeyOutcome::Done);
+                    .zip(&results)
+                    .filter(|(_, result)| **result == KeyResult::Done);
                 self.index.extend(renamed.map(|(name, _)| name.clone()));
-                StepOutcome::Keys(outcomes)
+                StepResult::Keys(results)
             }
             Task::SendHeartbeat(heartbeat) => {
                 self.own_heartbeat = Some(*heartbeat);
-                StepOutcome::Done
+                StepResult::Done
             }
             Task::Audit(page) => {
                 self.index.sort_by_cached_key(|key| lease_number(key));
@@ -207,17 +205,17 @@ impl World {
                     .index
                     .iter()
                     .filter(|key| lease_number(key) >= Some(page.from));
-                StepOutcome::Index(keys.take(page.max_keys).cloned().collect())
+                StepResult::Index(keys.take(page.max_keys).cloned().collect())
             }
-            Task::ReadHeartbeats => StepOutcome::Heartbeats(Vec::from_iter(
+            Task::ReadHeartbeats => StepResult::Heartbeats(Vec::from_iter(
                 self.peer_heartbeat.map(|beat| ("peer".into(), beat)),
             )),
-            Task::TakeOver(_, verdict) => {
-                self.takeovers.push((self.now, *verdict));
+            Task::TakeOver(_, outcome) => {
+                self.takeovers.push((self.now, *outcome));
                 self.peer_heartbeat = None;
-                StepOutcome::Index(Vec::new())
+                StepResult::Index(Vec::new())
             }
-            _ => StepOutcome::Done,
+            _ => StepResult::Done,
         }
     }
 }

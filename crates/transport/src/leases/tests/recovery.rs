@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::{PACKET, World};
-use crate::leases::lease::Verdict;
+use crate::leases::lease::Outcome;
 use crate::leases::peers::ConsumerHeartbeat;
 use crate::leases::steps::Task;
-use crate::leases::{LeaseLimits, LogRecord, Step, StepOutcome};
+use crate::leases::{LeaseLimits, LogRecord, Step, StepResult};
 
 #[test]
 fn lost_lease_is_logged_and_counted_once() {
@@ -35,11 +35,11 @@ fn leases_resume_when_their_broker_returns_at_any_address() {
         world.table.on_broker_connected(&world.broker, world.now);
         world.wait(20);
         assert_eq!(
-            (world.verdicts(), world.index.len()),
-            (vec![Verdict::Acknowledge], 1)
+            (world.outcomes(), world.index.len()),
+            (vec![Outcome::Acknowledge], 1)
         );
         world.finish(running);
-        assert_eq!(world.verdicts(), [Verdict::Acknowledge]);
+        assert_eq!(world.outcomes(), [Outcome::Acknowledge]);
         assert_eq!(world.log_records, []);
     }
 }
@@ -55,15 +55,15 @@ fn drained_lease_is_acknowledged_after_a_failed_round() {
 
     world.index = moved;
     world.wait(10);
-    assert_eq!(world.verdicts(), [Verdict::Acknowledge]);
+    assert_eq!(world.outcomes(), [Outcome::Acknowledge]);
     assert_eq!(world.log_records, []);
 }
 
 #[test]
 fn peer_is_dead_after_five_seconds_regardless_of_round_count() {
-    for (heartbeat, verdict) in [
-        (ConsumerHeartbeat(7), Verdict::Retry),
-        (ConsumerHeartbeat(-7), Verdict::Requeue),
+    for (heartbeat, outcome) in [
+        (ConsumerHeartbeat(7), Outcome::Retry),
+        (ConsumerHeartbeat(-7), Outcome::Requeue),
     ] {
         let mut world = World::new(None);
         world.peer_heartbeat = Some(heartbeat);
@@ -72,7 +72,7 @@ fn peer_is_dead_after_five_seconds_regardless_of_round_count() {
             world.round();
         }
         world.wait(10);
-        assert_eq!(world.takeovers, [(Duration::from_millis(5250), verdict)]);
+        assert_eq!(world.takeovers, [(Duration::from_millis(5250), outcome)]);
     }
 }
 
@@ -116,21 +116,21 @@ fn failing_takeover_does_not_block_other_takeovers() {
                 world.now += Duration::from_secs(1);
                 continue;
             }
-            let outcome = |step: &Step| match step.task {
-                Task::ReadHeartbeats => StepOutcome::Heartbeats(vec![
+            let result = |step: &Step| match step.task {
+                Task::ReadHeartbeats => StepResult::Heartbeats(vec![
                     ("harmful".into(), harmful_heartbeat),
                     ("other".into(), ConsumerHeartbeat(7)),
                 ]),
-                _ => StepOutcome::Done,
+                _ => StepResult::Done,
             };
             taken_over_at = steps
                 .iter()
                 .any(|step| step.consumer == "other")
                 .then_some(world.now);
-            let outcomes = steps.iter().map(outcome).collect();
+            let results = steps.iter().map(result).collect();
             world
                 .table
-                .on_round_done(&world.broker, steps, outcomes, world.now);
+                .on_round_done(&world.broker, steps, results, world.now);
         }
         assert!(
             taken_over_at.is_some_and(|time| time < Duration::from_secs(12)),
@@ -156,20 +156,20 @@ fn takeover_stops_when_the_consumer_returns() {
         let steps = world
             .table
             .next_steps(&world.broker, world.unix_ms(), world.now);
-        let mut outcome = |step: &Step| match step.task {
+        let mut result = |step: &Step| match step.task {
             Task::ReadHeartbeats => {
-                StepOutcome::Heartbeats(vec![(peer.clone(), ConsumerHeartbeat(second.max(8)))])
+                StepResult::Heartbeats(vec![(peer.clone(), ConsumerHeartbeat(second.max(8)))])
             }
             Task::TakeOver(page, _) => {
                 pages_read_at.push(second);
-                StepOutcome::Index((page.from..page.from + page_keys).map(key).collect())
+                StepResult::Index((page.from..page.from + page_keys).map(key).collect())
             }
-            _ => StepOutcome::Done,
+            _ => StepResult::Done,
         };
-        let outcomes = steps.iter().map(&mut outcome).collect();
+        let results = steps.iter().map(&mut result).collect();
         world
             .table
-            .on_round_done(&world.broker, steps, outcomes, world.now);
+            .on_round_done(&world.broker, steps, results, world.now);
     }
     assert_eq!(pages_read_at, [6, 7, 8, 9]);
 }

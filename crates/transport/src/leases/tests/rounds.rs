@@ -28,7 +28,7 @@ fn steps_keep_their_pace_whether_or_not_redis_rejects_them() {
 }
 
 #[test]
-fn rejected_verdict_is_repeated_every_second() {
+fn rejected_outcome_is_repeated_every_second() {
     let mut world = World::new(None);
     let id = world.receive(PACKET).unwrap();
     world.finish(id);
@@ -59,8 +59,8 @@ fn unanswered_pop_is_watched_for_a_minute_or_two_seconds_during_shutdown() {
             world.table.close(world.now);
         }
         assert_eq!(
-            world.verdicts(),
-            Vec::from_iter(is_over.then_some(Verdict::Requeue))
+            world.outcomes(),
+            Vec::from_iter(is_over.then_some(Outcome::Requeue))
         );
     }
 }
@@ -113,10 +113,10 @@ fn audit_requeues_restored_leases_on_every_page_and_leaves_running_ones_alone() 
         world.finish(ids[index]);
     }
     world.wait(4);
-    assert_eq!(world.verdicts(), [Verdict::Acknowledge; 3]);
+    assert_eq!(world.outcomes(), [Outcome::Acknowledge; 3]);
     world.index = snapshot;
     assert_eq!(world.count_during(5, "Renew"), 0);
-    assert_eq!(world.verdicts(), [Verdict::Requeue; 3]);
+    assert_eq!(world.outcomes(), [Outcome::Requeue; 3]);
     assert_eq!(world.log_records, []);
 }
 
@@ -217,7 +217,7 @@ fn leases_that_are_not_in_the_table_also_continue_after_a_script_stops_early() {
     world.index =
         Vec::from_iter((1..=3).map(|id| world.table.key_name(&world.queue, id, world.unix_ms())));
     world.wait(1);
-    assert_eq!(world.verdicts(), [Verdict::Requeue; 3]);
+    assert_eq!(world.outcomes(), [Outcome::Requeue; 3]);
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn lease_is_acknowledged_under_its_new_name_if_the_reply_to_a_renewal_was_lost()
     // One round finds the new name, and the next finds that the old one is gone.
     (0..2).for_each(|_| world.round());
     world.finish(id);
-    assert_eq!(world.verdicts(), [Verdict::Acknowledge]);
+    assert_eq!(world.outcomes(), [Outcome::Acknowledge]);
 }
 
 #[test]
@@ -262,12 +262,12 @@ fn error_or_missing_reply_never_counts_as_success() {
     assert!(!steps.is_empty());
     for step in steps {
         let error = [Reply::Error("NOPERM".into())];
-        for outcome in [
-            step.outcome(&error),
-            step.outcome_without_scripts(&error),
-            step.outcome_without_scripts(&[]),
+        for result in [
+            step.result(&error),
+            step.result_without_scripts(&error),
+            step.result_without_scripts(&[]),
         ] {
-            assert!(matches!(outcome, StepOutcome::Rejected), "{step:?}");
+            assert!(matches!(result, StepResult::Rejected), "{step:?}");
         }
     }
 }

@@ -6,20 +6,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use tracing::debug;
 
-use super::lease::{Protection, StoredKey, Verdict};
+use super::lease::{Outcome, Protection, StoredKey};
 use super::peers::ConsumerHeartbeat;
 use super::steps::{LeaseKey, Step, Task};
 use super::{Endpoint, LeaseTable, LogRecord, Time};
 
-/// How often we retry a rejected verdict or check an in-doubt key. Rejections are usually caused by
+/// How often we retry a rejected outcome or check an in-doubt key. Rejections are usually caused by
 /// configuration, so retrying sooner wouldn't help.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of a step.
 #[derive(Debug)]
-pub(crate) enum StepOutcome {
-    /// One outcome per key, up to the point where the script stopped.
-    Keys(Vec<KeyOutcome>),
+pub(crate) enum StepResult {
+    /// One result per key, up to the point where the script stopped.
+    Keys(Vec<KeyResult>),
     Heartbeats(Vec<(String, ConsumerHeartbeat)>),
     /// The keys in an index page, sorted by lease number.
     Index(Vec<String>),
@@ -31,7 +31,7 @@ pub(crate) enum StepOutcome {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum KeyOutcome {
+pub(crate) enum KeyResult {
     Missing,
     Done,
     /// The message reached the failure limit, and is still in its key.
@@ -39,16 +39,16 @@ pub(crate) enum KeyOutcome {
 }
 
 impl LeaseTable {
-    /// Finishes a round, given one outcome per step.
+    /// Finishes a round, given one result per step.
     pub(crate) fn on_round_done(
         &mut self,
         broker: &Endpoint,
         steps: Vec<Step>,
-        outcomes: Vec<StepOutcome>,
+        results: Vec<StepResult>,
         now: Time,
     ) {
-        for (step, outcome) in steps.into_iter().zip(outcomes) {
-            self.on_outcome(broker, step, outcome, now);
+        for (step, result) in steps.into_iter().zip(results) {
+            self.on_result(broker, step, result, now);
         }
     }
 
@@ -83,7 +83,7 @@ impl LeaseTable {
         {
             self.schedule(id, now);
             if let Some(lease) = self.leases.get_mut(&id)
-                && lease.verdict() == Some(Verdict::Acknowledge)
+                && lease.outcome() == Some(Outcome::Acknowledge)
                 && lease.protection != Protection::NotNeeded
             {
                 lease.set_protection(id, Protection::ProbablyAcknowledged);
@@ -91,7 +91,7 @@ impl LeaseTable {
         }
     }
 
-    fn on_outcome(&mut self, broker: &Endpoint, step: Step, outcome: StepOutcome, now: Time) {
+    fn on_result(&mut self, broker: &Endpoint, step: Step, result: StepResult, now: Time) {
         let Step {
             queue,
             consumer,
@@ -102,38 +102,38 @@ impl LeaseTable {
             consumer: consumer.clone(),
             task,
         };
-        match (task, outcome) {
+        match (task, result) {
             (
                 Task::Complete {
-                    verdict, mut keys, ..
+                    outcome, mut keys, ..
                 },
-                StepOutcome::Keys(outcomes),
+                StepResult::Keys(results),
             ) => {
-                let rest = keys.split_off(outcomes.len().min(keys.len()));
-                for (key, outcome) in keys.into_iter().zip(outcomes) {
+                let rest = keys.split_off(results.len().min(keys.len()));
+                for (key, result) in keys.into_iter().zip(results) {
                     // Don't log every acknowledgment. Empty pops are acknowledged too, and would
                     // flood the log.
-                    if verdict != Verdict::Acknowledge {
-                        debug!(%broker, %queue, lease = key.lease, key = key.name, ?verdict, ?outcome, "verdict executed");
+                    if outcome != Outcome::Acknowledge {
+                        debug!(%broker, %queue, lease = key.lease, key = key.name, ?outcome, ?result, "outcome executed");
                     }
-                    self.drop_key(broker, &key, outcome);
-                    match outcome {
-                        KeyOutcome::Missing => {}
-                        KeyOutcome::Done => self.report_verdict(&queue, verdict, &key),
-                        KeyOutcome::TooManyFailures => {
+                    self.drop_key(broker, &key, result);
+                    match result {
+                        KeyResult::Missing => {}
+                        KeyResult::Done => self.report_outcome(&queue, outcome, &key),
+                        KeyResult::TooManyFailures => {
                             let read = Task::ReadDeadLetter(LeaseKey::foreign(key.name));
                             self.add_step(broker, step_with(read));
                         }
                     }
                 }
                 if rest.first().is_some_and(|key| key.lease.is_none()) {
-                    let task = self.completion_step(&queue, verdict, rest).task;
+                    let task = self.completion_step(&queue, outcome, rest).task;
                     self.continue_with(broker, step_with(task));
                 } else {
                     self.reschedule(broker, &rest, now);
                 }
             }
-            (Task::ReadDeadLetter(key), StepOutcome::Packet(packet)) => {
+            (Task::ReadDeadLetter(key), StepResult::Packet(packet)) => {
                 let prefix = self.prefix_of(&queue);
                 self.continue_with(
                     broker,
@@ -144,18 +144,18 @@ impl LeaseTable {
                     }),
                 );
             }
-            (Task::MakeDeadLetter { key, .. }, StepOutcome::Keys(outcomes))
-                if outcomes == [KeyOutcome::Done] =>
+            (Task::MakeDeadLetter { key, .. }, StepResult::Keys(results))
+                if results == [KeyResult::Done] =>
             {
                 debug!(%broker, %queue, key = key.name, "dead letter created");
                 self.report_dead_letter(&queue, LogRecord::TooManyFailures);
             }
-            (Task::Renew { keys, new_names }, StepOutcome::Keys(outcomes)) => {
+            (Task::Renew { keys, new_names }, StepResult::Keys(results)) => {
                 let due_at = now + self.renewal_interval(&queue);
-                self.reschedule(broker, keys.get(outcomes.len()..).unwrap_or_default(), now);
-                for ((key, new_name), outcome) in keys.iter().zip(new_names).zip(outcomes) {
-                    if outcome == KeyOutcome::Missing {
-                        self.drop_key(broker, key, outcome);
+                self.reschedule(broker, keys.get(results.len()..).unwrap_or_default(), now);
+                for ((key, new_name), result) in keys.iter().zip(new_names).zip(results) {
+                    if result == KeyResult::Missing {
+                        self.drop_key(broker, key, result);
                     } else if let Some(stored) = self.stored_key(broker, key) {
                         stored.name = new_name;
                         stored.due_at = due_at;
@@ -165,8 +165,8 @@ impl LeaseTable {
             (Task::Renew { keys, .. }, _) => {
                 self.postpone(broker, &keys, now + self.renewal_interval(&queue))
             }
-            (Task::Recover { keys }, StepOutcome::Keys(outcomes)) => {
-                let (checked, rest) = keys.split_at(outcomes.len().min(keys.len()));
+            (Task::Recover { keys }, StepResult::Keys(results)) => {
+                let (checked, rest) = keys.split_at(results.len().min(keys.len()));
                 self.postpone(broker, checked, now + REPEAT_INTERVAL);
                 self.reschedule(broker, rest, now);
             }
@@ -175,33 +175,33 @@ impl LeaseTable {
             }
             // If Redis rejects our heartbeat, it's rejecting everyone else's too, so don't declare
             // them dead.
-            (Task::SendHeartbeat(_) | Task::ReadHeartbeats, StepOutcome::Rejected) => {
+            (Task::SendHeartbeat(_) | Task::ReadHeartbeats, StepResult::Rejected) => {
                 if let Some(work) = self.brokers.get_mut(broker) {
                     work.peers.remove(&queue);
                 }
             }
-            (Task::ReadHeartbeats, StepOutcome::Heartbeats(heartbeats)) => {
+            (Task::ReadHeartbeats, StepResult::Heartbeats(heartbeats)) => {
                 self.check_peers(broker, &queue, heartbeats)
             }
-            (Task::TakeOver(page, verdict), StepOutcome::Index(names)) => {
-                for task in self.take_over(&queue, page, verdict, names) {
+            (Task::TakeOver(page, outcome), StepResult::Index(names)) => {
+                for task in self.take_over(&queue, page, outcome, names) {
                     self.add_step(broker, step_with(task));
                 }
             }
-            (Task::Audit(page), StepOutcome::Index(names)) => {
+            (Task::Audit(page), StepResult::Index(names)) => {
                 self.audit(broker, &queue, page, names, now)
             }
             _ => {}
         }
     }
 
-    /// Counts and logs a verdict that Redis has applied.
-    fn report_verdict(&mut self, queue: &Rc<str>, verdict: Verdict, key: &LeaseKey) {
-        match verdict {
-            Verdict::Acknowledge => {}
-            Verdict::DeadLetter => self.report_dead_letter(queue, LogRecord::Undecodable),
-            Verdict::Retry | Verdict::Requeue => {
-                if verdict == Verdict::Retry {
+    /// Counts and logs an outcome that Redis has applied.
+    fn report_outcome(&mut self, queue: &Rc<str>, outcome: Outcome, key: &LeaseKey) {
+        match outcome {
+            Outcome::Acknowledge => {}
+            Outcome::DeadLetter => self.report_dead_letter(queue, LogRecord::Undecodable),
+            Outcome::Retry | Outcome::Requeue => {
+                if outcome == Outcome::Retry {
                     self.count(queue, |counters| &mut counters.retries);
                 }
                 if key.lease.is_none() && !key.name.contains(&self.consumer_id) {
@@ -226,13 +226,13 @@ impl LeaseTable {
         }
     }
 
-    fn drop_key(&mut self, broker: &Endpoint, key: &LeaseKey, outcome: KeyOutcome) {
+    fn drop_key(&mut self, broker: &Endpoint, key: &LeaseKey, result: KeyResult) {
         let Some(id) = key.lease else { return };
         if let Some(lease) = self.leases.get_mut(&id) {
             lease
                 .keys
                 .retain(|stored| stored.broker != *broker || stored.name != key.name);
-            if outcome != KeyOutcome::Missing {
+            if result != KeyResult::Missing {
                 lease.protection = Protection::NotNeeded;
             }
             self.remove_if_finished(id);
