@@ -841,8 +841,8 @@ export interface RustUDPClusterManagerEvents {
     close: [];
 }
 
-/** A log line, as published on the `imqueue-udp-cluster:notice` diagnostics channel. */
-export interface Notice {
+/** A log line, as published on the `imqueue-udp-cluster:log` diagnostics channel. */
+export interface LogRecord {
     level: 'info' | 'warn' | 'error';
     /** The kind of line, such as `outboxFull`. Codes may still change before version 1.0. */
     code: string;

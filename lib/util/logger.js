@@ -13,8 +13,8 @@ const { inEmptyContext } = require('./user-code.js');
 /** @typedef {import('../../index.js').Logger} Logger */
 /** @typedef {(level: Level, code: LogCode, message: string) => void} Report - writes to the log */
 
-/** Publishes each log record as a `Notice` (see index.d.ts). */
-const logChannel = channel('imqueue-udp-cluster:notice');
+/** Publishes each log record as a `LogRecord` (see index.d.ts). */
+const logChannel = channel('imqueue-udp-cluster:log');
 
 /**
  * How long to suppress repeats with the same code and subject. An outage can fail thousands of

@@ -21,7 +21,7 @@ const SERVICE = `
     const manager = new RustUDPClusterManager({ brokers: [process.env.REDIS_CLUSTER] });
     const queue = new core.ClusteredRedisQueue('Work', { clusterManagers: [manager] });
 
-    require('node:diagnostics_channel').subscribe('imqueue-udp-cluster:notice', ({ code }) => code === 'connectionFailed' && process.exit(1));
+    require('node:diagnostics_channel').subscribe('imqueue-udp-cluster:log', ({ code }) => code === 'connectionFailed' && process.exit(1));
     queue.on('message', () => process.exit()).send('Work', {});`;
 
 afterAll(() => rmSync(directory, { recursive: true }));

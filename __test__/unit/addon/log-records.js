@@ -3,7 +3,7 @@
 const { subscribe, unsubscribe } = require('node:diagnostics_channel');
 const { EventEmitter, once } = require('node:events');
 
-const CHANNEL = 'imqueue-udp-cluster:notice';
+const CHANNEL = 'imqueue-udp-cluster:log';
 
 /** Collects this process's log records, so that tests can check codes instead of wording. */
 class LogRecords {

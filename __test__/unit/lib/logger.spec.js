@@ -7,7 +7,7 @@ const { subscribe, unsubscribe } = require('node:diagnostics_channel');
 const { ThrottledLogger } = require('../../../lib/util/logger.js');
 const { createLogger } = require('../../support/fake-package.js');
 
-const CHANNEL = 'imqueue-udp-cluster:notice';
+const CHANNEL = 'imqueue-udp-cluster:log';
 
 describe('ThrottledLogger', () => {
     let logger;

@@ -324,7 +324,7 @@ exports['async context: every user callback starts in an empty async context'] =
         };
         const log = spy('the logger');
 
-        subscribe('imqueue-udp-cluster:notice', spy('a diagnostics subscriber'));
+        subscribe('imqueue-udp-cluster:log', spy('a diagnostics subscriber'));
         const queue = await storage.run('the first request', () => {
             const manager = world.createManager({
                 credentials: spy('credentials', { password: 'any', username: 'default' }),
@@ -414,7 +414,7 @@ for (const [name, [exit, runsAgain]] of Object.entries(EXITS)) {
             await world.push(broker, 1);
             const child = world.process(
                 `const print = text => require('node:fs').writeSync(1, text + '\\n');
-                require('node:diagnostics_channel').subscribe('imqueue-udp-cluster:notice', ({ message }) => print(message));
+                require('node:diagnostics_channel').subscribe('imqueue-udp-cluster:log', ({ message }) => print(message));
                 queue.on('message', async () => { print('ran'); ${exit} });
                 await queue.start();
                 ${world.isControl ? 'setTimeout(process.exit, 2000);' : ''}`,

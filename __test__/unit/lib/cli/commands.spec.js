@@ -208,7 +208,7 @@ describe('doctor', () => {
 
         runChecks.mockResolvedValue([]);
         observer.discover.mockImplementation(() =>
-            channel('imqueue-udp-cluster:notice').publish({
+            channel('imqueue-udp-cluster:log').publish({
                 code: 'replay',
                 message: 'Manager: a: b',
             }),

@@ -55,7 +55,7 @@ function conclude(/** @type {Result[]} */ results) {
 
 async function collectFacts(/** @type {Settings} */ settings) {
     const logs = new Map();
-    subscribe('imqueue-udp-cluster:notice', (/** @type {any} */ { code, message }) => {
+    subscribe('imqueue-udp-cluster:log', (/** @type {any} */ { code, message }) => {
         logs.set(code, message.replace(/^\w+: /, ''));
     });
     const observer = new Observer({ ...settings, isEager: true });
