@@ -315,18 +315,6 @@ class ClusterManager extends EventEmitter {
      * destroyed manager.
      */
     #listen() {
-        const {
-            brokers,
-            concurrency,
-            credentials,
-            handlerTimeout,
-            maxBrokers,
-            maxMessageBytes,
-            maxOutboxBytes,
-            atLeastOnce,
-            routing,
-            skipLateCalls,
-        } = this.#settings;
         /** @param {(target: ClusterSync | TransportPool) => void} action */
         const forEachTarget = action => {
             action(pool);
@@ -343,27 +331,18 @@ class ClusterManager extends EventEmitter {
             keyRemoved: () => forEachTarget(target => target.dropBrokersWithoutHeartbeats()),
             emit: (...event) => this.#emitSafely(...event),
         });
-        const pool = new TransportPool(this.#discovery, {
+        const pool = new TransportPool(this.#discovery, this.#settings, {
             bridge: this.#bridge,
             callStats: this.#callStats,
-            concurrency,
-            credentials,
-            handlerTimeout,
-            hasTlsUrls: Boolean(brokers?.some(({ usesTls }) => usesTls)),
             logger: this.#logger,
-            maxBrokers,
-            maxMessageBytes,
             onCircuit: this.#onCircuit,
             onFailed: this.#failures.add,
-            outboxBytes: atLeastOnce ? maxOutboxBytes : undefined,
             readEnv: this.#readEnv,
-            routing,
-            skipLateCalls,
         });
 
         debug(
             'manager: started with %d list entries and %s',
-            brokers?.length ?? 0,
+            this.#settings.brokers?.length ?? 0,
             this.#settings.listens ? `UDP port ${this.#settings.port}` : 'no UDP port',
         );
         this.#pool = pool;

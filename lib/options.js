@@ -13,6 +13,7 @@ const validate = require('./util/validate.js');
 /** @typedef {Record<string, string | undefined>} Variables */
 /** @typedef {import('../index.js').AnnouncerOptions} AnnouncerOptions */
 /** @typedef {import('../index.js').RustUDPClusterManagerOptions} ManagerOptions */
+/** @typedef {ReturnType<typeof readManagerOptions>['settings']} Settings */
 
 const EVERY_INTERFACE = '255.255.255.255';
 const DEFAULT_PORT = 63000;
@@ -220,7 +221,7 @@ function readManagerOptions(given) {
     return {
         logger: options.logger,
         readEnv,
-        settings: {
+        settings: Object.freeze({
             port: options.port,
             address: isEveryInterface ? EVERY_INTERFACE : address,
             brokers: options.brokers && entries,
@@ -244,7 +245,7 @@ function readManagerOptions(given) {
             // Sorted so that managers with the same names share a native fleet, whatever the order.
             names: [...new Set([options.name ?? []].flat())].sort(),
             ...readSignatures(options, env),
-        },
+        }),
         warnings,
     };
 }

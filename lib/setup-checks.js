@@ -7,7 +7,7 @@ const { oldCoreAdvice } = require('./util/old-core.js');
 const { after } = require('./util/time.js');
 
 /** @import { ThrottledLogger } from './util/logger.js' */
-/** @typedef {ReturnType<typeof import('./options.js').readManagerOptions>['settings']} Settings */
+/** @import { Settings } from './options.js' */
 
 /**
  * How long to wait for a queue before warning that the manager is unused. Services usually create

@@ -61,7 +61,7 @@ class Discovery {
 
     /**
      * @param {import('../native/bridge.js').NativeBridge} bridge
-     * @param {ReturnType<typeof import('../options.js').readManagerOptions>['settings']} settings
+     * @param {import('../options.js').Settings} settings
      * @param {import('../util/logger.js').ThrottledLogger} logger
      * @param {Omit<ConstructorParameters<typeof HeartbeatListener>[2], 'log'>} sink
      * @throws {Error} if the addon cannot be loaded, or cannot listen

@@ -39,7 +39,7 @@ class HeartbeatListener {
 
     /**
      * @param {import('./bridge.js').NativeBridge} bridge
-     * @param {ReturnType<typeof import('../options.js').readManagerOptions>['settings']} settings
+     * @param {import('../options.js').Settings} settings
      * @param {object} sink - callbacks, which must not throw
      * @param {(endpoint: string) => void} sink.joined - a new broker announced itself
      * @param {(endpoint: string, reason: RemovalReason) => void} sink.left

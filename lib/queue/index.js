@@ -223,7 +223,7 @@ class Queue {
         const settleMs = publishSettleMs(this.#imq.options);
 
         try {
-            checkSize(payload, this.#pool.maxMessageBytes);
+            checkSize(payload, this.#pool.settings.maxMessageBytes);
         } catch (error) {
             this.#pool.failures.tooLarge += 1;
             throw error;
@@ -410,22 +410,17 @@ class Queue {
     }
 
     #openReader(/** @type {Transport} */ transport) {
-        const { concurrency, handlerTimeout, isAtLeastOnce, handlerStats } = this.#pool;
-        const skipLateCalls = this.#pool.skipLateCalls && !this.#isReplyQueue;
-        const settings = readerSettings(this.#imq.options, {
-            concurrency,
-            handlerTimeout,
-            isAtLeastOnce,
-            skipLateCalls,
-        });
+        const { handlerStats, settings: managerSettings } = this.#pool;
+        const skipLateCalls = managerSettings.skipLateCalls && !this.#isReplyQueue;
+        const settings = readerSettings(this.#imq.options, { ...managerSettings, skipLateCalls });
         const receiver = new Reader(++lastId, transport, {
             hasConcurrencyLimit: settings.concurrency !== undefined,
             hasLeases: settings.leaseTtl !== undefined,
             imq: this.#imq,
-            isAtLeastOnce,
+            isAtLeastOnce: managerSettings.atLeastOnce,
             isDestroyed: () => this.#state === 'destroyed',
             logger: this.#pool.logger,
-            maxMessageBytes: this.#pool.maxMessageBytes,
+            maxMessageBytes: managerSettings.maxMessageBytes,
             pendingCalls: this.#pendingCalls,
             reportError: this.#reportError,
             running: this.#running,

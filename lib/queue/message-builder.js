@@ -81,7 +81,7 @@ class MessageBuilder {
         }
         const timeout = callTimeoutMs(this.#imq.options);
 
-        return timeout > 0 || this.#pool.isAtLeastOnce ? timeout : undefined;
+        return timeout > 0 || this.#pool.settings.atLeastOnce ? timeout : undefined;
     }
 
     /**
@@ -92,7 +92,8 @@ class MessageBuilder {
     #encode(envelope, to) {
         const { from, id, message } = envelope;
         const { options } = this.#imq;
-        const { failures, logger, maxMessageBytes } = this.#pool;
+        const { failures, logger } = this.#pool;
+        const { maxMessageBytes } = this.#pool.settings;
 
         try {
             return encode(envelope, options, maxMessageBytes);

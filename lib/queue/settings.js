@@ -35,11 +35,10 @@ const DEFAULT_HANDLER_TIMEOUT_MS = 30 * 60_000;
  * Builds the transport's settings for reading a queue.
  *
  * @param {QueueOptions} options
- * @param {{ concurrency?: number, handlerTimeout?: number, isAtLeastOnce: boolean,
- *     skipLateCalls: boolean }} managerOptions
+ * @param {import('../options.js').Settings} managerSettings
  * @returns {Omit<import('../../binding.js').ReadOptions, 'sender'>}
  */
-function readerSettings(options, { concurrency, handlerTimeout, isAtLeastOnce, skipLateCalls }) {
+function readerSettings(options, { concurrency, handlerTimeout, atLeastOnce, skipLateCalls }) {
     const leaseTtl = toMs(options.safeDeliveryTtl, DEFAULT_LEASE_TTL_MS);
     const sweepInterval = toMs(options.watcherCheckDelay, 0) || DEFAULT_SWEEP_INTERVAL_MS;
 
@@ -47,12 +46,12 @@ function readerSettings(options, { concurrency, handlerTimeout, isAtLeastOnce, s
         cleanupFilter: options.cleanup ? String(options.cleanupFilter || '*') : undefined,
         concurrency,
         handlerTimeout: handlerTimeout ?? Math.max(DEFAULT_HANDLER_TIMEOUT_MS, leaseTtl),
-        leaseTtl: isAtLeastOnce || options.safeDelivery ? leaseTtl : undefined,
+        leaseTtl: atLeastOnce || options.safeDelivery ? leaseTtl : undefined,
         prefix: String(options.prefix),
         // Setting `safeDelivery` doesn't opt in to running slow jobs twice, since @imqueue/job
         // always sets it.
-        retriesAfterTimeout: isAtLeastOnce || handlerTimeout !== undefined,
-        retriesFailedJobs: isAtLeastOnce && !isService(options),
+        retriesAfterTimeout: atLeastOnce || handlerTimeout !== undefined,
+        retriesFailedJobs: atLeastOnce && !isService(options),
         sweepInterval: Math.max(sweepInterval, MIN_SWEEP_INTERVAL_MS),
         watchesLength: skipLateCalls,
     };

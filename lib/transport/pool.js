@@ -13,22 +13,13 @@ const { HandlerStats } = require('./handler-stats.js');
 /** @import { BrokerStats, RemovalReason } from '../../index.js' */
 
 /**
- * @typedef {object} PoolOptions - the manager's settings and callbacks
+ * @typedef {object} PoolOptions - what the pool needs from its manager
  * @property {import('../native/bridge.js').NativeBridge} bridge
  * @property {import('./call-stats.js').CallStats} callStats
  * @property {import('../util/logger.js').ThrottledLogger} logger
  * @property {import('../native/transport.js').Owner['onCircuit']} onCircuit
  * @property {import('../native/transport.js').Owner['onFailed']} onFailed
- * @property {number} [concurrency]
- * @property {import('../../index.js').CredentialsProvider} [credentials]
- * @property {boolean} hasTlsUrls - whether the broker list has any `rediss://` entries
- * @property {number} [handlerTimeout] - in ms
- * @property {number} maxBrokers
- * @property {number} maxMessageBytes
- * @property {number} [outboxBytes] - the outbox's size limit. Only set with `atLeastOnce`
  * @property {() => Record<string, string | undefined>} readEnv - returns the environment variables
- * @property {Record<string, number>} routing - any timings that override the defaults
- * @property {boolean} [skipLateCalls]
  */
 
 /** The length limit for a transport's not-ready reason, which can quote text from brokers. */
@@ -96,18 +87,15 @@ class TransportPool {
 
     /**
      * @param {import('../discovery/index.js').BrokerSource} discovery
+     * @param {import('../options.js').Settings} settings
      * @param {PoolOptions} options
      */
-    constructor(discovery, options) {
+    constructor(discovery, settings, options) {
         this.#options = options;
         this.#discovery = discovery;
         this.callStats = options.callStats;
-        this.concurrency = options.concurrency;
-        this.handlerTimeout = options.handlerTimeout;
         this.logger = options.logger;
-        this.maxMessageBytes = options.maxMessageBytes;
-        this.isAtLeastOnce = options.outboxBytes !== undefined;
-        this.skipLateCalls = Boolean(options.skipLateCalls);
+        this.settings = settings;
     }
 
     /** A promise for the end of initial discovery, or `undefined` if it has already finished. */
@@ -198,7 +186,7 @@ class TransportPool {
      * the forged ones.
      */
     #enforceMaxBrokers(/** @type {Transport} */ transport) {
-        const { logger, maxBrokers } = this.#options;
+        const { maxBrokers } = this.settings;
         const room = maxBrokers - (this.#discovery.heartbeats?.known.size ?? 0);
         const departed = [...transport.brokers.values()].filter(
             ({ membership, server }) =>
@@ -209,7 +197,7 @@ class TransportPool {
         for (const { server } of departed.slice(Math.max(room, 0))) {
             const problem = `no longer reading ${server.endpoint}, which has left the fleet`;
 
-            logger.report('warn', 'fleetFull', `${problem}: maxBrokers is ${maxBrokers}`);
+            this.logger.report('warn', 'fleetFull', `${problem}: maxBrokers is ${maxBrokers}`);
             transport.setBroker(server, 'banned');
         }
     }
@@ -285,16 +273,10 @@ class TransportPool {
         const usesTls = tlsSettings.isOn;
         const usesVariables = tlsSettings === this.#tlsVariables;
         const tlsOptions = (usesVariables && this.#renewedTls) || tlsSettings.options;
-        const {
-            bridge,
-            credentials,
-            hasTlsUrls,
-            logger,
-            onCircuit,
-            onFailed,
-            outboxBytes,
-            routing,
-        } = this.#options;
+        const { bridge, logger, onCircuit, onFailed } = this.#options;
+        const { settings } = this;
+        const { credentials } = settings;
+        const hasTlsUrls = settings.brokers?.some(entry => entry.usesTls);
         const queueCredentials =
             username || password
                 ? {
@@ -304,10 +286,10 @@ class TransportPool {
                 : undefined;
         const options = {
             firstQueue,
-            maxMessageBytes: this.maxMessageBytes,
-            outboxBytes,
+            maxMessageBytes: settings.maxMessageBytes,
+            outboxBytes: settings.atLeastOnce ? settings.maxOutboxBytes : undefined,
             owner: `pid:${process.pid}:host:${hostname()}`,
-            routing,
+            routing: settings.routing,
             tls:
                 usesTls || hasTlsUrls
                     ? tls.nativeOptions(tlsOptions, text =>

@@ -13,6 +13,13 @@ const { errorText } = require('../../../util/logger.js');
 const { Server } = require('../../../util/server.js');
 const { error } = require('../../fleet/problems.js');
 
+/** The transport only connects, so it needs none of a manager's other settings. */
+const SETTINGS = /** @type {import('../../../options.js').Settings} */ ({
+    maxBrokers: 1,
+    maxMessageBytes: MAX_MESSAGE_BYTES,
+    routing: {},
+});
+
 /**
  * @param {import('../../fleet/broker.js').ObservedBroker} broker - a broker that uses TLS
  * @param {import('../../fleet/connection.js').Access} access
@@ -38,17 +45,13 @@ async function checkHandshake({ address, endpoint }, { password, tls, username }
     };
 
     try {
-        const pool = new TransportPool(singleBroker(server), {
+        const pool = new TransportPool(singleBroker(server), SETTINGS, {
             bridge: new NativeBridge(loadBinding),
             callStats: new CallStats(),
-            hasTlsUrls: true,
             logger: /** @type {any} */ (logger),
-            maxBrokers: 1,
-            maxMessageBytes: MAX_MESSAGE_BYTES,
             onCircuit() {},
             onFailed() {},
             readEnv: () => process.env,
-            routing: {},
         });
         const options = /** @type {any} */ ({ password, tls: tls?.options ?? true, username });
         const transport = pool.get('imq:doctor', options);
