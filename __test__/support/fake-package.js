@@ -1,6 +1,5 @@
 'use strict';
 
-const { createExports } = require('../../lib/exports.js');
 const { createFakeBinding } = require('./fake-binding.js');
 
 /** Creates a logger whose methods are mocks. */
@@ -9,7 +8,9 @@ function createLogger() {
 }
 
 /** Builds the package's exports on a fake binding. Managers and announcers log to `logger`. */
-function createHarness() {
+function createFakePackage() {
+    // Required here, so that `jest.resetModules()` gives a test its own copy of lib/.
+    const { createExports } = require('../../lib/exports.js');
     const binding = createFakeBinding();
     const api = createExports(() => binding);
     const logger = createLogger();
@@ -95,7 +96,7 @@ module.exports = {
     aRecord,
     aServer,
     createCluster,
-    createHarness,
+    createFakePackage,
     createLogger,
     invalidOptions,
     settle,

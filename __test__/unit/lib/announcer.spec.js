@@ -1,18 +1,18 @@
 'use strict';
 
-const { createHarness, settle } = require('../../support/fake-package.js');
+const { createFakePackage, settle } = require('../../support/fake-package.js');
 
 describe('Announcer', () => {
-    let harness;
+    let fake;
     let announcer;
 
     beforeEach(() => {
-        harness = createHarness();
-        announcer = harness.createAnnouncer({ id: 'id-1', name: 'test' });
+        fake = createFakePackage();
+        announcer = fake.createAnnouncer({ id: 'id-1', name: 'test' });
     });
 
-    const announced = () => harness.announcer.logs('info', 'announceStarted', 'started').wake();
-    const stopped = () => harness.announcer.logs('info', 'announceStopped', 'stopped').wake();
+    const announced = () => fake.announcer.logs('info', 'announceStarted', 'started').wake();
+    const stopped = () => fake.announcer.logs('info', 'announceStopped', 'stopped').wake();
 
     async function isSettled(promise) {
         let settled = false;
@@ -29,7 +29,7 @@ describe('Announcer', () => {
     });
 
     it('announces nothing until it is started', () => {
-        expect(harness.binding.announcers).toHaveLength(0);
+        expect(fake.binding.announcers).toHaveLength(0);
         return announcer.stop();
     });
 
@@ -42,10 +42,10 @@ describe('Announcer', () => {
     });
 
     it('rejects start() if the addon throws, and can be started again', async () => {
-        harness.binding.startError = new Error('no thread');
+        fake.binding.startError = new Error('no thread');
         await expect(announcer.start()).rejects.toThrow('no thread');
 
-        harness.binding.startError = undefined;
+        fake.binding.startError = undefined;
         const started = announcer.start();
         announced();
         await started;
@@ -56,7 +56,7 @@ describe('Announcer', () => {
         announced();
         await Promise.all([...started, announcer.start()]);
 
-        expect(harness.binding.announcers).toHaveLength(1);
+        expect(fake.binding.announcers).toHaveLength(1);
     });
 
     it('stops at the end of an "await using" block', async () => {
@@ -65,18 +65,18 @@ describe('Announcer', () => {
         const disposed = announcer[Symbol.asyncDispose]();
         stopped();
         await disposed;
-        expect(harness.announcer.calls).toEqual(['stop', 'close']);
+        expect(fake.announcer.calls).toEqual(['stop', 'close']);
     });
 
     it('resolves stop() once "down" is sent', async () => {
         announcer.start();
         const stopping = [announcer.stop(), announcer.stop()];
         expect(await isSettled(stopping[0])).toBe(false);
-        expect(harness.announcer.calls).toEqual(['stop']);
+        expect(fake.announcer.calls).toEqual(['stop']);
 
         stopped();
         await Promise.all([...stopping, announcer.stop()]);
-        expect(harness.announcer.calls).toEqual(['stop', 'close']);
+        expect(fake.announcer.calls).toEqual(['stop', 'close']);
     });
 
     it('resolves start() if it is stopped before the first heartbeat', async () => {
@@ -90,9 +90,9 @@ describe('Announcer', () => {
     it('resolves start() after a failed heartbeat, but not when its keys load', async () => {
         const started = announcer.start();
 
-        harness.announcer.logs('info', 'keysLoaded', 'loaded').wake();
+        fake.announcer.logs('info', 'keysLoaded', 'loaded').wake();
         expect(await isSettled(started)).toBe(false);
-        harness.announcer.logs('warn', 'announceFailed', 'failed').wake();
+        fake.announcer.logs('warn', 'announceFailed', 'failed').wake();
         expect(await isSettled(started)).toBe(true);
     });
 
@@ -100,8 +100,8 @@ describe('Announcer', () => {
         const started = announcer.start();
 
         announcer.abort();
-        expect(harness.announcer.calls).toEqual(['close']);
-        expect(harness.environment.isReferenced).toBe(false);
+        expect(fake.announcer.calls).toEqual(['close']);
+        expect(fake.environment.isReferenced).toBe(false);
         expect(await isSettled(started)).toBe(true);
     });
 
@@ -109,12 +109,12 @@ describe('Announcer', () => {
         announcer.start();
         announcer.stop();
         const restarted = announcer.start();
-        expect(harness.binding.announcers).toHaveLength(1);
+        expect(fake.binding.announcers).toHaveLength(1);
 
         stopped();
         await settle();
-        expect(harness.binding.announcers).toHaveLength(2);
-        expect(harness.announcer.options.id).toBe('id-1');
+        expect(fake.binding.announcers).toHaveLength(2);
+        expect(fake.announcer.options.id).toBe('id-1');
 
         announced();
         await restarted;
@@ -128,7 +128,7 @@ describe('Announcer', () => {
 
         stopped();
         await Promise.all([restarted, stopping]);
-        expect(harness.binding.announcers).toHaveLength(1);
+        expect(fake.binding.announcers).toHaveLength(1);
     });
 
     it('cancels a pending restart on abort()', async () => {
@@ -138,7 +138,7 @@ describe('Announcer', () => {
         announcer.abort();
 
         expect(await isSettled(Promise.all(pending))).toBe(true);
-        expect(harness.binding.announcers).toHaveLength(1);
+        expect(fake.binding.announcers).toHaveLength(1);
     });
 
     it('waits for a new heartbeat after a restart, and can be stopped again', async () => {
@@ -147,15 +147,15 @@ describe('Announcer', () => {
             announced();
             expect(await isSettled(announcer.stop())).toBe(false);
             stopped();
-            expect(harness.announcer.calls).toEqual(['stop', 'close']);
+            expect(fake.announcer.calls).toEqual(['stop', 'close']);
         }
     });
 
     it('logs a failed heartbeat with its address', () => {
         announcer.start();
-        harness.announcer.logs('warn', 'announceFailed', 'no route').wake();
+        fake.announcer.logs('warn', 'announceFailed', 'no route').wake();
 
-        expect(harness.logger.warn.mock.calls).toEqual([
+        expect(fake.logger.warn.mock.calls).toEqual([
             ['Announcer 10.0.0.1:6379: no route [announceFailed]'],
         ]);
     });
@@ -165,52 +165,52 @@ describe('Announcer', () => {
         announced();
         announcer.ref();
 
-        expect(harness.environment.isReferenced).toBe(true);
+        expect(fake.environment.isReferenced).toBe(true);
     });
 
     it('keeps the process alive while running, unless unref() is called', async () => {
         announcer.start();
         announced();
-        expect(harness.environment.isReferenced).toBe(true);
+        expect(fake.environment.isReferenced).toBe(true);
 
         expect(announcer.unref()).toBe(announcer);
-        expect(harness.environment.isReferenced).toBe(false);
+        expect(fake.environment.isReferenced).toBe(false);
 
         announcer.ref().stop();
         stopped();
-        expect(harness.environment.isReferenced).toBe(false);
-        expect(harness.environment.calls.at(-1)).toBe('close');
+        expect(fake.environment.isReferenced).toBe(false);
+        expect(fake.environment.calls.at(-1)).toBe('close');
     });
 
     it('keeps the process alive during start() and stop(), even after unref()', () => {
         announcer.unref().start();
-        expect(harness.environment.isReferenced).toBe(true);
+        expect(fake.environment.isReferenced).toBe(true);
         announced();
-        expect(harness.environment.isReferenced).toBe(false);
+        expect(fake.environment.isReferenced).toBe(false);
 
         announcer.stop();
-        expect(harness.environment.isReferenced).toBe(true);
+        expect(fake.environment.isReferenced).toBe(true);
         stopped();
-        expect(harness.environment.isReferenced).toBe(false);
+        expect(fake.environment.isReferenced).toBe(false);
     });
 
     it('shares its native environment with managers', async () => {
-        const manager = harness.createManager();
+        const manager = fake.createManager();
         announcer.start();
         announcer.stop();
         stopped();
 
-        expect(harness.binding.environments).toHaveLength(1);
-        expect(harness.environment.calls).not.toContain('close');
+        expect(fake.binding.environments).toHaveLength(1);
+        expect(fake.environment.calls).not.toContain('close');
         await manager.destroy();
     });
 });
 
 it.each(['plain', 'tls'])('an announcer can advertise a %s broker', transport => {
-    const harness = createHarness();
-    const announcer = harness.createAnnouncer({ transport });
+    const fake = createFakePackage();
+    const announcer = fake.createAnnouncer({ transport });
 
     announcer.start();
     announcer.abort();
-    expect(harness.announcer.options.transport).toBe(transport);
+    expect(fake.announcer.options.transport).toBe(transport);
 });

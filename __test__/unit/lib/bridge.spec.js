@@ -1,39 +1,44 @@
 'use strict';
 
 const { DeferredNotifications } = require('../../../lib/native/deferred-notifications.js');
-const { aServer, createCluster, createHarness, settle } = require('../../support/fake-package.js');
+const {
+    aServer,
+    createCluster,
+    createFakePackage,
+    settle,
+} = require('../../support/fake-package.js');
 
 describe('the native environment', () => {
-    let harness;
+    let fake;
 
     beforeEach(() => {
-        harness = createHarness();
+        fake = createFakePackage();
     });
 
     it('is shared between managers, and closes with the last one', async () => {
-        const managers = [harness.createManager(), harness.createManager()];
-        expect(harness.binding.environments).toHaveLength(1);
+        const managers = [fake.createManager(), fake.createManager()];
+        expect(fake.binding.environments).toHaveLength(1);
 
         await managers[0].destroy();
-        expect(harness.environment.calls).not.toContain('close');
+        expect(fake.environment.calls).not.toContain('close');
 
         await managers[1].destroy();
-        expect(harness.environment.calls.at(-1)).toBe('close');
+        expect(fake.environment.calls.at(-1)).toBe('close');
     });
 
     it('ignores a wakeup after it has closed', async () => {
-        const manager = harness.createManager();
-        const { listener } = harness;
+        const manager = fake.createManager();
+        const { listener } = fake;
         await manager.destroy();
 
         expect(() => listener.wake()).not.toThrow();
     });
 
     it('still notifies the other managers if one throws', async () => {
-        const managers = [harness.createManager(), harness.createManager()];
+        const managers = [fake.createManager(), fake.createManager()];
         const clusters = managers.map(manager => manager.init(createCluster()));
         const nextTick = jest.spyOn(process, 'nextTick').mockImplementation(() => {});
-        const [failing, listener] = harness.binding.listeners;
+        const [failing, listener] = fake.binding.listeners;
         jest.spyOn(failing, 'takeNotifications').mockImplementationOnce(() => {
             throw new Error('on purpose');
         });
@@ -47,12 +52,12 @@ describe('the native environment', () => {
     });
 
     it('defers a backlog to the next event loop turn, however many wakeups arrive', async () => {
-        const manager = harness.createManager();
+        const manager = fake.createManager();
         const cluster = manager.init(createCluster());
 
         await settle();
-        harness.listener.adds(...Array.from({ length: 300 }, (_, index) => aServer(index)));
-        harness.listener.wake().wake();
+        fake.listener.adds(...Array.from({ length: 300 }, (_, index) => aServer(index)));
+        fake.listener.wake().wake();
         expect(cluster.servers).toHaveLength(256);
         await settle();
         expect(cluster.servers).toHaveLength(300);
@@ -60,9 +65,9 @@ describe('the native environment', () => {
     });
 
     it("finishes one manager's backlog even if the next one has none", async () => {
-        const busy = harness.createManager();
-        const { listener } = harness;
-        const idle = harness.createManager();
+        const busy = fake.createManager();
+        const { listener } = fake;
+        const idle = fake.createManager();
         const onAdd = jest.fn();
 
         busy.on('add', onAdd);
@@ -79,17 +84,17 @@ describe('the native environment', () => {
     ])('rethrows a native %s as %s', (code, name) => {
         const cause = { code, message: 'failed' };
 
-        harness.binding.startError = cause;
+        fake.binding.startError = cause;
 
-        expect(() => harness.createManager()).toThrow(
+        expect(() => fake.createManager()).toThrow(
             expect.objectContaining({ cause, message: 'failed', name }),
         );
     });
 
     describe('a manager', () => {
         it('keeps the process alive until destroy() or unref()', async () => {
-            const [first, second] = [harness.createManager(), harness.createManager()];
-            const { environment } = harness;
+            const [first, second] = [fake.createManager(), fake.createManager()];
+            const { environment } = fake;
             expect(environment.isReferenced).toBe(true);
 
             first.unref();
@@ -107,21 +112,21 @@ describe('the native environment', () => {
         });
 
         it.each(['unref', 'ref'])('remembers %s() across a restart', async state => {
-            const manager = harness.createManager().unref().ref()[state]();
+            const manager = fake.createManager().unref().ref()[state]();
             await manager.destroy();
             manager.init(createCluster());
 
-            expect(harness.environment.isReferenced).toBe(state === 'ref');
+            expect(fake.environment.isReferenced).toBe(state === 'ref');
             await manager.destroy();
         });
 
         it('honors an unref() call made between destroy() and a restart', async () => {
-            const manager = harness.createManager();
+            const manager = fake.createManager();
             await manager.destroy();
             expect(manager.unref()).toBe(manager);
 
             manager.init(createCluster());
-            expect(harness.environment.isReferenced).toBe(false);
+            expect(fake.environment.isReferenced).toBe(false);
             await manager.destroy();
         });
     });

@@ -159,3 +159,35 @@ describe('broker list parsing', () => {
         );
     });
 });
+
+describe('addresses', () => {
+    it.each([
+        '!redis:1',
+        'redis!:1',
+        'a..b:1',
+        '10.0.0:1',
+        'redis://a/0x',
+        'redis://a!b',
+        'redis://a?redis://b',
+    ])('of brokers cannot be %j', text => {
+        expect(() => parseEntry(text, 'the broker')).toThrow('the broker must be');
+    });
+
+    it.each(['1redis', '10.0.0.1.example', 'Redis_1.my-zone.'])(
+        'of brokers can have the host %s',
+        host => {
+            expect(parseEntry(`${host}:1`, 'the broker').host).toBe(host);
+        },
+    );
+
+    it('use TLS if the scheme is in uppercase', () => {
+        expect(parseEntry('REDISS://a', 'the broker')).toMatchObject({
+            shown: 'rediss://a:6379',
+            usesTls: true,
+        });
+    });
+
+    it('can be listed one per line, with trailing commas', () => {
+        expect(readBrokerList('a:1,\nb:2, ,\n', 'the list')).toEqual(['a:1', 'b:2']);
+    });
+});

@@ -1,14 +1,14 @@
 'use strict';
 
-const { createHarness } = require('../../support/fake-package.js');
+const { createFakePackage } = require('../../support/fake-package.js');
 
 describe('clusterOptions', () => {
-    let harness;
+    let fake;
     let clusterOptions;
 
     beforeEach(() => {
-        harness = createHarness();
-        ({ clusterOptions } = harness.api);
+        fake = createFakePackage();
+        ({ clusterOptions } = fake.api);
     });
 
     function listOf({ clusterManagers: [manager] }) {
@@ -28,7 +28,7 @@ describe('clusterOptions', () => {
         const { clusterManagers, ...others } = clusterOptions({}, env);
 
         expect(others).toEqual({});
-        expect(clusterManagers).toEqual([expect.any(harness.api.RustUDPClusterManager)]);
+        expect(clusterManagers).toEqual([expect.any(fake.api.RustUDPClusterManager)]);
         await clusterManagers[0].destroy();
     });
 
@@ -38,7 +38,7 @@ describe('clusterOptions', () => {
             const env = { DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'redis:6380' };
 
             expect(listOf(clusterOptions({ port: 63001 }, env))).toEqual(['redis 6380']);
-            expect(harness.binding.listeners).toHaveLength(0);
+            expect(fake.binding.listeners).toHaveLength(0);
         },
     );
 
@@ -55,7 +55,7 @@ describe('clusterOptions', () => {
             { DISABLE_CLUSTER_MANAGER: value, REDIS_CLUSTER: 'a:1' },
         );
 
-        expect([listOf(options), harness.listener.options.port]).toEqual([list, 63000]);
+        expect([listOf(options), fake.listener.options.port]).toEqual([list, 63000]);
     });
 
     it.each([
@@ -65,9 +65,9 @@ describe('clusterOptions', () => {
         'protects the credentials for %s by only listening if given a port',
         (REDIS_CLUSTER, options) => {
             expect(listOf(clusterOptions(options, { REDIS_CLUSTER }))).toEqual(['a 6379']);
-            expect(harness.binding.listeners).toHaveLength(0);
+            expect(fake.binding.listeners).toHaveLength(0);
             listOf(clusterOptions({ ...options, port: 63001 }, { REDIS_CLUSTER }));
-            expect(harness.listener.options.port).toBe(63001);
+            expect(fake.listener.options.port).toBe(63001);
         },
     );
 
@@ -80,7 +80,7 @@ describe('clusterOptions', () => {
                 message: expect.stringContaining('DISABLE_CLUSTER_MANAGER must be'),
             }),
         );
-        expect(harness.binding.listeners).toHaveLength(0);
+        expect(fake.binding.listeners).toHaveLength(0);
     });
 
     it.each([
@@ -95,7 +95,7 @@ describe('clusterOptions', () => {
     it("doesn't listen if even one listed broker uses TLS", () => {
         listOf(clusterOptions({}, { REDIS_CLUSTER: 'a:1,rediss://b' }));
 
-        expect(harness.binding.listeners).toHaveLength(0);
+        expect(fake.binding.listeners).toHaveLength(0);
     });
 
     it.each([
@@ -118,7 +118,7 @@ describe('clusterOptions', () => {
             clusterManagers: [manager],
         } = clusterOptions({ port: 63001 }, {});
 
-        expect(harness.listener.options.port).toBe(63001);
+        expect(fake.listener.options.port).toBe(63001);
         await manager.destroy();
     });
 

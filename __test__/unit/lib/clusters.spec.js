@@ -5,7 +5,12 @@ jest.mock('node:timers', () => require('./global-timers.js'));
 const { AsyncLocalStorage } = require('node:async_hooks');
 const fc = require('fast-check');
 
-const { aRecord, aServer, createCluster, createHarness } = require('../../support/fake-package.js');
+const {
+    aRecord,
+    aServer,
+    createCluster,
+    createFakePackage,
+} = require('../../support/fake-package.js');
 
 const LAPSED = { lapsed: true, leaving: false };
 const LEAVING = { lapsed: false, leaving: true };
@@ -13,13 +18,13 @@ const LEAVING = { lapsed: false, leaving: true };
 /** `init()` also accepts clusters that don't come from core, and their methods may fail. */
 describe('a manager with custom clusters', () => {
     let cluster;
-    let harness;
+    let fake;
     let manager;
 
     beforeEach(() => {
         jest.useFakeTimers();
-        harness = createHarness();
-        manager = harness.createManager();
+        fake = createFakePackage();
+        manager = fake.createManager();
         cluster = createCluster();
     });
 
@@ -29,7 +34,7 @@ describe('a manager with custom clusters', () => {
     });
 
     const advance = ms => jest.advanceTimersByTimeAsync(ms);
-    const logged = () => harness.logger.error.mock.calls.join('\n');
+    const logged = () => fake.logger.error.mock.calls.join('\n');
 
     const throwing = what => () => {
         throw what;
@@ -39,12 +44,9 @@ describe('a manager with custom clusters', () => {
         // Like core, this cluster keeps reading a broker that has lapsed.
         cluster.remove.mockImplementation(() => {});
         manager.init(cluster);
-        harness.listener
-            .adds(aServer(1), aServer(2))
-            .reports('remove', aServer(1), 'lapsed')
-            .wake();
-        harness.listener.logs('info', 'keyRemoved', 'one key').wake();
-        harness.listener.logs('info', 'keyRemoved', 'another key').wake();
+        fake.listener.adds(aServer(1), aServer(2)).reports('remove', aServer(1), 'lapsed').wake();
+        fake.listener.logs('info', 'keyRemoved', 'one key').wake();
+        fake.listener.logs('info', 'keyRemoved', 'another key').wake();
 
         expect(cluster.remove.mock.calls).toEqual([
             [aRecord(1), LAPSED],
@@ -55,7 +57,7 @@ describe('a manager with custom clusters', () => {
     it("gives each cluster its own copy of a broker's record", () => {
         const other = createCluster();
         [cluster, other].forEach(one => manager.init(one));
-        harness.listener.adds(aServer(1, { transport: 'tls' })).wake();
+        fake.listener.adds(aServer(1, { transport: 'tls' })).wake();
 
         const record = aRecord(1, { transport: 'tls' });
         expect([cluster.servers, other.servers]).toEqual([[record], [record]]);
@@ -63,7 +65,7 @@ describe('a manager with custom clusters', () => {
     });
 
     it('adds the known brokers only after init() has returned', async () => {
-        harness.listener.adds(aServer(1), aServer(2)).wake();
+        fake.listener.adds(aServer(1), aServer(2)).wake();
         manager.init(cluster);
         expect(cluster.add).not.toHaveBeenCalled();
 
@@ -72,7 +74,7 @@ describe('a manager with custom clusters', () => {
     });
 
     it('adds nothing to a cluster that has been removed', async () => {
-        harness.listener.adds(aServer(1)).wake();
+        fake.listener.adds(aServer(1)).wake();
         manager.remove(manager.init(cluster), false);
         await advance(10_000);
 
@@ -82,7 +84,7 @@ describe('a manager with custom clusters', () => {
     it("skips a cluster that is removed by another cluster's add()", () => {
         manager.init(createCluster({ add: () => void manager.remove(cluster) }));
         manager.init(cluster);
-        harness.listener.adds(aServer(1)).wake();
+        fake.listener.adds(aServer(1)).wake();
 
         expect(cluster.add).not.toHaveBeenCalled();
     });
@@ -93,7 +95,7 @@ describe('a manager with custom clusters', () => {
         ['leaving', { type: 'down', timeout: 0 }, LEAVING],
     ])('passes the "%s" reason to remove()', async (reason, record, removal) => {
         manager.init(cluster);
-        harness.listener.adds(aServer(1)).reports('remove', aServer(1), reason).wake();
+        fake.listener.adds(aServer(1)).reports('remove', aServer(1), reason).wake();
         await advance(10_000);
 
         expect(cluster.remove.mock.calls).toEqual([[aRecord(1, record), removal]]);
@@ -112,10 +114,7 @@ describe('a manager with custom clusters', () => {
             }
         }
         const instance = manager.init(new Cluster());
-        harness.listener
-            .adds(aServer(1), aServer(2))
-            .reports('remove', aServer(2), 'leaving')
-            .wake();
+        fake.listener.adds(aServer(1), aServer(2)).reports('remove', aServer(2), 'leaving').wake();
 
         expect(instance.servers).toEqual([aRecord(1)]);
     });
@@ -125,13 +124,13 @@ describe('a manager with custom clusters', () => {
         const contexts = [];
         const managers = ['request 1', 'request 2'].map(name =>
             context.run(name, () => {
-                const one = harness.createManager();
+                const one = fake.createManager();
                 one.on('add', () => contexts.push([name, context.getStore()]));
                 return one;
             }),
         );
-        harness.binding.listeners.forEach(listener => listener.adds(aServer(1)));
-        context.run('request 3', () => harness.listener.wake());
+        fake.binding.listeners.forEach(listener => listener.adds(aServer(1)));
+        context.run('request 3', () => fake.listener.wake());
 
         expect(contexts).toEqual([
             ['request 1', undefined],
@@ -143,17 +142,15 @@ describe('a manager with custom clusters', () => {
     it("doesn't add a broker that the cluster already has", () => {
         cluster.servers.push(aRecord(1));
         manager.init(cluster);
-        harness.listener.adds(aServer(1)).wake();
+        fake.listener.adds(aServer(1)).wake();
 
         expect(cluster.add).not.toHaveBeenCalled();
     });
 
     it("omits a broker's ID if the cluster already uses it for another address", () => {
         manager.init(cluster);
-        harness.listener
-            .adds(aServer(1))
-            .reports('update', aServer(2, { host: '10.0.0.1' }), 'id-1');
-        harness.listener.adds(aServer(1, { host: '10.0.0.9' })).wake();
+        fake.listener.adds(aServer(1)).reports('update', aServer(2, { host: '10.0.0.1' }), 'id-1');
+        fake.listener.adds(aServer(1, { host: '10.0.0.9' })).wake();
 
         expect(cluster.servers.map(({ id, host }) => [id, host])).toEqual([
             ['id-1', '10.0.0.1'],
@@ -164,8 +161,8 @@ describe('a manager with custom clusters', () => {
     it('removes a restarted broker by its original ID', () => {
         manager.init(cluster);
         const restarted = aServer(1, { id: 'id-new' });
-        harness.listener.adds(aServer(1)).reports('update', restarted, 'id-1');
-        harness.listener.reports('remove', restarted, 'leaving').wake();
+        fake.listener.adds(aServer(1)).reports('update', restarted, 'id-1');
+        fake.listener.reports('remove', restarted, 'leaving').wake();
 
         expect(cluster.remove).toHaveBeenCalledWith(
             aRecord(1, { type: 'down', timeout: 0 }),
@@ -177,9 +174,9 @@ describe('a manager with custom clusters', () => {
     it('notifies a cluster that kept a lapsed broker if the broker returns or its key is revoked', () => {
         cluster.remove.mockImplementation(() => {});
         manager.init(cluster);
-        harness.listener.adds(aServer(1)).reports('remove', aServer(1), 'lapsed').adds(aServer(1));
-        harness.listener.reports('remove', aServer(1), 'lapsed').wake();
-        harness.listener.logs('info', 'keyRemoved', 'a key was removed').wake();
+        fake.listener.adds(aServer(1)).reports('remove', aServer(1), 'lapsed').adds(aServer(1));
+        fake.listener.reports('remove', aServer(1), 'lapsed').wake();
+        fake.listener.logs('info', 'keyRemoved', 'a key was removed').wake();
 
         expect(cluster.add).toHaveBeenCalledTimes(2);
         expect(cluster.remove.mock.calls.map(([, how]) => how)).toEqual([
@@ -191,14 +188,14 @@ describe('a manager with custom clusters', () => {
 
     it('keeps live brokers when a signing key is revoked', () => {
         manager.init(cluster);
-        harness.listener.adds(aServer(1)).logs('info', 'keyRemoved', 'removed').wake();
+        fake.listener.adds(aServer(1)).logs('info', 'keyRemoved', 'removed').wake();
 
         expect(cluster.remove).not.toHaveBeenCalled();
     });
 
     it('adds two brokers that share an ID and a host, but not a port', () => {
         manager.init(cluster);
-        harness.listener.adds(aServer(1), aServer(1, { port: 6380 })).wake();
+        fake.listener.adds(aServer(1), aServer(1, { port: 6380 })).wake();
 
         expect(cluster.servers.map(({ port }) => port)).toEqual([6379, 6380]);
     });
@@ -208,7 +205,7 @@ describe('a manager with custom clusters', () => {
         found => {
             cluster.find = () => found;
             manager.init(cluster);
-            harness.listener.adds(aServer(1)).wake();
+            fake.listener.adds(aServer(1)).wake();
 
             expect(cluster.add).not.toHaveBeenCalled();
         },
@@ -218,7 +215,7 @@ describe('a manager with custom clusters', () => {
         delete cluster.find;
         cluster.add.mockRejectedValueOnce(new Error('full'));
         manager.init(cluster);
-        harness.listener.adds(aServer(1)).wake();
+        fake.listener.adds(aServer(1)).wake();
         await advance(20_000);
 
         expect(cluster.servers).toEqual([aRecord(1)]);
@@ -227,7 +224,7 @@ describe('a manager with custom clusters', () => {
     it('keeps restoring brokers after another cluster is removed', async () => {
         manager.init(cluster);
         await manager.remove(manager.init(createCluster()));
-        harness.listener.adds(aServer(1)).wake();
+        fake.listener.adds(aServer(1)).wake();
         cluster.servers.pop();
         await advance(5000);
 
@@ -235,7 +232,7 @@ describe('a manager with custom clusters', () => {
     });
 
     it('adds no more brokers and leaves no timers after destroy()', async () => {
-        harness.listener.adds(aServer(1)).wake();
+        fake.listener.adds(aServer(1)).wake();
         [cluster, createCluster()].forEach(one => manager.init(one));
         await manager.destroy();
         await advance(0);
@@ -246,7 +243,7 @@ describe('a manager with custom clusters', () => {
 
     it('restores a broker within 5 s if the cluster drops it', async () => {
         manager.init(cluster);
-        harness.listener.adds(aServer(1)).wake();
+        fake.listener.adds(aServer(1)).wake();
         cluster.servers.pop();
         await advance(5000);
 
@@ -261,7 +258,7 @@ describe('a manager with custom clusters', () => {
         const other = createCluster();
         cluster.add.mockImplementationOnce(fail);
         [cluster, other].forEach(one => manager.init(one));
-        harness.listener.adds(aServer(1)).wake();
+        fake.listener.adds(aServer(1)).wake();
 
         expect(other.servers).toHaveLength(1);
         await advance(5000);
@@ -276,7 +273,7 @@ describe('a manager with custom clusters', () => {
         const other = createCluster();
         cluster.remove.mockImplementation(fail);
         [cluster, other].forEach(one => manager.init(one));
-        harness.listener.adds(aServer(1)).reports('remove', aServer(1), 'leaving').wake();
+        fake.listener.adds(aServer(1)).reports('remove', aServer(1), 'leaving').wake();
         await advance(0);
 
         expect(other.servers).toHaveLength(0);
@@ -299,10 +296,10 @@ describe('a manager with custom clusters', () => {
                     const server = aServer(number);
 
                     if (announced.delete(server.host)) {
-                        harness.listener.reports('remove', server, reason).wake();
+                        fake.listener.reports('remove', server, reason).wake();
                     } else {
                         announced.add(server.host);
-                        harness.listener.adds(server).wake();
+                        fake.listener.adds(server).wake();
                     }
                     await advance(thenMs);
                 }
@@ -314,17 +311,17 @@ describe('a manager with custom clusters', () => {
     });
 
     it('rejects atLeastOnce combined with discoveryOnly', () => {
-        expect(() => harness.createManager({ discoveryOnly: true, atLeastOnce: true })).toThrow(
+        expect(() => fake.createManager({ discoveryOnly: true, atLeastOnce: true })).toThrow(
             /"atLeastOnce".*"discoveryOnly"/,
         );
     });
 
     it("warns once about discovery-only mode if it doesn't recognize core's queue", async () => {
         manager.init({ add: () => ({ queue: { send() {} } }), remove() {} });
-        harness.listener.adds(aServer(1), aServer(2)).wake();
+        fake.listener.adds(aServer(1), aServer(2)).wake();
         await advance(120_000);
 
-        expect(harness.logger.warn.mock.calls).toEqual([
+        expect(fake.logger.warn.mock.calls).toEqual([
             [expect.stringContaining('[signaturesOff]')],
             [expect.stringContaining('is in discovery-only mode')],
         ]);
@@ -333,27 +330,27 @@ describe('a manager with custom clusters', () => {
     it('warns if no queue ever uses it', async () => {
         await advance(120_000);
 
-        expect(harness.logger.warn.mock.calls).toEqual([
+        expect(fake.logger.warn.mock.calls).toEqual([
             [expect.stringMatching(/no queue is using this manager.*core 1\.x.*@imqueue\/job/)],
         ]);
     });
 
     it('skips the "unused" warning if it was used, is passive or was destroyed', async () => {
-        const passive = harness.createManager({ passive: true });
+        const passive = fake.createManager({ passive: true });
 
-        await harness.createManager().destroy();
+        await fake.createManager().destroy();
         await manager.remove(manager.init(cluster), false);
         await advance(120_000);
         await passive.destroy();
 
-        expect(harness.logger.warn).not.toHaveBeenCalled();
+        expect(fake.logger.warn).not.toHaveBeenCalled();
     });
 
     it('adds brokers if find() returns null', async () => {
         cluster.find = () => null;
         manager.init(cluster);
-        harness.listener.adds(aServer(1)).reports('remove', aServer(1), 'leaving').wake();
-        harness.listener.adds(aServer(2)).wake();
+        fake.listener.adds(aServer(1)).reports('remove', aServer(1), 'leaving').wake();
+        fake.listener.adds(aServer(2)).wake();
         await advance(10_000);
 
         expect(cluster.add).toHaveBeenCalledWith(aRecord(2));
@@ -366,7 +363,7 @@ describe('a manager with custom clusters', () => {
     ])('adds a broker only once if find() %s', async (_, find) => {
         cluster.find = find;
         manager.init(cluster);
-        harness.listener.adds(aServer(1)).wake();
+        fake.listener.adds(aServer(1)).wake();
         await advance(10_000);
 
         expect(cluster.add).toHaveBeenCalledTimes(1);
@@ -376,7 +373,7 @@ describe('a manager with custom clusters', () => {
     it('adds at most 256 brokers per event loop turn', async () => {
         manager.init(cluster);
         const storm = Array.from({ length: 600 }, (_, index) => aServer(index));
-        harness.listener.adds(...storm).wake();
+        fake.listener.adds(...storm).wake();
         expect(cluster.add).toHaveBeenCalledTimes(256);
 
         await advance(3);
@@ -386,7 +383,7 @@ describe('a manager with custom clusters', () => {
     it('unrefs its timer, and clears it when the last cluster is removed', async () => {
         const timers = jest.spyOn(globalThis, 'setInterval');
         manager.init(cluster);
-        harness.listener.adds(aServer(1)).wake();
+        fake.listener.adds(aServer(1)).wake();
         expect(timers.mock.results.map(({ value }) => value.hasRef())).toEqual([false]);
 
         // Let initial discovery finish, since it has its own timer.

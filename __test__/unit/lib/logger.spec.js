@@ -4,7 +4,7 @@ jest.mock('node:timers', () => require('./global-timers.js'));
 
 const { subscribe, unsubscribe } = require('node:diagnostics_channel');
 
-const { ThrottledLogger } = require('../../../lib/util/logger.js');
+const { ThrottledLogger, oneLine } = require('../../../lib/util/logger.js');
 const { createLogger } = require('../../support/fake-package.js');
 
 const CHANNEL = 'imqueue-udp-cluster:log';
@@ -184,4 +184,8 @@ describe('ThrottledLogger', () => {
         other.write('info', 'listening', 'listening');
         expect(lines('info')).toEqual(['Test: listening', 'Test: listening']);
     });
+});
+
+it('logs each run of control characters as one space', () => {
+    expect(oneLine('Copy\r\n{é}\x9b😀\u202eend')).toBe('Copy {é} 😀 end');
 });

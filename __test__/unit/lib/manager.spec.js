@@ -4,24 +4,24 @@ const {
     aRecord,
     aServer,
     createCluster,
-    createHarness,
+    createFakePackage,
     settle,
 } = require('../../support/fake-package.js');
 
 describe('RustUDPClusterManager', () => {
-    let harness;
+    let fake;
     let manager;
 
     beforeEach(() => {
-        harness = createHarness();
-        manager = harness.createManager({ port: 63001 });
+        fake = createFakePackage();
+        manager = fake.createManager({ port: 63001 });
     });
 
     afterEach(() => manager.destroy());
 
     describe('constructor', () => {
         it("throws and cleans up if the listener can't start", () => {
-            const other = createHarness();
+            const other = createFakePackage();
             other.binding.startError = new Error('no thread');
 
             expect(() => other.createManager()).toThrow('no thread');
@@ -31,14 +31,14 @@ describe('RustUDPClusterManager', () => {
 
     it('is destroyed at the end of an "await using" block', async () => {
         await manager[Symbol.asyncDispose]();
-        expect(harness.listener.closed).toBe(true);
+        expect(fake.listener.closed).toBe(true);
     });
 
     it("doesn't emit listening for other log lines", () => {
         const onListening = jest.fn();
 
         manager.on('listening', onListening);
-        harness.listener.logs('info', 'keysLoaded', 'loaded').wake();
+        fake.listener.logs('info', 'keysLoaded', 'loaded').wake();
         expect(onListening).not.toHaveBeenCalled();
     });
 
@@ -66,7 +66,7 @@ describe('RustUDPClusterManager', () => {
             manager.init(cluster);
             manager.init(cluster);
 
-            harness.listener.adds(aServer(1)).wake();
+            fake.listener.adds(aServer(1)).wake();
             await settle();
 
             expect(cluster.add).toHaveBeenCalledTimes(1);
@@ -75,7 +75,7 @@ describe('RustUDPClusterManager', () => {
 
         it("leaves the cluster detached if the listener can't restart", async () => {
             await manager.destroy();
-            harness.binding.startError = new Error('no thread');
+            fake.binding.startError = new Error('no thread');
 
             expect(() => manager.init(createCluster())).toThrow('no thread');
             expect(manager.clusters).toEqual([]);
@@ -92,7 +92,7 @@ describe('RustUDPClusterManager', () => {
             manager.init(createCluster());
 
             await manager.remove(handleOf(cluster));
-            harness.listener.adds(aServer(1)).wake();
+            fake.listener.adds(aServer(1)).wake();
 
             expect(cluster.add).not.toHaveBeenCalled();
             expect(manager.listening).toBe(true);
@@ -100,21 +100,21 @@ describe('RustUDPClusterManager', () => {
 
         it('destroys the manager along with its last cluster', async () => {
             await manager.remove(manager.init(createCluster()));
-            expect(harness.listener.closed).toBe(true);
+            expect(fake.listener.closed).toBe(true);
         });
 
         it('keeps listening if the destroy argument is false', async () => {
             await manager.remove(manager.init(createCluster()), false);
-            expect(harness.listener.closed).toBe(false);
+            expect(fake.listener.closed).toBe(false);
         });
 
         it('destroys a manager that has no clusters, as core does', async () => {
             await manager.remove('never seen');
-            expect(harness.listener.closed).toBe(true);
+            expect(fake.listener.closed).toBe(true);
         });
 
         it('detaches a cluster even if another manager has changed its ID', async () => {
-            const other = harness.createManager();
+            const other = fake.createManager();
             const cluster = other.init(manager.init(createCluster()));
 
             await manager.remove(cluster);
@@ -141,7 +141,7 @@ describe('RustUDPClusterManager', () => {
         it('closes the listener synchronously', () => {
             manager.destroy();
 
-            expect(harness.listener.closed).toBe(true);
+            expect(fake.listener.closed).toBe(true);
             expect(manager.listening).toBe(false);
             expect(manager.servers).toEqual([]);
             expect(manager.clusters).toEqual([]);
@@ -179,7 +179,7 @@ describe('RustUDPClusterManager', () => {
             });
             manager.init(cluster);
 
-            harness.listener.adds(aServer(1), aServer(2)).wake();
+            fake.listener.adds(aServer(1), aServer(2)).wake();
             await settle();
 
             expect(late.add).not.toHaveBeenCalled();
@@ -193,13 +193,13 @@ describe('RustUDPClusterManager', () => {
                     reject = fail;
                 });
             manager.init(createCluster({ add }));
-            harness.listener.adds(aServer(1)).wake();
+            fake.listener.adds(aServer(1)).wake();
 
             await manager.destroy();
             reject(new Error('late'));
             await settle();
 
-            expect(harness.logger.error).not.toHaveBeenCalled();
+            expect(fake.logger.error).not.toHaveBeenCalled();
         });
     });
 
@@ -214,7 +214,7 @@ describe('RustUDPClusterManager', () => {
                 seen.push(['remove', ...args, cluster.servers.length]),
             );
 
-            harness.listener
+            fake.listener
                 .adds(aServer(1))
                 .reports('update', aServer(1, { id: 'id-new' }), 'id-1')
                 .reports('remove', aServer(1, { id: 'id-new' }), 'leaving')
@@ -231,7 +231,7 @@ describe('RustUDPClusterManager', () => {
             const onAdd = jest.fn();
 
             manager.on('add', onAdd).init(createCluster({ add: () => manager.destroy() }));
-            harness.listener.adds(aServer(1)).wake();
+            fake.listener.adds(aServer(1)).wake();
 
             expect(onAdd).not.toHaveBeenCalled();
         });
@@ -240,10 +240,10 @@ describe('RustUDPClusterManager', () => {
             const onListening = jest.fn();
             manager.on('listening', onListening);
 
-            harness.listener.logs('info', 'listening', 'listening on 0.0.0.0:63001').wake();
+            fake.listener.logs('info', 'listening', 'listening on 0.0.0.0:63001').wake();
 
             expect(onListening).toHaveBeenCalledWith({ address: '0.0.0.0', port: 63001 });
-            expect(harness.logger.info).toHaveBeenCalledWith(
+            expect(fake.logger.info).toHaveBeenCalledWith(
                 'RustUDPClusterManager: listening on 0.0.0.0:63001',
             );
         });
@@ -251,20 +251,20 @@ describe('RustUDPClusterManager', () => {
         it('omit "listening" if the socket has already closed', () => {
             const onListening = jest.fn();
             manager.on('listening', onListening);
-            harness.listener.bound = null;
+            fake.listener.bound = null;
 
-            harness.listener.logs('info', 'listening', 'listening').wake();
+            fake.listener.logs('info', 'listening', 'listening').wake();
             expect(onListening).not.toHaveBeenCalled();
         });
 
         it('stop, along with logging, when a listener calls destroy()', () => {
             manager.on('listening', () => manager.destroy());
-            harness.listener
+            fake.listener
                 .logs('info', 'listening', 'listening')
                 .logs('warn', 'fleetFull', 'the fleet is full')
                 .wake();
 
-            expect(harness.logger.warn).not.toHaveBeenCalled();
+            expect(fake.logger.warn).not.toHaveBeenCalled();
         });
 
         it("are all delivered before a listener's error is rethrown", () => {
@@ -276,7 +276,7 @@ describe('RustUDPClusterManager', () => {
                 throw failure;
             });
 
-            harness.listener.adds(aServer(1), aServer(2)).wake();
+            fake.listener.adds(aServer(1), aServer(2)).wake();
             const [[rethrow], ...others] = nextTick.mock.calls;
             nextTick.mockRestore();
 
@@ -288,9 +288,9 @@ describe('RustUDPClusterManager', () => {
 
     describe('logging', () => {
         it.each(['info', 'warn', 'error'])('writes a native %s record at that level', level => {
-            harness.listener.logs(level, 'fleet-full', 'the fleet is full').wake();
+            fake.listener.logs(level, 'fleet-full', 'the fleet is full').wake();
 
-            expect(harness.logger[level]).toHaveBeenCalledWith(
+            expect(fake.logger[level]).toHaveBeenCalledWith(
                 `RustUDPClusterManager: the fleet is full${level === 'info' ? '' : ' [fleet-full]'}`,
             );
         });
@@ -309,7 +309,7 @@ describe('RustUDPClusterManager', () => {
             await manager.forEachCluster(fn);
 
             expect(fn.mock.calls).toEqual(manager.clusters.map(cluster => [cluster]));
-            expect(harness.logger.error).toHaveBeenCalledWith(expect.stringContaining('first'));
+            expect(fake.logger.error).toHaveBeenCalledWith(expect.stringContaining('first'));
         });
     });
 
@@ -330,8 +330,8 @@ describe('RustUDPClusterManager', () => {
 
     describe('stats', () => {
         it('nests dotted counters and counts wakeups', () => {
-            harness.listener.counters = { ups: 2, 'rejected.interval': 1, 'rejected.name': 0 };
-            harness.listener.wake();
+            fake.listener.counters = { ups: 2, 'rejected.interval': 1, 'rejected.name': 0 };
+            fake.listener.wake();
 
             expect(manager.stats()).toEqual({
                 brokers: {},
@@ -352,7 +352,7 @@ describe('RustUDPClusterManager', () => {
         });
 
         it('returns a copy of the final values after destroy()', async () => {
-            harness.listener.counters = { ups: 2, 'rejected.name': 3 };
+            fake.listener.counters = { ups: 2, 'rejected.name': 3 };
             await manager.destroy();
 
             manager.stats().discovery.rejected.name = 7;

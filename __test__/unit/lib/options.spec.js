@@ -1,13 +1,17 @@
 'use strict';
 
 const { readManagerOptions } = require('../../../lib/options.js');
-const { createHarness, createLogger, invalidOptions } = require('../../support/fake-package.js');
+const {
+    createFakePackage,
+    createLogger,
+    invalidOptions,
+} = require('../../support/fake-package.js');
 
 describe('RustUDPClusterManager', () => {
-    let harness;
+    let fake;
 
     beforeEach(() => {
-        harness = createHarness();
+        fake = createFakePackage();
     });
 
     const invalid = [
@@ -47,15 +51,15 @@ describe('RustUDPClusterManager', () => {
     ];
 
     it.each(invalid)('rejects %s set to %p', (option, value, error) => {
-        const construct = () => harness.createManager({ [option]: value });
+        const construct = () => fake.createManager({ [option]: value });
 
         expect(construct).toThrow(error);
         expect(construct).toThrow(new RegExp(`option "${option}.*(must be|has no property) `));
-        expect(harness.binding.listeners).toHaveLength(0);
+        expect(fake.binding.listeners).toHaveLength(0);
     });
 
     it.each(['port=1', 63000, [], () => {}])('rejects %p as its options', options => {
-        const { RustUDPClusterManager } = harness.api;
+        const { RustUDPClusterManager } = fake.api;
 
         expect(() => new RustUDPClusterManager(options)).toThrow(TypeError);
     });
@@ -106,21 +110,21 @@ describe('RustUDPClusterManager', () => {
     });
 
     it('includes an out-of-range number in the error', () => {
-        expect(() => harness.createManager({ port: 70000 })).toThrow(
+        expect(() => fake.createManager({ port: 70000 })).toThrow(
             new RangeError('option "port" must be an integer from 1 to 65535, got 70000'),
         );
     });
 
     it('names the methods that a logger is missing', () => {
-        expect(() => harness.createManager({ logger: { warn() {} } })).toThrow(
+        expect(() => fake.createManager({ logger: { warn() {} } })).toThrow(
             /\(missing: info, error\)/,
         );
     });
 
     it("uses core's defaults", () => {
-        harness.createManager();
+        fake.createManager();
 
-        expect(harness.listener.options).toMatchObject({
+        expect(fake.listener.options).toMatchObject({
             port: 63000,
             address: '255.255.255.255',
             relay: true,
@@ -131,7 +135,7 @@ describe('RustUDPClusterManager', () => {
     });
 
     it('treats an explicit undefined as the default', () => {
-        harness.createManager({
+        fake.createManager({
             port: undefined,
             address: undefined,
             limitedAddress: undefined,
@@ -143,7 +147,7 @@ describe('RustUDPClusterManager', () => {
             relay: undefined,
         });
 
-        expect(harness.listener.options).toMatchObject({
+        expect(fake.listener.options).toMatchObject({
             port: 63000,
             correction: 5000,
             names: [],
@@ -151,7 +155,7 @@ describe('RustUDPClusterManager', () => {
     });
 
     it('passes its options to the native listener', () => {
-        harness.createManager({
+        fake.createManager({
             port: 63001,
             address: '10.0.1.255',
             aliveTimeoutCorrection: 0,
@@ -160,7 +164,7 @@ describe('RustUDPClusterManager', () => {
             relay: false,
         });
 
-        expect(harness.listener.options).toMatchObject({
+        expect(fake.listener.options).toMatchObject({
             port: 63001,
             address: '10.0.1.255',
             relay: false,
@@ -171,8 +175,8 @@ describe('RustUDPClusterManager', () => {
     });
 
     it('sorts and deduplicates names, so that equivalent managers share a fleet', () => {
-        harness.createManager({ name: ['b', 'a', 'b'] });
-        expect(harness.listener.options.names).toEqual(['a', 'b']);
+        fake.createManager({ name: ['b', 'a', 'b'] });
+        expect(fake.listener.options.names).toEqual(['a', 'b']);
     });
 
     it.each([
@@ -181,14 +185,14 @@ describe('RustUDPClusterManager', () => {
         { routing: { slowAfter: 100 } },
         { skipLateCalls: true },
     ])('rejects %j combined with discoveryOnly', options => {
-        expect(() => harness.createManager({ ...options, discoveryOnly: true })).toThrow(
+        expect(() => fake.createManager({ ...options, discoveryOnly: true })).toThrow(
             'needs the transport',
         );
     });
 
     it('accepts a single name as a string', () => {
-        harness.createManager({ name: 'imq-broker' });
-        expect(harness.listener.options.names).toEqual(['imq-broker']);
+        fake.createManager({ name: 'imq-broker' });
+        expect(fake.listener.options.names).toEqual(['imq-broker']);
     });
 
     it.each([
@@ -201,39 +205,39 @@ describe('RustUDPClusterManager', () => {
         [{ address: '10.0.1.255', limitedAddress: '255.255.255.255' }, '10.0.1.255'],
         [{ address: '10.0.1.255', limitedAddress: null }, '10.0.1.255'],
     ])('resolves the address options %j to %s', (options, address) => {
-        harness.createManager(options);
-        expect(harness.listener.options.address).toBe(address);
+        fake.createManager(options);
+        expect(fake.listener.options.address).toBe(address);
     });
 
     it('warns about unknown options, but still starts', () => {
-        harness.createManager({ ports: 63001, colour: 'red' });
+        fake.createManager({ ports: 63001, colour: 'red' });
 
-        const lines = harness.logger.warn.mock.calls.map(([line]) => line);
+        const lines = fake.logger.warn.mock.calls.map(([line]) => line);
         expect(lines).toEqual([
             expect.stringContaining('"ports" is ignored; did you mean "port"?'),
             expect.stringMatching(/"colour" is ignored \[settingIgnored\]$/),
         ]);
-        expect(harness.listener.options.port).toBe(63000);
+        expect(fake.listener.options.port).toBe(63000);
     });
 
     it('picks up changes to the exported defaults, as core does', () => {
-        const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS: defaults } = harness.api;
+        const { DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS: defaults } = fake.api;
         const { port } = defaults;
         defaults.port = 63009;
         try {
-            harness.createManager();
+            fake.createManager();
         } finally {
             defaults.port = port;
         }
-        expect(harness.listener.options.port).toBe(63009);
+        expect(fake.listener.options.port).toBe(63009);
     });
 });
 
 describe('Announcer', () => {
-    let harness;
+    let fake;
 
     beforeEach(() => {
-        harness = createHarness();
+        fake = createFakePackage();
     });
 
     const invalid = [
@@ -266,16 +270,16 @@ describe('Announcer', () => {
     ];
 
     it.each(invalid)('rejects %s set to %p', (option, value, error) => {
-        const construct = () => harness.createAnnouncer({ [option]: value });
+        const construct = () => fake.createAnnouncer({ [option]: value });
 
         expect(construct).toThrow(error);
         expect(construct).toThrow(new RegExp(`option "${option}.*must be .*, got `));
     });
 
     it('uses the same defaults as the Redis module', async () => {
-        harness.createAnnouncer().start();
+        fake.createAnnouncer().start();
 
-        expect(harness.announcer.options).toMatchObject({
+        expect(fake.announcer.options).toMatchObject({
             host: '10.0.0.1',
             port: 6379,
             name: 'imq-broker',
@@ -286,18 +290,16 @@ describe('Announcer', () => {
     });
 
     it('passes its options to the native announcer', () => {
-        harness
-            .createAnnouncer({
-                host: 'fd00::1',
-                id: 'id-1',
-                interval: 0.5,
-                name: 'other',
-                transport: 'tls',
-                destinations: ['127.0.0.1', 'broker.local:63001', '[::1]:63001'],
-            })
-            .start();
+        fake.createAnnouncer({
+            host: 'fd00::1',
+            id: 'id-1',
+            interval: 0.5,
+            name: 'other',
+            transport: 'tls',
+            destinations: ['127.0.0.1', 'broker.local:63001', '[::1]:63001'],
+        }).start();
 
-        expect(harness.announcer.options).toMatchObject({
+        expect(fake.announcer.options).toMatchObject({
             host: 'fd00::1',
             id: 'id-1',
             interval: 0.5,
@@ -308,9 +310,9 @@ describe('Announcer', () => {
     });
 
     it('warns about an unknown option and suggests the closest one', () => {
-        harness.createAnnouncer({ hots: 'x' });
+        fake.createAnnouncer({ hots: 'x' });
 
-        expect(harness.logger.warn).toHaveBeenCalledWith(
+        expect(fake.logger.warn).toHaveBeenCalledWith(
             expect.stringContaining('"hots" is ignored; did you mean "host"?'),
         );
     });
@@ -336,7 +338,7 @@ describe('a logger without log(), such as pino', () => {
 
     it.each(['createManager', 'createAnnouncer'])('is accepted by %s()', create => {
         const logger = new Logger();
-        createHarness()[create]({ logger, colour: 'red' });
+        createFakePackage()[create]({ logger, colour: 'red' });
 
         expect(logger.lines).toEqual([expect.stringContaining('"colour"')]);
     });
@@ -349,50 +351,50 @@ describe('IMQ_UDP_CLUSTER_MANAGER_ALIVE_CHECK', () => {
     function loadWith(value) {
         process.env[NAME] = value;
         try {
-            let harness;
+            let fake;
             jest.isolateModules(() => {
-                harness = require('../../support/fake-package.js').createHarness();
+                fake = require('../../support/fake-package.js').createFakePackage();
             });
-            return harness;
+            return fake;
         } finally {
             delete process.env[NAME];
         }
     }
 
     it.each(['1', 'true', 'YES', 'On', '', ' '])('turns the check on when set to %j', value => {
-        const harness = loadWith(value);
-        harness.createManager();
+        const fake = loadWith(value);
+        fake.createManager();
 
-        expect(harness.api.DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS.useAliveCheck).toBe(true);
-        expect(harness.listener.options.correction).toBe(5000);
-        expect(harness.logger.warn).not.toHaveBeenCalled();
+        expect(fake.api.DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS.useAliveCheck).toBe(true);
+        expect(fake.listener.options.correction).toBe(5000);
+        expect(fake.logger.warn).not.toHaveBeenCalled();
     });
 
     it.each(['0', 'false', 'NO', 'Off'])('turns the check off when set to %j', value => {
-        const harness = loadWith(value);
-        harness.createManager();
+        const fake = loadWith(value);
+        fake.createManager();
 
-        expect(harness.listener.options.correction).toBeNull();
-        expect(harness.logger.warn).not.toHaveBeenCalled();
+        expect(fake.listener.options.correction).toBeNull();
+        expect(fake.logger.warn).not.toHaveBeenCalled();
     });
 
     it('leaves the check on and warns once when set to anything else', () => {
-        const harness = loadWith('maybe');
-        harness.createManager();
-        harness.createManager();
+        const fake = loadWith('maybe');
+        fake.createManager();
+        fake.createManager();
 
-        expect(harness.listener.options.correction).toBe(5000);
-        expect(harness.logger.warn).toHaveBeenCalledTimes(1);
-        expect(harness.logger.warn).toHaveBeenCalledWith(
+        expect(fake.listener.options.correction).toBe(5000);
+        expect(fake.logger.warn).toHaveBeenCalledTimes(1);
+        expect(fake.logger.warn).toHaveBeenCalledWith(
             expect.stringContaining(`${NAME} is neither`),
         );
     });
 
     it('is overridden by the useAliveCheck option', () => {
-        const harness = loadWith('off');
-        harness.createManager({ useAliveCheck: true, logger: createLogger() });
+        const fake = loadWith('off');
+        fake.createManager({ useAliveCheck: true, logger: createLogger() });
 
-        expect(harness.listener.options.correction).toBe(5000);
+        expect(fake.listener.options.correction).toBe(5000);
     });
 });
 
@@ -437,10 +439,10 @@ describe('environment variables', () => {
     });
 
     it('an announcer signs with IMQ_FLEET_KEY_FILE', () => {
-        const harness = createHarness();
+        const fake = createFakePackage();
 
         process.env.IMQ_FLEET_KEY_FILE = '/keys';
-        harness.createAnnouncer().start();
-        expect(harness.announcer.options.keyFile).toBe('/keys');
+        fake.createAnnouncer().start();
+        expect(fake.announcer.options.keyFile).toBe('/keys');
     });
 });

@@ -1,26 +1,12 @@
 'use strict';
 
-// Jest gives each spec its own `process` object, so these events never reach the real one.
-
+const { SIGNALS, signal } = require('./fake-process.js');
 const { advance, settle } = require('./queue/virtual-time.js');
 
-const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGABRT'];
-
-let exit;
 let processExit;
 
 beforeEach(() => {
-    exit = jest.spyOn(process, 'exit').mockImplementation(() => {});
-    jest.isolateModules(() => {
-        processExit = require('../../../lib/native/process-exit.js');
-    });
-});
-
-afterEach(() => {
-    jest.restoreAllMocks();
-    ['removeListener', 'exit', 'uncaughtExceptionMonitor', ...SIGNALS].forEach(event =>
-        process.removeAllListeners(event),
-    );
+    processExit = require('../../../lib/native/process-exit.js');
 });
 
 function addTransport() {
@@ -34,11 +20,6 @@ function addQueue(result = true) {
     const onIgnored = jest.fn();
 
     return { cancel: processExit.shutDownOnSignal(shutDown, onIgnored), onIgnored, shutDown };
-}
-
-function signal(name = 'SIGTERM') {
-    process.emit(name, name);
-    return settle();
 }
 
 describe('on exit', () => {
@@ -117,17 +98,17 @@ describe('a signal', () => {
         slow.shutDown.mockReturnValue(new Promise(resolve => (finish = resolve)));
         await signal(name);
         expect(fast.shutDown).toHaveBeenCalledTimes(1);
-        expect(exit).not.toHaveBeenCalled();
+        expect(process.exit).not.toHaveBeenCalled();
         finish(true);
         await settle();
-        expect(exit.mock.calls).toEqual([[undefined]]);
+        expect(process.exit.mock.calls).toEqual([[undefined]]);
     });
 
     it('exits with 1 if any queue lost a message', async () => {
         addQueue(true);
         addQueue(false);
         await signal();
-        expect(exit.mock.calls).toEqual([[1]]);
+        expect(process.exit.mock.calls).toEqual([[1]]);
     });
 
     it('is ignored if repeated within a second, and forces an exit after that', async () => {
@@ -138,10 +119,10 @@ describe('a signal', () => {
         cancel();
         await advance(1000);
         await signal();
-        expect(exit).not.toHaveBeenCalled();
+        expect(process.exit).not.toHaveBeenCalled();
         await advance(1);
         await signal('SIGINT');
-        expect(exit.mock.calls).toEqual([[130]]);
+        expect(process.exit.mock.calls).toEqual([[130]]);
         expect(shutDown).toHaveBeenCalledTimes(1);
     });
 
@@ -159,7 +140,7 @@ describe('a signal', () => {
         await advance(1);
         expect(onIgnored.mock.calls).toEqual([['SIGTERM']]);
         expect(shutDown).not.toHaveBeenCalled();
-        expect(exit).not.toHaveBeenCalled();
+        expect(process.exit).not.toHaveBeenCalled();
     });
 
     it('is handled if another listener removes all listeners and raises it again', async () => {
@@ -170,7 +151,7 @@ describe('a signal', () => {
         process.removeAllListeners('SIGTERM');
         await signal();
         expect(shutDown).toHaveBeenCalledTimes(1);
-        expect(exit).toHaveBeenCalledTimes(1);
+        expect(process.exit).toHaveBeenCalledTimes(1);
     });
 
     it("leaves other code's removeListener observers in place", async () => {

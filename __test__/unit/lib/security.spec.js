@@ -3,23 +3,22 @@
 const { inspect } = require('node:util');
 
 const { setUp } = require('./queue/setup.js');
-const { aServer, createHarness } = require('../../support/fake-package.js');
-const { decode } = require('../../../lib/queue/packet.js');
+const { aServer, createFakePackage } = require('../../support/fake-package.js');
 
 const SECRET = 'c2VjcmV0/c2VjcmV0';
 
 describe('the warning about unverified heartbeats', () => {
     function warningsFor(options, server = aServer()) {
-        const harness = createHarness();
+        const fake = createFakePackage();
         const managers = [1, 2].map(number => {
-            const manager = harness.createManager(options);
+            const manager = fake.createManager(options);
 
-            harness.listener.adds(server, { ...server, port: 7000 + number }).wake();
+            fake.listener.adds(server, { ...server, port: 7000 + number }).wake();
             return manager;
         });
 
         managers.forEach(manager => manager.destroy());
-        return harness.logger.warn.mock.calls.flat();
+        return fake.logger.warn.mock.calls.flat();
     }
 
     it('is logged once, however many managers and brokers there are', () => {
@@ -75,16 +74,18 @@ describe('a security setting that would be ignored', () => {
         ['credential', 'did you mean "credentials"'],
         ['tls', 'it belongs in the options of the service'],
     ])('makes the manager throw: %s', (name, hint) => {
-        expect(() => createHarness().createManager({ [name]: 'x' })).toThrow(`"${name}"; ${hint}`);
+        expect(() => createFakePackage().createManager({ [name]: 'x' })).toThrow(
+            `"${name}"; ${hint}`,
+        );
     });
 
     it("makes the manager throw for the ssl option, unless it's turned off", () => {
-        expect(() => createHarness().createManager({ ssl: true })).toThrow('"ssl"');
-        expect(() => createHarness().createManager({ ssl: false }).destroy()).not.toThrow();
+        expect(() => createFakePackage().createManager({ ssl: true })).toThrow('"ssl"');
+        expect(() => createFakePackage().createManager({ ssl: false }).destroy()).not.toThrow();
     });
 
     it('makes an announcer throw', () => {
-        expect(() => createHarness().createAnnouncer({ key_file: 'x' })).toThrow('"keyFile"');
+        expect(() => createFakePackage().createAnnouncer({ key_file: 'x' })).toThrow('"keyFile"');
     });
 
     it.each([
@@ -96,18 +97,22 @@ describe('a security setting that would be ignored', () => {
         ['IMQ_REDIS_TLS_CAFILE', 'IMQ_REDIS_TLS_CA_FILE'],
     ])('makes the manager and an announcer throw: %s', (name, meant) => {
         process.env[name] = 'x';
-        expect(() => createHarness().createManager()).toThrow(`${name}; did you mean ${meant}?`);
-        expect(() => createHarness().createAnnouncer()).toThrow(name);
+        expect(() => createFakePackage().createManager()).toThrow(
+            `${name}; did you mean ${meant}?`,
+        );
+        expect(() => createFakePackage().createAnnouncer()).toThrow(name);
     });
 
     it("isn't confused with the variables that Kubernetes adds for a Service", () => {
         Object.assign(process.env, { IMQ_FLEET_PORT: 'tcp://a:1', IMQ_FLEET_SERVICE_HOST: 'a' });
-        expect(() => createHarness().createManager().destroy()).not.toThrow();
+        expect(() => createFakePackage().createManager().destroy()).not.toThrow();
     });
 
     it("doesn't throw if the matching option is set in code", () => {
         process.env.IMQ_FLEET_KEY = 'x';
-        expect(() => createHarness().createManager({ keyFile: '/keys' }).destroy()).not.toThrow();
+        expect(() =>
+            createFakePackage().createManager({ keyFile: '/keys' }).destroy(),
+        ).not.toThrow();
     });
 
     it.each(['warn', 'require'])(
@@ -143,10 +148,10 @@ describe('a security setting that would be ignored', () => {
 
 describe("clusterOptions()'s env argument", () => {
     const settingsWith = env => {
-        const harness = createHarness();
+        const fake = createFakePackage();
 
-        harness.api.clusterOptions({}, env).clusterManagers[0].destroy();
-        return harness.listener.options;
+        fake.api.clusterOptions({}, env).clusterManagers[0].destroy();
+        return fake.listener.options;
     };
 
     it("takes precedence over the process's variables", () => {
@@ -189,7 +194,7 @@ describe('a misplaced secret', () => {
         'IMQ_FLEET_SIGNATURES',
         'REDIS_CLUSTER',
     ])("isn't shown in the error for %s", name => {
-        const error = errorOf(() => createHarness().api.clusterOptions({}, { [name]: SECRET }));
+        const error = errorOf(() => createFakePackage().api.clusterOptions({}, { [name]: SECRET }));
 
         expect(error).toContain(name);
         expect(error).not.toContain('c2VjcmV0');
@@ -214,13 +219,9 @@ describe('a misplaced secret', () => {
         ['port', { port: SECRET }],
         ['signatures', { signatures: SECRET }],
     ])("isn't shown in the error for an invalid %s option", (_, options) => {
-        const error = errorOf(() => createHarness().createManager(options));
+        const error = errorOf(() => createFakePackage().createManager(options));
 
         expect(error).toContain(`option "${Object.keys(options)}"`);
         expect(error).not.toMatch(/c2VjcmV0|63 32 56/);
     });
-});
-
-it("decode() keeps a malformed packet's control characters out of its error", () => {
-    expect(() => decode('\x1b[2J\u202e\n')).toThrow(/^[^\p{Cc}\u202e]+$/u);
 });

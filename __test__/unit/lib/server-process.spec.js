@@ -5,17 +5,16 @@ const { PassThrough } = require('node:stream');
 
 const { advance, isPending } = require('./queue/virtual-time.js');
 
-let cancelReaping;
 let child;
+let reaper;
 let server;
 
-jest.mock('node:child_process', () => ({ spawn: () => child }));
-jest.mock('../../../lib/testing/reaper.js', () => ({ reapOnExit: () => cancelReaping }));
+jest.mock('node:child_process', () => ({ spawn: name => (name === 'redis' ? child : reaper) }));
 
 const { ServerProcess } = require('../../../lib/testing/server-process.js');
 
 beforeEach(() => {
-    cancelReaping = jest.fn();
+    reaper = { stdin: new PassThrough(), unref() {} };
     child = Object.assign(new EventEmitter(), {
         kill: jest.fn(),
         pid: 123,
@@ -24,6 +23,7 @@ beforeEach(() => {
     });
     server = new ServerProcess('redis', []);
 });
+afterEach(() => child.emit('close'));
 
 it('stop() wakes a frozen process, kills it after five seconds, and waits for it to exit', async () => {
     const stopping = server.stop();
@@ -38,9 +38,9 @@ it('stop() wakes a frozen process, kills it after five seconds, and waits for it
 });
 
 it("an exited process isn't reaped, since its PID may be reused", () => {
+    expect(JSON.parse(reaper.stdin.read())).toEqual([{ pid: 123 }]);
     child.emit('close');
-
-    expect(cancelReaping).toHaveBeenCalledTimes(1);
+    expect(JSON.parse(reaper.stdin.read())).toEqual([]);
 });
 
 it.each(['stdout', 'stderr'])(

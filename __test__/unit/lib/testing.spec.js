@@ -3,8 +3,10 @@
 // Checks what `startFleet()` does with its processes and announcers, which are faked here.
 // redis/testing.spec.js runs the real ones.
 
+const { EventEmitter } = require('node:events');
 const { existsSync } = require('node:fs');
 const { dirname } = require('node:path');
+const { PassThrough } = require('node:stream');
 
 /** Everything that the fleet has done to its processes and announcers, in order. */
 const steps = [];
@@ -12,31 +14,35 @@ const announcers = [];
 const processes = [];
 const manager = { destroy: jest.fn(), init() {}, servers: [] };
 
-class FakeProcess {
+class FakeProcess extends EventEmitter {
     isRunning = true;
+    pid = 123;
+    stderr = new PassThrough();
+    stdout = new PassThrough();
 
     constructor(command, args) {
-        Object.assign(this, { args, command });
+        super();
+        Object.assign(this, { args, name: command.replace('-server', '') });
         processes.push(this);
-    }
-
-    async waitForLog() {
-        if (this.args.includes('--invalid')) {
-            throw new Error('bad directive');
+        if (args.includes('--invalid')) {
+            this.stderr.write('bad directive\n');
+            this.kill('SIGABRT');
+        } else {
+            this.stdout.write('Ready to accept connections\nannounced\n');
+            manager.servers.push({ id: 'id', port: Number(this.option('--port')) });
         }
-        manager.servers.push({ id: 'id', port: Number(this.option('--port')) });
     }
 
     option(name) {
         return this.args[this.args.lastIndexOf(name) + 1];
     }
 
-    stop = () => this.#exit('stop');
-    kill = () => this.#exit('kill');
-
-    #exit(how) {
-        this.isRunning = false;
-        steps.push(`${how} ${this.command}`);
+    kill(signal) {
+        if (this.isRunning) {
+            this.isRunning = false;
+            steps.push(`${signal === 'SIGTERM' ? 'stop' : 'kill'} ${this.name}`);
+            setImmediate(() => this.emit('close'));
+        }
     }
 }
 
@@ -56,9 +62,14 @@ jest.mock('../../../index.js', () => ({
     Announcer: FakeAnnouncer,
     RustUDPClusterManager: jest.fn(() => manager),
 }));
-jest.mock('../../../lib/testing/find-server.js', () => ({ findServer: () => 'redis' }));
-jest.mock('../../../lib/testing/reaper.js', () => ({ reapOnExit: () => () => {} }));
-jest.mock('../../../lib/testing/server-process.js', () => ({ ServerProcess: FakeProcess }));
+jest.mock('node:child_process', () => ({
+    // The only Node.js process is the reaper, which cleans up after a crash.
+    spawn: (command, args) =>
+        command === process.execPath
+            ? { stdin: new PassThrough(), unref() {} }
+            : new FakeProcess(command, args),
+    spawnSync: () => ({ status: 0 }),
+}));
 
 const { startFleet } = require('../../../lib/testing/index.js');
 
@@ -166,8 +177,9 @@ it('a killed broker restarts on the same port, with a new announcer', async () =
 
 it('a broker that fails to start is killed and left out of the fleet', async () => {
     fleet = await startFleet({ brokers: 1 });
+    jest.spyOn(FakeAnnouncer.prototype, 'start').mockRejectedValueOnce(new Error('no socket'));
 
-    await expect(fleet.add({ args: ['--invalid'] })).rejects.toThrow('bad directive');
+    await expect(fleet.add()).rejects.toThrow('no socket');
     expect(processes.map(({ isRunning }) => isRunning)).toEqual([true, false]);
     expect(fleet.brokers).toHaveLength(1);
 });

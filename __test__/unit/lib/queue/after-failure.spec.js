@@ -17,7 +17,7 @@ const {
     aRecord,
     aServer,
     createCluster,
-    createHarness,
+    createFakePackage,
 } = require('../../../support/fake-package.js');
 
 it('a manager with only a broker list fails right away if the addon is missing', () => {
@@ -27,18 +27,18 @@ it('a manager with only a broker list fails right away if the addon is missing',
 });
 
 it('a destroyed manager can be reused after failing to restart', async () => {
-    const harness = createHarness();
-    const manager = harness.createManager();
+    const fake = createFakePackage();
+    const manager = fake.createManager();
     const cluster = manager.init(createCluster());
 
     await manager.destroy();
-    harness.binding.startError = new Error('no thread');
+    fake.binding.startError = new Error('no thread');
     expect(() => manager.init(cluster)).toThrow('no thread');
     expect(manager.clusters).toEqual([]);
 
-    harness.binding.startError = undefined;
+    fake.binding.startError = undefined;
     manager.init(cluster);
-    harness.listener.adds(aServer()).wake();
+    fake.listener.adds(aServer()).wake();
     expect(cluster.servers).toEqual([aRecord()]);
 });
 

@@ -75,6 +75,17 @@ describe('publish', () => {
 });
 
 describe('subscribe', () => {
+    it("uses the queue's prefix, like publish()", async () => {
+        const { native, queue } = await startQueue({ prefix: 'shop' });
+
+        await queue.subscribe('News', jest.fn());
+        await queue.publish({}, 'News');
+        expect(native.requests).toMatchObject({
+            publish: [{ channel: 'shop:News' }],
+            subscribe: [{ channel: 'shop:News' }],
+        });
+    });
+
     it('shares one subscription, and waits until it is active', async () => {
         const { native, queue } = await startQueue();
 

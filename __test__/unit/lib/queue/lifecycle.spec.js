@@ -6,17 +6,14 @@ const {
     ENDPOINT,
     aPacket,
     advance,
-    exitHooks,
-    flushIfExiting,
-    ignoredSignalHooks,
     isPending,
     keepRunning,
     setUp,
     settle,
-    signalHooks,
     startQueue,
 } = require('./setup.js');
 const { aServer } = require('../../../support/fake-package.js');
+const { signal } = require('../fake-process.js');
 
 describe('start and stop', () => {
     it('start() rejects if the queue has no name', async () => {
@@ -107,7 +104,7 @@ describe('destroy', () => {
         await destroying;
         expect(native.requests.shutDown).toMatchObject([{ limit: 5000 }]);
         expect(native.environment.calls).toContain('close');
-        expect([...exitHooks, ...signalHooks]).toEqual([]);
+        expect(['exit', 'SIGTERM'].flatMap(name => process.listeners(name))).toEqual([]);
     });
 
     it('flushes only its own messages, and leaves a shared transport open', async () => {
@@ -147,7 +144,7 @@ describe('destroy', () => {
         await advance(5000);
         expect(native.sent).toHaveLength(2);
         expect(native.environment.isReferenced).toBe(true);
-        expect(signalHooks.size).toBe(1);
+        expect(process.listenerCount('SIGTERM')).toBe(1);
 
         await native.finish('closeSender');
         await advance(999);
@@ -240,22 +237,19 @@ it('an open queue keeps the process alive until its last broker has left and dis
 });
 
 describe('on a signal', () => {
-    const signal = () => Promise.all([...signalHooks].map(shutDown => shutDown()));
-
     it('a queue stops reading, lets its handlers finish and closes', async () => {
         const { handler, native } = await startQueue({ safeDelivery: true });
         const finish = keepRunning(handler);
 
         await native.deliver([aPacket()]);
-        const shutdown = signal();
-
+        await signal();
         await advance(100);
         expect(native.requests.closeReceiver).toHaveLength(1);
         await finish();
         await advance(100);
         expect(native.outcomes).toMatchObject([{ outcome: 'finished' }]);
         expect(native.close).toHaveBeenCalled();
-        expect(await shutdown).toEqual([true]);
+        expect(process.exit.mock.calls).toEqual([[undefined]]);
     });
 
     it.each([
@@ -267,12 +261,11 @@ describe('on a signal', () => {
 
         keepRunning(handler);
         await native.deliver([aPacket()]);
-        const shutdown = signal();
-
+        await signal();
         await advance(ms - 1);
-        expect(await isPending(shutdown)).toBe(true);
+        expect(process.exit).not.toHaveBeenCalled();
         await advance(50);
-        expect(await isPending(shutdown)).toBe(false);
+        expect(process.exit).toHaveBeenCalled();
     });
 
     it.each([0, 1])(
@@ -283,11 +276,10 @@ describe('on a signal', () => {
             await Promise.all([queue.send('Before', {}), queue.send('During', {})]);
             await native.fail([native.sent[0]]);
             native.stall('closeSender');
-            const shutdown = signal();
-
+            await signal();
             await (count > 0 ? native.fail([native.sent[1]]) : settle());
             await native.finish('closeSender');
-            expect(await shutdown).toEqual([count === 0]);
+            expect(process.exit.mock.calls).toEqual([[count > 0 ? 1 : undefined]]);
             expect(logged('error', 'sendFailed')).toHaveLength(1 + count);
         },
     );
@@ -300,14 +292,16 @@ describe('on a signal', () => {
         const { logged, queue } = await startQueue({ name });
 
         await queue[method]();
-        ignoredSignalHooks.forEach(onIgnored => onIgnored('SIGTERM'));
+        process.on('SIGTERM', () => {});
+        await signal();
+        await advance(3000);
         expect(logged('warn', 'signalIgnored')).toHaveLength(count);
     });
 
     it('a queue with handleSignals: false registers no signal hook', async () => {
         await startQueue({ handleSignals: false });
 
-        expect(signalHooks.size).toBe(0);
+        expect(process.listenerCount('SIGTERM')).toBe(0);
     });
 
     it('a destroyed queue keeps its signal hook until its handlers finish', async () => {
@@ -317,16 +311,16 @@ describe('on a signal', () => {
         await native.deliver([aPacket()]);
         await queue.destroy();
         await settle();
-        expect(signalHooks.size).toBe(1);
+        expect(process.listenerCount('SIGTERM')).toBe(1);
         await finish();
-        expect(signalHooks.size).toBe(0);
+        expect(process.listenerCount('SIGTERM')).toBe(0);
     });
 
     it('a queue that restarts during destroy() keeps its signal hook', async () => {
         const { queue } = await startQueue();
 
         await Promise.all([queue.destroy(), queue.start(), settle()]);
-        expect(signalHooks.size).toBe(1);
+        expect(process.listenerCount('SIGTERM')).toBe(1);
     });
 });
 
@@ -337,7 +331,7 @@ describe('on exit', () => {
 
         await Promise.all(Array.from({ length: 10 }, () => queue.send('Other', {}, 0, onError)));
         native.shutDownNow.mockImplementation(() => native.sent.map(sent => native.fail([sent])));
-        exitHooks.forEach(hooks => hooks.flush(500, false, false));
+        process.emit('exit', 0);
         expect(onError).toHaveBeenCalledTimes(10);
         expect(logged('error', 'sendFailed')).toEqual([
             expect.any(String),
@@ -349,9 +343,9 @@ describe('on exit', () => {
     it('a message sent by a later exit listener is flushed too', async () => {
         const { native, queue } = await startQueue();
 
-        flushIfExiting.mockImplementationOnce(() => native.sent.length);
-        queue.send('Other', {});
-        expect(flushIfExiting).toHaveReturnedWith(1);
+        native.shutDownNow.mockImplementation(() => native.sent.length);
+        process.on('exit', () => queue.send('Other', {})).emit('exit', 0);
+        expect(native.shutDownNow).toHaveLastReturnedWith(1);
     });
 
     it.each([
@@ -365,8 +359,11 @@ describe('on exit', () => {
 
         keepRunning(handler);
         await native.deliver([aPacket()]);
-        exitHooks.forEach(hooks => hooks.flush(500, isError, isSignaled));
-        expect(native.shutDownNow).toHaveBeenCalledWith(500, isError);
+        if (isSignaled) {
+            await signal();
+        }
+        process.emit('exit', Number(isError));
+        expect(native.shutDownNow).toHaveBeenCalledWith(1000, isError);
         expect(logged('warn', 'finishedAfterDestroy')).toHaveLength(warnings);
     });
 });
@@ -374,6 +371,6 @@ describe('on exit', () => {
 it('uncaught exceptions are reported to the transport', async () => {
     const { native } = await startQueue();
 
-    exitHooks.forEach(hooks => hooks.onException());
+    process.emit('uncaughtExceptionMonitor', new Error('failed'));
     expect(native.uncaughtException).toHaveBeenCalledTimes(1);
 });

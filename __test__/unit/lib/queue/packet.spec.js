@@ -2,9 +2,11 @@
 
 const zlib = require('node:zlib');
 
+const { version } = require('../../../../package.json');
+
 const decompressZstd = jest.fn();
 
-jest.mock('../../../../lib/native/load.js', () => ({ loadBinding: () => ({ decompressZstd }) }));
+jest.mock('../../../../binding.js', () => ({ VERSION: version, decompressZstd }));
 
 const { checkSize, decode, encode, isReplyQueue } = require('../../../../lib/queue/packet.js');
 
@@ -93,4 +95,21 @@ it('isReplyQueue matches only the names that rpc clients use', () => {
     const others = ['Work', 'Work:client', 'Work-:client', 'Work1:client', 'Work-1:clients'];
 
     expect([...replyQueues, ...others].filter(isReplyQueue)).toEqual(replyQueues);
+});
+
+it('recognizes a reply queue only by the end of its name', () => {
+    const names = [
+        'A-12:client',
+        'A-1:clients',
+        'A-:client',
+        'A1:client',
+        'A-1:Client',
+        'A-1:client\n',
+    ];
+
+    expect(names.filter(isReplyQueue)).toEqual(['A-12:client']);
+});
+
+it("decode() keeps a malformed packet's control characters out of its error", () => {
+    expect(() => decode('\x1b[2J\u202e\n')).toThrow(/^[^\p{Cc}\u202e]+$/u);
 });

@@ -5,27 +5,7 @@
 const { EventEmitter } = require('node:events');
 
 const time = require('./virtual-time.js');
-
-/** The hooks that lib/ registers for exits and signals. Tests call them directly. */
-const exitHooks = new Set();
-const signalHooks = new Set();
-const ignoredSignalHooks = new Set();
-const flushIfExiting = jest.fn();
-
-jest.mock('../../../../lib/native/process-exit.js', () => ({
-    ...jest.requireActual('../../../../lib/native/process-exit.js'),
-    shutDownOnSignal(hook, onIgnored) {
-        signalHooks.add(hook);
-        ignoredSignalHooks.add(onIgnored);
-        return () => signalHooks.delete(hook);
-    },
-    watchProcessExit(hooks) {
-        exitHooks.add(hooks);
-        return { flushIfExiting, remove: () => exitHooks.delete(hooks) };
-    },
-}));
-
-const { aServer, createHarness } = require('../../../support/fake-package.js');
+const { aServer, createFakePackage } = require('../../../support/fake-package.js');
 const { ENDPOINT, FakeTransport } = require('./fake-transport.js');
 
 /** The name of an rpc client's reply queue. */
@@ -35,10 +15,6 @@ const QUEUE_METHODS = 'clear destroy publish queueLength send start stop subscri
 
 beforeEach(() => {
     jest.replaceProperty(process, 'env', {});
-    exitHooks.clear();
-    signalHooks.clear();
-    ignoredSignalHooks.clear();
-    flushIfExiting.mockClear();
 });
 afterEach(() => jest.restoreAllMocks());
 
@@ -62,9 +38,9 @@ function attachQueue(manager, name, options) {
 
 /** Creates a manager with one known broker, at `ENDPOINT`, and no queues. */
 function setUp(managerOptions) {
-    const harness = createHarness();
-    const manager = harness.createManager(managerOptions);
-    const { binding, listener, logger } = harness;
+    const fake = createFakePackage();
+    const manager = fake.createManager(managerOptions);
+    const { binding, listener, logger } = fake;
     const natives = [];
 
     binding.Transport = class extends FakeTransport {
@@ -128,12 +104,8 @@ module.exports = {
     ENDPOINT,
     aCoreQueue,
     aPacket,
-    exitHooks,
-    flushIfExiting,
-    ignoredSignalHooks,
     keepRunning,
     setUp,
-    signalHooks,
     startQueue,
     throwing,
 };

@@ -6,10 +6,10 @@ import type * as declared from '../../../../index.js';
 import type { createExports } from '../../../../lib/exports.js';
 import type { ManagerEvents } from '../../../../lib/manager.js';
 import type * as realProbes from '../../../../lib/probes/index.js';
-import type * as declaredProbes from '../../../lib/probes/types.js';
+import type * as declaredProbes from '../../../../lib/probes/types.js';
 import type { LocalBroker } from '../../../../lib/testing/broker.js';
 import type * as realTesting from '../../../../lib/testing/index.js';
-import type * as declaredTesting from '../../../lib/testing/types.js';
+import type * as declaredTesting from '../../../../lib/testing/types.js';
 
 type Exports = ReturnType<typeof createExports>;
 type Manager = InstanceType<Exports['RustUDPClusterManager']>;

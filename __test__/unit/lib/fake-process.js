@@ -1,0 +1,28 @@
+'use strict';
+
+// Lets a test emit signals and `exit`. Jest gives each spec its own `process` object, so these
+// events never reach the real one.
+
+const { settle } = require('./queue/virtual-time.js');
+
+const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGABRT'];
+
+beforeEach(() => {
+    jest.spyOn(process, 'exit').mockImplementation(() => {});
+    // A process only exits once, so each test needs its own copy of lib/.
+    jest.resetModules();
+});
+
+afterEach(() => {
+    jest.restoreAllMocks();
+    ['removeListener', 'exit', 'uncaughtExceptionMonitor', ...SIGNALS].forEach(event =>
+        process.removeAllListeners(event),
+    );
+});
+
+function signal(name = 'SIGTERM') {
+    process.emit(name, name);
+    return settle();
+}
+
+module.exports = { SIGNALS, signal };
