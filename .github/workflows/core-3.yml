@@ -19,7 +19,7 @@ jobs:
   redis:
     name: core ${{ matrix.core }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 60
     # Advisory: a new upstream version shouldn't block a pull request or a release.
     continue-on-error: ${{ matrix.core == 'latest' }}
     strategy:
@@ -46,3 +46,4 @@ jobs:
       - run: npm run test:redis
         # A hang should fail this step, because a job timeout would cancel the job instead.
         timeout-minutes: 30
+      - run: npx jest packaging/readme

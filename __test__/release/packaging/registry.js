@@ -26,7 +26,8 @@ class Registry {
     token;
     url;
 
-    async start() {
+    /** @param {string[]} [replaced] - upstream packages to hide, so that `owner` can publish them */
+    async start(replaced = []) {
         const upstream = await this.#folder.run('npm', 'config', 'get', 'registry');
         const program = await this.#folder.installTool('verdaccio@6.8.0', 'verdaccio');
 
@@ -39,6 +40,9 @@ class Registry {
                 [`${name}-win32-*`]: { access: '$all', publish: 'nobody' },
                 [`${name}*`]: { access: '$all', publish: 'owner', unpublish: 'owner' },
                 '@{owner,stranger}/*': { access: '$all', publish: 'owner' },
+                ...Object.fromEntries(
+                    replaced.map(it => [it, { access: '$all', publish: 'owner' }]),
+                ),
                 '**': { access: '$all', proxy: 'upstream' },
             },
             storage: 'storage',

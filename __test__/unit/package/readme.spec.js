@@ -1,7 +1,7 @@
 'use strict';
 
 // The README's headline figures must match the latest benchmark results. For its code, see
-// ../redis/readme.spec.js.
+// __test__/release/packaging/readme.spec.js.
 
 const { calls, failover } = require('../../../docs/gain.json');
 const { readSource } = require('../../support/repository.js');
