@@ -9,6 +9,8 @@ const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
 const { parse } = require('yaml');
 
+const { times } = require('../../../harness/helpers.js');
+const { waitFor } = require('../../../harness/wait.js');
 const { findServer } = require('../../../lib/testing/find-server.js');
 const { SERVERS } = require('../../../scripts/other-servers.js');
 const { ROOT, readSource } = require('../../support/repository.js');
@@ -30,7 +32,7 @@ const DOCS = readSource('docs/acl.md');
 const DOCS_USERS = DOCS.match(/^user .*/gm).join('\n');
 const [, DROPPED, PATTERN, REPLACEMENT] =
     /On Redis 6\.2, drop `(.+?)` and replace `(.+?)` with `(.+?)`/.exec(DOCS) ?? [];
-const OLD_DOCS_USERS = DOCS_USERS.replace(` ${DROPPED}`, '').replace(PATTERN, REPLACEMENT);
+const OLD_DOCS_USERS = DOCS_USERS.replace(` ${DROPPED}`, '').replaceAll(PATTERN, REPLACEMENT);
 const FILE_USERS = readSource('deploy/users.acl');
 
 /** The docs recommend adding an admin user, and the tests need one to inspect Redis. */
@@ -126,6 +128,24 @@ function testUsers(name, config, server) {
         expect([await from.call('ACL', 'LOG'), await to.call('ACL', 'LOG')]).toEqual([[], []]);
     });
 
+    testFleet(`${name} hide other prefixes' messages during a drain`, async fleet => {
+        const [from, to] = await Promise.all(times(2, () => start(fleet, { config, server })));
+        const stagedKeys = () => from.call('KEYS', 'imqueue-broker:drain:*');
+
+        await from.call('ZADD', 'billing:Payments:delayed', Date.now() + 600_000, message(0));
+        // This holds up the drain once it has staged the message.
+        await to.call('CLIENT', 'PAUSE', 60_000, 'WRITE');
+        fleet.drain(from);
+        const key = await waitFor(async () => (await stagedKeys())[0], 60_000);
+        const read = ['ZRANGEBYSCORE', key, '-inf', '+inf'];
+
+        expect(await from.call(...read)).toEqual([message(0)]);
+        await expect(callAs(from, SERVICE, ...read)).rejects.toThrow('NOPERM');
+        await expect(
+            callAs(from, SERVICE, 'EVAL', 'return redis.call(unpack(ARGV))', 0, ...read),
+        ).rejects.toThrow(/can't access|permissions/);
+    });
+
     // Redis replays transactions from its AOF with the default user's permissions.
     testFleet(`${name} don't lose scripted writes on restart`, async fleet => {
         const options = { announcer: null, config: [...config, '--appendonly', 'yes'], server };
@@ -152,15 +172,40 @@ skipIf(
         testUsers(`in docs/acl.md, on ${spec},`, inConfig(users), program);
     }
 
-    testFleet('in users.acl let the dashboard read queues', async fleet => {
-        const broker = await start(fleet, { config: inAclFile(FILE_USERS) });
-        const env = { REDIS_USERNAME: 'dashboard', REDIS_PASSWORD: 'DASHBOARD_PASSWORD' };
+    for (const [name, users] of Object.entries({
+        'docs/acl.md': DOCS_USERS,
+        'users.acl': FILE_USERS,
+    })) {
+        testFleet(`in ${name} keep services from faking a drain`, async fleet => {
+            const broker = await start(fleet, { announcer: null, config: inAclFile(users) });
 
-        await fill(broker, 7, { key: 'imq:Orders' });
-        const { stdout } = await runCli(['queues', '--brokers', broker.address], { env });
+            for (const key of ['imqueue-broker:leaving', 'imqueue-broker:drained']) {
+                await expect(callAs(broker, SERVICE, 'SET', key, 1)).rejects.toThrow('NOPERM');
+            }
+        });
+    }
 
-        expect(stdout).toMatch(/^Orders +\S+ +7 /m);
-    });
+    for (const [REDIS_USERNAME, REDIS_PASSWORD] of [
+        ['dashboard', 'DASHBOARD_PASSWORD'],
+        ['imqueue', 'PASSWORD'],
+    ]) {
+        testFleet(
+            `in users.acl let ${REDIS_USERNAME} count queued and staged messages`,
+            async fleet => {
+                const broker = await start(fleet, {
+                    announcer: null,
+                    config: inAclFile(FILE_USERS),
+                });
+                const env = { REDIS_USERNAME, REDIS_PASSWORD };
+
+                await fill(broker, 4, { key: 'imq:Orders' });
+                await fill(broker, 3, { key: 'imqueue-broker:drain:1:imq:Orders' });
+                const { stdout } = await runCli(['queues', '--brokers', broker.address], { env });
+
+                expect(stdout).toMatch(/^Orders +\S+ +7 /m);
+            },
+        );
+    }
 });
 
 describe('the broker image', () => {
