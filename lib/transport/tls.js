@@ -90,10 +90,17 @@ function readFile(variable, path) {
     }
     // PEM parsers would accept what's left of a truncated bundle, and an empty CA file would mean
     // "trust the public CAs".
-    if (text.trim() === '' || /^-/m.test(text.split(/^-----END .*-----/m).at(-1) ?? '')) {
+    if (text.trim() === '' || isTruncated(text)) {
         throw new RangeError(`${variable} points to an empty or incomplete file`);
     }
     return text;
+}
+
+/** Whether a PEM file's last block is cut short. Other text, such as OpenSSL's output, is fine. */
+function isTruncated(/** @type {string} */ text) {
+    const rest = text.split(/^-----END .*-----/m).at(-1) ?? '';
+
+    return /^-----B/m.test(rest) || /^\s*-+$/.test(rest);
 }
 
 /**

@@ -49,6 +49,12 @@ describe('a CA bundle', () => {
         ['has a truncated second certificate', block + block.slice(0, 32)],
     ])('is rejected if it %s', (_, text) => expect(read(text)).toThrow('empty or incomplete'));
 
+    it.each(['', '\n'])('may be the output of `openssl s_client`, ending in %j', end => {
+        expect(
+            read(`---\nCertificate chain\n${block}---\nVerification: OK\n---${end}`),
+        ).not.toThrow();
+    });
+
     it('may contain comments', () => {
         expect(read(`# first\n${block}# second\n${block}# end`)).not.toThrow();
     });
