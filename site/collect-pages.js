@@ -15,6 +15,7 @@ const SOURCES = [
 process.chdir(import.meta.dirname);
 rmSync('pages', { force: true, recursive: true });
 cpSync('../README.md', 'pages/index.md');
+cpSync('favicon.svg', 'pages/public/favicon.svg');
 for (const source of SOURCES) {
     cpSync(`../${source}`, `pages/${source}`, { recursive: true });
 }

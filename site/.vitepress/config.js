@@ -5,6 +5,7 @@ import { checkLinks, repositoryLinks } from './links.js';
 import { sidebar } from './sidebar.js';
 
 const { REPOSITORY_URL, SITE_URL } = process.env;
+const base = SITE_URL ? new URL(SITE_URL).pathname.replace(/\/?$/, '/') : '/';
 
 /** Stops Vue from evaluating `{{ }}` in inline code, such as a Helm template. */
 function literalInlineCode(markdown) {
@@ -34,7 +35,8 @@ function cellHeadings(markdown) {
 export default defineConfig({
     title: 'imqueue-udp-cluster',
     description: 'Broker discovery and failover for @imqueue services',
-    base: SITE_URL ? new URL(SITE_URL).pathname : '/',
+    base,
+    head: [['link', { rel: 'icon', href: `${base}favicon.svg` }]],
     srcDir: 'pages',
     // `checkLinks` reports dead links and dead anchors together.
     ignoreDeadLinks: true,

@@ -49,6 +49,13 @@ needs('chromium')(
         await page.getByRole('row', { name: /^Calculator 1 .* #1: 1 #2: 1 #3: 1/ }).waitFor();
         await page.getByText('A busy queue shows 0 waiting messages').waitFor();
         await page.getByRole('columnheader', { name: 'Batches/s' }).waitFor();
+        for (const selector of ['#rate .u-legend', '#changes']) {
+            await page
+                .locator(selector)
+                .getByText(/\d\d:\d\d:\d\d$/)
+                .first()
+                .waitFor();
+        }
         await page.locator('#rate .u-over').hover();
         await page.locator('#rate .u-value').getByText(/^\d+$/).first().waitFor();
         await page.locator('#brokers').getByText(brokers[1].address).selectText();

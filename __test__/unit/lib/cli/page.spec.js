@@ -1,6 +1,6 @@
 'use strict';
 
-// Runs the dashboard's script against a minimal DOM. `test:monitoring` uses a real browser.
+// Runs the dashboard's script against a minimal DOM. system/monitoring/ uses a real browser.
 
 const { readFileSync } = require('node:fs');
 const { runInNewContext } = require('node:vm');

@@ -23,6 +23,8 @@ const plots = new Map();
 const find = (/** @type {string} */ selector) =>
     /** @type {HTMLElement} */ (document.querySelector(selector));
 const number = (/** @type {number | null} */ value) => value?.toLocaleString() ?? '?';
+/** Formats a Unix time in ms on a 24-hour clock, to match the charts' axes. */
+const clock = (/** @type {number} */ ms) => new Date(ms).toTimeString().slice(0, 8);
 
 /** Creates an element. Names come from the network, so strings are added as text, never HTML. */
 function element(/** @type {string} */ tag, className = '', /** @type {Child[]} */ ...children) {
@@ -158,7 +160,7 @@ function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queue
         },
     }));
     const changeRows = changes.map(({ at, address, text }) => ({
-        cells: { Time: new Date(at).toLocaleTimeString(), Broker: address, Event: text },
+        cells: { Time: clock(at), Broker: address, Event: text },
     }));
 
     queueRows.sort((a, b) => Number(!a.level) - Number(!b.level));
@@ -171,6 +173,18 @@ function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queue
     ]);
 }
 
+/**
+ * Makes a legend show the value under the cursor, or else the latest one.
+ *
+ * @type {(format: (value: number) => string) => import('uplot').Series.Value}
+ */
+function legendValue(format) {
+    return ({ data }, _value, series, index) => {
+        const value = data?.[series]?.at(index ?? -1) ?? null;
+        return value === null ? '?' : format(value);
+    };
+}
+
 /** @type {(id: string, chart: Dashboard['charts']['rate']) => void} */
 function drawChart(id, { times, series }) {
     const parent = find(`#${id}`);
@@ -180,9 +194,13 @@ function drawChart(id, { times, series }) {
 
     if (chart?.names !== names) {
         const axis = { stroke: '#7d8696', grid: { stroke: '#8882' }, ticks: { show: false } };
-        const lines = series.map(({ name }, index) => {
-            return { label: name, stroke: COLORS[index], width: 2, points: { show: false } };
-        });
+        const lines = series.map(({ name }, index) => ({
+            label: name,
+            points: { show: false },
+            stroke: COLORS[index],
+            value: legendValue(number),
+            width: 2,
+        }));
         /** @type {import('uplot').Options} */
         const options = {
             ...size,
@@ -192,7 +210,7 @@ function drawChart(id, { times, series }) {
             ],
             cursor: { drag: { x: false } },
             scales: { y: { range: (_plot, _min, max) => [0, Math.max(5, 1.1 * max)] } },
-            series: [{ value: '{HH}:{mm}:{ss}' }, ...lines],
+            series: [{ value: legendValue(seconds => clock(1000 * seconds)) }, ...lines],
         };
         chart?.plot.destroy();
         chart = { names, plot: new Plot(options, [], parent) };
