@@ -34,6 +34,8 @@ if (!build) {
     console.error('usage: node scripts/build-release.js addon|broker [TARGET]');
     process.exit(2);
 }
+// Without a name, this installs the version in rust-toolchain.toml.
+run('rustup', ['toolchain', 'install', '--no-self-update']);
 run('rustup', ['target', 'add', target]);
 if (isLinux && !existsSync(tools)) {
     run('python3', ['-m', 'pip', 'install', '--quiet', '--target', tools, ...ZIG_PACKAGES]);

@@ -10,8 +10,8 @@ if (spawnSync('cargo', ['--version'], options).status !== 0) {
     console.error(
         [
             'imqueue-udp-cluster: building needs Rust, and `cargo --version` has failed.',
-            'Install Rust with rustup (https://rustup.rs), open a new shell, and try again;',
-            'rustup then installs the version in rust-toolchain.toml.',
+            'Install Rust with rustup (https://rustup.rs), open a new shell, and run',
+            '`rustup toolchain install` here to get the version in rust-toolchain.toml.',
         ].join('\n'),
     );
     process.exitCode = 1;

@@ -36,6 +36,7 @@ jobs:
       # For other versions of Redis, and for Valkey.
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
       - run: git config --global --add safe.directory "$PWD"
+      - run: rustup toolchain install --no-self-update
       - uses: Swatinem/rust-cache@c19371144df3bb44fab255c43d04cbc2ab54d1c4 # v2.9.1
       - run: bash .ci/run ${CHECKS:+"$CHECKS"}
         env:
@@ -105,7 +106,7 @@ jobs:
   linux:
     name: ${{ matrix.os }}, Node ${{ matrix.node }}
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 30
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
@@ -119,6 +120,7 @@ jobs:
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: ${{ matrix.node }}
+      - run: rustup toolchain install --no-self-update
       - uses: Swatinem/rust-cache@c19371144df3bb44fab255c43d04cbc2ab54d1c4 # v2.9.1
       - run: npm ci
       - run: npm test
@@ -129,11 +131,14 @@ jobs:
         run: sudo env "PATH=$PATH" npx jest network/mixed
 
   advisories:
-    name: RustSec advisories
+    name: npm and RustSec advisories
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
+      # This only needs the lockfile. Development dependencies never reach our users.
+      - run: npm audit --omit=dev
+      - run: rustup toolchain install --no-self-update
       # Avoids the cargo-deny action, which reportedly fails in projects with a rust-toolchain.toml.
       - run: cargo install --locked cargo-deny@^0.19
       - run: cargo deny --workspace --locked check advisories
@@ -152,6 +157,7 @@ jobs:
         with: { persist-credentials: false }
       - run: rustup-init -y --profile minimal --default-toolchain none
       - run: echo "$HOME/.cargo/bin" >> "$GITHUB_PATH"
+      - run: rustup toolchain install --no-self-update
       - run: npm ci
       - run: npm run build
       - run: npx jest unit/lib addon/announcer package/binding package/entrypoints
@@ -167,6 +173,7 @@ jobs:
         with:
           node-version: 24
       - run: brew install redis
+      - run: rustup toolchain install --no-self-update
       - uses: Swatinem/rust-cache@c19371144df3bb44fab255c43d04cbc2ab54d1c4 # v2.9.1
       - run: npm ci
       - run: npm test
@@ -183,6 +190,7 @@ jobs:
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 24
+      - run: rustup toolchain install --no-self-update
       - uses: Swatinem/rust-cache@c19371144df3bb44fab255c43d04cbc2ab54d1c4 # v2.9.1
       - run: npm ci
       - run: npm run build

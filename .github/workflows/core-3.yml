@@ -20,8 +20,9 @@ jobs:
     name: core ${{ matrix.core }}
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    # Advisory: a new upstream version shouldn't block a pull request or a release.
-    continue-on-error: ${{ matrix.core == 'latest' }}
+    # A new upstream version shouldn't block a pull request. It must block a release, though, since
+    # it's what users will install.
+    continue-on-error: ${{ matrix.core == 'latest' && github.event_name == 'pull_request' }}
     strategy:
       fail-fast: false
       matrix:
@@ -38,6 +39,7 @@ jobs:
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 24
+      - run: rustup toolchain install --no-self-update
       - uses: Swatinem/rust-cache@c19371144df3bb44fab255c43d04cbc2ab54d1c4 # v2.9.1
       - run: npm ci
       - run: npm run build

@@ -50,14 +50,22 @@ jobs:
         with:
           node-version: 24
           package-manager-cache: false
+      - name: Check the repository's settings
+        env:
+          VISIBILITY: ${{ github.event.repository.visibility }}
+        run: |
+          fail() { echo "::error::$1"; exit 1; }
+          name='[a-z0-9]+(([._]|__|-+)[a-z0-9]+)*'
+          [[ $REGISTRY =~ ^[a-z0-9-]+(\.[a-z0-9-]+)+(:[0-9]+)?(/$name)+$ ]] ||
+            fail "The REGISTRY variable must be HOST/OWNER in lowercase, but is '$REGISTRY'"
+          [[ $VISIBILITY == public ]] ||
+            fail "Attestations need a public repository, but this one is $VISIBILITY"
       - run: node scripts/publish-npm.js --check
       - name: Check access to the image registry
         env:
           LOGIN: ${{ secrets.REGISTRY_USER }}
           PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
-        run: |
-          echo "${REGISTRY:?set this repository variable to HOST/OWNER}"
-          docker login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
+        run: docker login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
 
   # The tests install packages that no lockfile pins, so they stay out of the run that publishes.
   tests:
@@ -262,8 +270,11 @@ jobs:
         env:
           DIGESTS: ${{ toJSON(needs.addon.outputs) }}
       - run: node scripts/publish-npm.js --dry-run artifacts
-      - run: |
-          sed -i "s|^  registry: .*|  registry: $REGISTRY|" deploy/helm/imqueue-fleet/values.yaml
+      - name: Package the chart
+        run: |
+          sed -i -e "s|^  registry: .*|  registry: '$REGISTRY'|" \
+            -e "s|^  runbookBaseUrl: .*|  runbookBaseUrl: $REPOSITORY_URL/blob/$GITHUB_REF_NAME|" \
+            deploy/helm/imqueue-fleet/values.yaml
           helm package deploy/helm/imqueue-fleet
       - id: digests
         run: node scripts/digests.js record chart imqueue-fleet-*.tgz >>"$GITHUB_OUTPUT"
@@ -274,39 +285,12 @@ jobs:
           if-no-files-found: error
           overwrite: true
 
-  # A rehearsal stops here. The remaining jobs publish, one after another.
-  npm:
-    if: github.event_name == 'push'
-    needs: [access, rehearsed, addon, calls, broker, images, pack]
-    runs-on: ubuntu-24.04
-    environment: release
-    # The script waits up to two hours for npm to serve the platform packages, then up to two more
-    # for the main one.
-    timeout-minutes: 270
-    permissions:
-      contents: read
-      # For provenance and trusted publishing.
-      id-token: write
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with: { persist-credentials: false }
-      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
-        with:
-          node-version: 24
-          package-manager-cache: false
-      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
-        with:
-          pattern: bindings-*
-          path: artifacts
-          merge-multiple: true
-      - run: node scripts/digests.js check artifacts
-        env:
-          DIGESTS: ${{ toJSON(needs.addon.outputs) }}
-      - run: node scripts/publish-npm.js artifacts
-
+  # A rehearsal stops here. The remaining jobs publish, one after another. An image can be pushed
+  # again but an npm version can't, so pushing and attesting must succeed before npm sees anything.
   registry:
     name: Images and Helm chart
-    needs: [version, images, pack, npm]
+    if: github.event_name == 'push'
+    needs: [version, access, rehearsed, calls, broker, images, pack]
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -359,9 +343,37 @@ jobs:
         with:
           subject-checksums: published.sha256
 
+  npm:
+    needs: [addon, registry]
+    runs-on: ubuntu-24.04
+    environment: release
+    # The script waits up to two hours for npm to serve the platform packages, then up to two more
+    # for the main one.
+    timeout-minutes: 270
+    permissions:
+      contents: read
+      # For provenance and trusted publishing.
+      id-token: write
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
+        with:
+          node-version: 24
+          package-manager-cache: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          pattern: bindings-*
+          path: artifacts
+          merge-multiple: true
+      - run: node scripts/digests.js check artifacts
+        env:
+          DIGESTS: ${{ toJSON(needs.addon.outputs) }}
+      - run: node scripts/publish-npm.js artifacts
+
   github:
     name: Archives and Debian packages
-    needs: [broker, registry]
+    needs: [broker, npm]
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -388,6 +400,6 @@ jobs:
         with:
           subject-path: artifacts/*
       - run: |
-          notes="The Helm chart is oci://$REGISTRY/imqueue-fleet, version ${TAG#v}. The images are in the same registry."
+          notes="Install the Helm chart from oci://$REGISTRY/imqueue-fleet with --version ${TAG#v}. The images are in the same registry."
           gh release view "$TAG" || gh release create "$TAG" --notes "$notes" --generate-notes --prerelease="$PRERELEASE"
       - run: gh release upload "$TAG" artifacts/* --clobber

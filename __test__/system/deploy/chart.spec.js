@@ -1,6 +1,6 @@
 'use strict';
 
-// Checks what the chart renders, without a cluster. The `kubernetes` project tests installs and
+// Checks what the chart renders, without a cluster. release/kubernetes/ tests installs and
 // upgrades.
 
 const { execFileSync } = require('node:child_process');
@@ -205,6 +205,21 @@ it.each([
 
     expect(rules.map(rule => rule.annotations.runbook_url)).toEqual(
         rules.map(rule => `${prefix}docs/troubleshooting.md#${rule.alert.toLowerCase()}`),
+    );
+});
+
+it('links to the runbook of its own version, as the release workflow packages it', () => {
+    const { steps } = parse(readSource('.github/workflows/release.yml')).jobs.pack;
+    const { run } = steps.find(step => step.name === 'Package the chart');
+    const env = { ...process.env, GITHUB_REF_NAME: 'v1', REPOSITORY_URL: 'https://git.example/a' };
+    const cwd = newFolder();
+
+    cpSync(CHART, join(cwd, 'deploy/helm/imqueue-fleet'), { recursive: true });
+    execFileSync('bash', ['-ec', run], { cwd, env });
+    const chart = join(cwd, `imqueue-fleet-${version}.tgz`);
+
+    expect(JSON.stringify(render('alerts.enabled=true', 'fleet', { chart }))).toContain(
+        '"https://git.example/a/blob/v1/docs/troubleshooting.md#imqueuenobrokers"',
     );
 });
 

@@ -27,7 +27,40 @@ describe('the release workflow', () => {
         expect(new Set(callers.map(job => job.if))).toEqual(
             new Set(["github.event_name != 'push'"]),
         );
-        expect(jobs.npm.needs).toContain('rehearsed');
+    });
+
+    it('only publishes to npm after the checks have passed and the images are pushed', () => {
+        expect(jobs.registry.if).toBe("github.event_name == 'push'");
+        expect(jobs.registry.needs).toEqual(
+            expect.arrayContaining(['access', 'rehearsed', 'calls']),
+        );
+        expect(jobs.npm.needs).toContain('registry');
+    });
+
+    it('is blocked by the tests on the latest core, which get no secrets', () => {
+        const { redis } = parse(readSource(jobs['core-3'].uses)).jobs;
+
+        expect(redis.strategy.matrix.include.map(({ core }) => core)).toContain('latest');
+        expect(redis['continue-on-error']).toMatch(/&& github.event_name == 'pull_request' }}$/);
+        expect(jobs['core-3'].secrets).toBeUndefined();
+    });
+
+    it.each([
+        ['accepts', 'example.com/my-team', 'public', /^$/],
+        ['accepts', 'example.com:5000/team/sub_group', 'public', /^$/],
+        ['rejects', 'example.com/Team', 'public', /REGISTRY/],
+        ['rejects', 'example.com/team/', 'public', /REGISTRY/],
+        ['rejects', 'https://example.com/team', 'public', /REGISTRY/],
+        ['rejects', '', 'public', /REGISTRY/],
+        ['rejects', 'example.com/team', 'private', /public repository/],
+    ])('%s the registry "%s" for a %s repository', (result, REGISTRY, VISIBILITY, output) => {
+        const { run } = jobs.access.steps.find(step => step.env?.VISIBILITY);
+        const { status, stdout } = spawnSync('bash', ['-ec', run], {
+            env: { REGISTRY, VISIBILITY },
+        });
+
+        expect(String(stdout)).toMatch(output);
+        expect(status).toBe(result === 'accepts' ? 0 : 1);
     });
 
     it.each(['npm', 'registry', 'github'])(
