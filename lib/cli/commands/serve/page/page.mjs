@@ -160,7 +160,7 @@ function drawTables(/** @type {Dashboard} */ { brokers, changes, problems, queue
         },
     }));
     const changeRows = changes.map(({ at, address, text }) => ({
-        cells: { Time: clock(at), Broker: address, Event: text },
+        cells: { Time: clock(Date.parse(at)), Broker: address, Event: text },
     }));
 
     queueRows.sort((a, b) => Number(!a.level) - Number(!b.level));
