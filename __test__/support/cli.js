@@ -33,14 +33,21 @@ class RunningCli extends LoggedProcess {
     }
 }
 
-/** Runs a test against its own fleet. Anything it passes to `keep` is closed afterward. */
-async function withFleet(options, test) {
+/**
+ * Runs a test against its own fleet. Anything it passes to `keep` is closed afterward. `isListed`
+ * passes the brokers to each command, which saves seconds of waiting for heartbeats.
+ */
+async function withFleet({ isListed, ...options }, test) {
     const fleet = await startFleet(options);
+    const source = () =>
+        isListed
+            ? ['--brokers', fleet.brokers.map(({ address }) => address)]
+            : ['--port', fleet.port];
     const kept = [];
     const keep = resource => (kept.push(resource), resource);
-    const run = (args, spawnOptions) => runCli([...args, '--port', fleet.port], spawnOptions);
+    const run = (args, spawnOptions) => runCli([...args, ...source()], spawnOptions);
     const start = (args, spawnOptions) =>
-        keep(new RunningCli([...args, '--port', fleet.port], spawnOptions));
+        keep(new RunningCli([...args, ...source()], spawnOptions));
     const serve = async (args = ['serve']) => {
         const address = `127.0.0.1:${await freePort()}`;
         const command = start([...args, '--http', address]);
@@ -58,4 +65,13 @@ async function withFleet(options, test) {
     }
 }
 
-module.exports = { COMMAND, RunningCli, runCli, withFleet };
+/** Returns a function that declares tests, each with its own fleet. See `withFleet`. */
+function scenarios({ declare = it.concurrent, timeout = 90_000, ...defaults } = {}) {
+    return (title, test, options) =>
+        declare(title, () => withFleet({ ...defaults, ...options }, test), timeout);
+}
+
+/** Matches the result of a command that wrote nothing to stderr. */
+const exit = (code, pattern) => ({ code, stderr: '', stdout: expect.stringMatching(pattern) });
+
+module.exports = { COMMAND, RunningCli, exit, runCli, scenarios, withFleet };

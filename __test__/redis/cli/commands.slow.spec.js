@@ -7,11 +7,8 @@ const { tmpdir } = require('node:os');
 const { resolve } = require('node:path');
 const { Redis } = require('ioredis');
 
-const { Connection } = require('../../../lib/cli/fleet/connection.js');
-const { BrokerPoller } = require('../../../lib/cli/fleet/poller.js');
-const { probeTcp } = require('../../../lib/cli/fleet/probe-tcp.js');
 const { waitFor } = require('../../../harness/wait.js');
-const { COMMAND, RunningCli, runCli, withFleet } = require('../../support/cli.js');
+const { COMMAND, RunningCli, runCli, scenarios, withFleet } = require('../../support/cli.js');
 const { counterReaches } = require('../../support/events.js');
 const { startFakeTcpServer } = require('../../support/fake-tcp-server.js');
 const { startFixture } = require('../../support/start-fixture.js');
@@ -21,16 +18,10 @@ const { Sender, freePort } = require('../../support/udp.js');
 const SHELL_COMMAND = `"${COMMAND.join('" "')}"`;
 
 const inTerminal = line => spawn('script', ['--quiet', '--return', '--command', line, '/dev/null']);
-const scenario = (title, brokers, test) =>
-    it.concurrent(`${title}`, () => withFleet({ brokers }, test));
+const scenario = scenarios({ brokers: 1 });
 
 it.concurrent.each([
-    ['doctor --expect 0', /--expect.*invalid.*from 1/],
-    ['doctor redis', /address 1 must be 'host:port'/],
-    ['queues --brokers a:1,b', /entry 2 of --brokers/],
-    ['watch --password-file /no/file', /--password-file.*\(ENOENT\)/],
     ['queues --key-file /no/file', /key file: No such file/],
-    ['serve --http 192.0.2.1:80', /Cannot serve on port 80 .*--http/],
     ['announce 0.0.0.0:6379', /the host is not/],
 ])('exits with a usage error for `%s`', async (line, message) => {
     expect(await runCli(line.split(' '))).toMatchObject({
@@ -41,7 +32,6 @@ it.concurrent.each([
 
 scenario(
     'watch reports a broker going silent, being lost and coming back',
-    1,
     async ({ brokers: [broker], start }) => {
         const watch = start(['watch']);
         const next = pattern =>
@@ -92,7 +82,6 @@ it.concurrent(
 
 scenario(
     'dev runs a local fleet that other commands find from any directory',
-    0,
     async ({ run, serve }) => {
         const { command, get } = await serve(['dev', '--brokers', 2]);
         const { address } = await waitFor(async () => (await get('/fleet.json')).brokers[0]);
@@ -116,43 +105,24 @@ scenario(
         expect([brokers.code, queues.code, doctor.code]).toEqual([0, 0, 1]);
         expect(await redis.keys('*')).toHaveLength(1);
         expect(await command.close()).toBe(0);
-        expect(await probeTcp(redis.options)).toMatchObject({ code: 'ECONNREFUSED' });
+        await expect(redis.ping()).rejects.toThrow('closed');
     },
+    { brokers: 0 },
 );
 
-scenario('doctor prints a docs path that works from any directory', 0, async ({ run }) => {
-    const { stdout } = await run(['doctor'], { cwd: tmpdir() });
-    const [page] = stdout.match(/(?<=: )[^:]*troubleshooting\.md/);
+scenario(
+    'doctor prints a docs path that works from any directory',
+    async ({ run }) => {
+        const { stdout } = await run(['doctor'], { cwd: tmpdir() });
+        const [page] = stdout.match(/(?<=: )[^:]*troubleshooting\.md/);
 
-    expect(existsSync(resolve(tmpdir(), page))).toBe(true);
-});
-
-scenario('doctor groups checks that were skipped for the same reason', 0, async ({ run }) => {
-    const { stdout } = await run(['doctor', '127.0.0.1:1']);
-
-    expect(stdout.match(/^.*skipped: 127.0.0.1:1 is refusing.*$/gm)).toEqual([
-        expect.stringMatching(/messages, delayed messages, events, .*settings/),
-    ]);
-});
-
-scenario('dev prints a broker list that --brokers accepts', 0, async ({ serve }) => {
-    const { command } = await serve(['dev', '--brokers', 2]);
-
-    await command.logged('Broker list for');
-    const output = command.lines.join('\n');
-    const addresses = output.match(/(?<=Broker \d is )\S+/g);
-    const [list] = output.match(/(?<=--brokers: )\S+/);
-    const { stdout } = await runCli(['brokers', '--json', '--brokers', list]);
-
-    expect(list).toBe(`${addresses[0]},${addresses[1]}`);
-    expect(JSON.parse(stdout).brokers).toMatchObject(
-        addresses.map(address => ({ address, isUsable: true })),
-    );
-});
+        expect(existsSync(resolve(tmpdir(), page))).toBe(true);
+    },
+    { brokers: 0 },
+);
 
 scenario(
     'the tables and metrics count batches and label them as such',
-    1,
     async ({ brokers, run, serve }) => {
         await brokers[0].call('LPUSH', 'imq:Orders', 1, 2, 3);
         await brokers[0].call('LPUSH', 'imq:Orders:dead-letters', 4, 5);
@@ -171,86 +141,8 @@ scenario(
     },
 );
 
-scenario('dev breaks and repairs a broker with keyboard shortcuts', 0, async ({ fleet, keep }) => {
-    const http = `127.0.0.1:${await freePort()}`;
-    const dev = spawn(COMMAND[0], [COMMAND[1], 'dev', '--port', fleet.port, '--http', http]);
-    const second = async () => (await (await fetch(`http://${http}/fleet.json`)).json()).brokers[1];
-    const becomes = (state, code) =>
-        waitFor(
-            () =>
-                second().then(
-                    it => it?.state === state && it.fault?.code === code && it,
-                    () => false,
-                ),
-            20_000,
-        );
-
-    keep({ close: () => dev.kill() });
-    await becomes('up');
-    for (const [keys, ...result] of [
-        ['2m', 'up', 'memoryFull'],
-        ['f', 'up', 'timeout'],
-        ['h', 'up'],
-        ['k', 'lost', 'refused'],
-        ['r', 'up'],
-    ]) {
-        dev.stdin.write(keys);
-        await becomes(...result);
-    }
-    await new Redis((await second()).address, { retryStrategy: null }).shutdown().catch(() => {});
-    await becomes('lost', 'refused');
-    dev.stdin.write('q');
-    expect(await once(dev, 'exit')).toEqual([0, null]);
-});
-
-describe('dev without Redis installed', () => {
-    const env = { HOME: '/dev/null', PATH: '/no/such/folder' };
-
-    it.each([
-        ["doesn't download without a terminal", [], /^error: Cannot find redis-server/],
-        [
-            'downloads without a terminal if --download is set',
-            ['--download'],
-            /^Redis is not installed. Unpacking/,
-        ],
-    ])('%s', async (_, args, message) => {
-        expect(await runCli(['dev', ...args], { env })).toMatchObject({
-            code: 1,
-            stderr: expect.stringMatching(message),
-        });
-    });
-
-    onLinux('it needs script(1)', it).each([
-        ['y', true],
-        ['', false],
-    ])('prompts in a terminal and respects the answer %j', async (answer, downloads) => {
-        const terminal = inTerminal(`env HOME=${env.HOME} PATH=${env.PATH} ${SHELL_COMMAND} dev`);
-        let output = '';
-
-        terminal.stdout.on('data', text => (output += text));
-        await waitFor(() => output.includes('[y/N]'), 20_000);
-        terminal.stdin.write(`${answer}\n`);
-        expect(await once(terminal, 'close')).toEqual([1, null]);
-        expect(output.includes('Unpacking')).toBe(downloads);
-    });
-});
-
-it('closes the connection to a dead broker only once', () =>
-    withFleet({ brokers: 1 }, async ({ brokers: [broker] }) => {
-        const poller = new BrokerPoller(broker, { access: {}, prefix: 'imq' });
-        const disconnect = jest.spyOn(Connection.prototype, 'close');
-
-        await poller.poll([], true);
-        await broker.kill();
-        for (let count = 0; count < 3; count++) {
-            await poller.poll([], true);
-        }
-        expect(new Set(disconnect.mock.contexts).size).toBe(disconnect.mock.calls.length);
-    }));
-
 scenario(
     'watch survives malicious replies without revealing the password',
-    0,
     async ({ keep, start }) => {
         const replies = ['*4294967296', ':1', "-ERR AUTH with 'secret'", '-NOPERM \x1b[2J\n'];
         const servers = await Promise.all(
@@ -265,6 +157,7 @@ scenario(
         expect(watch.lines.join('')).not.toMatch(/secret|\p{Cc}/u);
         expect(await watch.close()).toBe(0);
     },
+    { brokers: 0 },
 );
 
 onLinux('it needs script(1)', it)('watch draws a table until q is pressed', () =>
@@ -306,32 +199,26 @@ onLinux('passive listeners need Linux', it.concurrent)(
         }),
 );
 
-scenario(
-    'never prints control characters that come from a broker',
-    1,
-    async ({ brokers, keep }) => {
-        const name = 'Orders\x9b\u202e';
-        const hostile = keep(await startFakeTcpServer('-ERR \u202e\r\n'));
-        const list = ['--brokers', [brokers[0].address, hostile.address]];
-        const http = `127.0.0.1:${await freePort()}`;
-        const read = async path => (await fetch(`http://${http}${path}`)).text();
+scenario('never prints control characters that come from a broker', async ({ brokers, keep }) => {
+    const name = 'Orders\x9b\u202e';
+    const hostile = keep(await startFakeTcpServer('-ERR \u202e\r\n'));
+    const list = ['--brokers', [brokers[0].address, hostile.address]];
+    const http = `127.0.0.1:${await freePort()}`;
+    const read = async path => (await fetch(`http://${http}${path}`)).text();
 
-        await brokers[0].call('LPUSH', `imq:${name}:dead-letters`, 'x');
-        const watch = keep(new RunningCli(['watch', '--json', ...list]));
-        await keep(new RunningCli(['serve', '--http', http, ...list])).logged(
-            'The dashboard is at',
-        );
-        const results = await Promise.all(
-            ['queues', 'doctor', 'brokers'].map(verb => runCli([verb, '--json', ...list])),
-        );
-        const outputs = [
-            ...results.map(({ stdout }) => stdout),
-            (await watch.logged('failed PING')).text,
-            await waitFor(() => read('/metrics').then(text => text.includes('Orders') && text)),
-            await read('/fleet.json'),
-        ];
+    await brokers[0].call('LPUSH', `imq:${name}:dead-letters`, 'x');
+    const watch = keep(new RunningCli(['watch', '--json', ...list]));
+    await keep(new RunningCli(['serve', '--http', http, ...list])).logged('The dashboard is at');
+    const results = await Promise.all(
+        ['queues', 'doctor', 'brokers'].map(verb => runCli([verb, '--json', ...list])),
+    );
+    const outputs = [
+        ...results.map(({ stdout }) => stdout),
+        (await watch.logged('failed PING')).text,
+        await waitFor(() => read('/metrics').then(text => text.includes('Orders') && text)),
+        await read('/fleet.json'),
+    ];
 
-        expect(JSON.parse(outputs[0]).queues).toMatchObject([{ name }]);
-        expect(outputs.filter(text => /[\x9b\u202e]/.test(text))).toEqual([]);
-    },
-);
+    expect(JSON.parse(outputs[0]).queues).toMatchObject([{ name }]);
+    expect(outputs.filter(text => /[\x9b\u202e]/.test(text))).toEqual([]);
+});

@@ -3,30 +3,17 @@
 const { Redis } = require('ioredis');
 
 const { encode } = require('../../../lib/queue/packet.js');
-const { RunningCli, runCli, withFleet } = require('../../support/cli.js');
+const { exit, scenarios } = require('../../support/cli.js');
 
 const [QUEUE, DEAD] = ['imq:Orders', 'imq:Orders:dead-letters'];
 const HOSTILE = '\x1b[2J\x9b\u202e';
 
-/** Passes the brokers as a list, since waiting for heartbeats would add seconds to each command. */
-function scenario(title, test) {
-    const withList = ({ brokers, fleet, keep }) => {
-        const options = () => ['--brokers', brokers.map(({ address }) => address)];
-        const run = (args, how) => runCli([...args, ...options()], how);
-        const start = args => keep(new RunningCli([...args, ...options()]));
-
-        return test({ brokers, fleet, keep, run, start });
-    };
-
-    it.concurrent(`${title}`, () => withFleet({}, withList), 60_000);
-}
-
+const scenario = scenarios({ isListed: true });
 const packet = (id, options = {}) =>
     encode({ id, message: { method: 'pay' }, from: 'Shop' }, options);
 const bury = (broker, packets, key = DEAD) => broker.call('LPUSH', key, ...packets);
 const many = count => Array.from({ length: count }, (_, id) => packet(String(id)));
 const oldestFirst = async (broker, key) => (await broker.call('LRANGE', key, 0, -1)).toReversed();
-const exit = (code, pattern) => ({ code, stdout: expect.stringMatching(pattern), stderr: '' });
 
 scenario(
     'lists dead letters without counting them as waiting',
@@ -165,18 +152,6 @@ scenario(
         expect(await run(['requeue', 'Orders'])).toEqual(exit(1, `${a.address} forbids LPOS`));
     },
 );
-
-scenario('fails for an unknown queue or ID', async ({ brokers: [a], run }) => {
-    await bury(a, [packet('a')]);
-    const lines = ['dead-letters Typo', 'requeue Typo', 'requeue Orders --id b'];
-
-    expect(await Promise.all(lines.map(it => run(it.split(' '))))).toEqual([
-        exit(1, 'No queue has that name'),
-        exit(1, 'No queue has that name'),
-        exit(1, 'Orders has no dead letter that matches --id'),
-    ]);
-    expect(await a.call('KEYS', '*')).toEqual([DEAD]);
-});
 
 scenario(
     'reports each broker that fails, and loses no messages',

@@ -5,16 +5,19 @@
 const { once } = require('node:events');
 const { connect } = require('node:net');
 
+const { times } = require('../../../harness/helpers.js');
 const { waitFor } = require('../../../harness/wait.js');
-const { withFleet } = require('../../support/cli.js');
+const { scenarios } = require('../../support/cli.js');
 const { resourceUsage } = require('../../support/resource-usage.js');
 const { onLinux } = require('../../support/skip-if.js');
 const { Sender } = require('../../support/udp.js');
 
-const scenario = (title, test) =>
-    onLinux('it needs /proc', it)(title, () => withFleet({ brokers: 3 }, test), 180_000);
-const times = (count, action) =>
-    Promise.all(Array.from({ length: count }, (_, index) => action(index)));
+const scenario = scenarios({
+    brokers: 3,
+    declare: onLinux('it needs /proc', it),
+    timeout: 180_000,
+});
+const inParallel = (count, action) => Promise.all(times(count, action));
 const head = path => `GET ${path} HTTP/1.1\r\nHost: localhost\r\n`;
 const peakMegabytes = ({ pid }) => resourceUsage(pid).peakMemory / 1024;
 
@@ -34,7 +37,7 @@ scenario(
         const { address, command, get, url } = await serve();
         const sockets = [];
         const attack = async (count, text) => {
-            const batch = await times(count, () => open(address));
+            const batch = await inParallel(count, () => open(address));
 
             sockets.push(...batch);
             batch.forEach(socket => socket.write(text));
@@ -48,7 +51,10 @@ scenario(
         keep({ close: () => sockets.forEach(socket => socket.destroy()) });
         await waitFor(async () => (await get('/queues.json?queue=Orders')).Orders, 60_000);
         expect(
-            await times(3, async () => (await fetch(`${url}/queues.json?${manyQueues}`)).status),
+            await inParallel(
+                3,
+                async () => (await fetch(`${url}/queues.json?${manyQueues}`)).status,
+            ),
         ).toEqual([400, 400, 400]);
 
         // Send pipelined requests, endless bodies, and then more unfinished requests than the
@@ -73,10 +79,10 @@ scenario('serves 1,000 queues to concurrent clients', async ({ brokers, serve })
 
     await waitFor(async () => (await get('/queues.json')).Q999, 60_000);
     const [counts, totals, metrics, dashboards] = await Promise.all([
-        times(1000, async index => (await get(`/queues.json?queue=Q${index}`))[`Q${index}`]),
-        times(10, async () => Object.keys(await get('/queues.json')).length),
-        times(20, async () => (await read('/metrics')).includes('{queue="Q999"} 1')),
-        times(20, async () => (await get('/fleet.json')).queues.length),
+        inParallel(1000, async index => (await get(`/queues.json?queue=Q${index}`))[`Q${index}`]),
+        inParallel(10, async () => Object.keys(await get('/queues.json')).length),
+        inParallel(20, async () => (await read('/metrics')).includes('{queue="Q999"} 1')),
+        inParallel(20, async () => (await get('/fleet.json')).queues.length),
     ]);
 
     expect([counts, totals, metrics, dashboards].map(values => [...new Set(values)])).toEqual([
@@ -101,7 +107,7 @@ scenario(
         await brokers[0].leave();
         for (let first = 1; first < 2000; first += 50) {
             for (const type of ['up', 'down']) {
-                await times(50, index => sender[type](forge(first + index)));
+                await inParallel(50, index => sender[type](forge(first + index)));
                 // Give `serve` time to catch up, so that it doesn't drop many datagrams.
                 await get('/unknown');
             }

@@ -1,20 +1,20 @@
 'use strict';
 
-const { once } = require('node:events');
-const { request } = require('node:http');
 const { gzipSync } = require('node:zlib');
 
 const { BacklogProcess } = require('../../../harness/backlog.js');
+const { sum } = require('../../../harness/helpers.js');
+const { countCommand } = require('../../../harness/info.js');
 const { waitFor } = require('../../../harness/wait.js');
 const { foreignElements, keys, packets } = require('../../support/fixtures/keys.json');
-const { withFleet } = require('../../support/cli.js');
+const { scenarios } = require('../../support/cli.js');
 
 const id = '0b9e7c52-3f41-4d6a-9c1e-5a7d2e8f4b60';
 const MESSAGE = JSON.stringify({ id, message: 1, from: 'b' });
 const REPLY = JSON.stringify({ id, message: { to: id, request: {} }, from: 'b' });
 const WRITES = { hash: 'HSET a', list: 'LPUSH', set: 'SADD', string: 'SET', zset: 'ZADD 1' };
 
-const scenario = (title, test) => it.concurrent(`${title}`, () => withFleet({}, test));
+const scenario = scenarios();
 const repeat = (broker, count, command) =>
     broker.call('EVAL', `for i = 1, ${count} do redis.call(${command}) end`, 0);
 
@@ -127,20 +127,17 @@ scenario(
 scenario(
     'counts the leases of 1,000 pods with one command per pod',
     async ({ brokers: [a], serve }) => {
-        const countCommands = async () => {
-            const stats = await a.call('INFO', 'commandstats');
-            const calls = [...stats.matchAll(/_(?:zrange|zcard|exists):calls=(\d+)/g)];
-
-            return calls.reduce((sum, [, count]) => sum + Number(count), 0);
-        };
-
         await repeat(a, 1000, '"zadd", "imq:Orders:lease-heartbeats", 1, i');
         await repeat(a, 1000, '"zadd", "imq:Orders:lease-index:" .. i, 1, "lease:" .. i');
         await repeat(a, 700, '"set", "lease:" .. i, ""');
         const { get } = await serve();
 
         expect(await get('/queues.json?queue=Orders')).toEqual({ Orders: 700 });
-        expect(await countCommands()).toBeLessThan(1200);
+        const calls = await Promise.all(
+            ['zrange', 'zcard', 'exists'].map(name => countCommand(a, name)),
+        );
+
+        expect(sum(calls)).toBeLessThan(1200);
     },
 );
 
@@ -159,21 +156,3 @@ scenario(
         await waitFor(async () => (await work('shop:Orders')) === 1);
     },
 );
-
-scenario('rejects writes, malformed queries and foreign Host headers', async ({ serve }) => {
-    const { url } = await serve();
-
-    for (const [status, options] of [
-        [200, { method: 'HEAD', headers: { host: 'localhost:9' } }],
-        [400, { path: '/queues.json?name=Orders' }],
-        [400, { path: '/queues.json?queue=' }],
-        [400, { path: '/queues.json?queue=A&queue=B' }],
-        [400, { path: `/queues.json?queue=${'x'.repeat(2001)}` }],
-        [403, { headers: { host: '127.0.0.1.example.com' } }],
-        [404, { path: '//%zz' }],
-        [405, { method: 'POST' }],
-    ]) {
-        const [response] = await once(request(url, options).end(), 'response');
-        expect(response.resume().statusCode).toBe(status);
-    }
-});

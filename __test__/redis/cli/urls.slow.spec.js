@@ -10,7 +10,7 @@ const { encode } = require('../../../lib/queue/packet.js');
 const { freePort } = require('../../support/ports.js');
 const { makeCertificates } = require('../../support/kubernetes/certificates.js');
 const { waitFor } = require('../../../harness/wait.js');
-const { RunningCli, runCli, withFleet } = require('../../support/cli.js');
+const { RunningCli, exit, runCli, scenarios } = require('../../support/cli.js');
 const { startFakeTcpServer } = require('../../support/fake-tcp-server.js');
 
 /** Every password in this file contains this string, even after percent-encoding. */
@@ -21,9 +21,7 @@ const COMMON = { REDIS_USERNAME: 'common', REDIS_PASSWORD: `${SECRET}-common` };
 const { authority, cert, key } = makeCertificates([]);
 const directory = mkdtempSync(join(tmpdir(), 'imqueue-urls-'));
 
-const scenario = (title, test) =>
-    it.concurrent(`${title}`, () => withFleet({ brokers: 0 }, test), 60_000);
-const exit = (code, pattern) => ({ code, stdout: expect.stringMatching(pattern) });
+const scenario = scenarios({ brokers: 0 });
 
 afterAll(() => rmSync(directory, { recursive: true }));
 
@@ -195,32 +193,6 @@ scenario('sends the hostname in the TLS handshake, as services do', async ({ kee
     await once(server, 'listening');
     await run(['brokers', '--brokers', `rediss://localhost:${server.address().port}`]);
     expect([...names]).toEqual(['localhost']);
-});
-
-it.concurrent.each([
-    ['queues --brokers redis://:PW@a/3', /--brokers.*database 0.*"prefix"/],
-    ['queues --brokers redis://a?password=PW', /--brokers.*without a query/],
-    ['queues --brokers redis://me:PW,PW,PW@a:1,b:1', /entry 1 of --brokers/],
-    ['queues --brokers redis://:PW/PW#PW?PW@a', /entry 1 of --brokers/],
-    ['queues --brokers a:1,redis://:PW@a:1', /a:1 twice/],
-    ['doctor redis://:PW@PW@a:99999', /address 1 must be a URL/],
-    ['doctor dns+a:1 --port 63000', /dns\+a:1 to --brokers/],
-    ['queues --broker=redis://:PW@a', /unknown option '--broker'/],
-    ['doctor --password=PW', /unknown option '--password'/],
-    ['doctor -aPW', /unknown option in argument 2/],
-    ['doctor --keyfile PW', /unknown option '--keyfile'\n.*--key-file/],
-    ["doctor -----BEGIN\nPW'\nPW", /unknown option in argument 2/],
-    ['doctor --password-file PW', /--password-file.*ENOENT/],
-    ["queues --wait PW'\nPW", /--wait.*invalid.*whole number/],
-    ['queues --brokers a:1 redis://:PW@b', /too many arguments/],
-    ['dead-letters --brokers a:1 redis://:PW@b', /a queue name/],
-    ['announce redis://:PW@a', /argument 2.*HOST:PORT/],
-    ['PW', /unknown command in argument 1/],
-])('reports a usage error for `%s` without revealing the password', async (line, message) => {
-    expect(await run(line.replaceAll('PW', SECRET).split(' '))).toMatchObject({
-        code: 2,
-        stderr: expect.stringMatching(message),
-    });
 });
 
 scenario("doesn't echo an unrecognized value, which could be a password", async ({ fleet }) => {

@@ -16,7 +16,7 @@ const { freePort } = require('../../support/ports.js');
 const { startWorkload } = require('../../../harness/index.js');
 const { QUICK_SYNC, replicate } = require('../../support/replication.js');
 const { waitFor } = require('../../../harness/wait.js');
-const { runCli, withFleet } = require('../../support/cli.js');
+const { runCli, scenarios } = require('../../support/cli.js');
 const { startFakeTcpServer } = require('../../support/fake-tcp-server.js');
 const { LoggedProcess } = require('../../support/logged-process.js');
 const { readSource } = require('../../support/repository.js');
@@ -149,8 +149,7 @@ async function expectAgreement(server, broken, prefix = 'imq') {
     return report;
 }
 
-const scenario = (title, test, options) =>
-    it.concurrent(`${title}`, () => withFleet({ brokers: 0, ...options }, test));
+const scenario = scenarios({ brokers: 0 });
 /** Ignores `openDefaultUser`, since the tests control each server through that user. */
 const codes = ({ findings }) =>
     findings.map(({ code }) => code).filter(code => code !== 'openDefaultUser');

@@ -1,10 +1,14 @@
 'use strict';
 
 // Without the timeout, a busy machine can't change the outcome.
-jest.mock('../../../../lib/util/time.js', () => ({ after() {}, withTimeout: (_, reply) => reply }));
+jest.mock('node:timers', () => ({
+    ...jest.requireActual('node:timers'),
+    setTimeout: () => ({ unref() {} }),
+}));
 
 const { BrokerError, Connection } = require('../../../../lib/cli/fleet/connection.js');
-const { probeTcp } = require('../../../../lib/cli/fleet/probe-tcp.js');
+// crates/redis/src/error_kind.rs is tested against the same examples.
+const EXAMPLES = require('../../../support/fixtures/redis-errors.json');
 const { startFakeTcpServer } = require('../../../support/fake-tcp-server.js');
 
 const ACCESS = { password: 'secret', username: 'me' };
@@ -82,10 +86,45 @@ it.each([
 });
 
 it.each([
-    ['ERR full', '-ERR full\r\n'],
-    ['connection closed', ''],
-])('a probe reports "%s" if the server hangs up after %j', async (message, greeting) => {
-    const { close, port } = await startFakeTcpServer(socket => socket.end(greeting));
+    ['has reached its connection limit', '-ERR max number of clients reached\r\n'],
+    ['closed the connection', ''],
+])(
+    'finds out that a broker %s, even if the first attempt gives no reason',
+    async (text, greeting) => {
+        const greetings = ['', greeting];
+        const { close, port } = await startFakeTcpServer(socket => socket.end(greetings.shift()));
 
-    expect(await probeTcp({ host: '127.0.0.1', port }).finally(close)).toMatchObject({ message });
+        await expect(
+            Connection.open({ host: '127.0.0.1', port }, {}).finally(close),
+        ).rejects.toThrow(text);
+    },
+);
+
+it.each(EXAMPLES)('reports "$reply" as $cli', ({ cli, kind, reply }) => {
+    const { code, isUnknownCommand } = new BrokerError(new Error(reply));
+
+    expect([code, isUnknownCommand]).toEqual([cli, kind === 'UnknownCommand']);
+});
+
+describe('broker errors', () => {
+    const CODES = 'ACL ASK CLUSTERDOWN DENIED LOADING MASTERDOWN MISCONF MOVED NOAUTH NOPERM';
+
+    it.each(`${CODES} NOREPLICAS OOM READONLY WRONGPASS WRONGTYPE`.split(' '))(
+        "aren't classified by a key that contains %s",
+        word => {
+            expect(new BrokerError(new Error(`ERR key imq:${word} is busy`)).code).toBe('other');
+        },
+    );
+
+    it.each([
+        ['Certificate has expired', 'tls'],
+        ['self-signed certificate', 'tls'],
+        ['error:0A00010B:SSL routines:wrong version number', 'tls'],
+        ['Client network socket disconnected before secure TLS connection was established', 'tls'],
+        ['ERR too many TTLs', 'other'],
+        ['ERR cannot read imq:AccessLog', 'other'],
+        ['ERR Unknown subcommand', 'forbidden'],
+    ])('classify "%s" as %s', (message, code) => {
+        expect(new BrokerError(new Error(message)).code).toBe(code);
+    });
 });

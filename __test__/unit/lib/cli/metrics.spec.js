@@ -1,7 +1,6 @@
 'use strict';
 
 const { collectMetrics } = require('../../../../lib/cli/commands/serve/metrics.js');
-const { WorkCounter } = require('../../../../lib/cli/commands/serve/work.js');
 
 describe('metrics', () => {
     const broker = {
@@ -75,42 +74,5 @@ describe('metrics', () => {
         ['an unset memory limit', 'max_bytes{broker="a"'],
     ])('omits %s', async (_, series) => {
         expect(await scrape()).not.toContain(series);
-    });
-});
-
-describe('the work counter', () => {
-    const names = Array.from({ length: 20 }, (_, index) => `Q${index}`);
-    let counter, observer;
-
-    beforeEach(() => {
-        observer = {
-            countWork: jest.fn(async name => names.indexOf(name)),
-            snapshot: { queues: names.map(name => ({ name })), unknown: [] },
-        };
-        counter = new WorkCounter(observer);
-    });
-
-    it('counts every queue', async () => {
-        expect(await counter.countAll()).toEqual(
-            Object.fromEntries(names.map((name, index) => [name, index])),
-        );
-    });
-
-    it('fails rather than returning an incomplete list', async () => {
-        observer.snapshot.unknown = ['still listening for brokers'];
-        await expect(counter.countAll()).rejects.toThrow('still listening');
-    });
-
-    it('counts a queue once for concurrent requests, but never caches the result', async () => {
-        await Promise.all([counter.countOne('Q1'), counter.countOne('Q1')]);
-        expect(observer.countWork).toHaveBeenCalledTimes(1);
-        observer.countWork.mockResolvedValue(50);
-        expect(await counter.countOne('Q1')).toBe(50);
-    });
-
-    it('keeps working after many failed counts', async () => {
-        names.forEach(() => observer.countWork.mockRejectedValueOnce(new Error('down')));
-        await Promise.allSettled(names.map(name => counter.countOne(name)));
-        expect(await counter.countOne('Q1')).toBe(1);
     });
 });

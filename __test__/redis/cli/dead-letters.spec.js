@@ -1,0 +1,127 @@
+'use strict';
+
+const { push, simulate } = require('../../support/simulated-fleet.js');
+
+const DEAD = 'imq:Q:dead-letters';
+const letter = id => JSON.stringify({ id, from: 'Shop', message: { method: 'pay' } });
+const bury = (ids, key = DEAD) => ['LPUSH', key, ...[...ids].map(letter)];
+const oldestFirst = async (broker, key) =>
+    (await broker.call('LRANGE', key, 0, -1))
+        .map(text => JSON.parse(text).id)
+        .toReversed()
+        .join('');
+
+it('lists the dead letters of every queue, newest first, even if one is corrupt', async () => {
+    const fleet = await simulate({
+        data: [`LPUSH ${DEAD} {`, bury('xy'), bury('z', 'imq:Z:dead-letters')],
+        password: 'secret',
+    });
+
+    expect(
+        await fleet.run('dead-letters --limit 4', { env: { REDIS_PASSWORD: 'secret' } }),
+    ).toMatchObject({
+        code: 0,
+        lines: [
+            'QUEUE  ID             SENDER  METHOD  BYTES  BROKER',
+            'Q      y              Shop    pay     51     a:1',
+            'Q      x              Shop    pay     51     a:1',
+            'Q      (undecodable)  -       -       1      a:1',
+            'Z      z              Shop    pay     51     a:1',
+            'Found 4 dead letters on 1 broker.',
+        ],
+    });
+    expect(fleet.brokers[0].connections.at(-1).status).toBe('end');
+});
+
+it('applies --limit across brokers, and includes the content in JSON', async () => {
+    const fleet = await simulate(
+        { data: [`LPUSH ${DEAD} {`] },
+        { data: [bury('x\x9b')] },
+        { data: [bury('z')] },
+    );
+
+    expect(await fleet.json('dead-letters Q --limit 2')).toMatchObject({
+        deadLetters: [
+            { base64: 'ew==' },
+            { broker: 'b:1', id: '\x9b', message: { method: 'pay' } },
+        ],
+        exit: 0,
+        total: 4,
+    });
+});
+
+it('requeues one dead letter by ID, or all of them in order', async () => {
+    const fleet = await simulate(
+        { data: [bury('w', 'imq:Q'), bury('xyz')] },
+        { data: [bury('o'), bury('y', 'imq:Mail:dead-letters')] },
+    );
+    const lists = () =>
+        Promise.all(
+            fleet.brokers.flatMap(broker => ['imq:Q', DEAD].map(key => oldestFirst(broker, key))),
+        );
+
+    expect(await fleet.json('requeue Q --id y')).toMatchObject({ exit: 0, requeued: 1 });
+    expect(await lists()).toEqual(['wy', 'xz', '', 'o']);
+    expect(await fleet.json('requeue Q')).toEqual({
+        asked: 2,
+        exit: 0,
+        problems: [],
+        requeued: 3,
+        unknown: [],
+    });
+    expect(await lists()).toEqual(['wyxz', '', 'o', '']);
+});
+
+it.each([
+    ['dead-letters', 0, 'Found 0 dead letters', { data: [] }],
+    ['dead-letters Q --limit 1', 0, 'Showing the first 1.', {}],
+    ['dead-letters --wait 20', 0, 'Found 2 ', { heartbeat: { at: 17_000 } }],
+    ['dead-letters Typo', 1, '✗ No queue has that name', {}],
+    ['requeue Typo --id z', 1, '✗ No queue has that name', {}],
+    ['requeue Q --id z --wait 1', 1, '✗ Q has no dead letter that matches --id', {}],
+    ['requeue Q', 0, 'Requeued 0 messages on 1 broker.', { data: [push(1)] }],
+    // Someone else took a letter after we counted them.
+    ['requeue Q', 0, 'Requeued 2 messages', { replies: { LLEN: () => 3 } }],
+    ['requeue Mail', 0, 'Requeued 1 message', { data: [bury('x', 'imq-job:Mail:dead-letters')] }],
+    [
+        'requeue Q',
+        1,
+        'a:1 has dead letters staged by a drain',
+        { data: [push(1, `imqueue-broker:drain:1:${DEAD}`)] },
+    ],
+    ['requeue Q', 0, 'Requeued 0 messages', { data: [push(1, 'imqueue-broker:drain:1:imq:Q')] }],
+])('"%s" exits with %i and says "%s"', async (line, expected, text, broker) => {
+    const { code, lines } = await (await simulate({ data: [bury('xy')], ...broker })).run(line);
+
+    expect([code, lines.at(-1)]).toEqual([expected, expect.stringContaining(text)]);
+});
+
+it.each(['requeue Q --id x', 'dead-letters Q'])(
+    '"%s" blames a failing broker, not its arguments',
+    async line => {
+        const fleet = await simulate({ data: [bury('x')], replies: { LRANGE: 'ERR \u202e' } });
+
+        expect(await fleet.json(line)).toMatchObject({
+            asked: 0,
+            exit: 1,
+            problems: [],
+            unknown: [expect.stringContaining('a:1 failed LRANGE')],
+        });
+        expect(fleet.cli.stdout).not.toContain('\u202e');
+    },
+);
+
+it("doesn't connect to a broker that is no longer announced or listed", async () => {
+    const fleet = await simulate(
+        { heartbeat: { endsWith: 'lapsed' } },
+        { isListed: false },
+        { isListed: false },
+    );
+
+    fleet.dns.pool = ['b', 'c'];
+    fleet.clock.sleep(1000).then(() => fleet.dns.pool.shift());
+    expect((await fleet.json('dead-letters --brokers dns+pool:1 --port 9')).unknown.sort()).toEqual(
+        ['a:1 is no longer announced', 'b:1 is no longer listed'],
+    );
+    expect(fleet.brokers.map(({ connections }) => connections.length)).toEqual([1, 1, 2]);
+});

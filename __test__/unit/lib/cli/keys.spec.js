@@ -1,0 +1,90 @@
+'use strict';
+
+const {
+    inConnectionName,
+    isReplyQueue,
+    mayHoldStrayReplies,
+    parseConnectionName,
+    parseKey,
+    parseLease,
+    parsePacket,
+} = require('../../../../lib/cli/fleet/keys.js');
+const {
+    connections,
+    foreignElements,
+    keys,
+    packets,
+} = require('../../../support/fixtures/keys.json');
+
+const ID = '0a1b2c3d-0000-4000-8000-00000000000f';
+
+describe('Redis names', () => {
+    it.each(keys)('parses the key $key', ({ key, type, role, queue, reply = false }) => {
+        expect(parseKey(key, type) ?? { role: 'other' }).toEqual({ role, queue });
+        expect(isReplyQueue(key)).toBe(reply);
+    });
+
+    it.each(connections)('parses the connection name "$name"', ({ name, ...expected }) => {
+        expect(parseConnectionName(name) ?? {}).toEqual(expected);
+    });
+
+    it.each(keys.filter(({ role }) => role === 'lease'))(
+        'reads the owner and expiry from the lease $key',
+        ({ expiry, key, owner }) => expect(parseLease(key)).toEqual({ expiry, owner }),
+    );
+
+    it("tells packets apart from other applications' data", () => {
+        expect(new Set(packets.map(parsePacket))).toEqual(new Set(['message']));
+        expect(new Set([...foreignElements, '{'].map(parsePacket))).toEqual(new Set(['foreign']));
+    });
+
+    it('ignores a name that would take seconds to match', () => {
+        const name = `imq:${'Client-'.repeat(15_000)}`;
+
+        expect(parseKey(name, 'list')).toBeUndefined();
+        expect(parseConnectionName(`${name}:reader:pid:1:host:a`)).toBeUndefined();
+    });
+});
+
+describe('unusual names', () => {
+    it('have one underscore per space or non-ASCII character when they name a connection', () => {
+        expect(inConnectionName('imq:!a bé😀~\x7f')).toBe('imq:!a_b__~_');
+    });
+
+    it.each([
+        ['imq:a:delayed:b:delayed', 'zset', 'delayed', 'imq:a:delayed:b'],
+        ['imqueue-broker:drain:12:imq:a\nb', 'list', 'staged', 'imq:a\nb'],
+        [`imq:a\nb:worker:${ID}:12`, 'list', 'lease', 'imq:a\nb'],
+    ])('give the %j %s the role %s', (key, type, role, queue) => {
+        expect(parseKey(key, type)).toEqual({ queue, role });
+    });
+
+    it.each([
+        'imq:imqueue-broker:drain:1:a',
+        `imq:a:worker:${ID}:12b`,
+        'imq:a:dead-letters:b',
+        'imq:doctor:visits',
+    ])('leave %s an ordinary queue', queue => {
+        expect(parseKey(queue, 'list')).toEqual({ queue, role: 'queue' });
+    });
+
+    it("take a lease's expiry from the end of its key", () => {
+        expect(parseLease(`imq:worker:${ID}:1:worker:${ID}:23`).expiry).toBe(23);
+    });
+
+    it('count as possible reply queues only if they have a client suffix', () => {
+        const names = ['AClient-x-12', 'AClient-x-1:jobs', 'AClient-x:y-1', 'Aclient-x-1'];
+
+        expect(names.filter(mayHoldStrayReplies)).toEqual(['AClient-x-12']);
+    });
+});
+
+it('recognizes a packet only if its whole ID is a UUID, in either case', () => {
+    const kindOf = id => parsePacket(JSON.stringify({ from: 'A', id, message: {} }));
+
+    expect([ID.toUpperCase(), `x${ID}`, `${ID}x`].map(kindOf)).toEqual([
+        'message',
+        'foreign',
+        'foreign',
+    ]);
+});
