@@ -4,8 +4,6 @@
 // gets a fresh copy of all our modules, with its own `process`, clock and fake addon. Unlike
 // `jest.isolateModules`, this lets runs overlap.
 
-const { channel, subscribe } = require('node:diagnostics_channel');
-const { randomUUID } = require('node:crypto');
 const { EventEmitter } = require('node:events');
 const { readFileSync } = require('node:fs');
 const { join } = require('node:path');
@@ -86,7 +84,7 @@ class SandboxedCli {
         line,
         { addon = createFakeBinding(), clock = new VirtualClock(), env, modules, terminal } = {},
     ) {
-        const id = randomUUID();
+        const channels = new EventEmitter();
         const isTTY = Boolean(terminal);
         // Like a real clock, this one never reads zero or gives the same reading twice.
         let readings = 0;
@@ -134,8 +132,8 @@ class SandboxedCli {
             {
                 addon: { ...addon, VERSION: version },
                 'node:diagnostics_channel': {
-                    channel: name => channel(id + name),
-                    subscribe: (name, listener) => subscribe(id + name, listener),
+                    channel: name => ({ publish: message => channels.emit(name, message) }),
+                    subscribe: (name, listener) => channels.on(name, listener),
                 },
                 'node:perf_hooks': { performance },
                 'node:process': this.process,

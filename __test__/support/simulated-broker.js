@@ -63,6 +63,7 @@ class SimulatedBroker {
 
     #builtIn = {
         AUTH: () => 'OK',
+        'CLIENT SETNAME': () => 'OK',
         'CLIENT LIST': () => this.clients.join('\n'),
         'COMMAND INFO': (...names) =>
             names.map(name => (/unknown/.test(this.replies[name]) ? null : [name])),
@@ -83,6 +84,10 @@ class SimulatedBroker {
     };
 
     async #forward(client, name, args) {
+        // Skipping these round trips saves a lot of time.
+        if (name === 'PING' && !client.subscriber) {
+            return 'PONG';
+        }
         if (name.endsWith('SUBSCRIBE')) {
             client.subscriber ??= this.redis
                 .duplicate()
@@ -113,7 +118,11 @@ class SimulatedClient extends EventEmitter {
         super();
         this.#broker = broker;
         this.options = options;
-        this.stream = { cork() {}, remoteAddress: broker?.host, uncork() {} };
+        this.stream = {
+            cork: () => broker.redis.stream?.cork(),
+            remoteAddress: broker?.host,
+            uncork: () => broker.redis.stream?.uncork(),
+        };
         broker?.connections.push(this);
     }
 

@@ -15,8 +15,8 @@ const { createFakeBinding } = require('./fake-binding.js');
 const { SimulatedBroker, SimulatedClient } = require('./simulated-broker.js');
 const { VirtualClock } = require('./virtual-clock.js');
 
-const cleanups = [];
-let databases = 0;
+const connections = [];
+const servers = [];
 let real;
 
 beforeAll(async () => {
@@ -27,7 +27,8 @@ beforeAll(async () => {
     await real.add({ announce: false });
 });
 afterAll(() => {
-    cleanups.forEach(cleanup => cleanup());
+    connections.forEach(redis => redis.disconnect());
+    servers.forEach(server => server.close());
     return real.stop();
 });
 
@@ -199,7 +200,7 @@ class SimulatedFleet {
             });
             this.clock.waitFor(once(server, 'listening'));
         };
-        cleanups.push(() => server.close());
+        servers.push(server);
         return server;
     }
 }
@@ -218,13 +219,13 @@ async function simulate(...brokers) {
 
     for (const [index, { data = [], ...fields }] of brokers.entries()) {
         const redis = new Redis(real.brokers[0].address, {
-            db: databases++,
+            db: connections.length,
             disableClientInfo: true,
             enableReadyCheck: false,
             retryStrategy: null,
         });
 
-        cleanups.push(() => redis.disconnect());
+        connections.push(redis);
         fleet.brokers.push(
             new SimulatedBroker(redis, fleet.clock, { host: 'abcdefghij'[index], ...fields }),
         );

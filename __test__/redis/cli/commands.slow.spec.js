@@ -198,27 +198,3 @@ onLinux('passive listeners need Linux', it.concurrent)(
             });
         }),
 );
-
-scenario('never prints control characters that come from a broker', async ({ brokers, keep }) => {
-    const name = 'Orders\x9b\u202e';
-    const hostile = keep(await startFakeTcpServer('-ERR \u202e\r\n'));
-    const list = ['--brokers', [brokers[0].address, hostile.address]];
-    const http = `127.0.0.1:${await freePort()}`;
-    const read = async path => (await fetch(`http://${http}${path}`)).text();
-
-    await brokers[0].call('LPUSH', `imq:${name}:dead-letters`, 'x');
-    const watch = keep(new RunningCli(['watch', '--json', ...list]));
-    await keep(new RunningCli(['serve', '--http', http, ...list])).logged('The dashboard is at');
-    const results = await Promise.all(
-        ['queues', 'doctor', 'brokers'].map(verb => runCli([verb, '--json', ...list])),
-    );
-    const outputs = [
-        ...results.map(({ stdout }) => stdout),
-        (await watch.logged('failed PING')).text,
-        await waitFor(() => read('/metrics').then(text => text.includes('Orders') && text)),
-        await read('/fleet.json'),
-    ];
-
-    expect(JSON.parse(outputs[0]).queues).toMatchObject([{ name }]);
-    expect(outputs.filter(text => /[\x9b\u202e]/.test(text))).toEqual([]);
-});

@@ -73,6 +73,10 @@ it.concurrent.each([
         { env: { IMQ_FLEET_KEY_FILE: 'keys' }, heartbeat: { source: '10.0.0.1:9' } },
     ],
     ['signatures turned off', { env: { IMQ_FLEET_SIGNATURES: 'off' }, heartbeat: {} }],
+    [
+        'a URL for an announced broker',
+        { args: 'redis://:own@a:1 --port 9 --key-file keys', heartbeat: {}, password: 'own' },
+    ],
     ['a password in the URL', { args: '--brokers redis://:own@a:1', password: 'own' }],
     [
         'an open, unsigned broker on loopback',

@@ -218,7 +218,8 @@ describe('over time', () => {
 
         a.info.client_output_buffer_limit_disconnections = 6;
         await expectChange(fleet, 2, '', 'error bufferLimit');
-        await expectChange(fleet, 59, 'error bufferLimit', '');
+        fleet.clock.skip(57_000);
+        await expectChange(fleet, 2, 'error bufferLimit', '');
     });
 
     it.concurrent.each([

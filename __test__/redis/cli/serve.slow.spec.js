@@ -140,19 +140,3 @@ scenario(
         expect(sum(calls)).toBeLessThan(1200);
     },
 );
-
-scenario(
-    "only counts a key outside the prefix if it's a queue",
-    async ({ brokers: [a], serve }) => {
-        await a.call('LPUSH', 'sessions:alice', 1, 2, 3);
-        const { get } = await serve();
-        const work = async name => (await get(`/queues.json?queue=${name}`))[name];
-
-        await waitFor(async () => (await work('shop:Orders')) === 0);
-        expect(await work('sessions:alice')).toBe(0);
-        await a.call('LPUSH', 'imq-job:New', MESSAGE);
-        expect(await work('imq-job:New')).toBe(1);
-        await a.call('LPUSH', 'shop:Orders', MESSAGE);
-        await waitFor(async () => (await work('shop:Orders')) === 1);
-    },
-);

@@ -122,6 +122,8 @@ describe('/queues.json', () => {
         ['Q', 2],
         ['shop:Q', 1],
         ['New', 3],
+        ['imq-job:New', 2],
+        ['shop:New', 0],
         ['sessions:alice', 0],
     ])('counts only the keys that belong to %s', async (name, count) => {
         const fleet = await serve({

@@ -78,14 +78,6 @@ scenario('doctor authenticates to three brokers with different passwords', async
     );
 });
 
-scenario('doctor uses the credentials in a URL for an announced broker', async ({ fleet }) => {
-    const { address } = await fleet.add({ args: ['--requirepass', SECRET] });
-
-    expect(
-        await run(['doctor', `redis://:${SECRET}@${address}`, '--port', fleet.port]),
-    ).toMatchObject(exit(0, '1 broker discovered\n✓ messages'));
-});
-
 scenario('counts, lists and requeues across brokers with different passwords', async world => {
     const { brokers, list } = await startBrokers(world);
     const letter = encode({ id: 'a', message: {}, from: 'Shop' }, {});
