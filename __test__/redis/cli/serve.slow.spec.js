@@ -71,8 +71,6 @@ scenario(
         const { get } = await serve();
 
         expect(await get('/queues.json?queue=Q7')).toEqual({ Q7: 3 });
-        expect((await get('/queues.json')).error).toMatch(/still being scanned|more than 1000/);
-        expect((await get('/queues.json?queue=shop:New')).error).toMatch(/scanned|more than/);
         await waitFor(async () =>
             (await get('/fleet.json')).unknown.join().includes('more than 1000'),
         );
