@@ -94,9 +94,9 @@ it.each([
         const greetings = ['', greeting];
         const { close, port } = await startFakeTcpServer(socket => socket.end(greetings.shift()));
 
-        await expect(
-            Connection.open({ host: '127.0.0.1', port }, {}).finally(close),
-        ).rejects.toThrow(text);
+        const connect = async () => Connection.open({ host: '127.0.0.1', port }, {});
+
+        await expect(connect().finally(close)).rejects.toThrow(text);
     },
 );
 
