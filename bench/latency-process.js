@@ -4,11 +4,13 @@
 
 const { Calculator, CalculatorClient } = require('../harness/calculator.js');
 const { serveCommands } = require('../harness/command-process.js');
+const { callOnSchedule } = require('../harness/load.js');
 const { queueOptions } = require('../harness/queue-options.js');
 const { sleep } = require('../harness/wait.js');
 
 const { brokers, ...setup } = JSON.parse(process.argv[2]);
 const options = queueOptions(setup, brokers);
+/** `block` would allocate one of these for every call. */
 const neverNotified = new Int32Array(new SharedArrayBuffer(4));
 let client;
 
@@ -46,18 +48,5 @@ serveCommands({
         await client.start();
     },
 
-    async makeCalls(calls) {
-        const startedAt = performance.now();
-        const waits = [];
-
-        for (const call of calls) {
-            const remaining = startedAt + call.at - performance.now();
-
-            if (remaining > 0) {
-                await sleep(remaining);
-            }
-            waits.push(measureWait(call));
-        }
-        return Promise.all(waits);
-    },
+    makeCalls: calls => callOnSchedule(calls, measureWait),
 });

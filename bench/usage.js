@@ -4,6 +4,8 @@
 
 const { readFileSync, readdirSync } = require('node:fs');
 
+const { commandStats } = require('../harness/info.js');
+
 /** Returns the total CPU time of these processes in µs. `threadsOf` defaults to all threads. */
 function cpuTime(pids, threadsOf = pid => readdirSync(`/proc/${pid}/task`)) {
     const files = pids.flatMap(pid =>
@@ -17,12 +19,11 @@ function cpuTime(pids, threadsOf = pid => readdirSync(`/proc/${pid}/task`)) {
 async function countCommands(broker, work) {
     await broker.call('CONFIG', 'RESETSTAT');
     await work();
-    const stats = await broker.call('INFO', 'commandstats');
-    const counts = [
-        ...stats.matchAll(/^cmdstat_(?!config\|resetstat|client\|setinfo).*?:calls=(\d+)/gm),
-    ];
+    const stats = await commandStats(broker);
 
-    return counts.reduce((sum, [, calls]) => sum + Number(calls), 0);
+    delete stats['config|resetstat'];
+    delete stats['client|setinfo'];
+    return Object.values(stats).reduce((sum, { calls }) => sum + calls, 0);
 }
 
 module.exports = { countCommands, cpuTime };

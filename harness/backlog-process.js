@@ -11,7 +11,7 @@ os.hostname = () => 'orders-service-'.padEnd(63, 'x');
 const { RustUDPClusterManager } = require('../index.js');
 const { serveCommands } = require('./command-process.js');
 const { core } = require('./imqueue.js');
-const { sleep } = require('./wait.js');
+const { block, sleep } = require('./wait.js');
 
 /** Brings each packet to about 200 bytes, including its envelope. */
 const TEXT = 'x'.repeat(100);
@@ -44,7 +44,7 @@ const HANDLERS = {
     /** Occasionally blocks the event loop long enough for the rest of a batch to be requeued. */
     uneven({ number }) {
         if (number % 5000 === 0) {
-            Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 60);
+            block(60);
         }
     },
 };

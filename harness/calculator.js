@@ -13,13 +13,24 @@ class Calculator extends IMQService {
     double(number) {
         return 2 * number;
     }
+
+    /**
+     * @param {any} value
+     * @returns {any}
+     */
+    echo(value) {
+        return value;
+    }
 }
 
 // The plain JavaScript equivalent of `@expose()`. Only rpc 1.x reads the metadata.
-const { prototype } = Calculator;
-Reflect.defineMetadata?.('design:paramtypes', [Number], prototype, 'double');
-Reflect.defineMetadata?.('design:returntype', Number, prototype, 'double');
-expose()(prototype, 'double', Object.getOwnPropertyDescriptor(prototype, 'double'));
+for (const [method, type] of Object.entries({ double: Number, echo: Object })) {
+    const { prototype } = Calculator;
+
+    Reflect.defineMetadata?.('design:paramtypes', [type], prototype, method);
+    Reflect.defineMetadata?.('design:returntype', type, prototype, method);
+    expose()(prototype, method, Object.getOwnPropertyDescriptor(prototype, method));
+}
 
 class CalculatorClient extends IMQClient {
     /** Pass an `IMQDelay` to delay the call. */

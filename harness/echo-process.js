@@ -2,31 +2,13 @@
 
 // A service or client process, started by echo.js.
 
+const { Calculator, CalculatorClient } = require('./calculator.js');
 const { serveCommands } = require('./command-process.js');
-const { IMQClient, IMQService, expose } = require('./imqueue.js').rpc;
 const { median } = require('./helpers.js');
 const { queueOptions } = require('./queue-options.js');
 const { sleep } = require('./wait.js');
 
 const { brokers, manager, peer, queue, role } = JSON.parse(process.argv[2]);
-
-class Echo extends IMQService {
-    /**
-     * @param {any[]} records
-     * @returns {any[]}
-     */
-    echo(records) {
-        return records;
-    }
-}
-
-// The plain JavaScript equivalent of `@expose()`. Only rpc 1.x reads the metadata.
-Reflect.defineMetadata?.('design:paramtypes', [Array], Echo.prototype, 'echo');
-Reflect.defineMetadata?.('design:returntype', Array, Echo.prototype, 'echo');
-expose()(Echo.prototype, 'echo', Object.getOwnPropertyDescriptor(Echo.prototype, 'echo'));
-
-class EchoClient extends IMQClient {}
-
 let party;
 
 async function start() {
@@ -36,7 +18,10 @@ async function start() {
         : viaRedis;
     const options = { ...transport, ...queue, logger };
 
-    party = role === 'service' ? new Echo(options) : new EchoClient(options);
+    party =
+        role === 'service'
+            ? new Calculator(options, 'Echo')
+            : new CalculatorClient(options, 'Echo', 'EchoClient');
     await party.start();
 }
 

@@ -5,6 +5,7 @@
 const { Calculator, CalculatorClient } = require('./calculator.js');
 const { serveCommands } = require('./command-process.js');
 const { chance } = require('./helpers.js');
+const { callOnSchedule, createPool } = require('./load.js');
 const { queueOptions } = require('./queue-options.js');
 const { sleep } = require('./wait.js');
 
@@ -13,20 +14,21 @@ const CALL_TIMEOUT_MS = 5000;
 
 const { brokers, poolSize, role, tries, workMs, ...subject } = JSON.parse(process.argv[2]);
 
-/** Simulates a connection pool. The returned function waits for a connection and holds it. */
-function createPool() {
-    const freeAt = Array(poolSize).fill(0);
+/** Schedules calls at random times, at each phase's `rate` for its `seconds`. */
+function* planCalls(phases) {
+    let [number, phaseStart] = [0, 0];
 
-    return ms => {
-        const first = freeAt.indexOf(Math.min(...freeAt));
-
-        freeAt[first] = Math.max(freeAt[first], performance.now()) + ms;
-        return sleep(Math.max(0, freeAt[first] - performance.now()));
-    };
+    for (const { rate, seconds } of phases) {
+        for (let at = phaseStart; at < phaseStart + seconds;) {
+            yield { at: 1000 * at, number: number++ };
+            at -= Math.log(chance(`gap ${number}`)) / rate;
+        }
+        phaseStart += seconds;
+    }
 }
 
 function serviceCommands() {
-    const usePool = createPool();
+    const usePool = createPool(poolSize);
     const beforeCall = ({ args: [number] }) => usePool(workMs * (0.5 + chance(`work ${number}`)));
 
     return {
@@ -54,7 +56,7 @@ function clientCommands() {
             sleep(CALL_TIMEOUT_MS, false),
         ]);
 
-    async function call(number) {
+    async function call({ number }) {
         for (let attempt = 1; attempt <= tries; attempt += 1) {
             const sentAt = clock();
 
@@ -74,26 +76,11 @@ function clientCommands() {
             await client.start();
         },
 
-        /** Makes calls at each phase's `rate` for its `seconds`, and waits for them to settle. */
+        /** Resolves once every call has settled. */
         async makeCalls(phases) {
-            const calls = [];
-            let phaseStart = 0;
-
             startedAt = performance.now();
-            for (const { rate, seconds } of phases) {
-                for (let at = phaseStart; at < phaseStart + seconds;) {
-                    // Don't sleep if we're behind, or a busy machine would stretch out the surge.
-                    const remaining = at - clock();
+            const calls = await callOnSchedule(planCalls(phases), call);
 
-                    if (remaining > 0) {
-                        await sleep(1000 * remaining);
-                    }
-                    calls.push(call(calls.length));
-                    at -= Math.log(chance(`gap ${calls.length}`)) / rate;
-                }
-                phaseStart += seconds;
-            }
-            await Promise.all(calls);
             return { ...record, calls: calls.length };
         },
     };

@@ -4,13 +4,13 @@
 
 const { randomInt } = require('node:crypto');
 const { once } = require('node:events');
-const { setImmediate } = require('node:timers/promises');
 
 const { UDPClusterManager } = require('../index.js');
 const { Calculator, CalculatorClient } = require('./calculator.js');
 const { emitEvent, serveCommands } = require('./command-process.js');
 const { silentLogger } = require('./helpers.js');
 const { core, rpc } = require('./imqueue.js');
+const { callAtRate } = require('./load.js');
 const { monotonicNow, sleep, waitFor } = require('./wait.js');
 
 const {
@@ -94,7 +94,7 @@ function createClient() {
     return {
         async start() {
             await client.start();
-            generateLoad(load, call);
+            callAtRate(load, call);
         },
         setRate: change => Object.assign(load, change),
         stats: () => ({ ...counts, unanswered: [...unanswered] }),
@@ -103,20 +103,4 @@ function createClient() {
             await waitFor(() => unanswered.size === counts.failed, timeout).catch(() => {});
         },
     };
-}
-
-/** Makes calls at even intervals without waiting for replies (an open loop). */
-async function generateLoad(load, call) {
-    let due = 0;
-
-    for (let last = monotonicNow(); ; await sleep(1)) {
-        const elapsed = monotonicNow() - last;
-
-        last += elapsed;
-        for (due += (elapsed * load.rate) / 1000; due >= 1 && load.rate > 0; due -= 1) {
-            call();
-            // Core 2.x doesn't move on to the next broker until the previous message is sent.
-            await setImmediate();
-        }
-    }
 }

@@ -17,17 +17,22 @@ function block(ms) {
  * `timeout` ms.
  */
 async function waitFor(condition, timeout = 10_000, interval = 5) {
-    const deadline = monotonicNow() + timeout;
+    const result = await poll(condition, Boolean, timeout, interval);
 
-    for (;;) {
-        const result = await condition();
-        if (result) {
+    if (!result) {
+        throw new Error(`not within ${timeout} ms: ${condition}`);
+    }
+    return result;
+}
+
+/** Calls `read` until its result `isDone` or time runs out, and resolves with the last result. */
+async function poll(read, isDone, timeout, interval) {
+    for (const deadline = monotonicNow() + timeout; ; await sleep(interval)) {
+        const result = await read();
+
+        if (isDone(result) || monotonicNow() > deadline) {
             return result;
         }
-        if (monotonicNow() > deadline) {
-            throw new Error(`not within ${timeout} ms: ${condition}`);
-        }
-        await sleep(interval);
     }
 }
 
@@ -43,4 +48,4 @@ function waitForEvent(emitter, event, matches = () => true) {
     });
 }
 
-module.exports = { block, monotonicNow, sleep, waitFor, waitForEvent };
+module.exports = { block, monotonicNow, poll, sleep, waitFor, waitForEvent };

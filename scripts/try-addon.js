@@ -17,7 +17,7 @@ const { connect } = require('node:net');
 const { basename, join } = require('node:path');
 const { createServer } = require('node:tls');
 
-const { IMQClient, IMQService, expose } = require('../harness/imqueue.js').rpc;
+const { Calculator, CalculatorClient } = require('../harness/calculator.js');
 const { Announcer, RustUDPClusterManager } = require('../index.js');
 const { freePort } = require('../lib/testing/ports.js');
 
@@ -27,23 +27,6 @@ const TIMEOUT_MS = 120_000;
 const TEXTS = [...Array.from({ length: 99 }, (_, number) => `é${number}`), 'x'.repeat(2_000_000)];
 
 const logger = { log() {}, info() {}, warn: console.error, error: console.error };
-
-class Echo extends IMQService {
-    /**
-     * @param {string} text
-     * @returns {string}
-     */
-    echo(text) {
-        return text;
-    }
-}
-
-// The plain JavaScript equivalent of `@expose()`. Only rpc 1.x reads the metadata.
-Reflect.defineMetadata?.('design:paramtypes', [String], Echo.prototype, 'echo');
-Reflect.defineMetadata?.('design:returntype', String, Echo.prototype, 'echo');
-expose()(Echo.prototype, 'echo', Object.getOwnPropertyDescriptor(Echo.prototype, 'echo'));
-
-class EchoClient extends IMQClient {}
 
 async function main(address) {
     const [, host, port] = /^([^:]+):(\d+)$/.exec(address) ?? [];
@@ -103,7 +86,7 @@ async function tryTls(redis) {
 async function trial(title, managerOptions, queueOptions) {
     const manager = new RustUDPClusterManager({ ...managerOptions, logger });
     const options = { ...queueOptions, clusterManagers: [manager], logger };
-    const [service, client] = [new Echo(options), new EchoClient(options)];
+    const [service, client] = [new Calculator(options), new CalculatorClient(options)];
 
     await Promise.all([service.start(), client.start(), manager.ready()]);
     const replies = await Promise.all(TEXTS.map(text => client.remoteCall(text, 'echo')));

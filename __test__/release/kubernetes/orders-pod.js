@@ -8,7 +8,8 @@ const { createInterface } = require('node:readline');
 
 const { RustUDPClusterManager } = require('imqueue-udp-cluster');
 
-const { IMQClient, IMQService, expose } = require('../../../harness/imqueue.js').rpc;
+const { Calculator, CalculatorClient } = require('../../../harness/calculator.js');
+const { callOnSchedule, createPool } = require('../../../harness/load.js');
 const { sleep } = require('../../../harness/wait.js');
 
 const CALL_TIMEOUT_MS = 5000;
@@ -17,34 +18,12 @@ const POOL_SIZE = 10;
 const MEAN_WORK_MS = 500;
 
 const logger = new console.Console(process.stderr);
-const freeAt = Array(POOL_SIZE).fill(0);
+const usePool = createPool(POOL_SIZE);
 
-/** Simulates waiting for a pooled connection and holding it for `ms`. */
-function usePool(ms) {
-    const first = freeAt.indexOf(Math.min(...freeAt));
-
-    freeAt[first] = Math.max(freeAt[first], performance.now()) + ms;
-    return sleep(freeAt[first] - performance.now());
-}
-
-class Orders extends IMQService {
-    /** @returns {Promise<string>} the name of the pod that handled the call */
-    async place() {
-        await usePool(MEAN_WORK_MS * (0.5 + Math.random()));
-        return hostname();
-    }
-}
-
-// Equivalent to the compiled `@expose()` decorator. Only rpc 1.x reads the metadata.
-const { prototype } = Orders;
-Reflect.defineMetadata?.('design:paramtypes', [], prototype, 'place');
-Reflect.defineMetadata?.('design:returntype', Promise, prototype, 'place');
-expose()(prototype, 'place', Object.getOwnPropertyDescriptor(prototype, 'place'));
-
-class OrdersClient extends IMQClient {
-    place() {
-        return this.remoteCall('place');
-    }
+/** Replaces the service's handler, and replies with this pod's name. */
+async function placeOrder() {
+    await usePool(MEAN_WORK_MS * (0.5 + Math.random()));
+    return hostname();
 }
 
 function options(managerOptions) {
@@ -56,13 +35,23 @@ function options(managerOptions) {
 
 /** Sends calls at random times, like independent users, without waiting or retrying. */
 async function runClient() {
-    const client = new OrdersClient({ ...options(), callTimeout: CALL_TIMEOUT_MS });
+    const client = new CalculatorClient(
+        { ...options(), callTimeout: CALL_TIMEOUT_MS },
+        'Orders',
+        'OrdersClient',
+    );
     let rate = 1;
+
+    function* arrivals() {
+        for (let at = 0; ; at -= (1000 * Math.log(1 - Math.random())) / rate) {
+            yield { at };
+        }
+    }
 
     async function call() {
         const sentAt = performance.now();
         // rpc 1.x has no timeout of its own.
-        const pod = await Promise.race([client.place(), sleep(CALL_TIMEOUT_MS)]).catch(() => {});
+        const pod = await Promise.race([client.double(0), sleep(CALL_TIMEOUT_MS)]).catch(() => {});
 
         console.log(JSON.stringify({ ms: Math.round(performance.now() - sentAt), pod }));
     }
@@ -71,14 +60,14 @@ async function runClient() {
         .on('line', line => (rate = Number(line)))
         .on('close', () => process.exit());
     await client.start();
-    for (let at = performance.now(); ; at -= (1000 * Math.log(1 - Math.random())) / rate) {
-        await sleep(Math.max(0, at - performance.now()));
-        call();
-    }
+    await callOnSchedule(arrivals(), call);
 }
 
 if (process.argv[2] === 'service') {
-    new Orders(options({ concurrency: 15, skipLateCalls: true })).start();
+    const service = new Calculator(options({ concurrency: 15, skipLateCalls: true }), 'Orders');
+
+    service.double = placeOrder;
+    service.start();
 } else {
     runClient();
 }
