@@ -72,4 +72,4 @@ jobs:
           npm install --prefix "$RUNNER_TEMP/core" @imqueue/core@latest @imqueue/rpc@latest
           echo "IMQ_CORE_DIR=$RUNNER_TEMP/core" >>"$GITHUB_ENV"
       # Try 60 new seeds each week.
-      - run: node __test__/system/chaos --seconds 120 --seeds "$((60 * GITHUB_RUN_NUMBER))-$((60 * GITHUB_RUN_NUMBER + 59))"
+      - run: node __test__/system/chaos random --seconds 120 --seeds "$((60 * GITHUB_RUN_NUMBER))-$((60 * GITHUB_RUN_NUMBER + 59))"

@@ -2,29 +2,16 @@
 
 const { execFile } = require('node:child_process');
 const { rmSync } = require('node:fs');
-const { connect } = require('node:net');
-const { join } = require('node:path');
-const { createInterface } = require('node:readline');
 const { promisify } = require('node:util');
 
 const { makeTmpdir } = require('../../../harness/own-tmpdir.js');
 const { withTimeout } = require('../../../lib/util/time.js');
-const { monotonicNow } = require('../../../harness/wait.js');
 const { RedisProcess, modulePath } = require('../../support/broker.js');
 const { Lan } = require('../../support/lan.js');
 const { LoggedProcess } = require('../../support/logged-process.js');
+const { Ledger } = require('./ledger.js');
 
-const CLOCK_OFFSET = Date.now() - monotonicNow();
-const CONCURRENCY = 20;
-const START_TIMEOUT_MS = 60_000;
 const EXIT_TIMEOUT_MS = 10_000;
-
-/**
- * Matches a MONITOR line that writes to a queue, or to a lease during a drain. Captures the
- * timestamp, client address, command and queue.
- */
-const WRITE =
-    /^\+(\S+) \[0 ([^:\]]+)\S* "(lpush|rpush|zadd|del)" "imq:(Calculator|[^"]+:client)(?::delayed|:worker:[^"]+)?"/i;
 
 /** Builds an nft chain that drops all packets in one direction, or just those for one peer. */
 const CHAINS = {
@@ -34,29 +21,32 @@ const CHAINS = {
 
 /**
  * A set of brokers, services and clients, each on its own host. Every member has a `name`, `role`,
- * `host` and `process`, and its activity is recorded in the history.
+ * `host` and `process`, and its activity is recorded in the ledger. Each schedule extends this
+ * with a `startNode(member)` method that starts its own program.
  */
 class Cluster {
     #lan;
+    #ledger = new Ledger();
     #processes = [];
-    #settings;
     /** Passed to announcers, services and clients. rpc clients write files to `TMPDIR`. */
     env = { TMPDIR: makeTmpdir('chaos') };
     /** Includes members that have stopped. */
     members = [];
     redisConfig = ['--protected-mode', 'no'];
 
-    constructor(hosts, settings, history) {
+    constructor(hosts) {
         this.#lan = new Lan(hosts);
-        this.#settings = settings;
-        this.history = history;
+    }
+
+    get ledger() {
+        return this.#ledger;
     }
 
     living(...roles) {
         return this.members.filter(({ isStopped, role }) => !isStopped && roles.includes(role));
     }
 
-    /** Starts a member. `role` is `broker`, `client`, `service` or `stock` (a stock service). */
+    /** Starts a member. Every role but `broker` is a Node.js process. */
     async add({ host, role }) {
         const name = `${role}${this.members.length + 1}`;
         const member = { address: `10.77.0.${host}`, host, name, role };
@@ -77,22 +67,11 @@ class Cluster {
         broker.process = new RedisProcess({ config, module: null, port: 6379, within });
         this.#processes.push(broker.process);
         await broker.process.waitForLog('Ready to accept connections');
-        this.monitor(broker);
-    }
-
-    /** Tracks which calls pass through a broker. Network faults don't affect its Unix socket. */
-    monitor(broker) {
-        const input = connect(join(broker.process.dir, 'redis.sock'));
-
-        input.write('MONITOR\r\n');
-        createInterface({ input })
-            .on('error', () => {})
-            .on('line', line => WRITE.test(line) && this.#recordWrite(broker, line));
     }
 
     /** Starts an imq-announcer subcommand on a broker's host. */
     announcer(broker, ...args) {
-        return this.#start(broker, [modulePath('imq-announcer'), ...args]);
+        return this.spawn(broker, [modulePath('imq-announcer'), ...args]);
     }
 
     /** The command prefix that runs a program on a member's host. */
@@ -126,7 +105,7 @@ class Cluster {
 
         if (signal !== 'SIGKILL' && status?.code !== 0) {
             const outcome = status ? `exited with ${status.signal ?? status.code}` : 'did not exit';
-            this.history.violate(`${member.name} ${outcome} after ${signal}`);
+            this.#ledger.violate(`${member.name} ${outcome} after ${signal}`);
         }
         await member.process.kill();
     }
@@ -138,37 +117,8 @@ class Cluster {
         rmSync(this.env.TMPDIR, { force: true, recursive: true });
     }
 
-    #recordWrite({ name }, line) {
-        const [, timestamp, address, command, queue] = WRITE.exec(line);
-        const write = {
-            at: 1000 * timestamp - CLOCK_OFFSET,
-            command: command.toLowerCase(),
-            event: queue === 'Calculator' ? 'request' : 'reply',
-            writer: this.members.findLast(member => member.address === address)?.name ?? address,
-        };
-
-        line.match(/client\d+#\d+/g)?.forEach(call => this.history.add(name, { ...write, call }));
-        if (write.command === 'del' && !line.includes(':worker:')) {
-            this.history.add(name, { ...write, event: 'deleted' });
-        }
-    }
-
-    async startNode(member) {
-        const { host, name, role } = member;
-        const concurrency = role === 'service' && host % 2 === 0 ? CONCURRENCY : undefined;
-        const settings = JSON.stringify({ ...this.#settings, concurrency, name, role });
-        const line = [process.execPath, require.resolve('./process.js'), settings];
-
-        Object.assign(member, { concurrency, process: this.#start(member, line) });
-        member.process.exited.then(({ code, signal }) => {
-            if (!member.isStopped && role !== 'stock') {
-                this.history.violate(`${name} crashed with ${signal ?? code}`);
-            }
-        });
-        await member.process.waitForLog('"event":"ready"', START_TIMEOUT_MS);
-    }
-
-    #start(member, line) {
+    /** Starts a program on a member's host, and records its output. */
+    spawn(member, line) {
         const child = new LoggedProcess(line, { env: this.env, within: this.within(member) });
 
         this.#processes.push(child);
@@ -178,7 +128,7 @@ class Cluster {
             if (event.event === 'outbox') {
                 member.outbox = event;
             } else {
-                this.history.add(member.name, event);
+                this.#ledger.add(member, event);
             }
         });
     }

@@ -1,36 +1,21 @@
 'use strict';
 
-// `node __test__/system/chaos`: makes rpc calls during random faults, and checks docs/guarantees.md. A seed
-// reproduces the faults and the calls, but not their exact timing.
+// Checks docs/guarantees.md against real processes, with one of two schedules of faults. Run
+// `node __test__/system/chaos --help` for details.
 
-const { fork } = require('node:child_process');
-const { once } = require('node:events');
 const { Option, program } = require('commander');
 
 const ensureRedis = require('../../../lib/testing/ensure-redis.js');
 const { coreVersion } = require('../../../harness/imqueue.js');
 const { noNamespaces } = require('../../support/skip-if.js');
-const { parseNumber } = require('./parse-number.js');
+const { PHASES, runFleet } = require('./fleet/index.js');
+const { MODES, runSeeds } = require('./random/index.js');
 
-const MODES = {
-    default: { atLeastOnce: false },
-    atLeastOnce: { atLeastOnce: true },
-};
-
-const totals = { seeds: 0, failed: 0 };
-
-/** Runs each seed in its own process, so that seeds can't delay each other's faults. */
-async function runSeed(seed, { mode = seed % 3 === 0 ? 'default' : 'atLeastOnce', seconds }) {
-    // A stock service can mask real losses, so only odd seeds include one.
-    const settings = { ...MODES[mode], hasStock: seed % 2 === 1, mode, seconds, seed };
-    const child = fork(require.resolve('./seed.js'), [JSON.stringify(settings)]);
-    const [code] = await once(child.on('message', addToTotals), 'close');
-
-    addToTotals({ failed: Number(code !== 0), seeds: 1 });
-}
-
-function addToTotals(counts) {
-    Object.entries(counts).forEach(([name, count]) => (totals[name] = (totals[name] ?? 0) + count));
+/** Parses a command-line argument as a positive integer, or exits with an error. */
+function parseNumber(text) {
+    return /^[1-9]\d*$/.test(text)
+        ? Number(text)
+        : program.error(`expected a positive integer, but got "${text}"`);
 }
 
 function parseSeeds(text) {
@@ -40,29 +25,47 @@ function parseSeeds(text) {
     });
 }
 
-async function main({ parallel, seeds, ...options }) {
-    const work = async () => {
-        while (seeds.length > 0) {
-            await runSeed(seeds.shift(), options);
-        }
-    };
+function parsePhases(text) {
+    const [names, known] = [text.split(','), Object.keys(PHASES)];
 
+    return names.every(name => known.includes(name))
+        ? known.filter(name => names.includes(name))
+        : program.error(`expected some of ${known.join(',')}, but got "${text}"`);
+}
+
+async function run(schedule, options) {
     if (noNamespaces('network')) {
         program.error(noNamespaces('network'));
     }
     ensureRedis();
-    await Promise.all(Array.from({ length: parallel }, work));
-    console.log(`total, on core ${coreVersion}:`, totals);
-    console.log(`Tests: ${totals.failed} failed, ${totals.seeds - totals.failed} passed`);
-    process.exitCode = Number(totals.failed > 0 || totals.seeds === 0);
+    console.log(`Core ${coreVersion}`);
+    const { failed, passed } = await schedule(options);
+
+    console.log(`${passed} passed, ${failed} failed`);
+    process.exitCode = Number(failed > 0 || passed === 0);
 }
 
 program
+    .command('random')
+    .description('make rpc calls during random faults')
     .option('--seeds <list>', 'such as 7, or 1-20, or 2,5', parseSeeds, [1, 2, 3])
     .option('--seconds <number>', 'of faults, for each seed', parseNumber, 60)
     .option('--parallel <number>', 'of seeds that run at once', parseNumber, 3)
     .addOption(
         new Option('--mode <name>', 'otherwise chosen by the seed').choices(Object.keys(MODES)),
     )
-    .action(main)
-    .parseAsync();
+    .action(options => run(runSeeds, options));
+
+program
+    .command('fleet')
+    .description('take a large fleet through planned operations and faults')
+    .option('--pods <number>', 'each has six connections to every broker', parseNumber, 300)
+    .option(
+        '--idle-clients <number>',
+        'per pod, for more connections on a small machine',
+        parseNumber,
+    )
+    .option('--phases <list>', 'such as drain,cut', parsePhases, Object.keys(PHASES))
+    .action(options => run(runFleet, options));
+
+program.parseAsync();

@@ -2,13 +2,6 @@
 
 // Inspects a broker through its Unix socket, which network faults don't affect.
 
-/** Reads a number from INFO, such as `connected_clients` or `cmdstat_publish`'s call count. */
-async function readInfo(broker, field) {
-    const info = await broker.process.call('INFO', 'everything');
-
-    return Number(new RegExp(`^${field}:(?:calls=)?(\\d+)`, 'm').exec(info)?.[1] ?? 0);
-}
-
 /** Each transport has one writer, so this is also the number of connected transports. */
 async function countWriters(broker) {
     return (await broker.process.call('CLIENT', 'LIST')).split(':writer+outbox:').length - 1;
@@ -39,4 +32,4 @@ async function deleteReplies(broker, member) {
     await Promise.all(keys.map(key => broker.process.call('DEL', key)));
 }
 
-module.exports = { countBacklog, countWriters, deleteReplies, findLeased, readInfo };
+module.exports = { countBacklog, countWriters, deleteReplies, findLeased };

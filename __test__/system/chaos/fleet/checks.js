@@ -2,8 +2,9 @@
 
 // A check has a `name`, its `actual` and `expected` values, `isOk`, and `examples` of what failed.
 
-const { monotonicNow, sleep } = require('../../../../harness/wait.js');
-const { countWriters, deleteReplies, readInfo } = require('./brokers.js');
+const { readInfo } = require('../../../../harness/info.js');
+const { poll } = require('../../../../harness/wait.js');
+const { countWriters, deleteReplies } = require('./brokers.js');
 const { CONNECTIONS_PER_POD } = require('./layout.js');
 
 const CALLS_AND_JOBS = ['call', 'job', 'scheduled job'];
@@ -38,14 +39,14 @@ function noMessage(name, messages, hasProblem) {
     };
 }
 
-function describeMessage({ answered, at, failed, id, kind, started, to }) {
+function describeMessage({ answered, at, id, kind, rejected, started, to }) {
     const after = record => `after ${Math.round(record.at - at)} ms`;
 
     return [
         `${kind} ${id} to ${to}`,
         ...started.map(run => `started in ${run.pod} ${after(run)}`),
         ...answered.map(answer => `answered ${after(answer)}`),
-        ...failed.map(failure => `failed ${after(failure)} with ${failure.text}`),
+        ...rejected.map(failure => `failed ${after(failure)} with ${failure.text}`),
     ].join(', ');
 }
 
@@ -56,17 +57,8 @@ function noWarning(name, warnings) {
 }
 
 /** Retries checks until they all pass or time runs out, and resolves with the last results. */
-async function eventually(check, timeout = SETTLE_TIMEOUT_MS) {
-    const deadline = monotonicNow() + timeout;
-
-    for (;;) {
-        const checks = await check();
-
-        if (checks.every(({ isOk }) => isOk) || monotonicNow() > deadline) {
-            return checks;
-        }
-        await sleep(POLL_INTERVAL_MS);
-    }
+function eventually(check, timeout = SETTLE_TIMEOUT_MS) {
+    return poll(check, checks => checks.every(({ isOk }) => isOk), timeout, POLL_INTERVAL_MS);
 }
 
 /** Waits until every pod has all of its connections to every broker. */
@@ -77,7 +69,7 @@ async function checkConnections(fleet) {
     const connections = await eventually(async () => [
         atLeast(
             'connections per broker',
-            await fewest(broker => readInfo(broker, 'connected_clients')),
+            await fewest(broker => readInfo(broker.process, 'connected_clients')),
             (CONNECTIONS_PER_POD + fleet.idleClients) * pods,
         ),
     ]);
@@ -101,7 +93,7 @@ async function checkNothingLost(fleet, kinds = CALLS_AND_JOBS) {
         }
         const outboxes = equal('messages left in outboxes', await fleet.countOutboxes(), 0);
         const { ledger } = fleet;
-        const isLost = message => !ledger.isDelivered(message) || message.failed.length > 0;
+        const isLost = message => !ledger.isDelivered(message) || message.rejected.length > 0;
 
         return [
             ...kinds.map(kind => noMessage(`lost ${kind}s`, ledger.messages(kind), isLost)),

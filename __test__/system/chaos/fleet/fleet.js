@@ -8,9 +8,7 @@ const { join } = require('node:path');
 const { withTimeout } = require('../../../../lib/util/time.js');
 const { CommandProcess } = require('../../../../harness/command-process.js');
 const { Cluster } = require('../cluster.js');
-const { History } = require('../history.js');
 const { PROCESSES_PER_SERVICE, SERVICES } = require('./layout.js');
-const { Ledger } = require('./ledger.js');
 
 /** Hosts are never reused, so there must be enough for every member in every phase. */
 const HOSTS = 26;
@@ -29,12 +27,11 @@ const PRODUCTION_CONFIG = [
 
 /** A cluster whose Node.js members have the role `pods`, `gateway` or `script`. See process.js. */
 class Fleet extends Cluster {
-    #ledger = new Ledger();
     /** The traffic settings, or `undefined` while traffic is stopped. */
     #traffic;
 
     constructor({ idleClients, pods }) {
-        super(HOSTS, {}, new History());
+        super(HOSTS);
         this.idleClients = idleClients;
         this.podsPerProcess = Math.ceil(pods / (SERVICES.length * PROCESSES_PER_SERVICE));
         this.redisConfig.push(...PRODUCTION_CONFIG);
@@ -49,19 +46,19 @@ class Fleet extends Cluster {
     get ledger() {
         for (const member of this.#nodeMembers) {
             for (const { records } of member.process.events.splice(0)) {
-                records.forEach(record => this.#ledger.add(member, record));
+                records.forEach(record => super.ledger.add(member, record));
             }
         }
-        return this.#ledger;
+        return super.ledger;
     }
 
-    /** Starts a new ledger. Warnings logged between two phases count toward the later one. */
+    /** Resets the ledger. Warnings logged between two phases count toward the later one. */
     beginPhase() {
-        const known = this.#ledger.warnings.length;
+        const known = super.ledger.warnings.length;
         const lateWarnings = this.ledger.warnings.slice(known);
 
-        this.#ledger = new Ledger(this.living('pods').flatMap(({ channels }) => channels));
-        this.#ledger.warnings.push(...lateWarnings);
+        super.ledger.reset(lateWarnings);
+        super.ledger.subscriptions = this.living('pods').flatMap(({ channels }) => channels);
     }
 
     processesOf(service) {
@@ -109,7 +106,9 @@ class Fleet extends Cluster {
         const code = await withTimeout(COMMAND_TIMEOUT_MS, member.process.end());
 
         if (code !== 0) {
-            this.ledger.warn(member.name, `the exit code after SIGTERM was ${code}`);
+            const text = `the exit code after SIGTERM was ${code}`;
+
+            this.ledger.add(member, { event: 'warning', pod: member.name, text });
         }
         await member.process.kill();
     }
@@ -142,9 +141,6 @@ class Fleet extends Cluster {
         await super.startRedis(broker);
         setPriority(broker.process.pid, constants.priority.PRIORITY_HIGH);
     }
-
-    /** Disabled, because MONITOR would slow the brokers down at this load. */
-    monitor() {}
 
     startNode(member) {
         const { name, role } = member;

@@ -1,14 +1,8 @@
 'use strict';
 
-// `node __test__/system/chaos/fleet`: takes a busy, production-sized fleet through planned operations and faults.
+// Takes a busy, production-sized fleet through planned operations and faults.
 
-const { program } = require('commander');
-
-const ensureRedis = require('../../../../lib/testing/ensure-redis.js');
-const { coreVersion } = require('../../../../harness/imqueue.js');
 const { monotonicNow } = require('../../../../harness/wait.js');
-const { noNamespaces } = require('../../../support/skip-if.js');
-const { parseNumber } = require('../parse-number.js');
 const { Fleet } = require('./fleet.js');
 const { deadHost } = require('./phases/dead-host.js');
 const { exitedClients } = require('./phases/exited-clients.js');
@@ -18,14 +12,6 @@ const { cut, missedBroker } = require('./phases/unread-broker.js');
 /** Faults come last, because their warnings can be logged up to a minute late. */
 const PHASES = { busy, deploy, drain, scaleOut, exitedClients, missedBroker, cut, deadHost };
 const SHOWN_EXAMPLES = 5;
-
-function parsePhases(text) {
-    const [names, known] = [text.split(','), Object.keys(PHASES)];
-
-    return names.every(name => known.includes(name))
-        ? known.filter(name => names.includes(name))
-        : program.error(`expected some of ${known.join(',')}, but got "${text}"`);
-}
 
 /** Prints the phase's checks, and resolves with whether they all passed. */
 async function runPhase(fleet, name, { run, title }) {
@@ -47,17 +33,12 @@ function printCheck({ actual, examples, expected, isOk, name }) {
     examples.slice(0, SHOWN_EXAMPLES).forEach(text => console.log(`             ${text}`));
 }
 
-async function main({ idleClients = 0, phases: names, pods }) {
-    if (noNamespaces('network')) {
-        program.error(noNamespaces('network'));
-    }
-    ensureRedis();
-
+async function runFleet({ idleClients = 0, phases: names, pods }) {
     const phases = [['start', start], ...names.map(name => [name, PHASES[name]])];
     const fleet = new Fleet({ idleClients, pods });
     let passed = 0;
 
-    console.log(`${pods} pods, on core ${coreVersion}`);
+    console.log(`${pods} pods`);
     try {
         for (const [name, phase] of phases) {
             passed += Number(await runPhase(fleet, name, phase));
@@ -67,17 +48,7 @@ async function main({ idleClients = 0, phases: names, pods }) {
     } finally {
         await fleet.close();
     }
-    console.log(`Tests: ${phases.length - passed} failed, ${passed} passed`);
-    process.exitCode = Number(passed < phases.length);
+    return { failed: phases.length - passed, passed };
 }
 
-program
-    .option('--pods <number>', 'each has six connections to every broker', parseNumber, 300)
-    .option(
-        '--idle-clients <number>',
-        'per pod, for more connections on a small machine',
-        parseNumber,
-    )
-    .option('--phases <list>', 'such as drain,cut', parsePhases, Object.keys(PHASES))
-    .action(main)
-    .parseAsync();
+module.exports = { PHASES, runFleet };

@@ -66,7 +66,7 @@ class Pod {
     send({ delay = 0, kind, size = 200, to, work = 0, client = this.#clients.get(to) }) {
         const id = `${this.#name}#${++this.#sentCount}`;
         const message = { id, padding: 'x'.repeat(size), work };
-        const fail = error => record('failed', { id, text: `${error.code}: ${error.message}` });
+        const fail = error => record('rejected', { id, text: `${error.code}: ${error.message}` });
 
         record('sent', { delay, id, kind, size, to });
         if (kind === 'call') {

@@ -11,8 +11,8 @@ const BATCH_INTERVAL_MS = 50;
 const records = [];
 let isExiting = false;
 
-function record(type, details) {
-    records.push({ at: monotonicNow(), type, ...details });
+function record(event, details) {
+    records.push({ at: monotonicNow(), event, ...details });
     if (isExiting) {
         flushRecords();
     }

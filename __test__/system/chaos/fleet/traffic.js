@@ -2,7 +2,8 @@
 
 // The fleet's load. Each function starts some traffic, and returns a function that stops it.
 
-const { createRandom } = require('../random.js');
+const { block } = require('../../../../harness/wait.js');
+const { createRandom } = require('../seeded-random.js');
 const { REQUEST_CHANNEL, SERVICES, calledBy, changeChannels } = require('./layout.js');
 
 /** The rate is per process rather than per pod, so adding pods adds connections but no load. */
@@ -43,11 +44,10 @@ function startPodTraffic(pods, { name, service, takesNoJobs }) {
  * publishes an event for each without awaiting it, and calls every service.
  */
 function startGatewayTraffic([pod]) {
-    const cell = new Int32Array(new SharedArrayBuffer(4));
     let turns = 0;
     let immediate = setImmediate(function turn() {
         // This blocks the event loop like real work, but leaves the CPU to the rest of the fleet.
-        Atomics.wait(cell, 0, 0, TURN_MS);
+        block(TURN_MS);
         for (let request = 0; request < REQUESTS_PER_TURN; request += 1) {
             pod.send({ kind: 'event', to: REQUEST_CHANNEL });
         }

@@ -18,7 +18,7 @@ const deadHost = {
         const [[broker], [victim]] = [fleet.living('broker'), fleet.processesOf(SERVICE)];
         const script = await fleet.addSender('script', [SERVICE]);
         const isOnVictim = ({ answered, sender, started }) =>
-            sender === script && answered.length === 0 && started[0]?.member === victim;
+            sender === script && answered.length === 0 && started[0]?.who === victim.name;
 
         // A job can be lost if its broker and its worker both die, so this service only gets calls.
         await fleet.startTraffic({ takesNoJobs: SERVICE });

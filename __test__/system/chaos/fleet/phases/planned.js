@@ -2,8 +2,9 @@
 
 // Routine operations, which must not cause any losses, duplicates or warnings.
 
+const { countCommand } = require('../../../../../harness/info.js');
 const { sleep } = require('../../../../../harness/wait.js');
-const { countBacklog, readInfo } = require('../brokers.js');
+const { countBacklog } = require('../brokers.js');
 const {
     atLeast,
     checkConnections,
@@ -81,6 +82,7 @@ const drain = {
 
         // Like a preStop hook, this stops Redis whether or not the drain succeeded.
         await fleet.stop(broker, 'SIGTERM');
+        const badExits = fleet.ledger.violations.map(({ text }) => text);
         const worker = await fleet.addPods('Reports', 1);
         const checks = await checkUndisturbed(fleet);
 
@@ -90,6 +92,7 @@ const drain = {
             equal('jobs on the broker after the drain', after, 0),
             equal('exit code of the drain', code, 0),
             equal('warnings from the drain', warnings.length, 0, warnings),
+            equal('unclean exits of the broker', badExits.length, 0, badExits),
             ...checks,
         ];
     },
@@ -104,7 +107,7 @@ const scaleOut = {
 
         return [
             ...connections,
-            atLeast('writes to the new broker', await readInfo(broker, 'cmdstat_lpush'), 100),
+            atLeast('writes to the new broker', await countCommand(broker.process, 'lpush'), 100),
             ...(await checkUndisturbed(fleet)),
         ];
     },

@@ -2,8 +2,9 @@
 
 // When a whole service can't reach a broker, its senders must detect that and move their messages.
 
+const { countCommand } = require('../../../../../harness/info.js');
 const { monotonicNow, sleep } = require('../../../../../harness/wait.js');
-const { findLeased, readInfo } = require('../brokers.js');
+const { findLeased } = require('../brokers.js');
 const {
     CALLS_AND_JOBS,
     atMost,
@@ -46,7 +47,7 @@ const cut = {
         const service = SUBSCRIBING_SERVICE;
         const brokers = fleet.living('broker');
         const countEvents = () =>
-            Promise.all(brokers.map(broker => readInfo(broker, 'cmdstat_publish')));
+            Promise.all(brokers.map(broker => countCommand(broker.process, 'publish')));
         const before = await countEvents();
 
         await fleet.startTraffic();

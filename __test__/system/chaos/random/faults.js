@@ -1,7 +1,7 @@
 'use strict';
 
-const { sleep, waitFor } = require('../../../harness/wait.js');
-const { createRandom } = require('./random.js');
+const { sleep, waitFor } = require('../../../../harness/wait.js');
+const { createRandom } = require('../seeded-random.js');
 
 const [MIN_BROKERS, MAX_BROKERS] = [3, 5];
 /** How long a slot is left alone after a fault. */
@@ -18,7 +18,7 @@ const KINDS = {
 
 /**
  * Each fault resolves once it has healed, with the victim's replacement if there is one. `during`
- * records the affected period in the history.
+ * records the affected period in the ledger.
  */
 const FAULTS = {
     add: ({ cluster, slot }) => cluster.add(slot),
@@ -82,7 +82,7 @@ const FAULTS = {
                     return cluster.stop(member, 'SIGTERM');
                 }
             }
-            return cluster.history.violate(`${member.name} cannot be drained`);
+            return cluster.ledger.violate(`${member.name} cannot be drained`);
         }),
 };
 
@@ -136,12 +136,12 @@ async function injectFaults(cluster, { faults, slots }) {
         await waitFor(() => (slot.isHit = others.some(isHealthy)), HEAL_TIMEOUT_MS);
 
         const { member } = slot;
-        const during = action => cluster.history.during({ ...fault, member }, action);
+        const during = action => cluster.ledger.during({ ...fault, member }, action);
         const replacement = await FAULTS[fault.kind]({ ...fault, cluster, during, member, slot });
 
         Object.assign(slot, { isHit: false, member: replacement ?? member });
     };
-    const fail = error => cluster.history.violate(`a fault has failed: ${error.stack}`);
+    const fail = error => cluster.ledger.violate(`a fault has failed: ${error.stack}`);
 
     await Promise.all(faults.map(fault => (fault.slot.healed = inject(fault).catch(fail))));
 }

@@ -7,28 +7,80 @@ const RECOVERY_MS = { cut: 3000, freeze: 1000, slow: 1000 };
 /** How much context a report shows on either side of a violation. */
 const CONTEXT_MS = 10_000;
 
+/** What can happen to a message after it's sent. `request` and `reply` are writes to a broker. */
+const STEPS = ['request', 'started', 'finished', 'reply', 'answered', 'rejected'];
+
 /**
- * Records everything that happens in a run. A call's events are `sent`, `request` (stored by a
- * broker), `started`, `finished`, `reply` (stored by a broker), and `answered` or `rejected`.
+ * Records everything that happens in a run, as `{ at, event, who }`. An event with an `id` belongs
+ * to a message. A message has the fields of its `sent` event, the member that is its `sender`, and
+ * a list of events for each of the `STEPS`.
  */
-class History {
+class Ledger {
+    #messages = new Map();
     #start = monotonicNow();
-    /** Maps each call's name to its events, grouped by kind. */
-    calls = new Map();
     events = [];
     faults = [];
+    /** The channel of each subscription in the cluster. */
+    subscriptions = [];
     violations = [];
 
-    add(who, details) {
-        const event = { at: monotonicNow(), who, ...details };
+    /** Events from different processes arrive in any order, so any of them can create a message. */
+    add(member, details) {
+        const event = { at: monotonicNow(), who: member.name, ...details };
 
         this.events.push(event);
-        if (event.call) {
-            const call = this.calls.get(event.call) ?? newCall(event.call);
-
-            call[event.event].push(event);
-            this.calls.set(call.name, call);
+        if (event.event === 'sent') {
+            Object.assign(this.message(event.id), event, { sender: member });
+        } else if (event.id) {
+            this.message(event.id)[event.event].push(event);
         }
+    }
+
+    /** Forgets every message, and all events but these. */
+    reset(events) {
+        this.#messages.clear();
+        this.events = events;
+    }
+
+    get warnings() {
+        return this.events.filter(({ event }) => event === 'warning');
+    }
+
+    message(id) {
+        if (!this.#messages.has(id)) {
+            this.#messages.set(id, Object.fromEntries(STEPS.map(step => [step, []])));
+        }
+        return this.#messages.get(id);
+    }
+
+    /** Returns the messages of these kinds, unless their sender's host died and can't resend them. */
+    messages(...kinds) {
+        return [...this.#messages.values()].filter(
+            ({ kind, sender }) => kinds.includes(kind) && !sender.isDead,
+        );
+    }
+
+    /**
+     * Whether the message arrived intact everywhere it should and, if it's a call, was answered.
+     */
+    isDelivered({ answered, kind, size, started, to }) {
+        if (kind === 'event') {
+            const subscribers = this.subscriptions.filter(channel => channel === to).length;
+
+            return new Set(started.map(({ pod }) => pod)).size === subscribers;
+        }
+        const hasRun = started.some(run => run.size === size);
+
+        // A process that dies may not have reported the run, but its reply proves it.
+        return kind === 'call'
+            ? answered.some(({ isCorrect }) => isCorrect) && (hasRun || started.length === 0)
+            : hasRun;
+    }
+
+    isRepeated({ kind, started }) {
+        return (
+            started.length > (kind === 'event' ? new Set(started.map(({ pod }) => pod)).size : 1)
+        );
     }
 
     /** Records a fault that lasts for the duration of `action`. */
@@ -55,31 +107,9 @@ class History {
         );
     }
 
-    /**
-     * Returns the latest time at which a message could still have been in its key. Lists are FIFO,
-     * so it's gone once a consumer receives a later message. A delayed message stays until its next
-     * write.
-     */
-    leftBy({ at, call, command, event, who }) {
-        const isNext = other => other.event === event && other.who === who && other.at > at;
-
-        if (command === 'zadd') {
-            return this.calls.get(call)[event].find(isNext)?.at ?? Infinity;
-        }
-        const client = this.calls.get(call).client;
-        const receipts = this.events
-            .filter(other => isNext(other) && other.command === 'lpush')
-            .map(other => this.calls.get(other.call))
-            .filter(other => other[event].length === 1)
-            .filter(other => event === 'request' || other.client === client)
-            .map(other => other[event === 'request' ? 'started' : 'answered'][0]?.at ?? Infinity);
-
-        return receipts.reduce((a, b) => Math.min(a, b), Infinity);
-    }
-
     /** Formats the faults and events around a violation, one per line. */
     excerpt({ at, call }) {
-        const isOwn = event => call && event.call === call.name;
+        const isOwn = event => call && event.id === call.id;
         const own = this.events.filter(isOwn).map(event => event.at);
         const times = call ? own : [at];
         const [from, to] = [Math.min(...times) - CONTEXT_MS, Math.max(...times) + CONTEXT_MS];
@@ -109,14 +139,4 @@ class History {
     }
 }
 
-function newCall(name) {
-    const kinds = ['sent', 'request', 'started', 'finished', 'reply', 'answered', 'rejected'];
-
-    return {
-        client: name.split('#')[0],
-        name,
-        ...Object.fromEntries(kinds.map(kind => [kind, []])),
-    };
-}
-
-exports.History = History;
+exports.Ledger = Ledger;

@@ -2,7 +2,7 @@
 
 // Invariants that must hold once the faults have healed.
 
-const { monotonicNow } = require('../../../harness/wait.js');
+const { monotonicNow } = require('../../../../harness/wait.js');
 const { ALL, OUTAGES, around, findAllowedFailure } = require('./allowed-failures.js');
 
 /** A reader, a writer and a lease connection per process. */
@@ -25,7 +25,7 @@ const ROUNDING_MS = 5;
 
 /** Checks that every non-stock process reads from and writes to every broker. */
 async function checkConvergence(cluster, since) {
-    const writes = cluster.history.events.filter(({ at, writer }) => at > since && writer);
+    const writes = cluster.ledger.events.filter(({ at, writer }) => at > since && writer);
     const problems = [];
 
     for (const broker of cluster.living('broker')) {
@@ -47,7 +47,7 @@ async function checkConvergence(cluster, since) {
 async function checkLeftovers(cluster) {
     const [brokers, services] = [cluster.living('broker'), cluster.living('service')];
     const gone = cluster.members.filter(({ isStopped, role }) => isStopped && role === 'client');
-    const { events } = cluster.history;
+    const { events } = cluster.ledger;
     const problems = [];
 
     for (const { name, process: redis } of brokers) {
@@ -83,8 +83,8 @@ async function checkLeftovers(cluster) {
 
         // A lost call's request stays in the outbox. `checkCalls` decides whether that loss is OK.
         const isInFlight = call =>
-            call.client === name && call.answered.length + call.rejected.length === 0;
-        const inFlightCalls = [...cluster.history.calls.values()].filter(isInFlight).length;
+            call.sender === member && call.answered.length + call.rejected.length === 0;
+        const inFlightCalls = cluster.ledger.messages('call').filter(isInFlight).length;
 
         if (outbox?.messages > inFlightCalls || outbox?.evicted > 0) {
             problems.push(`the outbox of ${name} is ${JSON.stringify(outbox)}`);
@@ -95,11 +95,11 @@ async function checkLeftovers(cluster) {
     }
     // A call that's still in flight would look lost, so wait for the stock service too.
     for (const { name } of cluster.living('service', 'stock')) {
-        if (events.findLast(({ call, who }) => who === name && call)?.running > 0) {
+        if (events.findLast(({ id, who }) => who === name && id)?.running > 0) {
             problems.push(`${name} still runs a handler`);
         }
     }
-    if (events.some(({ at, call }) => call && at > monotonicNow() - QUIET_MS)) {
+    if (events.some(({ at, id }) => id && at > monotonicNow() - QUIET_MS)) {
         problems.push('calls are still on their way');
     }
     return problems;
@@ -107,16 +107,16 @@ async function checkLeftovers(cluster) {
 
 /** Checks each call against the guarantees, and returns the totals. */
 function checkCalls(cluster, settings) {
-    const { history } = cluster;
-    const living = cluster.living('client').map(({ name }) => name);
-    const totals = { calls: history.calls.size, lost: 0, 'met no fault': 0, 'ran twice': 0 };
+    const { ledger } = cluster;
+    const calls = ledger.messages('call');
+    const totals = { calls: calls.length, lost: 0, 'met no fault': 0, 'ran twice': 0 };
 
-    for (const call of history.calls.values()) {
-        const violate = text => history.violate(`${call.name} ${text}`, call);
-        const [{ at: sentAt, timestamp: sentTimestamp, delay }] = call.sent;
+    for (const call of calls) {
+        const violate = text => ledger.violate(`${call.id} ${text}`, call);
+        const { at: sentAt, timestamp: sentTimestamp, delay } = call;
 
-        if (call.answered.length === 0 && living.includes(call.client)) {
-            const reason = findAllowedFailure(history, call, settings);
+        if (!ledger.isDelivered(call) && !call.sender.isStopped) {
+            const reason = findAllowedFailure(ledger, call, settings);
 
             totals.lost += 1;
             if (reason) {
@@ -125,9 +125,9 @@ function checkCalls(cluster, settings) {
                 violate('is lost');
             }
         }
-        if (call.started.length > 1) {
+        if (ledger.isRepeated(call)) {
             totals['ran twice'] += 1;
-            if (call.started.length > 1 + allowedDuplicates(history, call, settings)) {
+            if (call.started.length > 1 + allowedDuplicates(ledger, call, settings)) {
                 violate(`ran ${call.started.length} times`);
             }
         }
@@ -141,7 +141,7 @@ function checkCalls(cluster, settings) {
         ) {
             violate('ran before its delay had passed');
         }
-        if (isFaultFree(history, call)) {
+        if (isFaultFree(ledger, call)) {
             const wait = call.started[0].at - sentAt;
 
             totals['met no fault'] += 1;
@@ -149,21 +149,24 @@ function checkCalls(cluster, settings) {
                 violate(`met no fault, but waited ${Math.round(wait)} ms for its handler`);
             }
         }
-        if (settings.atLeastOnce && isTakenOverLate(history, call)) {
+        if (settings.atLeastOnce && isTakenOverLate(ledger, call)) {
             violate('was answered over 10 s after its service was killed');
         }
     }
+    if (ledger.events.some(({ id }) => id && !ledger.message(id).sender)) {
+        ledger.violate('a call was seen that no client sent');
+    }
     if (totals['met no fault'] === 0) {
-        history.violate('each call has met a fault, so liveness was not checked');
+        ledger.violate('each call has met a fault, so liveness was not checked');
     }
     return totals;
 }
 
 /** Whether this call started without any fault or delay that could have held it up. */
-function isFaultFree(history, call) {
-    const [{ at, delay }] = call.sent;
+function isFaultFree(ledger, call) {
+    const { at, delay } = call;
     const period = { from: at, to: at + START_WITHIN_MS };
-    const holders = [call.client, ...call.request.map(({ who }) => who), call.started[0]?.who];
+    const holders = [call.sender.name, ...call.request.map(({ who }) => who), call.started[0]?.who];
     // Any service could have popped the call and then failed to start it.
     const mayHavePopped = ({ from, kind }) =>
         ['cut', 'slow'].includes(kind) || from > at - PENDING_POP_MS;
@@ -171,18 +174,18 @@ function isFaultFree(history, call) {
     return (
         delay === 0 &&
         call.started.length > 0 &&
-        holders.every(who => history.hits(who, ALL, period).length === 0) &&
-        !history.hits('service', ALL, { ...period, from: at - PENDING_POP_MS }).some(mayHavePopped)
+        holders.every(who => ledger.hits(who, ALL, period).length === 0) &&
+        !ledger.hits('service', ALL, { ...period, from: at - PENDING_POP_MS }).some(mayHavePopped)
     );
 }
 
 /** Finds the faults in a period that hit any member known to have held this call. */
-function faultsOf(history, call, period) {
-    const events = [...call.sent, ...call.request, ...call.started, ...call.reply];
+function faultsOf(ledger, call, period) {
+    const events = [call, ...call.request, ...call.started, ...call.reply];
 
     // Include the members that wrote the call, to catch consumers that requeued it.
     return [...new Set(events.flatMap(({ who, writer }) => [who, writer]))].flatMap(who =>
-        history.hits(who, ALL, period),
+        ledger.hits(who, ALL, period),
     );
 }
 
@@ -190,8 +193,8 @@ function faultsOf(history, call, period) {
  * How many extra runs a call may have. With `atLeastOnce`, it's roughly one for each fault that
  * affected the call. In the default mode, only an interrupted drain can duplicate a message.
  */
-function allowedDuplicates(history, call, { atLeastOnce }) {
-    const [{ at, delay }] = call.sent;
+function allowedDuplicates(ledger, call, { atLeastOnce }) {
+    const { at, delay } = call;
     const period = { from: around(at).from, to: call.started.at(-1).at };
     const isHarmless = ({ from, kind, ms, to }) =>
         kind === 'freeze' &&
@@ -200,8 +203,8 @@ function allowedDuplicates(history, call, { atLeastOnce }) {
         to < around(at + delay).from;
     // A broker that crashes may not report its last write to MONITOR.
     const faults = new Set([
-        ...faultsOf(history, call, period).filter(fault => !isHarmless(fault)),
-        ...history.hits('broker', ['kill'], around(at)),
+        ...faultsOf(ledger, call, period).filter(fault => !isHarmless(fault)),
+        ...ledger.hits('broker', ['kill'], around(at)),
     ]);
     const kinds = [...faults].map(({ kind }) => kind);
 
@@ -209,7 +212,7 @@ function allowedDuplicates(history, call, { atLeastOnce }) {
         // A drain only counts if a delayed message comes due while it's running.
         const isDueInDrain =
             delay > 0 &&
-            faultsOf(history, call, around(at + delay)).some(({ kind }) => kind === 'drain');
+            faultsOf(ledger, call, around(at + delay)).some(({ kind }) => kind === 'drain');
 
         return (
             kinds.filter(kind => kind !== 'fill' && kind !== 'drain').length + Number(isDueInDrain)
@@ -218,31 +221,31 @@ function allowedDuplicates(history, call, { atLeastOnce }) {
     return Number(kinds.includes('drain') && kinds.some(kind => OUTAGES.includes(kind)));
 }
 
-function isTakenOverLate(history, call) {
-    const [[{ work }], [answer], [run]] = [call.sent, call.answered, call.started];
+function isTakenOverLate(ledger, call) {
+    const [[answer], [run]] = [call.answered, call.started];
     const period = { from: run?.at, to: answer?.at };
-    const [kill] = history.hits(run?.who, ['kill'], period);
+    const [kill] = ledger.hits(run?.who, ['kill'], period);
 
     return (
-        answer?.at > kill?.to + TAKEOVER_MS + work &&
-        faultsOf(history, call, period).length === 1 &&
+        answer?.at > kill?.to + TAKEOVER_MS + call.work &&
+        faultsOf(ledger, call, period).length === 1 &&
         // Another failing service may have taken the call without starting or requeuing it.
-        history.hits('service', [...OUTAGES, 'redeploy'], { from: kill.to + 1, to: answer.at })
+        ledger.hits('service', [...OUTAGES, 'redeploy'], { from: kill.to + 1, to: answer.at })
             .length === 0
     );
 }
 
 /** Checks that no process panicked or exceeded its `concurrency` limit. */
-function checkProcesses({ history, members }) {
+function checkProcesses({ ledger, members }) {
     for (const { concurrency, name } of members.filter(({ role }) => role !== 'stock')) {
-        const events = history.events.filter(({ who }) => who === name);
+        const events = ledger.events.filter(({ who }) => who === name);
         const panic = events.find(({ text }) => /panicked|unhandled/i.test(text));
 
         if (panic) {
-            history.violate(`${name} logged: ${panic.text}`);
+            ledger.violate(`${name} logged: ${panic.text}`);
         }
         if (events.some(({ running }) => running > concurrency)) {
-            history.violate(`${name} ran more than ${concurrency} handlers at once`);
+            ledger.violate(`${name} ran more than ${concurrency} handlers at once`);
         }
     }
 }

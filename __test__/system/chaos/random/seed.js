@@ -6,34 +6,30 @@ const { writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
-const { monotonicNow, sleep } = require('../../../harness/wait.js');
+const { monotonicNow, poll } = require('../../../../harness/wait.js');
 const { checkCalls, checkConvergence, checkLeftovers, checkProcesses } = require('./checks.js');
-const { Cluster } = require('./cluster.js');
 const { injectFaults, planFaults } = require('./faults.js');
-const { History } = require('./history.js');
+const { TracedCluster } = require('./traced-cluster.js');
 
 const ROLES = ['broker', 'broker', 'broker', 'service', 'service', 'service', 'client', 'client'];
 /** Enough for the longest retry backoff followed by the longest handler. */
 const SETTLE_TIMEOUT_MS = 120_000;
-const POLL_INTERVAL_MS = 500;
+const POLL_MS = 500;
 const SHOWN_VIOLATIONS = 5;
 
 const settings = JSON.parse(process.argv[2]);
 const roles = settings.hasStock ? [...ROLES, 'stock'] : ROLES;
 const { faults, slots } = planFaults(roles, settings);
-const history = new History();
-const cluster = new Cluster(slots.length, settings, history);
+const cluster = new TracedCluster(slots.length, settings);
+const { ledger } = cluster;
 
 /** Retries a check until it passes. Any problems left at the timeout become violations. */
 async function eventually(check) {
-    const [start, deadline] = [monotonicNow(), monotonicNow() + SETTLE_TIMEOUT_MS];
-    let problems;
+    const start = monotonicNow();
+    const isEmpty = problems => problems.length === 0;
+    const problems = await poll(() => check(cluster, start), isEmpty, SETTLE_TIMEOUT_MS, POLL_MS);
 
-    do {
-        await sleep(POLL_INTERVAL_MS);
-        problems = await check(cluster, start);
-    } while (problems.length > 0 && monotonicNow() < deadline);
-    problems.forEach(text => history.violate(text));
+    problems.forEach(text => ledger.violate(text));
 }
 
 async function run() {
@@ -56,20 +52,20 @@ async function run() {
 
 function report(counts) {
     const { hasStock, mode, seconds, seed } = settings;
-    const { violations } = history;
-    const totals = { faults: history.faults.length, violations: violations.length, ...counts };
+    const { violations } = ledger;
+    const totals = { faults: ledger.faults.length, violations: violations.length, ...counts };
 
     console.log(`seed ${seed}, ${mode}${hasStock ? ', with a stock service' : ''}:`, totals);
     if (violations.length > 0) {
         const file = join(tmpdir(), `imqueue-chaos-${seed}-${process.pid}.log`);
 
-        writeFileSync(file, [...violations.map(({ text }) => text), history.format()].join('\n'));
+        writeFileSync(file, [...violations.map(({ text }) => text), ledger.format()].join('\n'));
         for (const violation of violations.slice(0, SHOWN_VIOLATIONS)) {
-            console.log(`\nVIOLATION: ${violation.text}\n${history.excerpt(violation)}`);
+            console.log(`\nVIOLATION: ${violation.text}\n${ledger.excerpt(violation)}`);
         }
-        console.log(`\nFAIL seed ${seed}. The whole history is in ${file}. To repeat it:`);
+        console.log(`\nFAIL seed ${seed}. The whole ledger is in ${file}. To repeat it:`);
         console.log(
-            `node __test__/system/chaos --seeds ${seed} --seconds ${seconds} --mode ${mode}\n`,
+            `node __test__/system/chaos random --seeds ${seed} --seconds ${seconds} --mode ${mode}\n`,
         );
         process.exitCode = 1;
     }
@@ -77,6 +73,6 @@ function report(counts) {
 }
 
 run()
-    .catch(error => history.violate(error.stack))
+    .catch(error => ledger.violate(error.stack))
     .finally(() => cluster.close())
     .then(report);

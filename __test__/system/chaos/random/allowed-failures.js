@@ -19,11 +19,11 @@ const ALL = [...OUTAGES, 'redeploy', 'slow', 'fill', 'drain'];
 const around = at => ({ from: at - IN_FLIGHT_MS, to: at + IN_FLIGHT_MS });
 
 /** Returns the allowed failure that explains a lost call, or `undefined` if there isn't one. */
-function findAllowedFailure(history, call, { hasStock, atLeastOnce }) {
-    const hits = (who, kinds, period) => history.hits(who, kinds, period);
+function findAllowedFailure(ledger, call, { hasStock, atLeastOnce }) {
+    const hits = (who, kinds, period) => ledger.hits(who, kinds, period);
     const isHit = (who, kinds, period) => hits(who, kinds, period).length > 0;
     const happened = (period, matches) =>
-        history.events.some(
+        ledger.events.some(
             event => event.at >= period.from && event.at <= period.to && matches(event),
         );
 
@@ -31,16 +31,16 @@ function findAllowedFailure(history, call, { hasStock, atLeastOnce }) {
     const [isStarted, isReplied] = [call.started.length > 0, call.reply.length > 0];
     const runs = isReplied ? [] : call.started;
     const stays = (isStarted ? call.reply : call.request).map(write => {
-        const to = history.leftBy(write) + IN_FLIGHT_MS;
+        const to = leftBy(ledger, write) + IN_FLIGHT_MS;
         return { ...write, from: write.at, to };
     });
     const inLists = stays.filter(({ command }) => command !== 'zadd');
-    const lastWrites = isStarted && call.rejected.length === 0 ? call.finished : call.sent;
+    const lastWrites = isStarted && call.rejected.length === 0 ? call.finished : [call];
     const unconfirmed = stays.length === 0 || call.rejected.length > 0 ? lastWrites : [];
 
     /** Finds faults on any consumer that may have popped the message. */
     const faultsAfterPop = stay => {
-        const consumer = isReplied ? call.client : 'service';
+        const consumer = isReplied ? call.sender.name : 'service';
         // SIGTERM can lose a message too, if the broker is unresponsive when it's requeued.
         const exits = isHit(stay.who, [...OUTAGES, 'slow'], stay) ? EXITS : ['kill'];
         // A frozen consumer holds the message in its socket buffer beyond `stay`.
@@ -136,6 +136,28 @@ function findAllowedFailure(history, call, { hasStock, atLeastOnce }) {
     };
 
     return Object.keys(allowedFailures).find(name => allowedFailures[name]());
+}
+
+/**
+ * Returns the latest time at which a message could still have been in its key. Lists are FIFO,
+ * so it's gone once a consumer receives a later message. A delayed message stays until its next
+ * write.
+ */
+function leftBy(ledger, { at, command, event, id, who }) {
+    const isNext = other => other.event === event && other.who === who && other.at > at;
+
+    if (command === 'zadd') {
+        return ledger.message(id)[event].find(isNext)?.at ?? Infinity;
+    }
+    const { sender } = ledger.message(id);
+    const receipts = ledger.events
+        .filter(other => isNext(other) && other.command === 'lpush')
+        .map(other => ledger.message(other.id))
+        .filter(other => other[event].length === 1)
+        .filter(other => event === 'request' || other.sender === sender)
+        .map(other => other[event === 'request' ? 'started' : 'answered'][0]?.at ?? Infinity);
+
+    return receipts.reduce((a, b) => Math.min(a, b), Infinity);
 }
 
 module.exports = { ALL, OUTAGES, around, findAllowedFailure };

@@ -3,11 +3,11 @@
 // A service or client that prints what happens to each call. SIGUSR2 stops its calls, SIGALRM
 // destroys it, and SIGTERM is left to @imqueue/rpc.
 
-const { RustUDPClusterManager } = require('../../../index.js');
-const { Calculator, CalculatorClient } = require('../../../harness/calculator.js');
-const { core, rpc } = require('../../../harness/imqueue.js');
-const { monotonicNow, sleep } = require('../../../harness/wait.js');
-const { createRandom } = require('./random.js');
+const { RustUDPClusterManager } = require('../../../../index.js');
+const { Calculator, CalculatorClient } = require('../../../../harness/calculator.js');
+const { core, rpc } = require('../../../../harness/imqueue.js');
+const { monotonicNow, sleep } = require('../../../../harness/wait.js');
+const { createRandom } = require('../seeded-random.js');
 
 const CALL_INTERVAL_MS = 20;
 const MAX_DELAY_MS = 8000;
@@ -21,17 +21,17 @@ const log = (...parts) => print('log', { text: parts.join(' ').slice(0, 300) });
 const logger = { error: log, info: log, log, warn: log };
 const timers = {};
 
-/** Logs an event as JSON. cluster.js records all output, including panics, in the history. */
+/** Logs an event as JSON. The cluster records all output, including panics, in the ledger. */
 function print(event, details) {
     process.stdout.write(`${JSON.stringify({ event, at: monotonicNow(), ...details })}\n`);
 }
 
 function startService(options) {
     let running = 0;
-    const beforeCall = async ({ args: [{ call, work }] }) => {
-        print('started', { call, timestamp: Date.now(), running: ++running });
+    const beforeCall = async ({ args: [{ id, work }] }) => {
+        print('started', { id, timestamp: Date.now(), running: ++running });
         await (work && sleep(work));
-        print('finished', { call, running: --running });
+        print('finished', { id, running: --running });
     };
     const service = new Calculator({ ...options, beforeCall }, 'Calculator');
 
@@ -46,7 +46,7 @@ async function startClient(options) {
 
     await client.start();
     timers.calls = setInterval(() => {
-        const [call, number] = [`${name}#${++count}`, count];
+        const [id, number] = [`${name}#${++count}`, count];
         const delay = random.chance(0.1) ? random.between(1, MAX_DELAY_MS) : 0;
         const isLong = atLeastOnce && random.chance(0.004);
         const work =
@@ -54,10 +54,10 @@ async function startClient(options) {
                 ? random.between(1, isLong ? LONG_WORK_MS : SHORT_WORK_MS)
                 : 0;
 
-        print('sent', { call, timestamp: Date.now(), delay, work });
-        client.double({ call, number, work }, ...(delay ? [new rpc.IMQDelay(delay)] : [])).then(
-            answer => print('answered', { call, isCorrect: answer === 2 * number }),
-            error => print('rejected', { call, code: error.code, text: error.message }),
+        print('sent', { id, kind: 'call', timestamp: Date.now(), delay, work });
+        client.double({ id, number, work }, ...(delay ? [new rpc.IMQDelay(delay)] : [])).then(
+            answer => print('answered', { id, isCorrect: answer === 2 * number }),
+            error => print('rejected', { id, code: error.code, text: error.message }),
         );
     }, CALL_INTERVAL_MS);
     return client;
