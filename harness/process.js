@@ -7,19 +7,14 @@ const { once } = require('node:events');
 
 const { UDPClusterManager } = require('../index.js');
 const { Calculator, CalculatorClient } = require('./calculator.js');
+const { Caller } = require('./caller.js');
 const { emitEvent, serveCommands } = require('./command-process.js');
 const { silentLogger } = require('./helpers.js');
-const { core, rpc } = require('./imqueue.js');
+const { core } = require('./imqueue.js');
 const { callAtRate } = require('./load.js');
-const { monotonicNow, sleep, waitFor } = require('./wait.js');
+const { sleep } = require('./wait.js');
 
-const {
-    name = 'Calculator',
-    role,
-    slowMs = 100,
-    workMs,
-    ...settings
-} = JSON.parse(process.argv[2]);
+const { name = 'Calculator', role, slowMs, workMs, ...settings } = JSON.parse(process.argv[2]);
 const options = { ...settings.queue, clusterManagers: [createManager()], logger: silentLogger };
 
 serveCommands({ serveMetrics, ...(role === 'service' ? createService() : createClient()) });
@@ -66,29 +61,14 @@ function createService() {
 
 function createClient() {
     const client = new CalculatorClient(options, name, `${name}Client`);
-    const counts = { answered: 0, delayed: 0, failed: 0, sent: 0, slow: 0 };
+    const caller = new Caller(client, slowMs);
     const load = { maxDelay: 0, rate: 0 };
-    const unanswered = new Set();
 
-    async function call() {
-        const number = ++counts.sent;
-        const delay = load.maxDelay > 0 && number % 10 === 0 ? 1 + randomInt(load.maxDelay) : 0;
-        const record = { sentAt: monotonicNow() };
+    function call() {
+        const number = caller.counts.sent + 1;
+        const isDelayed = load.maxDelay > 0 && number % 10 === 0;
 
-        counts.delayed += Number(delay > 0);
-        unanswered.add(record);
-        try {
-            const answer = await client.double(number, ...(delay ? [new rpc.IMQDelay(delay)] : []));
-            if (answer !== 2 * number) {
-                throw new Error(`wrong answer: ${answer}`);
-            }
-            unanswered.delete(record);
-            counts.answered += 1;
-            counts.slow += Number(delay === 0 && monotonicNow() - record.sentAt > slowMs);
-        } catch (error) {
-            record.error = error.message;
-            counts.failed += 1;
-        }
+        caller.call(number, isDelayed ? 1 + randomInt(load.maxDelay) : 0);
     }
 
     return {
@@ -97,10 +77,10 @@ function createClient() {
             callAtRate(load, call);
         },
         setRate: change => Object.assign(load, change),
-        stats: () => ({ ...counts, unanswered: [...unanswered] }),
+        stats: () => ({ ...caller.counts, unanswered: [...caller.unanswered] }),
         async finish(timeout) {
             load.rate = 0;
-            await waitFor(() => unanswered.size === counts.failed, timeout).catch(() => {});
+            await caller.settle(timeout);
         },
     };
 }

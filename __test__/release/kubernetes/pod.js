@@ -9,8 +9,7 @@ const { createInterface } = require('node:readline');
 const { UDPClusterManager } = require('imqueue-udp-cluster');
 
 const { Calculator, CalculatorClient } = require('../../../harness/calculator.js');
-const { IMQDelay } = require('../../../harness/imqueue.js').rpc;
-const { waitFor } = require('../../../harness/wait.js');
+const { Caller } = require('../../../harness/caller.js');
 
 const DELAY_MS = 8000;
 
@@ -28,18 +27,12 @@ if (env.IMQ_REDIS_TLS) {
 
 async function runClient() {
     const client = new CalculatorClient(options);
-    const result = { answered: 0, errors: [], sent: 0 };
+    const caller = new Caller(client);
 
-    async function call() {
-        const number = Number(first) + result.sent++;
-        const delay = number % 5 === 0 ? [new IMQDelay(DELAY_MS)] : [];
+    function call() {
+        const number = Number(first) + caller.counts.sent;
 
-        try {
-            const answer = await client.double(number, ...delay);
-            result.answered += Number(answer === 2 * number);
-        } catch (error) {
-            result.errors.push(error.message);
-        }
+        caller.call(number, number % 5 === 0 ? DELAY_MS : 0);
     }
 
     await client.start();
@@ -49,9 +42,11 @@ async function runClient() {
         timer = setInterval(call, 1000 / Number(rate));
     }
     clearInterval(timer);
-    const settled = () => result.answered + result.errors.length === result.sent;
-    await waitFor(settled, DELAY_MS + 30_000).catch(logger.error);
+    await caller.settle(DELAY_MS + 30_000);
     await client.destroy();
+    const { answered, sent } = caller.counts;
+    const result = { answered, errors: caller.errors, sent };
+
     process.stdout.write(JSON.stringify(result), () => process.exit());
 }
 
