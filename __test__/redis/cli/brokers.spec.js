@@ -3,7 +3,7 @@
 // How the commands find brokers, connect to them and poll them.
 
 const { times } = require('../../../harness/helpers.js');
-const { client, hang, simulate } = require('../../support/simulated-fleet.js');
+const { client, hang, simulate } = require('../../support/simulated-fleet/index.js');
 
 const REPLICA = { replies: { LPUSHX: 'READONLY' } };
 const states = ({ brokers }) => brokers.map(({ state }) => state);

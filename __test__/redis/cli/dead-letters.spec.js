@@ -1,6 +1,6 @@
 'use strict';
 
-const { push, simulate } = require('../../support/simulated-fleet.js');
+const { push, simulate } = require('../../support/simulated-fleet/index.js');
 
 const DEAD = 'imq:Q:dead-letters';
 const letter = id => JSON.stringify({ id, from: 'Shop', message: { method: 'pay' } });

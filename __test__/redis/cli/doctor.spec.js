@@ -2,8 +2,14 @@
 
 const os = require('node:os');
 
-const { START } = require('../../support/cli-sandbox.js');
-const { client, hang, push, simulate, summarize } = require('../../support/simulated-fleet.js');
+const { START } = require('../../support/simulated-fleet/cli.js');
+const {
+    client,
+    hang,
+    push,
+    simulate,
+    summarize,
+} = require('../../support/simulated-fleet/index.js');
 
 const UNKNOWN = 'ERR unknown command';
 const OPEN = { password: undefined };

@@ -2,7 +2,7 @@
 
 // `doctor` also tries TLS through the addon, as a service would. tls.slow.spec.js uses the real one.
 
-const { simulate, summarize } = require('../../support/simulated-fleet.js');
+const { simulate, summarize } = require('../../support/simulated-fleet/index.js');
 
 const TLS = { password: 'secret', usesTls: true };
 // Nothing here parses these files, so any text will do.

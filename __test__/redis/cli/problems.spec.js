@@ -3,8 +3,8 @@
 // The problems that `brokers`, `queues`, `doctor`, `watch` and the dashboard all report.
 
 const { times } = require('../../../harness/helpers.js');
-const { START } = require('../../support/cli-sandbox.js');
-const { client, push, simulate, summarize } = require('../../support/simulated-fleet.js');
+const { START } = require('../../support/simulated-fleet/cli.js');
+const { client, push, simulate, summarize } = require('../../support/simulated-fleet/index.js');
 
 const DRAINING = 'SET imqueue-broker:drain 1';
 const STAGED = push(1, 'imqueue-broker:drain:1:imq:Q');

@@ -1,8 +1,8 @@
 'use strict';
 
-const { START } = require('../../support/cli-sandbox.js');
+const { START } = require('../../support/simulated-fleet/cli.js');
 const { packets } = require('../../support/fixtures/keys.json');
-const { client, push, repeat, simulate } = require('../../support/simulated-fleet.js');
+const { client, push, repeat, simulate } = require('../../support/simulated-fleet/index.js');
 
 const ID = '0b9e7c52-3f41-4d6a-9c1e-5a7d2e8f4b60';
 const lease = (queue, id = 0) => push(1, `${queue}:worker:${ID}:${2 * START + id}`);

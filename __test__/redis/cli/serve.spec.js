@@ -8,9 +8,9 @@ const prometheus = require('prom-client');
 
 const { times } = require('../../../harness/helpers.js');
 const { waitFor } = require('../../../harness/wait.js');
-const { START } = require('../../support/cli-sandbox.js');
+const { START } = require('../../support/simulated-fleet/cli.js');
 const { packets } = require('../../support/fixtures/keys.json');
-const { push, repeat, simulate } = require('../../support/simulated-fleet.js');
+const { push, repeat, simulate } = require('../../support/simulated-fleet/index.js');
 
 async function serve(...brokers) {
     const fleet = await simulate(...brokers);

@@ -3,7 +3,7 @@
 const { stripVTControlCharacters } = require('node:util');
 
 const { times } = require('../../../harness/helpers.js');
-const { client, simulate } = require('../../support/simulated-fleet.js');
+const { client, simulate } = require('../../support/simulated-fleet/index.js');
 
 const screen = ({ stdout }) => stripVTControlCharacters(stdout.split('\x1b[H').at(-1)).split('\n');
 

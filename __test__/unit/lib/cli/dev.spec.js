@@ -6,7 +6,7 @@ const { mkdtempSync } = require('node:fs');
 const os = require('node:os');
 const { join } = require('node:path');
 
-const { SandboxedCli } = require('../../../support/cli-sandbox.js');
+const { SandboxedCli } = require('../../../support/simulated-fleet/cli.js');
 
 it.each([
     ['dev --download', true, 'n\n', undefined],

@@ -1,6 +1,6 @@
 'use strict';
 
-const { SandboxedCli } = require('../../../support/cli-sandbox.js');
+const { SandboxedCli } = require('../../../support/simulated-fleet/cli.js');
 const { createFakeBinding } = require('../../../support/fake-binding.js');
 
 const run = (line, options) => new SandboxedCli(line, options).finish();

@@ -2,8 +2,8 @@
 
 const { EventEmitter } = require('node:events');
 
-const { sleep } = require('../../harness/wait.js');
-const { START } = require('./cli-sandbox.js');
+const { sleep } = require('../../../harness/wait.js');
+const { START } = require('./cli.js');
 
 const replyError = message => Object.assign(new Error(message), { name: 'ReplyError' });
 

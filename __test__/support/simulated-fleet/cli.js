@@ -11,10 +11,10 @@ const { PassThrough } = require('node:stream');
 const { format } = require('node:util');
 const { compileFunction } = require('node:vm');
 
-const { bin, version } = require('../../package.json');
-const { createFakeBinding } = require('./fake-binding.js');
-const { ROOT } = require('./repository.js');
-const { VirtualClock } = require('./virtual-clock.js');
+const { bin, version } = require('../../../package.json');
+const { createFakeBinding } = require('../fake-binding.js');
+const { ROOT } = require('../repository.js');
+const { VirtualClock } = require('./clock.js');
 
 /** The wall-clock time at which every run starts. */
 const START = Date.parse('2030-01-01T00:00:00Z');

@@ -1,7 +1,7 @@
 'use strict';
 
 // Brokers, heartbeats and DNS for a sandboxed CLI. Requiring this file starts one Redis for the
-// spec. For real processes and sockets, use `scenarios` in cli.js.
+// spec. For real processes and sockets, use `scenarios` in ../cli.js.
 
 const { once } = require('node:events');
 const http = require('node:http');
@@ -9,11 +9,11 @@ const net = require('node:net');
 const { text } = require('node:stream/consumers');
 const { Redis } = require('ioredis');
 
-const { startFleet } = require('../../lib/testing/index.js');
-const { SandboxedCli } = require('./cli-sandbox.js');
-const { createFakeBinding } = require('./fake-binding.js');
-const { SimulatedBroker, SimulatedClient } = require('./simulated-broker.js');
-const { VirtualClock } = require('./virtual-clock.js');
+const { startFleet } = require('../../../lib/testing/index.js');
+const { SandboxedCli } = require('./cli.js');
+const { createFakeBinding } = require('../fake-binding.js');
+const { SimulatedBroker, SimulatedClient } = require('./broker.js');
+const { VirtualClock } = require('./clock.js');
 
 const connections = [];
 const servers = [];
