@@ -1,13 +1,13 @@
 'use strict';
 
+const { once } = require('node:events');
 const { existsSync } = require('node:fs');
+const { connect } = require('node:net');
 require('reflect-metadata');
 const core = require('@imqueue/core');
 const { startFleet } = require('imqueue-udp-cluster/testing');
 
-const { probeTcp } = require('../../lib/cli/fleet/probe-tcp.js');
-const { withTimeout } = require('../../lib/util/time.js');
-const { waitFor, waitForEvent } = require('../../harness/wait.js');
+const { sleep, waitFor, waitForEvent } = require('../../harness/wait.js');
 const { runScript } = require('../support/run-node.js');
 
 describe('startFleet', () => {
@@ -77,7 +77,7 @@ describe('startFleet', () => {
 
         broker.freeze();
         const reply = broker.call('PING');
-        expect(await withTimeout(300, reply)).toBeUndefined();
+        expect(await Promise.race([reply, sleep(300)])).toBeUndefined();
         broker.resume();
         expect(await reply).toBe('PONG');
     });
@@ -108,9 +108,13 @@ describe('startFleet', () => {
         await waitFor(() => !existsSync(directory));
         // The kernel keeps accepting connections for a frozen Redis until its process exits.
         for (const port of ports) {
-            await waitFor(
-                async () => (await probeTcp({ host: '127.0.0.1', port }))?.code === 'ECONNREFUSED',
-            );
+            await waitFor(async () => {
+                const socket = connect(port, '127.0.0.1');
+                const { code } = await once(socket, 'connect').catch(error => error);
+
+                socket.destroy();
+                return code === 'ECONNREFUSED';
+            });
         }
     });
 
