@@ -6,6 +6,7 @@
 //
 //   --largest N   the largest backlog. The others are 10% and 1% of it. Default: 1000000
 
+const { readInfo } = require('../harness/info.js');
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
 const { BacklogProcess, QUEUE_KEY, waitForHandlers } = require('../harness/backlog.js');
@@ -55,6 +56,7 @@ async function slowestCommand(broker) {
 
 function workOff(subject, count) {
     return withBacklog(subject, count, async ({ broker, client, start }) => {
+        const redisBytes = await readInfo(broker, 'used_memory');
         const services = [start(), start()];
 
         await Promise.all(services.map(service => service.call('stats')));
@@ -66,6 +68,7 @@ function workOff(subject, count) {
         return [
             format((monotonicNow() - startedAt) / 1000, 1),
             format((cpuTime([broker.pid]) - cpuBefore) / count, 1),
+            format(redisBytes / 1e6),
             (await client.call('stats')).peakMb,
             Math.max(...stats.map(({ peakMb }) => peakMb)),
             await slowestCommand(broker),
@@ -115,6 +118,7 @@ async function main() {
         'setup',
         'time (s)',
         'Redis CPU per message (µs)',
+        'Redis memory (MB)',
         'client memory (MB)',
         'memory per service (MB)',
         'slowest command (ms)',

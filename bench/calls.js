@@ -95,6 +95,7 @@ const ROWS = [
     ['1 ms RTT, 1 in flight', 'latency'],
     ['1 in flight', 'latency'],
     [BUSY, 'brokers'],
+    [STEADY, 'brokers'],
     [STEADY, 'cpu'],
     [STEADY, 'eventLoop'],
     [QUIET, 'commands'],

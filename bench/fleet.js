@@ -108,6 +108,7 @@ async function measure(subject, sizes) {
     );
     const after = await readUsage(brokers, children);
     const connections = await Promise.all(brokers.map(countConnections));
+    const memory = await Promise.all(brokers.map(broker => readInfo(broker, 'used_memory')));
     const percentOfCore = field => (after[field] - before[field]) / (after.at - before.at) / 10;
 
     await Promise.all(children.map(child => child.kill()));
@@ -117,6 +118,7 @@ async function measure(subject, sizes) {
         format(sum(connections) / brokers.length),
         format(sum(commands) / brokers.length / sizes.seconds),
         format(percentOfCore('brokerCpu') / brokers.length, 1),
+        format(sum(memory) / brokers.length / 1e6, 1),
         format(percentOfCore('serviceCpu'), 1),
         format(after.memory / 1e6),
     ];
@@ -134,6 +136,7 @@ async function main() {
         'connections per broker',
         'commands per second per broker',
         'CPU per broker (%)',
+        'memory per broker (MB)',
         'total service CPU (%)',
         'total service memory (MB)',
     ]);

@@ -21,7 +21,7 @@ onLinux('benchmarks read /proc', describe)('npm run bench', () => {
 
         expect(rows).toHaveLength(3);
         for (const row of rows) {
-            expect(row.map(Number.isFinite)).toEqual(Array(6).fill(true));
+            expect(row.map(Number.isFinite)).toEqual(Array(7).fill(true));
             // Six readers, plus at least one writer per process.
             expect(row[1]).toBeGreaterThanOrEqual(8);
         }
