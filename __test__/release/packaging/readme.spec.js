@@ -85,7 +85,7 @@ it("the README's example prints its answer and exits, without warnings", async (
     await openTerminal(dev).logged(dashboard, 60_000);
     const callee = openTerminal(service);
 
-    await callee.logged('Calculator', 60_000);
+    await callee.logged('first broker found', 60_000);
     const caller = openTerminal(client);
 
     await caller.logged(client.split('# prints ')[1], 60_000);
