@@ -101,6 +101,10 @@ function testUsers(name, config, server) {
         await expect(
             asService('LPUSH', 'imqueue-broker:drain:1:billing:Payments', 'forged'),
         ).rejects.toThrow('NOPERM');
+        // Redis only checks the first STORE key, but writes to the last.
+        await expect(
+            asService(...'GEORADIUS imq:A 0 0 1 km STORE imq:B STORE billing:Payments'.split(' ')),
+        ).rejects.toThrow('NOPERM');
         await expect(asService('FLUSHALL')).rejects.toThrow('NOPERM');
         await expect(callAs(broker, announcer, 'FLUSHALL')).rejects.toThrow('NOPERM');
         await expectLocked(broker);
