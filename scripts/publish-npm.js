@@ -72,6 +72,8 @@ async function main() {
         reserve();
     } else if (values.check) {
         NAMES.forEach(checkAccess);
+        // This throws if another commit has released this version, before we replace its images.
+        NAMES.forEach(isServed);
     } else {
         assert.ok(folder, 'pass the folder with the .node files, --reserve or --check');
         // Stage and check everything first, so a missing binary or permission publishes nothing.

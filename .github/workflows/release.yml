@@ -311,9 +311,15 @@ jobs:
           pattern: images-*
           path: artifacts
           merge-multiple: true
+      # These are published after npm, so check them while the release can still stop.
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          pattern: assets-*
+          path: artifacts
+          merge-multiple: true
       - run: node scripts/digests.js check artifacts
         env:
-          DIGESTS: ${{ toJSON(needs.images.outputs) }} ${{ toJSON(needs.pack.outputs) }}
+          DIGESTS: ${{ toJSON(needs.images.outputs) }} ${{ toJSON(needs.pack.outputs) }} ${{ toJSON(needs.broker.outputs) }}
       - name: Log in
         env:
           LOGIN: ${{ secrets.REGISTRY_USER }}

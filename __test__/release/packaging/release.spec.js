@@ -145,6 +145,7 @@ describe.each(['npm@11.21.3', 'npm@12.2.3'])('a release with %s', npm => {
         // Pretend that the first run failed on the last package.
         await maintainer.run('npm', 'unpublish', '--force', `${name}@${STABLE}`);
         job.env.GITHUB_SHA = 'second';
+        await expect(check()).rejects.toThrow('is from another commit');
         await expect(publish()).rejects.toThrow('is from another commit');
         job.env.GITHUB_SHA = 'first';
         expect(await publish()).toEqual([...PLATFORMS.map(() => 'skipped'), 'published']);
