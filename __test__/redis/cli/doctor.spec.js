@@ -29,8 +29,9 @@ const bufferLimit = limit => ({ config: { 'client-output-buffer-limit': limit } 
 const keepalive = seconds => ({ config: { 'tcp-keepalive': seconds } });
 
 /**
- * Runs `doctor` on a healthy broker with a password, apart from the given differences. `cores` holds
- * the installed versions of core, and `arrange` receives the fleet once the command has started.
+ * Runs `doctor` on a healthy broker with a password, apart from the given differences. `cores`
+ * holds the installed versions of core, and `arrange` receives the fleet once the command has
+ * started.
  */
 async function doctor(
     { args = '', arrange, cores = { top: '2.0.26' }, env, others = [], ...broker },
@@ -204,7 +205,8 @@ describe('settings and queues', () => {
         ],
         ['error stalledConsumer', { clients: [client({ idle: 9 })] }],
         ['warning notAtLeastOnce', { args: '--at-least-once', clients: [client()] }],
-        // Two containers share a pid and hostname, and connected in a different order to each broker.
+        // Two containers share a pid and hostname, and connected in a different order to each
+        // broker.
         [
             'warning notAtLeastOnce',
             {

@@ -1,6 +1,7 @@
 'use strict';
 
-// `doctor` also tries TLS through the addon, as a service would. tls.slow.spec.js uses the real one.
+// `doctor` also tries TLS through the addon, as a service would. tls.slow.spec.js uses the real
+// one.
 
 const { simulate, summarize } = require('../../support/simulated-fleet/index.js');
 

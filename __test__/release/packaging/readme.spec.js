@@ -1,7 +1,8 @@
 'use strict';
 
 // Pastes the README's example into an empty folder, and adds nothing to it. The packages come from
-// a local registry. The README needs rpc 3, so without `IMQ_CORE_DIR`, that registry has a stand-in.
+// a local registry. The README needs rpc 3, so without `IMQ_CORE_DIR`, that registry has a
+// stand-in.
 
 const { copyFileSync, rmSync } = require('node:fs');
 const { join } = require('node:path');

@@ -206,8 +206,8 @@ class SimulatedFleet {
 }
 
 /**
- * Creates a fleet with one broker per argument, at a:1, b:1 and so on. Each argument can have any of
- * `SimulatedBroker`'s fields, and:
+ * Creates a fleet with one broker per argument, at a:1, b:1 and so on. Each argument can have any
+ * of `SimulatedBroker`'s fields, and:
  *
  * - `data`: commands that create its keys, as arrays or space-separated strings
  * - `heartbeat`: announces it instead of listing it. `at` delays the first heartbeat, `timeout` is

@@ -1,6 +1,7 @@
 //! Classifies Redis error replies, whose wording varies between versions and proxies.
 //!
-//! `__test__/support/fixtures/redis-errors.json` has examples. The CLI is tested against the same file.
+//! `__test__/support/fixtures/redis-errors.json` has examples. The CLI is tested against the same
+//! file.
 
 /// What an error reply means.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

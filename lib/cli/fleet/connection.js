@@ -33,8 +33,8 @@ const UNKNOWN_COMMAND = /(unknown|unsupported) (sub|Redis )?command/i;
 const SCRIPT_ERROR_PREFIX = /^ERR Error running script \(.*?\): (@user_script: ?\d+: )+-?/;
 
 /**
- * Maps Redis and system errors to our fault codes and messages. __test__/support/fixtures/redis-errors.json
- * keeps the patterns in sync with the Rust code.
+ * Maps Redis and system errors to our fault codes and messages.
+ * __test__/support/fixtures/redis-errors.json keeps the patterns in sync with the Rust code.
  *
  * @type {[RegExp, string, string][]}
  */

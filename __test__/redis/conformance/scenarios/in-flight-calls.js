@@ -1,7 +1,8 @@
 'use strict';
 
 // An rpc client keeps each request until the reply arrives or `callTimeout` expires. The simulation
-// covers cases that take minutes, and __test__/system/broker/drain/under-load.spec.js covers drains.
+// covers cases that take minutes, and __test__/system/broker/drain/under-load.spec.js covers
+// drains.
 
 const { times } = require('../../../../harness/helpers.js');
 const { leases, scenario } = require('./helpers.js');

@@ -1,5 +1,5 @@
-//! Recognizes @imqueue keys and messages. See `__test__/support/fixtures/keys.json` for examples from every
-//! version of core.
+//! Recognizes @imqueue keys and messages. See `__test__/support/fixtures/keys.json` for examples
+//! from every version of core.
 
 use std::io::{BufReader, Read};
 
