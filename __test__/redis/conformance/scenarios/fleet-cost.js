@@ -72,7 +72,7 @@ exports['fleet cost: only clients that are waiting for a reply have a presence k
 exports['fleet cost: only one of 30 processes sweeps, and another takes over when it exits'] =
     scenario(async (world, broker) => {
         const options = { cleanup: true, cleanupFilter: '*:client', watcherCheckDelay: 500 };
-        const listings = () => world.count(broker, 'client\\|list');
+        const listings = () => world.count(broker, 'client|list');
         const [first] = await startProcesses(world, 1, 'Work', options);
 
         await broker.call('LPUSH', 'imq:Gone-1:client', 'a reply');
