@@ -106,7 +106,10 @@ testFleet(
         expect(runs.length).toBeGreaterThan(1000);
         expect({
             repeated: runs.filter(count => count > 1).length,
-            warnings: traffic.warnings,
+            // Repeats of the lost node's warning are throttled, and come out a minute later.
+            warnings: traffic.warnings.filter(
+                line => !line.includes(`${vanished.address}: cannot connect`),
+            ),
         }).toEqual({ repeated: 0, warnings: [] });
     },
 );
