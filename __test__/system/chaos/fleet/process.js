@@ -84,6 +84,16 @@ const commands = {
         stopTraffic = start(pods, { name, ...settings });
     },
 
+    /** Waits for this many turns of the event loop, and resolves with their mean duration in ms. */
+    async measureTurns(count) {
+        const startedAt = performance.now();
+
+        for (let turn = 0; turn < count; turn += 1) {
+            await new Promise(setImmediate);
+        }
+        return (performance.now() - startedAt) / count;
+    },
+
     stopTraffic() {
         stopTraffic();
         flushRecords();

@@ -17,9 +17,9 @@ const { PROCESSES_PER_SERVICE, SERVICES, jobQueueOf } = require('../layout.js');
 
 const BROKERS = 3;
 /** Long enough for a gateway that can't keep up with its replies to fall far behind. */
-const BUSY_MS = 10_000;
-/** About a dozen turns of the gateway's event loop. */
-const ANSWER_WITHIN_MS = 3000;
+const BUSY_TURNS = 50;
+/** A turn of the gateway's event loop takes 200 ms, or longer if it has to wait for the CPU. */
+const ANSWER_WITHIN_TURNS = 15;
 /** Events only move to a new broker after 7 seconds. */
 const NEW_BROKER_MS = 9000;
 const BACKLOG_JOBS = 600;
@@ -43,13 +43,15 @@ const busy = {
     title: 'a saturated gateway gets its replies promptly',
     async run(fleet) {
         await fleet.startTraffic();
-        await sleep(BUSY_MS);
 
+        const [gateway] = fleet.living('gateway');
+        const turnMs = await gateway.process.call('measureTurns', BUSY_TURNS);
+        const limitMs = Math.round(ANSWER_WITHIN_TURNS * turnMs);
         const checks = await checkUndisturbed(fleet);
         const calls = fleet.ledger.messages('call');
-        const isLate = ({ answered, at }) => !(answered[0]?.at - at <= ANSWER_WITHIN_MS);
+        const isLate = ({ answered, at }) => !(answered[0]?.at - at <= limitMs);
 
-        return [noMessage(`calls that took over ${ANSWER_WITHIN_MS} ms`, calls, isLate), ...checks];
+        return [noMessage(`calls that took over ${limitMs} ms`, calls, isLate), ...checks];
     },
 };
 
