@@ -2,7 +2,8 @@
 
 const { runNode } = require('../support/run-node.js');
 
-const timeout = 90_000;
+/** The demo takes about 45 seconds, or twice that while other tests use the CPU. */
+const timeout = 180_000;
 jest.setTimeout(timeout);
 
 describe('npm run demo', () => {
