@@ -76,8 +76,10 @@ report() {
     [[ ! -f $results/failures ]] || cat "$results/failures"
     printf '\n##### all checks\n'
     cat "$results/summary"
-    # CI often keeps only the end of a log, so repeat the failed tests and their output here.
-    [[ ! -f $results/failures ]] || grep -aE -A 14 '^  ● |^---- .* stdout ----$' "$results/failures" | grep -a . | head -n 60
+    # CI often keeps only the end of a log, so name every failure again here.
+    if [[ -f $results/failures ]]; then
+        grep -aE '^##### |^  ● |^---- .* stdout ----$|^ +(FAIL|Expected|Received|thrown)' "$results/failures" | awk '!seen[$0]++'
+    fi
     awk -v wall="$SECONDS" '
         { passed += $1; failed += $2; cpu += $3 }
         END {
