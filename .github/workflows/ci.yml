@@ -75,7 +75,10 @@ jobs:
             -p '[{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": "--kubelet-insecure-tls"}]'
           kubectl wait apiservice v1beta1.metrics.k8s.io --for=condition=Available --timeout=3m
       - run: npm ci
-      - run: npx jest --verbose release/kubernetes
+      # The autoscaling spec runs alone, because its calls time out on a saturated machine.
+      - run: |
+          npx jest --verbose release/kubernetes --testPathIgnorePatterns autoscaling
+          npx jest --verbose release/kubernetes/autoscaling
         env:
           KUBE_CONTEXT: kind-test
           IMAGE_REGISTRY: test

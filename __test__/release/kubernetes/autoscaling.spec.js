@@ -2,6 +2,7 @@
 
 // Tests the "Autoscaling" recipe in docs/overload.md with the real Kubernetes autoscaler and
 // dashboard. Only KEDA is faked (see metrics-adapter-pod.js). The tests build on each other.
+// Run this spec alone, because its calls time out on a saturated machine.
 //
 // A call takes 0.5 s, so 40 calls per second keep 20 handlers busy. At 7 per pod, that's 3 pods,
 // but often 4 because calls arrive randomly and the highest recent reading wins.

@@ -56,13 +56,14 @@ describe('the autoscaler', () => {
     const workload = new Workload(fleet);
 
     it('adds brokers under CPU load, and removes them afterward', async () => {
-        await fleet.install('autoscaling.targetMillicores=15,autoscaling.scaleDownSeconds=15');
+        // On a slow machine, each broker uses 100 millicores at 1,000 calls a second, and 18 at 20.
+        await fleet.install('autoscaling.targetMillicores=25,autoscaling.scaleDownSeconds=15');
         await workload.deploy();
         await workload.expectNoLoss(async setRate => {
             setRate(1000);
             await fleet.upgrade('autoscaling.maxReplicas=4');
             await fleet.reaches(4);
-            setRate(20);
+            setRate(5);
             await fleet.reaches(3);
         }, 0.05);
     });
