@@ -56,7 +56,8 @@ describe('the autoscaler', () => {
     const workload = new Workload(fleet);
 
     it('adds brokers under CPU load, and removes them afterward', async () => {
-        // On a slow machine, each broker uses 100 millicores at 1,000 calls a second, and 18 at 20.
+        // On a slow machine, a broker uses about 100 millicores at 1,000 calls per second, and still
+        // uses 18 at 20 calls per second.
         await fleet.install('autoscaling.targetMillicores=25,autoscaling.scaleDownSeconds=15');
         await workload.deploy();
         await workload.expectNoLoss(async setRate => {
