@@ -1,7 +1,7 @@
 'use strict';
 
 // Runs the Rust tests for the addon's crates. The unoptimized build compiles quickly but simulates
-// eight times slower, so it only runs a few seeds.
+// several times slower, so it only runs a few seeds.
 //
 //   npm run test:rust                             unoptimized: all but the long tests, and 8 seeds
 //   npm run test:simulation                       optimized: the long tests, and 50 seeds

@@ -22,7 +22,7 @@ jobs:
   gate:
     name: .ci/run ${{ inputs.checks }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: ${{ inputs.checks == 'all' && 180 || 90 }}
     container:
       image: rust:1.95.0-bookworm
       # Tests create network namespaces.

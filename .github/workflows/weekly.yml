@@ -35,7 +35,7 @@ jobs:
 
   simulation:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 240
     container:
       image: rust:1.95.0-bookworm
     steps:
