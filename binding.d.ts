@@ -265,6 +265,8 @@ export interface ReadOptions {
   retriesAfterTimeout: boolean
   /** Whether the queue has jobs that are retried if their handlers fail. */
   retriesFailedJobs: boolean
+  /** The minimum wait before each retry of a job whose handler failed. */
+  retryDelays: Array<number>
   /** Whether each read also fetches the queue's length. */
   watchesLength: boolean
   /** The pattern of keys to clean up. Only set with `cleanup`. */

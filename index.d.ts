@@ -272,8 +272,8 @@ export interface RustUDPClusterManagerOptions {
      * Consumers hold a *lease* on each message they handle, so another process can take over after a
      * crash. You don't need core's `safeDelivery` option, and setting it to `false` has no effect.
      *
-     * A job whose handler throws or rejects is retried with a backoff, and becomes a dead letter on
-     * its fifth failure. To avoid a retry, catch the error. An rpc call isn't retried for this.
+     * A job whose handler throws or rejects is retried according to {@link retryDelays}. To avoid a
+     * retry, catch the error. An rpc call isn't retried for this.
      *
      * Requires Redis 6.2 or newer. Throws a `RangeError` if combined with {@link discoveryOnly}. See
      * docs/guarantees.md.
@@ -281,6 +281,22 @@ export interface RustUDPClusterManagerOptions {
      * @defaultValue false
      */
     atLeastOnce?: boolean;
+
+    /**
+     * How long a job waits before each retry after its handler throws or rejects, as a list of up
+     * to 1,000 delays in milliseconds, each from 0 to 2^40. When the list runs out, the job becomes
+     * a dead letter, so `[]` turns these retries off. Each delay is a minimum, and jitter adds up to
+     * a quarter.
+     *
+     * @remarks
+     * Crashes and timeouts have their own schedule, which this option doesn't change. All of a job's
+     * failures share one count, and the latest one decides which schedule applies.
+     *
+     * Throws a `RangeError` unless {@link atLeastOnce} is on. See docs/jobs.md.
+     *
+     * @defaultValue `[1000, 10_000, 60_000, 600_000]`: five attempts over at least 11 minutes.
+     */
+    retryDelays?: readonly number[];
 
     /**
      * The size limit in bytes for a message or event, both compressed and uncompressed, as an
@@ -330,7 +346,7 @@ export interface RustUDPClusterManagerOptions {
      * How long a message's handlers may run, in milliseconds, from 100 to 2^40. After that, the
      * manager logs a warning and frees the message's {@link concurrency} slot. With `atLeastOnce`,
      * it also retries the message and counts the timeout as a failure. A message becomes a dead
-     * letter on its fifth failure. With only `safeDelivery`, messages are retried only if you set
+     * letter on its fifth timeout. With only `safeDelivery`, messages are retried only if you set
      * this option explicitly.
      *
      * @remarks

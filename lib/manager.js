@@ -11,7 +11,8 @@ const { debug } = require('./util/debug.js');
 const { Discovery } = require('./discovery/index.js');
 const { CallStats } = require('./transport/call-stats.js');
 const { Failures } = require('./transport/failures.js');
-const { ThrottledLogger, errorText } = require('./util/logger.js');
+const { errorDetails } = require('./util/error-text.js');
+const { ThrottledLogger } = require('./util/logger.js');
 const { callUser } = require('./util/user-code.js');
 const {
     checkMisplacedOptions,
@@ -184,7 +185,7 @@ class ClusterManager extends EventEmitter {
 
         for (const result of results) {
             if (result.status === 'rejected') {
-                const message = `forEachCluster() failed: ${errorText(result.reason)}`;
+                const message = `forEachCluster() failed: ${errorDetails(result.reason)}`;
                 this.#logger.report('error', 'clusterFailed', message, 'forEachCluster');
             }
         }

@@ -18,6 +18,9 @@ const validate = require('./util/validate.js');
 const EVERY_INTERFACE = '255.255.255.255';
 const DEFAULT_PORT = 63000;
 
+/** Five attempts over at least 11 minutes, which outlasts a database restart or failover. */
+const DEFAULT_RETRY_DELAYS_MS = [1000, 10_000, 60_000, 600_000];
+
 /** The key under which `clusterOptions()` passes its `env` argument to the manager. */
 const VARIABLES = Symbol('variables');
 
@@ -74,6 +77,13 @@ const checkSignatures = validate.primitive('string', "'off', 'warn' or 'require'
 });
 
 const checkCredentials = validate.primitive('function', 'a function', () => true);
+
+/** The whole list goes to Redis with every retry, so its length is limited. */
+const checkRetryDelays = validate.arrayOf(
+    'an array of milliseconds',
+    validate.number(0, 2 ** 40, 'milliseconds'),
+    { mayBeEmpty: true, maxLength: 1000 },
+);
 
 /** The transport checks most timings every 50 ms, so it couldn't honor anything under 100 ms. */
 const checkTiming = validate.number(100, 2 ** 31, 'milliseconds');
@@ -134,6 +144,7 @@ const MANAGER_CHECKS = {
     passive: validate.boolean,
     atLeastOnce: validate.boolean,
     relay: validate.boolean,
+    retryDelays: checkRetryDelays,
     routing: validate.objectOf(ROUTING_CHECKS, INTERNAL_ROUTING_CHECKS),
     signatures: checkSignatures,
     skipLateCalls: validate.boolean,
@@ -199,6 +210,11 @@ function readManagerOptions(given) {
             );
         }
     }
+    if (options.retryDelays && !options.atLeastOnce) {
+        throw new RangeError(
+            'option "retryDelays" needs "atLeastOnce", without which a failed job is dropped',
+        );
+    }
     const entries = options.brokers?.map(text => parseEntry(text, 'an entry')) ?? [];
     const accessSetting = findAccessSetting(options, entries);
 
@@ -236,6 +252,7 @@ function readManagerOptions(given) {
             maxOutboxBytes: options.maxOutboxBytes,
             atLeastOnce: options.atLeastOnce,
             relay: options.relay,
+            retryDelays: [...(options.retryDelays ?? DEFAULT_RETRY_DELAYS_MS)],
             routing: readRouting(options, env),
             skipLateCalls: options.skipLateCalls,
             passive: options.passive,

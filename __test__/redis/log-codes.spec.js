@@ -2,6 +2,11 @@
 
 // Errors that go to a queue's logger instead of the manager's.
 
+const { Console } = require('node:console');
+const { Writable } = require('node:stream');
+const pino = require('pino');
+const winston = require('winston');
+
 require('reflect-metadata');
 // Load core directly, since the harness's IMQ_CORE_DIR may point to one that Jest can't load.
 const core = require('@imqueue/core');
@@ -11,26 +16,55 @@ const { startFleet } = require('../../lib/testing/index.js');
 const { createLogger } = require('../support/fake-package.js');
 const { waitFor } = require('../../harness/wait.js');
 
-describe("a queue's logger", () => {
-    const failure = new Error('the handler throws');
-    const fail = () => Promise.reject(failure);
-    let fleet;
-    let logger;
-    let manager;
-    let queue;
+const LOGGERS = {
+    console: stream => new Console(stream),
+    pino: stream => pino({ level: 'error' }, stream),
+    winston: stream =>
+        winston.createLogger({
+            level: 'error',
+            transports: [new winston.transports.Stream({ stream })],
+        }),
+};
 
-    beforeAll(async () => {
-        fleet = await startFleet({ brokers: 1 });
-    });
-    afterAll(() => fleet.stop());
+/** Fails the way an HTTP client does, with the request attached to both errors. */
+async function callApi() {
+    const config = { headers: { Authorization: 'Bearer secret' } };
+    const cause = Object.assign(new Error('socket hang up'), { code: 'ECONNRESET', config });
+
+    throw Object.assign(new Error('100% of\nrequests fail', { cause }), { config });
+}
+
+const ERROR =
+    'Error: 100% of requests fail at .*callApi.*; caused by Error: socket hang up \\(ECONNRESET\\) at .*';
+
+let fleet;
+
+beforeAll(async () => {
+    fleet = await startFleet({ brokers: 1 });
+});
+afterAll(() => fleet.stop());
+
+describe.each(Object.entries(LOGGERS))('a queue that logs to %s', (_, create) => {
+    let manager;
+    let output;
+    let queue;
 
     beforeEach(async () => {
         const brokers = fleet.brokers.map(({ host, port }) => `${host}:${port}`);
+        const stream = new Writable({
+            write(chunk, _encoding, done) {
+                output += chunk;
+                done();
+            },
+        });
 
-        logger = createLogger();
+        output = '';
         manager = new RustUDPClusterManager({ brokers, logger: createLogger() });
-        queue = new core.ClusteredRedisQueue('Work', { clusterManagers: [manager], logger });
-        await queue.on('message', fail).start();
+        queue = new core.ClusteredRedisQueue('Work', {
+            clusterManagers: [manager],
+            logger: Object.assign(create(stream), { info() {} }),
+        });
+        await queue.on('message', callApi).start();
     });
 
     afterEach(async () => {
@@ -38,31 +72,47 @@ describe("a queue's logger", () => {
         await manager.destroy();
     });
 
-    const firstError = () => waitFor(() => logger.error.mock.calls[0]);
+    /** Waits for `count` lines, and returns their messages. */
+    async function logged(count) {
+        const lines = () => output.split('\n').slice(0, -1);
 
-    it('gets handlerFailed when a message handler fails', async () => {
-        await queue.send('Work', {});
+        await waitFor(() => lines().length >= count);
+        expect(output).not.toContain('secret');
+        return lines().map(line =>
+            line[0] === '{' ? (JSON.parse(line).msg ?? JSON.parse(line).message) : line,
+        );
+    }
 
-        expect(await firstError()).toEqual([
-            'Work: a message handler failed [handlerFailed]',
-            failure,
-        ]);
+    it("gets a line for each failed message, with the message's ID and the error", async () => {
+        const ids = await Promise.all([1, 2, 3].map(number => queue.send('Work', { number })));
+
+        expect(await logged(3)).toEqual(
+            ids.map(id =>
+                expect.stringMatching(
+                    `^Work: a message handler failed for ${id}: ${ERROR} \\[handlerFailed]$`,
+                ),
+            ),
+        );
     });
 
     it('gets eventHandlerFailed when an event handler fails', async () => {
-        await queue.subscribe('Work', fail);
+        await queue.subscribe('Work', callApi);
         await queue.publish({});
 
-        expect(await firstError()).toEqual([
-            'Work: failed to handle an event on "Work" [eventHandlerFailed]',
-            failure,
+        expect(await logged(1)).toEqual([
+            expect.stringMatching(
+                `^Work: failed to handle an event on "Work": ${ERROR} \\[eventHandlerFailed]$`,
+            ),
         ]);
     });
 
     it("gets decodeFailed when a packet can't be decoded", async () => {
         await fleet.brokers[0].call('LPUSH', 'imq:Work', 'no packet');
-        const [line] = await firstError();
 
-        expect(line).toMatch(/^Work: a packet from .* was dropped \[decodeFailed\]$/);
+        expect(await logged(1)).toEqual([
+            expect.stringMatching(
+                /^Work: a packet from .* was dropped: SyntaxError.* \[decodeFailed]$/,
+            ),
+        ]);
     });
 });

@@ -4,7 +4,7 @@ const dns = require('node:dns');
 
 const { DNS_PREFIX } = require('./broker-entry.js');
 const { debug } = require('../util/debug.js');
-const { errorText } = require('../util/logger.js');
+const { errorText } = require('../util/error-text.js');
 const { Server, endpointOf } = require('../util/server.js');
 const { after } = require('../util/time.js');
 

@@ -1,7 +1,7 @@
 'use strict';
 
 const { debug } = require('../util/debug.js');
-const { errorText } = require('../util/logger.js');
+const { errorDetails } = require('../util/error-text.js');
 const { endpointOf } = require('../util/server.js');
 const { isPromise } = require('../util/time.js');
 
@@ -226,7 +226,7 @@ class ClusterSync {
      */
     #logFailure(method, endpoint, error) {
         if (this.#isAttached) {
-            const cause = errorText(error, { stack: true });
+            const cause = errorDetails(error);
             const message = `a cluster's ${method}() failed for ${endpoint}: ${cause}`;
 
             this.#logger.report('error', 'clusterFailed', message, method);

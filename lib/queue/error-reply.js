@@ -3,23 +3,25 @@
 // When rpc's reply can't be sent, or there isn't one, we send an error instead so that the caller
 // doesn't wait forever. crates/transport/src/packet.rs builds a similar reply for dead letters.
 
-const { errorText, oneLine } = require('../util/logger.js');
+const { errorText } = require('../util/error-text.js');
+const { oneLine } = require('../util/logger.js');
 const { withErrorCode } = require('../util/codes.js');
 const { isReplyQueue } = require('./packet.js');
 
 /** @typedef {{ from: string, method: string }} Request */
 
 /**
- * Whether a message is an rpc request.
+ * Whether a packet is a request whose sender is waiting for the reply. The payload alone doesn't
+ * tell us, since a job can carry a request too, for example to an audit queue.
  *
- * @param {any} message
- * @returns {message is Request}
+ * @param {{ from: string, message: any }} envelope
  */
-function isRequest(message) {
+function isCall({ from, message }) {
     return (
         typeof message?.method === 'string' &&
-        typeof message.from === 'string' &&
-        isReplyQueue(message.from)
+        typeof from === 'string' &&
+        message.from === from &&
+        isReplyQueue(from)
     );
 }
 
@@ -33,12 +35,10 @@ function isRequest(message) {
  * @returns `undefined` if the message isn't an rpc reply
  */
 function errorReply(service, to, message, cause) {
-    const { from, method } = message?.request ?? {};
-
-    if (from !== to || typeof method !== 'string' || typeof message.to !== 'string') {
+    if (typeof message?.to !== 'string' || !isCall({ from: to, message: message.request })) {
         return undefined;
     }
-    return buildReply(service, message.to, { from, method }, errorText(cause));
+    return buildReply(service, message.to, message.request, errorText(cause));
 }
 
 /**
@@ -76,4 +76,4 @@ function buildReply(service, id, { from, method }, cause) {
     };
 }
 
-module.exports = { errorReply, isRequest, missingReply };
+module.exports = { errorReply, isCall, missingReply };

@@ -4,6 +4,7 @@ const { randomUUID } = require('node:crypto');
 
 const validate = require('../util/validate.js');
 const { debug } = require('../util/debug.js');
+const { errorDetails } = require('../util/error-text.js');
 const { withCode } = require('../util/logger.js');
 const { callUser } = require('../util/user-code.js');
 const { MessageBuilder } = require('./message-builder.js');
@@ -152,14 +153,17 @@ class Queue {
         if (this.#builder.isCall(message)) {
             return this.#sendCall(id, to, message, delay, errorHandler);
         }
+        const job = this.#running.rescheduledBy(message, keyOf(this.#imq, to));
+        // Only the transport that read a job can tie its lease to the new copy.
+        const isRescheduled =
+            job && job.transport === (this.#handle.transport ?? this.#pool.find(this.#imq.options));
         // A running message keeps its lease until its reply or rescheduled copy is confirmed.
-        const answered =
-            this.#running.requestOf(message) ??
-            (to === this.#imq.name ? this.#running.rescheduledBy(message) : undefined);
+        const answered = isRescheduled ? job : this.#running.requestOf(message, to);
         const outgoing = this.#builder.build(id, to, message, delay, answered?.id);
 
         if (answered) {
             answered.isAnswered = true;
+            answered.isRescheduled ||= Boolean(isRescheduled);
         }
         const accepted = this.#submit(outgoing, errorHandler);
 
@@ -419,6 +423,7 @@ class Queue {
             imq: this.#imq,
             isAtLeastOnce: managerSettings.atLeastOnce,
             isDestroyed: () => this.#state === 'destroyed',
+            key: this.#key,
             logger: this.#pool.logger,
             maxMessageBytes: managerSettings.maxMessageBytes,
             pendingCalls: this.#pendingCalls,
@@ -497,9 +502,9 @@ class Queue {
         const imq = this.#imq;
 
         if (logLine) {
-            const line = withCode(`${imq.name}: ${logLine.message}`, logLine.code);
+            const line = `${imq.name}: ${logLine.message}: ${errorDetails(error)}`;
 
-            callUser(() => (imq.options.logger ?? console).error(line, error));
+            callUser(() => (imq.options.logger ?? console).error(withCode(line, logLine.code)));
         }
         if (imq.listenerCount('error') > 0) {
             callUser(() => imq.emit('error', error, step));

@@ -137,4 +137,17 @@ function isReplyQueue(/** @type {string} */ name) {
     return /-\d+:client$/.test(name);
 }
 
-module.exports = { MAX_MESSAGE_BYTES, checkSize, decode, encode, isReplyQueue, parseJson };
+/** Whether a queue name or key belongs to another queue's dead letters. */
+function isDeadLetterQueue(/** @type {string} */ name) {
+    return name.endsWith(':dead-letters');
+}
+
+module.exports = {
+    MAX_MESSAGE_BYTES,
+    checkSize,
+    decode,
+    encode,
+    isDeadLetterQueue,
+    isReplyQueue,
+    parseJson,
+};

@@ -1,10 +1,11 @@
 'use strict';
 
 const { SHUTDOWN_ADVICE } = require('../native/process-exit.js');
-const { isRequest, missingReply } = require('./error-reply.js');
+const { isCall, missingReply } = require('./error-reply.js');
 const { LateCalls, timeInQueue } = require('./late-calls.js');
-const { decode } = require('./packet.js');
+const { decode, isDeadLetterQueue } = require('./packet.js');
 const { isService } = require('./settings.js');
+const { oneLine } = require('../util/logger.js');
 const { isPromise, now } = require('../util/time.js');
 
 /** @import { Receiver, CoreQueue, ReportError } from '../native/types.js' */
@@ -17,6 +18,7 @@ const { isPromise, now } = require('../util/time.js');
  * @property {boolean} hasLeases - true with `atLeastOnce` or core's `safeDelivery`
  * @property {CoreQueue} imq - core's queue, which holds the listeners
  * @property {() => boolean} isDestroyed
+ * @property {string} key - the queue's Redis key
  * @property {import('../util/logger.js').ThrottledLogger} logger
  * @property {number} maxMessageBytes
  * @property {boolean} isAtLeastOnce
@@ -39,7 +41,8 @@ const { isPromise, now } = require('../util/time.js');
  * - `finished`: there's no reason to run the message again. It's acknowledged as soon as a broker
  *   confirms the reply, if there is one.
  * - `failed`: with `atLeastOnce`, a job's handler threw or rejected. The job is retried. A call
- *   gets an error reply instead, and counts as `finished`.
+ *   gets an error reply instead, and counts as `finished`. So does a job that has rescheduled
+ *   itself, since its new copy is the retry.
  * - `finishedAfterDestroy`: the handlers finished after `destroy()` without replying. The message
  *   is requeued, or retried if there was an uncaught exception in the meantime.
  * - `undecodable`: no handler was called, and the message becomes a dead letter.
@@ -82,13 +85,15 @@ class Reader {
      * @type {Receiver['receive']}
      */
     receive(packet, source, id) {
-        const { isAtLeastOnce, running, counters } = this.#context;
+        const { isAtLeastOnce, key, running, counters } = this.#context;
         const envelope = this.#decode(packet, source.endpoint, this.hasLeases);
 
         if (!envelope) {
             this.#reportOutcome(id, 'undecodable');
             return;
         }
+        // A dead letter's caller has already been sent an error, so it's no longer waiting.
+        const hasCaller = isCall(envelope) && !isDeadLetterQueue(key);
         const startedAt = now();
         const waitedMs = timeInQueue(envelope.sentAt, Date.now(), startedAt - source.emptyAt);
 
@@ -96,27 +101,32 @@ class Reader {
         if (envelope.sentAt !== undefined) {
             counters?.waitTime.observe(waitedMs);
         }
-        if (this.#skips(envelope, waitedMs, source, startedAt)) {
+        if (hasCaller && this.#skips(envelope, waitedMs, source, startedAt)) {
             this.#reportOutcome(id, 'finished');
             return;
         }
         /** @type {RunningMessage} */
         const message = {
             body: isAtLeastOnce ? envelope.message : undefined,
+            from: envelope.from,
             hasFailed: false,
             id,
             isAnswered: false,
+            isCall: hasCaller,
             isReleased: false,
+            isRescheduled: false,
+            key,
             // With leases, the transport needs to match this message to its reply, both to
             // acknowledge it and to recognize a redelivered copy.
             packetId: this.hasLeases ? envelope.id : undefined,
             // The transport renews the lease, so it has to stay open until the handlers finish,
             // even if the queue is destroyed first.
             releaseTransport: this.hasLeases ? this.#transport.hold('lease') : undefined,
+            transport: this.#transport,
         };
         const onFailed = (/** @type {unknown} */ error) => {
             message.hasFailed = true;
-            this.#onHandlerFailed(error);
+            this.#onHandlerFailed(error, envelope.id);
         };
 
         running.add(message);
@@ -169,21 +179,24 @@ class Reader {
         const needsReply = !message.isAnswered && !message.isReleased;
         const cannotReply = message.hasFailed || (isAsync && isService(imq.options));
 
-        if (needsReply && cannotReply && isRequest(message.body)) {
-            this.#failCall(message, message.body);
+        if (needsReply && cannotReply && message.isCall) {
+            this.#failCall(message);
         }
-        return message.hasFailed && !isRequest(message.body) ? 'failed' : 'finished';
+        return message.hasFailed && !message.isCall && !message.isRescheduled
+            ? 'failed'
+            : 'finished';
     }
 
-    /** @type {(message: RunningMessage, request: import('./error-reply.js').Request) => void} */
-    #failCall(message, request) {
+    #failCall(/** @type {RunningMessage} */ message) {
         const { imq, logger, send } = this.#context;
-        const reply = missingReply(imq.name, String(message.packetId), request);
+        const { from, packetId } = message;
+        const { method: requested } = /** @type {any} */ (message.body);
+        const reply = missingReply(imq.name, String(packetId), { from, method: String(requested) });
         const { message: line, method } = reply.error;
 
         message.hasFailed = true;
         logger.report('error', 'unsendableReply', line, `${imq.name}.${method}`, 1);
-        send(request.from, reply).catch(this.#onHandlerFailed);
+        send(from, reply).catch(error => this.#onHandlerFailed(error, packetId));
     }
 
     /**
@@ -201,8 +214,11 @@ class Reader {
         const needsClaim = this.#context.isAtLeastOnce && typeof request === 'string';
 
         if (envelope && (!needsClaim || this.#transport.native.claimReply(request))) {
+            const onFailed = (/** @type {unknown} */ error) =>
+                this.#onHandlerFailed(error, envelope.id);
+
             this.#context.pendingCalls.finish(request, outcomeOf(reply));
-            this.#callListeners(envelope, this.#onHandlerFailed)?.catch(this.#onHandlerFailed);
+            this.#callListeners(envelope, onFailed)?.catch(onFailed);
         }
     }
 
@@ -212,11 +228,14 @@ class Reader {
      * @type {(envelope: import('./packet.js').Envelope, waitedMs: number,
      *     source: import('./late-calls.js').Source, time: number) => boolean}
      */
-    #skips({ message, timeout }, waitedMs, source, time) {
+    #skips({ timeout }, waitedMs, source, time) {
         const { imq, logger, skipLateCalls, counters } = this.#context;
-        const isCall = skipLateCalls && typeof (/** @type {any} */ (message)?.method) === 'string';
 
-        if (!counters || !isCall || !this.#lateCalls.isLate(timeout, waitedMs, source, time)) {
+        if (
+            !counters ||
+            !skipLateCalls ||
+            !this.#lateCalls.isLate(timeout, waitedMs, source, time)
+        ) {
             return false;
         }
         const line =
@@ -284,11 +303,19 @@ class Reader {
             : promises[0];
     }
 
-    #onHandlerFailed = (/** @type {unknown} */ error) =>
+    /**
+     * Reports one failure. The packet's ID is all that links a dead letter to its errors.
+     *
+     * @type {(error: unknown, packetId: unknown) => void}
+     */
+    #onHandlerFailed(error, packetId) {
+        const hasId = typeof packetId === 'string' || typeof packetId === 'number';
+
         this.#context.reportError(error, 'OnMessage', {
             code: 'handlerFailed',
-            message: 'a message handler failed',
+            message: `a message handler failed${hasId ? ` for ${oneLine(String(packetId))}` : ''}`,
         });
+    }
 }
 
 /** Classifies a reply for `stats().calls`. A dead letter's error comes from us, not the service. */

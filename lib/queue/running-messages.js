@@ -1,5 +1,9 @@
 'use strict';
 
+const { isReplyQueue } = require('./packet.js');
+
+/** @import { Transport } from '../native/transport.js' */
+
 /**
  * We remember timed-out messages because their handlers may still reply. This limit bounds the
  * memory used by handlers that never finish.
@@ -9,15 +13,28 @@ const MAX_TIMED_OUT = 10_000;
 /**
  * @typedef {object} RunningMessage
  * @property {number} id - the transport's ID for the message and its lease
+ * @property {Transport} transport - the transport that read it
+ * @property {string} key - its queue's Redis key
+ * @property {string} from - the sending queue's name
  * @property {unknown} packetId - the ID in the packet, which an rpc reply echoes in its `to` field.
  *     `undefined` if the transport doesn't need to track the reply
  * @property {unknown} body - what the handlers received. Only set with `atLeastOnce`
  * @property {boolean} hasFailed - whether a handler threw or rejected, or rpc failed to reply
  * @property {boolean} isAnswered - whether a handler has sent a reply or rescheduled the message
+ * @property {boolean} isCall - whether its sender is waiting for a reply
  * @property {boolean} isReleased - whether the handlers have finished or timed out
+ * @property {boolean} isRescheduled - whether a handler has sent it to its queue again
  * @property {(() => unknown) | undefined} releaseTransport - releases the hold that keeps the
  *     transport open for the lease, if there is one
  */
+
+/**
+ * The running jobs, by the object that their handlers received. All queues share this, since a
+ * handler may reschedule its job through a different queue object, such as a publisher.
+ *
+ * @type {WeakMap<any, RunningMessage>}
+ */
+const jobsByBody = new WeakMap();
 
 /**
  * Tracks a queue's unfinished messages, so that it can match replies to requests and wait for
@@ -26,8 +43,6 @@ const MAX_TIMED_OUT = 10_000;
  * This doesn't affect leases, which belong to the transport (crates/transport/src/leases/).
  */
 class RunningMessages {
-    /** @type {Map<unknown, RunningMessage>} */
-    #byBody = new Map();
     /**
      * If a packet runs twice in this process, the newer run wins.
      *
@@ -52,7 +67,7 @@ class RunningMessages {
         }
         // Only an object has an identity, so that's all we can recognize in `send()`.
         if (typeof message.body === 'object' && message.body !== null) {
-            this.#byBody.set(message.body, message);
+            jobsByBody.set(message.body, message);
         }
         this.count += 1;
     }
@@ -66,19 +81,30 @@ class RunningMessages {
         }
     }
 
-    /** Returns the running message that an outgoing one replies to, if any. */
-    requestOf(/** @type {any} */ reply) {
-        return reply?.to === undefined ? undefined : this.#byPacketId.get(reply.to);
+    /**
+     * Returns the running message that an outgoing one replies to, if any. A message to a third
+     * party isn't a reply, even if it quotes the ID.
+     *
+     * @type {(reply: any, destination: string) => RunningMessage | undefined}
+     */
+    requestOf(reply, destination) {
+        const request = reply?.to === undefined ? undefined : this.#byPacketId.get(reply.to);
+
+        return request && (destination === request.from || isReplyQueue(destination))
+            ? request
+            : undefined;
     }
 
     /**
-     * Returns the running job that a message to its own queue *reschedules*, if any. That's when a
-     * handler sends the very object it received, which is how `@imqueue/job` retries.
+     * Returns the running job that an outgoing message *reschedules*, if any. That's when a handler
+     * sends the very object it received back to its queue, which is how `@imqueue/job` retries.
+     *
+     * @type {(body: unknown, destinationKey: string) => RunningMessage | undefined}
      */
-    rescheduledBy(/** @type {unknown} */ body) {
-        const job = this.#byBody.get(body);
+    rescheduledBy(body, destinationKey) {
+        const job = jobsByBody.get(body);
 
-        return job?.isAnswered ? undefined : job;
+        return job?.key === destinationKey && !job.isRescheduled ? job : undefined;
     }
 
     /**
@@ -113,7 +139,7 @@ class RunningMessages {
 
     #forget(/** @type {RunningMessage} */ message) {
         this.#timedOut.delete(message);
-        this.#byBody.delete(message.body);
+        jobsByBody.delete(message.body);
         if (this.#byPacketId.get(message.packetId) === message) {
             this.#byPacketId.delete(message.packetId);
         }

@@ -38,7 +38,9 @@ const DEFAULT_HANDLER_TIMEOUT_MS = 30 * 60_000;
  * @param {import('../options.js').Settings} managerSettings
  * @returns {Omit<import('../../binding.js').ReadOptions, 'sender'>}
  */
-function readerSettings(options, { concurrency, handlerTimeout, atLeastOnce, skipLateCalls }) {
+function readerSettings(options, managerSettings) {
+    const { atLeastOnce, concurrency, handlerTimeout, retryDelays, skipLateCalls } =
+        managerSettings;
     const leaseTtl = toMs(options.safeDeliveryTtl, DEFAULT_LEASE_TTL_MS);
     const sweepInterval = toMs(options.watcherCheckDelay, 0) || DEFAULT_SWEEP_INTERVAL_MS;
 
@@ -52,6 +54,7 @@ function readerSettings(options, { concurrency, handlerTimeout, atLeastOnce, ski
         // always sets it.
         retriesAfterTimeout: atLeastOnce || handlerTimeout !== undefined,
         retriesFailedJobs: atLeastOnce && !isService(options),
+        retryDelays,
         sweepInterval: Math.max(sweepInterval, MIN_SWEEP_INTERVAL_MS),
         watchesLength: skipLateCalls,
     };

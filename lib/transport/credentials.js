@@ -6,7 +6,7 @@
 const { isDate } = require('node:util').types;
 
 const { debug } = require('../util/debug.js');
-const { errorText } = require('../util/logger.js');
+const { errorText } = require('../util/error-text.js');
 const { endpointOf } = require('../util/server.js');
 const { inEmptyContext } = require('../util/user-code.js');
 

@@ -115,9 +115,12 @@ class TransportPool {
      * @param {QueueOptions} options
      */
     get(key, options) {
-        const accessKey = JSON.stringify([options.username, options.password, this.tlsOf(options)]);
+        return this.find(options) ?? this.#open(key, options);
+    }
 
-        return this.#transports.get(accessKey) ?? this.#open(accessKey, key, options);
+    /** Returns the transport for a queue with these options, if it's open. */
+    find(/** @type {QueueOptions} */ options) {
+        return this.#transports.get(this.#accessKey(options));
     }
 
     /**
@@ -266,8 +269,13 @@ class TransportPool {
         return { ...stats, failures: { ...this.failures } };
     }
 
-    /** @type {(accessKey: string, firstQueue: string, options: QueueOptions) => Transport} */
-    #open(accessKey, firstQueue, queueOptions) {
+    #accessKey(/** @type {QueueOptions} */ options) {
+        return JSON.stringify([options.username, options.password, this.tlsOf(options)]);
+    }
+
+    /** @type {(firstQueue: string, options: QueueOptions) => Transport} */
+    #open(firstQueue, queueOptions) {
+        const accessKey = this.#accessKey(queueOptions);
         const { password, username } = queueOptions;
         const tlsSettings = this.tlsOf(queueOptions);
         const usesTls = tlsSettings.isOn;

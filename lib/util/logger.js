@@ -1,6 +1,6 @@
 'use strict';
 
-// Writes to the service's log, and sanitizes text from brokers and errors.
+// Writes to the service's log, and sanitizes text from brokers.
 
 const { channel } = require('node:diagnostics_channel');
 // Imported because fake timers would replace the globals, and jsdom's versions return numbers.
@@ -229,18 +229,4 @@ function oneLine(/** @type {string} */ text, maxLength = MAX_TEXT_LENGTH) {
     return text.replace(/[\p{Cc}\p{Bidi_Control}]+/gu, ' ').slice(0, maxLength);
 }
 
-/**
- * Formats an error for the log, even if it can't be converted to a string.
- *
- * @param {any} error
- * @param {{ stack?: boolean }} [options] - whether to show the stack trace, if there is one
- */
-function errorText(error, { stack = false } = {}) {
-    try {
-        return stack && error?.stack ? String(error.stack) : oneLine(String(error));
-    } catch {
-        return 'unknown error (cannot convert it to a string)';
-    }
-}
-
-module.exports = { ThrottledLogger, errorText, oneLine, withCode };
+module.exports = { ThrottledLogger, oneLine, withCode };

@@ -71,19 +71,23 @@ function datagramField(/** @type {number} */ maxBytes) {
 }
 
 /**
- * Creates a check for a non-empty array.
+ * Creates a check for an array, which by default must not be empty.
  *
  * @param {string} expected
  * @param {Check} check - applied to each item
+ * @param {{ mayBeEmpty?: boolean, maxLength?: number }} [limits]
  * @returns {Check}
  */
-function arrayOf(expected, check) {
+function arrayOf(expected, check, { mayBeEmpty = false, maxLength = Infinity } = {}) {
     return (value, label) => {
         if (!Array.isArray(value)) {
             throw new TypeError(mismatch(label, expected, value));
         }
-        if (value.length === 0) {
+        if (value.length === 0 && !mayBeEmpty) {
             throw new RangeError(mismatch(label, `${expected} with at least one item`, value));
+        }
+        if (value.length > maxLength) {
+            throw new RangeError(mismatch(label, `at most ${maxLength} items long`, value.length));
         }
         // Spread it first, because `forEach` skips holes in a sparse array.
         [...value].forEach((item, index) => check(item, `${label}[${index}]`));

@@ -242,6 +242,7 @@ impl Transport {
             handler_timeout: duration(options.handler_timeout),
             retries_after_timeout: options.retries_after_timeout,
             retries_failed_jobs: options.retries_failed_jobs,
+            retry_delays: options.retry_delays.into_iter().map(duration).collect(),
             watches_length: options.watches_length,
             cleanup_filter: options.cleanup_filter,
             sweep_interval: duration(options.sweep_interval),

@@ -68,6 +68,8 @@ pub struct ReadOptions {
     pub retries_after_timeout: bool,
     /// Whether the queue has jobs that are retried if their handlers fail.
     pub retries_failed_jobs: bool,
+    /// The minimum wait before each retry of a job whose handler failed.
+    pub retry_delays: Vec<f64>,
     /// Whether each read also fetches the queue's length.
     pub watches_length: bool,
     /// The pattern of keys to clean up. Only set with `cleanup`.

@@ -1,6 +1,6 @@
 'use strict';
 
-// A publisher or worker that uses @imqueue/job through the preload, as docs/tools.md describes. It
+// A publisher or worker that uses @imqueue/job through the preload, as docs/jobs.md describes. It
 // reports each run and each logged error to its parent. A job asks for a retry on its first run.
 
 const imqueue = require('../../../harness/imqueue.js');

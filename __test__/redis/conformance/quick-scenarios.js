@@ -56,6 +56,8 @@ exports.QUICK_SCENARIOS = [
     "leases: a job that finishes within the SIGTERM grace period doesn't run again",
     'dead letters: an undecodable packet is kept, in a list that a queue can read',
     'failing handlers: a job is retried however its handler fails',
+    "failing handlers: a job that reschedules itself and rejects doesn't multiply",
+    'job recipes: a failing job reaches the error tracker, and then the dead letter handler',
     "failing handlers: a call fails at once if rpc can't build a reply and hides that",
     '@imqueue/job: an immediate retry runs while all brokers are full',
     'handlerTimeout: a hung handler loses its slot and its lease',

@@ -79,3 +79,16 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 3h, exp_samples: [{value: 1, labels: '{}'}]}
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25h, exp_samples: [{value: 1, labels: '{}'}]}
+
+  # A backlog of 2,000 fails on the default schedule: three times in 13 seconds, then after 71 and
+  # 671. One worker was already being scraped, and the other started with the backlog.
+  - interval: 1m
+    input_series:
+      - {series: 'imqueue_manager_queue_handled_total{queue="running"}', values: 0 6000 8000x9 10000}
+      - {series: 'imqueue_manager_queue_failed_total{queue="running"}', values: 0 6000 8000x9 10000}
+      - {series: 'imqueue_manager_queue_handled_total{queue="new"}', values: _ 6000 8000x9 10000}
+      - {series: 'imqueue_manager_queue_failed_total{queue="new"}', values: _ 6000 8000x9 10000}
+    promql_expr_test:
+      - expr: count by (queue) (ALERTS{alertname="ImqueueHandlersFailing", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{value: 1, labels: '{queue="running"}'}, {value: 1, labels: '{queue="new"}'}]

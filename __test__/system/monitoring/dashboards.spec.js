@@ -10,13 +10,13 @@ const { startWorkload } = require('../../../harness/index.js');
 const { waitFor } = require('../../../harness/wait.js');
 const { newFolder } = require('../deploy/helm.js');
 const { withFleet } = require('../../support/cli.js');
+const { readSource } = require('../../support/repository.js');
 const { noProgram, skipIf, which } = require('../../support/skip-if.js');
 const { INSTALLATIONS, startPrometheus } = require('./prometheus.js');
 
 jest.setTimeout(60_000);
 
-const OVERLOAD_PAGE = join(__dirname, '../../../docs/overload.md');
-const [, KEDA_QUERY] = /query: (.*)/.exec(readFileSync(OVERLOAD_PAGE, 'utf8'));
+const [, KEDA_QUERY] = /query: (.*)/.exec(readSource('docs/overload.md'));
 
 const needs = name => skipIf(noProgram(name), it);
 
@@ -119,31 +119,65 @@ needs('chromium')(
     }),
 );
 
-needs('promtool')("KEDA's query counts a backlog once, even with two replicas of serve", () => {
-    const input = JSON.stringify({
-        tests: [
-            {
-                input_series: ['a', 'b'].flatMap(pod => [
-                    {
-                        series: `imqueue_fleet_waiting_messages{queue="Orders", pod="${pod}"}`,
-                        values: '100',
-                    },
-                    {
-                        series: `imqueue_manager_queue_running_handlers{queue="Orders", pod="${pod}"}`,
-                        values: '3',
-                    },
-                ]),
-                promql_expr_test: [{ exp_samples: [{ value: 106 }], expr: KEDA_QUERY }],
-            },
-        ],
-    });
+/** Runs `promtool test rules` on the tests in `cases`, and expects them to pass. */
+function expectPromtoolToPass(cases, rules = {}) {
     const cwd = newFolder();
 
-    writeFileSync(join(cwd, 'cases.yaml'), input);
+    writeFileSync(join(cwd, 'rules.yaml'), JSON.stringify(rules));
+    writeFileSync(join(cwd, 'cases.yaml'), cases);
     const result = spawnSync('promtool', ['test', 'rules', 'cases.yaml'], { cwd });
 
     rmSync(cwd, { recursive: true });
     expect([String(result.stderr), result.status]).toEqual(['', 0]);
+}
+
+needs('promtool')("KEDA's query counts a backlog once, even with two replicas of serve", () => {
+    const test = {
+        input_series: ['a', 'b'].flatMap(pod => [
+            {
+                series: `imqueue_fleet_waiting_messages{queue="Orders", pod="${pod}"}`,
+                values: '100',
+            },
+            {
+                series: `imqueue_manager_queue_running_handlers{queue="Orders", pod="${pod}"}`,
+                values: '3',
+            },
+        ]),
+        promql_expr_test: [{ exp_samples: [{ value: 106 }], expr: KEDA_QUERY }],
+    };
+
+    expectPromtoolToPass(JSON.stringify({ tests: [test] }));
+});
+
+needs('promtool')("the runbook's query singles out a broken worker", () => {
+    const runbook = readSource('docs/troubleshooting.md');
+    const [, expr] = /### ImqueueHandlersFailing.*?```text\n(.*?)```/s.exec(runbook);
+    const labels = instance => `{instance="${instance}", queue="Jobs"}`;
+    const counter = (name, instance, perMinute) => ({
+        series: `imqueue_manager_queue_${name}_total${labels(instance)}`,
+        values: `0+${perMinute}x10`,
+    });
+    const test = {
+        input_series: [
+            counter('handled', 'broken', 600),
+            counter('failed', 'broken', 600),
+            counter('handled', 'healthy', 60),
+            counter('failed', 'healthy', 0),
+        ],
+        interval: '1m',
+        promql_expr_test: [
+            {
+                eval_time: '10m',
+                exp_samples: [
+                    { labels: labels('broken'), value: 1 },
+                    { labels: labels('healthy'), value: 0 },
+                ],
+                expr,
+            },
+        ],
+    };
+
+    expectPromtoolToPass(JSON.stringify({ tests: [test] }));
 });
 
 describe.each(Object.entries(INSTALLATIONS))('with %s', (_, install) => {
@@ -151,19 +185,13 @@ describe.each(Object.entries(INSTALLATIONS))('with %s', (_, install) => {
 
     needsHelmAnd('promtool')('each alert fires only for the unhealthy fleet', () => {
         const { appLabels, fleetLabels, rules } = install();
-        const cwd = newFolder();
         const jobOf = name => (name.includes('_manager_') ? appLabels : fleetLabels).job;
         const cases = readFileSync(join(__dirname, 'alerts.yaml'), 'utf8').replaceAll(
             /series: '(\w+)\{/g,
             (start, name) => `${start}job="${jobOf(name)}", `,
         );
 
-        writeFileSync(join(cwd, 'rules.yaml'), JSON.stringify(rules));
-        writeFileSync(join(cwd, 'cases.yaml'), cases);
-        const result = spawnSync('promtool', ['test', 'rules', 'cases.yaml'], { cwd });
-
-        rmSync(cwd, { recursive: true });
-        expect([String(result.stderr), result.status]).toEqual(['', 0]);
+        expectPromtoolToPass(cases, rules);
     });
 
     needsHelmAnd('prometheus')(

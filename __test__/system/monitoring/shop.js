@@ -32,7 +32,8 @@ const PROGRAMS = {
 
         const [role, argument] = process.argv.slice(2);
         const port = Number(process.env.FLEET_PORT);
-        const manager = new RustUDPClusterManager({ atLeastOnce: true, concurrency: 5, port });
+        const retryDelays = [50, 500, 3000];
+        const manager = new RustUDPClusterManager({ atLeastOnce: true, concurrency: 5, port, retryDelays });
         const queue = new ClusteredRedisQueue('Mail', { clusterManagers: [manager] });
         const HANDLERS = {
             failing: () => Promise.reject(new Error('the database is down')),

@@ -262,7 +262,7 @@ describe('a manager with custom clusters', () => {
 
         expect(other.servers).toHaveLength(1);
         await advance(5000);
-        expect(logged()).toMatch(/add\(\) failed for 10\.0\.0\.1:6379: .*(full|unknown error)/);
+        expect(logged()).toMatch(/add\(\) failed for 10\.0\.0\.1:6379: .*(full|null prototype)/);
         expect(cluster.servers).toEqual([aRecord(1)]);
     });
 

@@ -30,6 +30,7 @@ describe('RustUDPClusterManager', () => {
             concurrency: ['10', null],
             handlerTimeout: ['1000', null],
             maxOutboxBytes: ['64mb'],
+            retryDelays: [1000, null, '1000', ['1s'], [1, null], Array(1)],
             routing: [300, null, [], new Map(), { slowAfter: '1s' }],
             maxBrokers: [null, '10'],
             name: [null, 7, {}, [7], [undefined], Array(1)],
@@ -44,6 +45,7 @@ describe('RustUDPClusterManager', () => {
             brokers: [[], ['redis'], ['a:1', 'dns+redis']],
             concurrency: [0, 1.5, NaN, Infinity],
             handlerTimeout: [0, 99, NaN, Infinity],
+            retryDelays: [[-1], [1, NaN], [Infinity]],
             routing: [{ slowAfter: 5 }, { openFor: NaN }, { slow: 300 }],
             maxBrokers: [0, -1, 1.5, 1_000_001, NaN],
             name: ['', [], [''], ['a', ''], 'a\tb', 'n'.repeat(256)],
@@ -77,6 +79,29 @@ describe('RustUDPClusterManager', () => {
 
         [min, max].forEach(value => expect(read(value)).not.toThrow());
         [min - 1, max + 1].forEach(value => expect(read(value)).toThrow(RangeError));
+    });
+
+    describe('retryDelays', () => {
+        const read = retryDelays =>
+            readManagerOptions({ atLeastOnce: true, retryDelays }).settings.retryDelays;
+
+        it('accepts up to 1,000 delays, and copies them', () => {
+            for (const delays of [[], [0, 0.5, 2 ** 40], Array(1000).fill(60_000)]) {
+                expect(read(delays)).toEqual(delays);
+                expect(read(delays)).not.toBe(delays);
+            }
+            expect(() => read(Array(1001).fill(1))).toThrow('at most 1000 items long, got 1001');
+        });
+
+        it('names an invalid delay and its position', () => {
+            expect(() => read([1000, -5])).toThrow(/^option "retryDelays"\[1\] must .*got -5$/);
+        });
+
+        it.each([[[]], [[1000]]])('rejects %j without atLeastOnce', retryDelays => {
+            expect(() => readManagerOptions({ retryDelays })).toThrow(
+                'option "retryDelays" needs "atLeastOnce"',
+            );
+        });
     });
 
     it.each(['hungAfter', 'resendAfter', 'sendTimeout', 'slowAfter', 'writeTimeout'])(

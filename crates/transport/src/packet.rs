@@ -64,7 +64,7 @@ pub(crate) fn has_uuid(packet: &[u8]) -> bool {
 
 /// Whether a packet is an rpc request. This reads up to `max_bytes` of its JSON.
 pub(crate) fn is_request(packet: &[u8], max_bytes: usize) -> bool {
-    decode_request(packet, max_bytes).is_some_and(|request| is_reply_queue(&request.message.from))
+    decode_request(packet, max_bytes).is_some()
 }
 
 /// Returns the part of a packet that's the same in every copy.
@@ -106,11 +106,8 @@ impl ErrorReply {
         packet: &[u8],
         max_bytes: usize,
     ) -> Option<Self> {
-        let Envelope { id, message } = decode_request(packet, max_bytes)?;
+        let Envelope { id, message, .. } = decode_request(packet, max_bytes)?;
         let key = format!("{prefix}:{}", message.from);
-        if !is_reply_queue(&key) {
-            return None;
-        }
         let text = format!(
             "The request became a dead letter in {} after five failed attempts",
             dead_letter_key(queue)
@@ -141,6 +138,7 @@ impl ErrorReply {
 struct Envelope {
     id: String,
     message: RpcRequest,
+    from: String,
 }
 
 #[derive(Deserialize)]
@@ -149,12 +147,17 @@ struct RpcRequest {
     method: String,
 }
 
+/// Returns `None` unless the packet is a request whose sender is waiting for the reply. A job can
+/// have a request as its payload, but then the packet comes from another queue.
+///
 /// Compressed packets are parsed as a stream, so their arguments are never expanded in memory.
 fn decode_request(packet: &[u8], max_bytes: usize) -> Option<Envelope> {
-    if !packet.starts_with(GZIP_START) && !packet.starts_with(ZSTD_START) {
-        return serde_json::from_slice(packet).ok();
-    }
-    serde_json::from_reader(BufReader::new(json_of(packet, max_bytes)?)).ok()
+    let envelope: Envelope = if packet.starts_with(GZIP_START) || packet.starts_with(ZSTD_START) {
+        serde_json::from_reader(BufReader::new(json_of(packet, max_bytes)?)).ok()?
+    } else {
+        serde_json::from_slice(packet).ok()?
+    };
+    (envelope.from == envelope.message.from && is_reply_queue(&envelope.from)).then_some(envelope)
 }
 
 /// Streams the first `max_bytes` of a packet's JSON, decompressing it lazily if needed.
@@ -299,11 +302,13 @@ mod tests {
     }
 
     #[test]
-    fn only_rpc_requests_get_an_error_reply() {
+    fn only_a_packet_from_a_waiting_client_counts_as_a_request() {
         let plain = r#"{"id":"7","message":{"from":"Shop","method":"card"},"from":"Shop"}"#;
-        for packet in [plain, r#"{"id":"7","message":1}"#, "", "\x1f", "Z", "Z!"] {
-            let reply = ErrorReply::for_dead_letter("imq", "imq:Work", packet.as_bytes(), 1000);
-            assert!(reply.is_none(), "{packet}");
+        let audit = r#"{"id":"7","message":{"from":"A-0:client","method":"run"},"from":"Shop"}"#;
+        let others = [plain, r#"{"id":"7","message":1}"#, "", "\x1f", "Z", "Z!"].map(Bytes::from);
+        for packet in others.into_iter().chain(encodings(audit)) {
+            let reply = ErrorReply::for_dead_letter("imq", "imq:Work", &packet, 1000);
+            assert!(reply.is_none() && !is_request(&packet, 1000), "{packet:?}");
         }
     }
 }

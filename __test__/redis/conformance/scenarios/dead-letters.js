@@ -11,7 +11,12 @@ const CRASHES = {
         setImmediate(() => { throw new Error('poison'); });`,
 };
 
-for (const [crash, source] of Object.entries(CRASHES)) {
+const NO_RETRY_DELAYS = { atLeastOnce: true, retryDelays: [] };
+
+for (const [crash, source, manager] of [
+    ...Object.entries(CRASHES),
+    ['process.exit(1), even with no retryDelays', 'process.exit(1);', NO_RETRY_DELAYS],
+]) {
     exports[`dead letters: a poison message is set aside after five crashes by ${crash}`] =
         scenario(
             async (world, broker) => {
@@ -25,7 +30,7 @@ for (const [crash, source] of Object.entries(CRASHES)) {
                 let crashes = 0;
                 let child;
                 const start = () => {
-                    child = world.process(worker, { name: 'Work', options: SAFE });
+                    child = world.process(worker, { manager, name: 'Work', options: SAFE });
                     child.on('message', world.receive).once('exit', () => ++crashes < 8 && start());
                 };
 
@@ -69,7 +74,7 @@ for (const [name, options] of Object.entries({
             let error;
             let child;
             const start = () => {
-                child = world.process(worker, { name: 'Calculator', options: SAFE });
+                child = world.process(worker, { manager: NO_RETRY_DELAYS, name: 'Calculator' });
                 child.once('exit', start);
             };
 

@@ -7,19 +7,21 @@ const { sleep } = require('../../../../harness/wait.js');
 const { runNode } = require('../../../support/run-node.js');
 const {
     SAFE,
+    deadLetters,
     failureCounts,
+    keys,
     lastingKeys,
     leases,
     onAll,
     scenario,
+    scheduled,
     withoutBackoff,
 } = require('./helpers.js');
 
-const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };
+const retrying = (retryDelays, more) => ({ manager: { atLeastOnce: true, retryDelays, ...more } });
+const AT_LEAST_ONCE = retrying([0, 0, 0, 0]);
 
 const statsOf = (world, queue = 'Work') => world.manager.stats().queues[queue];
-const deadLetters = async world =>
-    (await onAll(world, 'LRANGE', 'imq:Work:dead-letters', 0, -1)).flat();
 
 function throwError() {
     throw new Error('the database is down');
@@ -64,25 +66,100 @@ exports['failing handlers: a job is retried however its handler fails'] = scenar
     world.checkEqual('stats() counts them', [failures, retries, handled], [15, 15, 30]);
 }, AT_LEAST_ONCE);
 
-exports['failing handlers: 5,000 waiting jobs outlast a 5 s database outage'] = scenario(
-    async (world, broker) => {
-        let isDown = true;
+exports['failing handlers: by default, 2,000 waiting jobs are retried for over 11 minutes'] =
+    scenario(
+        async (world, broker) => {
+            const failedAt = new Map();
+            let [failures, isDown] = [0, true];
+            const handler = job => {
+                if (isDown) {
+                    failedAt.set(job.number, Date.now());
+                    throwError(++failures);
+                }
+                world.receive(job);
+            };
+            const waiting = () => broker.call('ZCARD', 'imq:Work:delayed');
 
-        await world.push(broker, 5000);
-        await startWorker(world, [async job => (isDown ? throwError() : world.receive(job))]);
-        await sleep(5000);
-        isDown = false;
+            await world.push(broker, 2000);
+            const worker = await startWorker(world, [handler]);
+
+            // The first two retries run on time, and we fast-forward through the others.
+            for (const [attempts, delay] of [
+                [3, 60_000],
+                [4, 600_000],
+            ]) {
+                await world.expectEqual('every job fails', () => failures, 2000 * attempts, 40_000);
+                await world.expectEqual('every job waits', waiting, 2000);
+                await worker.stop();
+                const entries = await broker.call(
+                    'ZRANGE',
+                    'imq:Work:delayed',
+                    0,
+                    -1,
+                    'WITHSCORES',
+                );
+                const waits = times(2000, index => {
+                    const [packet, dueAt] = entries.slice(2 * index, 2 * index + 2);
+
+                    return dueAt - failedAt.get(JSON.parse(packet).message.number);
+                });
+
+                world.checkAtLeast('each delay is a minimum', Math.min(...waits), delay);
+                world.checkAbove('the waits vary', Math.max(...waits), 1.2 * delay);
+                world.checkBelow('by up to a quarter', Math.max(...waits), 1.25 * delay + 5000);
+                world.checkBelow('they share timers', (await keys(world, '*:ttl')).length, 200);
+                await withoutBackoff(world, () => (isDown = attempts < 4))();
+                await worker.start();
+            }
+            await world.expectEqual('the fifth attempt succeeds', () => world.lost, 0);
+        },
+        retrying(undefined, { concurrency: 50 }),
+    );
+
+exports['failing handlers: with no retryDelays, 2,000 jobs fail once and are all kept'] = scenario(
+    async (world, broker) => {
+        await world.push(broker, 2000);
+        await startWorker(world, [job => throwError(world.receive(job))]);
         await world.expectEqual(
-            'every job either succeeds or is kept',
-            withoutBackoff(world, async () => world.lost - (await deadLetters(world)).length),
-            0,
+            'they are dead letters',
+            () => statsOf(world)?.deadLetters,
+            2000,
+            60_000,
         );
-        // A job has about a 1 in 400 chance that all of its backoffs add up to less than 5 s.
-        world.checkBelow('few jobs become dead letters', world.lost, 50);
-        (await deadLetters(world)).forEach(packet => world.receive(JSON.parse(packet).message));
+        world.checkEqual('the broker has them', (await deadLetters(world)).length, 2000);
     },
-    { manager: { atLeastOnce: true, concurrency: 50 } },
+    retrying([]),
 );
+
+exports['failing handlers: a job can be retried 1,000 times'] = scenario(
+    async world => {
+        let runs = 0;
+        const handler = job => (++runs > 1000 ? world.receive(job) : throwError());
+
+        await world.send(await startWorker(world, [handler]));
+        await world.expectEqual('the last attempt succeeds', () => world.lost, 0, 90_000);
+    },
+    retrying(times(1000, () => 0)),
+);
+
+for (const [change, startNext] of Object.entries({
+    'a deploy': world => world.queue(),
+    'a rollback to core': world => world.stockQueue('Work'),
+})) {
+    exports[`failing handlers: jobs that are waiting for a retry survive ${change}`] = scenario(
+        async world => {
+            const worker = await startWorker(world, [throwError]);
+
+            await Promise.all(times(200, () => world.send(worker)));
+            await world.expectEqual('they wait', async () => (await scheduled(world)).length, 200);
+            await world.destroy(worker);
+            await startNext(world);
+            await world.expectEqual('the next worker runs them', () => world.lost, 0, 20_000);
+        },
+        // Like any delayed message, a retry needs keyspace events to wake a stock service.
+        { ...retrying([6000]), args: ['--notify-keyspace-events', 'Ex'] },
+    );
+}
 
 exports['failing handlers: a job that fails five times is kept until it is requeued'] = scenario(
     async (world, ...brokers) => {
@@ -94,12 +171,11 @@ exports['failing handlers: a job that fails five times is kept until it is reque
         await Promise.all(runs.map((_, index) => world.send(worker, index % 2 ? 50 : 0)));
         await world.expectEqual(
             'the jobs become dead letters',
-            withoutBackoff(world, async () => (await deadLetters(world)).length),
+            async () => (await deadLetters(world)).length,
             20,
-            30_000,
         );
         world.checkEqual('each one runs five times', new Set(runs), new Set([5]));
-        await world.expectMatch('they are logged', () => world.warnings, /five failed attempts/);
+        await world.expectMatch('they are logged', () => world.warnings, /the last attempt failed/);
 
         isFixed = true;
         const list = brokers.map(({ host, port }) => `${host}:${port}`).join();
@@ -133,7 +209,7 @@ exports['failing handlers: a job is retried even if it has already sent its next
             const { page } = job;
 
             if (page === 1) {
-                await worker.send('Work', Object.assign(job, { page: 2 }));
+                await worker.send('Work', { page: 2 });
             }
             return pages.push(page) === 1 && throwError();
         };
@@ -142,6 +218,70 @@ exports['failing handlers: a job is retried even if it has already sent its next
         await worker.send('Work', { page: 1 });
         await world.expectEqual('the first page runs again', () => pages.toSorted(), [1, 1, 2, 2]);
         world.receive(world.message());
+    },
+    AT_LEAST_ONCE,
+);
+
+for (const [way, fail] of Object.entries({
+    rejects: sent => sent.then(throwError),
+    'throws without waiting': throwError,
+})) {
+    exports[`failing handlers: a job that reschedules itself and ${way} doesn't multiply`] =
+        scenario(async world => {
+            let runs = 0;
+            const handler = job =>
+                ++runs > 6 ? world.receive(job) : fail(worker.send('Work', job, 50));
+            const worker = await startWorker(world, [handler]);
+
+            await world.send(worker);
+            await world.expectEqual('the job succeeds', () => world.lost, 0);
+            await world.expectEqual('no lease is left', () => leases(world), []);
+            world.checkEqual('nothing else is waiting', await scheduled(world), []);
+            world.checkEqual('it is never retried', [runs, statsOf(world).retries], [7, 0]);
+        }, AT_LEAST_ONCE);
+}
+
+exports["failing handlers: a rescheduled job is retried if its copy can't be stored"] = scenario(
+    async world => {
+        let hasFailed = false;
+        const handler = async job => {
+            if (hasFailed) {
+                return world.receive(job);
+            }
+            hasFailed = true;
+            await onAll(world, 'SET', 'imq:Work:delayed', 'the wrong type');
+            await worker.send('Work', job, 60_000).finally(throwError);
+        };
+        const worker = await startWorker(world, [handler]);
+
+        await world.send(worker);
+        await world.expectEqual('the job succeeds', () => world.lost, 0);
+        await world.expectEqual('it is retried', () => statsOf(world).retries, 1);
+    },
+    retrying([]),
+);
+
+exports['failing handlers: a job that carries an rpc request is retried, and kept'] = scenario(
+    async world => {
+        const runs = times(20, () => 0);
+        // The first ten succeed on their second run, and the rest never do.
+        const handler = ({ args: [number] }) =>
+            (++runs[number - 1] === 1 || number > 10) && throwError();
+        const audit = await startWorker(world, [handler]);
+        const client = await world.client();
+        let replies = 0;
+
+        client.imq.on('message', () => ++replies);
+        await world.service({ afterCall: request => audit.send('Work', request) });
+        await Promise.all(runs.map(() => world.call(client)));
+        await world.expectEqual('ten are kept', async () => (await deadLetters(world)).length, 10);
+        await world.expectEqual(
+            'all are retried',
+            () => runs,
+            times(20, index => (index < 10 ? 2 : 5)),
+        );
+        world.checkEqual('the client only hears from the service', replies, 20);
+        world.checkEqual('it is sent nothing else', await keys(world, '*:client'), []);
     },
     AT_LEAST_ONCE,
 );

@@ -22,9 +22,14 @@ const keys = async (world, pattern) => (await onAll(world, 'KEYS', pattern)).fla
 const lastingKeys = async world =>
     (await keys(world, '*')).filter(key => !/:(reader-presence|sweeper)$/.test(key));
 const leases = world => keys(world, '*:worker:*');
+const deadLetters = async (world, queue = 'Work') =>
+    (await onAll(world, 'LRANGE', `imq:${queue}:dead-letters`, 0, -1)).flat();
+const setMaxMemory = (world, bytes) => onAll(world, 'CONFIG', 'SET', 'maxmemory', bytes);
+const scheduled = async (world, queue = 'Work') =>
+    (await onAll(world, 'ZRANGE', `imq:${queue}:delayed`, 0, -1)).flat();
 const failureCounts = world => keys(world, '*:failures:*');
 
-/** Wraps a `world.expect()` condition to skip retry backoffs, which can take up to 80 s. */
+/** Wraps a `world.expect()` condition to skip retry backoffs, which can take minutes. */
 const withoutBackoff =
     (world, condition, queue = 'Work') =>
     async () => {
@@ -45,12 +50,15 @@ function useList(world, brokers, options) {
 module.exports = {
     CORE_ACL,
     SAFE,
+    deadLetters,
     failureCounts,
     keys,
     lastingKeys,
     leases,
     onAll,
     scenario,
+    scheduled,
+    setMaxMemory,
     useList,
     withoutBackoff,
 };

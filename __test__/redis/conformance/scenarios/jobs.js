@@ -9,15 +9,11 @@ const { times } = require('../../../../harness/helpers.js');
 const { directory } = require('../../../../harness/imqueue.js');
 const { readInfo } = require('../../../../harness/info.js');
 const { sleep } = require('../../../../harness/wait.js');
-const { leases, onAll, scenario } = require('./helpers.js');
+const { leases, onAll, scenario, scheduled, setMaxMemory } = require('./helpers.js');
 
 const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };
 const PERSISTENT = { ...AT_LEAST_ONCE, args: ['--appendonly', 'yes'] };
 const HOUR_MS = 3_600_000;
-
-const setMaxMemory = (world, bytes) => onAll(world, 'CONFIG', 'SET', 'maxmemory', bytes);
-const scheduled = async (world, queue = 'Work') =>
-    (await onAll(world, 'ZRANGE', `imq:${queue}:delayed`, 0, -1)).flat();
 
 /** Counts each stored job as received, so that a lost or duplicated one fails the scenario. */
 async function countScheduled(world) {

@@ -1,6 +1,6 @@
 'use strict';
 
-const { CLIENT, aPacket, setUp, startQueue } = require('./setup.js');
+const { CLIENT, aPacket, advance, setUp, settle, startQueue } = require('./setup.js');
 const { createClusterOptions } = require('../../../../lib/cluster-options.js');
 const { VARIABLES } = require('../../../../lib/options.js');
 
@@ -62,6 +62,98 @@ describe('atLeastOnce', () => {
         expect(native.claimReply.mock.calls).toEqual([[id], [id]]);
         expect(handler).toHaveBeenCalledTimes(1);
     });
+});
+
+describe('a handler that fails', () => {
+    const FAILURE = new Error('the database is down');
+    const REQUEST = { from: CLIENT, method: 'add' };
+    const aJob = message => aPacket({ from: 'Sender', message });
+
+    /** Runs a job whose handler calls `act` and then throws. */
+    async function failAfter(act) {
+        const context = await startQueue({}, AT_LEAST_ONCE);
+
+        context.handler.mockImplementation(async (job, id) => {
+            await act({ ...context, id, job });
+            throw FAILURE;
+        });
+        await context.native.deliver([aJob({})]);
+        await settle();
+        return context;
+    }
+
+    it.each([
+        ['with a delay', ({ job, queue }) => queue.send('Work', job, 1000)],
+        ['without a delay', ({ job, queue }) => queue.send('Work', job)],
+        [
+            'with changes',
+            ({ job, queue }) => queue.send('Work', Object.assign(job, { tries: 1 }), 1000),
+        ],
+        [
+            'through another queue',
+            ({ createQueue, job }) => createQueue({ name: 'Publisher' }).send('Work', job),
+        ],
+        [
+            'after replying',
+            ({ id, job, queue }) =>
+                queue.send('Sender', { to: id }).then(() => queue.send('Work', job)),
+        ],
+    ])("isn't retried if it has rescheduled its job %s", async (_, act) => {
+        const { logged, native } = await failAfter(act);
+        const { answers, key } = native.sent.at(-1);
+
+        expect(key).toBe('imq:Work');
+        expect(native.outcomes).toMatchObject([{ id: answers, outcome: 'finished' }]);
+        expect(logged('error', 'handlerFailed')).toHaveLength(1);
+    });
+
+    it.each([
+        ['sent a new object', ({ job, queue }) => queue.send('Work', { ...job })],
+        ['forwarded its job', ({ job, queue }) => queue.send('Other', job)],
+        [
+            'used another prefix',
+            ({ createQueue, job }) => createQueue({ prefix: 'app' }).send('Work', job),
+        ],
+        [
+            'used another transport',
+            ({ createQueue, job }) => createQueue({ password: 'a' }).send('Work', job),
+        ],
+        [
+            "quoted its job's ID to a third party",
+            ({ id, queue }) => queue.send('Audit', { to: id }),
+        ],
+        ['failed to reschedule its job', ({ job, queue }) => queue.send('Work', job, Infinity)],
+    ])('is retried if it has only %s', async (_, act) => {
+        const { native, natives } = await failAfter(act);
+
+        expect(native.outcomes).toMatchObject([{ outcome: 'failed' }]);
+        expect(natives.flatMap(({ sent }) => sent).filter(sent => sent.answers)).toEqual([]);
+    });
+
+    it.each([
+        ['a job that carries a request', 'Work', 'Orders'],
+        ['a call that is read from its dead letters', 'Work:dead-letters', CLIENT],
+    ])('is retried for %s, which is never late and gets no reply', async (_, name, from) => {
+        const { handler, native } = await startQueue(
+            { name },
+            { ...AT_LEAST_ONCE, skipLateCalls: true },
+        );
+        const packet = aPacket({ from, message: REQUEST, sentAt: Date.now(), timeout: 100 });
+
+        handler.mockRejectedValue(FAILURE);
+        await advance(1000);
+        await native.deliver([packet]);
+        expect(native.outcomes).toMatchObject([{ outcome: 'failed' }]);
+        expect(native.sent).toEqual([]);
+    });
+});
+
+it("a job that looks like a reply isn't replaced with an error if it can't be encoded", async () => {
+    const { native, queue } = await startQueue({}, AT_LEAST_ONCE);
+    const job = { request: { from: 'Mail', method: 'POST' }, size: 1n, to: 'ada@example.com' };
+
+    await expect(queue.send('Mail', job)).rejects.toThrow('BigInt');
+    expect(native.sent).toEqual([]);
 });
 
 describe('a misplaced setting', () => {

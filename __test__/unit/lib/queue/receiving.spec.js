@@ -22,6 +22,7 @@ describe('read settings', () => {
         prefix: 'imq',
         retriesAfterTimeout: false,
         retriesFailedJobs: false,
+        retryDelays: [1000, 10_000, 60_000, 600_000],
         sender: expect.any(Number),
         sweepInterval: 5000,
         watchesLength: false,

@@ -22,13 +22,14 @@ describe('the log', () => {
         [true, 'decoded'],
     ])('with safeDelivery %s says that a bad packet cannot be %s', async (safeDelivery, text) => {
         const logger = createLogger();
-        const { native, onError } = await startQueue({ logger, safeDelivery });
+        const { native } = await startQueue({ logger, safeDelivery });
 
         await native.deliver(['{']);
         expect(logger.error.mock.calls).toEqual([
             [
-                `Work: a packet from ${ENDPOINT} cannot be ${text} [decodeFailed]`,
-                onError.mock.lastCall[0],
+                expect.stringMatching(
+                    `^Work: a packet from ${ENDPOINT} cannot be ${text}: SyntaxError.* \\[decodeFailed]$`,
+                ),
             ],
         ]);
     });
@@ -40,8 +41,8 @@ describe('the log', () => {
         manager.init(createCluster({ add: fail, find: fail }));
         listener.adds(aServer(2)).wake();
         expect(logged('error', 'clusterFailed')).toEqual([
-            expect.stringContaining('find() failed for 10.0.0.2:6379: at app.js:1'),
-            expect.stringContaining('add() failed for 10.0.0.2:6379: at app.js:1'),
+            expect.stringContaining('find() failed for 10.0.0.2:6379: Error: failed at app.js:1'),
+            expect.stringContaining('add() failed for 10.0.0.2:6379: Error: failed at app.js:1'),
         ]);
     });
 

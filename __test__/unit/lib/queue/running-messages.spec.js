@@ -10,7 +10,7 @@ beforeEach(() => {
 });
 
 function start(packetId, releaseTransport) {
-    const message = { id: 1, isAnswered: false, isReleased: false, packetId, releaseTransport };
+    const message = { from: 'Sender', id: 1, isReleased: false, packetId, releaseTransport };
 
     running.add(message);
     return message;
@@ -19,16 +19,16 @@ function start(packetId, releaseTransport) {
 it('forgets a message when its handlers finish', () => {
     const message = start('a');
 
-    expect(running.requestOf({ to: 'a' })).toBe(message);
+    expect(running.requestOf({ to: 'a' }, 'Sender')).toBe(message);
     running.finish(message);
-    expect(running.requestOf({ to: 'a' })).toBeUndefined();
+    expect(running.requestOf({ to: 'a' }, 'Sender')).toBeUndefined();
 });
 
 it.each([null, 'a', {}, { to: 'b' }])('does not mistake %j for a reply', outgoing => {
     start('a');
     start(undefined);
 
-    expect(running.requestOf(outgoing)).toBeUndefined();
+    expect(running.requestOf(outgoing, 'Sender')).toBeUndefined();
 });
 
 it('matches a reply to the newer of two duplicate requests, even after the older one finishes', () => {
@@ -36,7 +36,7 @@ it('matches a reply to the newer of two duplicate requests, even after the older
     const newer = start('a');
 
     running.finish(older);
-    expect(running.requestOf({ to: 'a' })).toBe(newer);
+    expect(running.requestOf({ to: 'a' }, 'Sender')).toBe(newer);
 });
 
 it('wakes all waiters when the last message finishes', async () => {
@@ -56,11 +56,11 @@ it('releases a timed-out message once, but still recognizes its reply while the 
 
     running.timeOut(message);
     expect(running.count).toBe(0);
-    expect(running.requestOf({ to: 'a' })).toBe(message);
+    expect(running.requestOf({ to: 'a' }, 'Sender')).toBe(message);
 
     running.finish(message);
     expect(running.count).toBe(0);
-    expect(running.requestOf({ to: 'a' })).toBeUndefined();
+    expect(running.requestOf({ to: 'a' }, 'Sender')).toBeUndefined();
     expect(release).toHaveBeenCalledTimes(1);
 });
 
@@ -77,5 +77,7 @@ it('remembers only the newest 10,000 timed-out messages', () => {
         running.timeOut(start(id));
     }
 
-    expect([0, 1, 2, 10_001].filter(to => running.requestOf({ to }))).toEqual([2, 10_001]);
+    expect([0, 1, 2, 10_001].filter(to => running.requestOf({ to }, 'Sender'))).toEqual([
+        2, 10_001,
+    ]);
 });

@@ -77,7 +77,12 @@ async function startQueue(queueOptions, managerOptions) {
 }
 
 function aPacket(fields) {
-    return JSON.stringify({ from: CLIENT, id: 'request-1', message: { method: 'add' }, ...fields });
+    return JSON.stringify({
+        from: CLIENT,
+        id: 'request-1',
+        message: { from: CLIENT, method: 'add' },
+        ...fields,
+    });
 }
 
 /** Keeps the next call of a mock handler running until the returned function is called. */

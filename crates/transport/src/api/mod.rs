@@ -57,6 +57,9 @@ pub struct QueueOptions {
     /// Whether handlers that fail are retried. Failure counts are then common, so each
     /// acknowledgment also deletes its message's count.
     pub retries_failed_jobs: bool,
+    /// The minimum wait after each [`HandlerOutcome::Failed`](crate::HandlerOutcome::Failed). When
+    /// the list runs out, the job becomes a dead letter.
+    pub retry_delays: Vec<Duration>,
     /// Whether each read also fetches the queue's length, which makes `since_empty` in
     /// [`Notification::Messages`] exact. Without it, only an empty read shows that the queue is
     /// empty.

@@ -50,6 +50,7 @@ impl Step {
             Task::Complete {
                 outcome,
                 failure_count_ttl,
+                retry_delays,
                 ..
             } => match outcome {
                 // This is the hot path, and plain commands cost Redis less than a script.
@@ -59,15 +60,16 @@ impl Step {
                     (index, dead_letter_key(queue), leases),
                     (max_bytes, BACK, "remove"),
                 ),
-                Outcome::Retry => {
-                    let fractions = Vec::from_iter(leases.iter().map(|_| random()));
+                Outcome::Retry(cause) => {
+                    let jitter = Vec::from_iter(leases.iter().map(|_| cause.jitter(random())));
                     RETRY.eval(
                         (index, queue, delayed_key(queue), leases),
                         (
                             max_bytes,
                             unix_ms,
                             failure_count_ttl.as_millis() as u64,
-                            fractions,
+                            jitter,
+                            cause.schedule(retry_delays),
                         ),
                     )
                 }
@@ -193,7 +195,7 @@ impl Step {
                     }
                     Outcome::Requeue => move_to(queue, FRONT),
                     // There's no backoff, so messages that keep failing would starve the others.
-                    Outcome::Retry => move_to(queue, BACK),
+                    Outcome::Retry(_) => move_to(queue, BACK),
                     Outcome::DeadLetter => move_to(&dead_letter_key(queue), BACK),
                 };
                 let counts = self.keys().iter().flat_map(|key| &key.failure_count_key);

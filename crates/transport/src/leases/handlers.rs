@@ -13,8 +13,10 @@
 //!   room (`worker/actions.rs`). If the process dies before the reply is written, the call is lost.
 //!
 //! A handler can also *reschedule* its job by sending it to the same queue again, as `@imqueue/job`
-//! does. The new copy counts as the job's reply, so the job is always stored in Redis.
+//! does. The new copy counts as the job's reply, so the job is always stored in Redis. Such a
+//! handler is reported as finished even if it then throws, since a retry would double the job.
 
+use super::backoff::RetryCause;
 use super::lease::{HandlerOutcome, Lease, LeaseState, Outcome};
 use super::{Endpoint, LeaseId, LeaseTable, Time};
 
@@ -49,7 +51,7 @@ impl LeaseTable {
             }
             HandlerOutcome::FinishedAfterDestroy if lease.has_seen_exception => self.complete(
                 id,
-                Outcome::Retry,
+                Outcome::Retry(RetryCause::Interrupted),
                 "the handler finished after an uncaught exception, without a reply",
                 now,
             ),
@@ -59,7 +61,12 @@ impl LeaseTable {
                 "the handler finished after destroy(), without a reply",
                 now,
             ),
-            HandlerOutcome::Failed => self.complete(id, Outcome::Retry, "the handler failed", now),
+            HandlerOutcome::Failed => self.complete(
+                id,
+                Outcome::Retry(RetryCause::HandlerFailed),
+                "the handler failed",
+                now,
+            ),
             HandlerOutcome::Undecodable => {
                 self.complete(id, Outcome::DeadLetter, "the packet cannot be decoded", now)
             }
@@ -119,7 +126,12 @@ impl LeaseTable {
             None => {}
         }
         if lease.has_failed_reply {
-            self.complete(id, Outcome::Retry, "no broker has confirmed the reply", now);
+            self.complete(
+                id,
+                Outcome::Retry(RetryCause::Interrupted),
+                "no broker has confirmed the reply",
+                now,
+            );
         } else {
             self.complete(
                 id,

@@ -11,6 +11,7 @@ use std::rc::Rc;
 
 use tracing::debug;
 
+use super::backoff::RetryCause;
 use super::index_page::{IndexPage, lease_number};
 use super::lease::{Outcome, StoredKey};
 use super::peers::ConsumerHeartbeat;
@@ -45,7 +46,7 @@ impl LeaseTable {
             let outcome = if last.has_stopped() {
                 Outcome::Requeue
             } else {
-                Outcome::Retry
+                Outcome::Retry(RetryCause::Interrupted)
             };
             debug!(%broker, %queue, consumer, ?outcome, "taking over from a dead consumer");
             let step = Step {

@@ -17,6 +17,7 @@ use std::rc::Rc;
 
 use tracing::{debug, field};
 
+use super::backoff::RetryCause;
 use super::duplicates::Fingerprint;
 use super::{Endpoint, LeaseId, Slot, Time};
 use crate::packet::Marker;
@@ -71,7 +72,7 @@ pub(crate) enum Outcome {
     /// Puts the message at the front of its queue.
     Requeue,
     /// Counts a failure. `retry.lua` then decides whether to requeue, delay or dead-letter it.
-    Retry,
+    Retry(RetryCause),
     /// Moves the message to the dead letter queue.
     DeadLetter,
 }
@@ -199,7 +200,7 @@ impl Lease {
     /// What Redis should do with the message, or `None` while this process still needs the lease.
     pub(super) fn outcome(&self) -> Option<Outcome> {
         match self.state {
-            LeaseState::TimedOut { .. } => Some(Outcome::Retry),
+            LeaseState::TimedOut { .. } => Some(Outcome::Retry(RetryCause::Interrupted)),
             LeaseState::Completed { outcome, .. } => Some(outcome),
             _ => None,
         }

@@ -63,7 +63,7 @@ impl LogRecord {
             }
             Self::TooManyFailures => {
                 let text = format!(
-                    "moved {} to {dead_letters} after five failed attempts",
+                    "moved {} to {dead_letters} after the last attempt failed",
                     some("message")
                 );
                 (Level::Error, LogCode::DeadLetter, text)

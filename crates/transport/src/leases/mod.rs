@@ -13,7 +13,7 @@
 //! | The event loop doesn't start the handler in time | Requeued | No |
 //! | The broker was unreachable, or a drain moved the lease | Found in the index and resumed | No |
 //! | The consumer dies or exits with an error before `stop()`, or exits after an uncaught exception (see `shutdown.rs`) | Retried | Yes |
-//! | A job's handler throws or rejects, with `atLeastOnce` | Retried | Yes |
+//! | A job's handler throws or rejects without rescheduling it, with `atLeastOnce` | Retried | Yes |
 //! | The handler exceeds `handlerTimeout`, or no broker accepts its reply | Retried | Yes |
 //! | The packet can't be decoded | Dead-lettered | |
 //!
@@ -39,12 +39,14 @@
 //! | `commands.rs`, `*.lua` | The Redis commands for each step |
 //! | `indexes.rs`, `index_page.rs` | Takeovers and audits, which read an index page by page |
 //! | `limits.rs` | Size limits for pages, steps and rounds |
+//! | `backoff.rs` | The schedules for retries |
 //! | `failure_count.rs` | The key that counts a message's failures |
 //! | `peers.rs` | Dead consumer detection |
 //! | `duplicates.rs`, `recent.rs` | Duplicate detection |
 //! | `queue.rs` | Per-queue settings, concurrency limits and counters |
 //! | `log.rs` | Log records |
 
+mod backoff;
 mod commands;
 mod duplicates;
 mod failure_count;

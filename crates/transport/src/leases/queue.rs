@@ -21,6 +21,7 @@ pub(crate) struct QueueSettings {
     pub(crate) handler_timeout: Duration,
     pub(crate) retries_after_timeout: bool,
     pub(crate) retries_failed_jobs: bool,
+    pub(crate) retry_delays: Rc<[Duration]>,
 }
 
 /// Per-queue stats, documented in index.d.ts.

@@ -200,8 +200,8 @@ impl LeaseTable {
         match outcome {
             Outcome::Acknowledge => {}
             Outcome::DeadLetter => self.report_dead_letter(queue, LogRecord::Undecodable),
-            Outcome::Retry | Outcome::Requeue => {
-                if outcome == Outcome::Retry {
+            Outcome::Retry(_) | Outcome::Requeue => {
+                if matches!(outcome, Outcome::Retry(_)) {
                     self.count(queue, |counters| &mut counters.retries);
                 }
                 if key.lease.is_none() && !key.name.contains(&self.consumer_id) {

@@ -19,6 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use imqueue_redis::keys;
 
+use super::backoff::RetryCause;
 use super::index_page::IndexPage;
 use super::lease::{LeaseState, Outcome};
 use super::peers::{ConsumerHeartbeat, Peers};
@@ -32,8 +33,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// heartbeat.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long Redis keeps a message's failure count, on top of `handlerTimeout`. The count has to
-/// survive while the retried message waits in a long backlog.
+/// How long Redis keeps a message's failure count, on top of its backoff and `handlerTimeout`. The
+/// count has to survive while the retried message waits in a long backlog.
 const FAILURE_COUNT_TTL: Duration = Duration::from_secs(24 * 3600);
 
 /// A unit of work for one queue. If a script stops before the step's last key, the rest are
@@ -54,6 +55,7 @@ pub(crate) enum Task {
         keys: Vec<LeaseKey>,
         is_indexed: bool,
         failure_count_ttl: Duration,
+        retry_delays: Rc<[Duration]>,
     },
     /// Reads a message that failed too many times, to find out who its caller is.
     ReadDeadLetter(LeaseKey),
@@ -180,7 +182,7 @@ impl LeaseTable {
             },
             None => self.completion_step(
                 &queue,
-                Outcome::Retry,
+                Outcome::Retry(RetryCause::Interrupted),
                 vec![LeaseKey::foreign(key.to_owned())],
             ),
         };
@@ -435,11 +437,12 @@ impl LeaseTable {
         );
         // A reply can't have caused the crash, so don't count a failure.
         let outcome = match outcome {
-            Outcome::Retry if is_reply_queue => Outcome::Requeue,
+            Outcome::Retry(_) if is_reply_queue => Outcome::Requeue,
             outcome => outcome,
         };
         let handler_timeout = settings.map(|settings| settings.handler_timeout);
         let failure_count_ttl = FAILURE_COUNT_TTL + handler_timeout.unwrap_or_default();
+        let retry_delays = settings.map(|settings| Rc::clone(&settings.retry_delays));
         self.own_step(
             queue,
             Task::Complete {
@@ -447,6 +450,7 @@ impl LeaseTable {
                 keys,
                 is_indexed: !is_reply_queue,
                 failure_count_ttl,
+                retry_delays: retry_delays.unwrap_or_default(),
             },
         )
     }

@@ -195,6 +195,7 @@ fn new_receiver(context: &Context, id: u32, queue: Rc<str>, kind: ReceiverKind) 
             handler_timeout: options.handler_timeout,
             retries_after_timeout: options.retries_after_timeout,
             retries_failed_jobs: options.retries_failed_jobs,
+            retry_delays: options.retry_delays.as_slice().into(),
         };
         let limiter = context.leases(|table, _| table.open_reader(&receiver.queue, settings));
         receiver.admission = Admission::new(limiter);

@@ -109,10 +109,12 @@ groups:
           summary: "{{ $value | humanizePercentage }} of calls to {{ $labels.queue }} are timing out or cannot be delivered."
           runbook_url: "docs/troubleshooting.md#imqueuecallsfailing"
 
+      # A failed backlog goes quiet after 90 seconds, until its last attempt 10 minutes later. The
+      # range exceeds `for` so that this still fires before the first dead letter.
       - alert: ImqueueHandlersFailing
         expr: >-
-          sum by (namespace, queue) (rate(imqueue_manager_queue_failed_total[3m]))
-          / sum by (namespace, queue) (rate(imqueue_manager_queue_handled_total[3m])) > 0.1
+          sum by (namespace, queue) (rate(imqueue_manager_queue_failed_total[5m]))
+          / sum by (namespace, queue) (rate(imqueue_manager_queue_handled_total[5m])) > 0.1
         for: 3m
         labels:
           severity: warning

@@ -9,7 +9,7 @@ const { loadBinding } = require('../../../native/load.js');
 const { MAX_MESSAGE_BYTES } = require('../../../queue/packet.js');
 const { CallStats } = require('../../../transport/call-stats.js');
 const { TransportPool } = require('../../../transport/pool.js');
-const { errorText } = require('../../../util/logger.js');
+const { errorText } = require('../../../util/error-text.js');
 const { Server } = require('../../../util/server.js');
 const { error } = require('../../fleet/problems.js');
 

@@ -1,13 +1,17 @@
 //! Tests what happens to a lease as its handler runs, replies, times out or is abandoned.
 
 use super::{HANDLER_TIMEOUT, PACKET, World};
+use crate::leases::backoff::RetryCause;
 use crate::leases::lease::Outcome;
 use crate::leases::peers::ConsumerHeartbeat;
 use crate::leases::{HandlerOutcome, LeaseAction, LogRecord, QueueStats};
 
 #[test]
 fn lease_is_held_until_the_reply_is_confirmed_or_fails() {
-    for (is_confirmed, outcome) in [(true, Outcome::Acknowledge), (false, Outcome::Retry)] {
+    for (is_confirmed, outcome) in [
+        (true, Outcome::Acknowledge),
+        (false, Outcome::Retry(RetryCause::Interrupted)),
+    ] {
         let mut world = World::new(None);
         let id = world.receive(PACKET).unwrap();
         world.table.on_reply_sent(id);
@@ -88,7 +92,10 @@ fn uncaught_exception_only_counts_against_running_handlers() {
     let earlier = world.receive(b"{}").unwrap();
     world.table.on_uncaught_exception();
     let later = world.receive(b"{}").unwrap();
-    for (id, outcome) in [(earlier, Outcome::Retry), (later, Outcome::Requeue)] {
+    for (id, outcome) in [
+        (earlier, Outcome::Retry(RetryCause::Interrupted)),
+        (later, Outcome::Requeue),
+    ] {
         world
             .table
             .on_handler_finished(id, HandlerOutcome::FinishedAfterDestroy, world.now);
@@ -156,7 +163,7 @@ fn timed_out_message_is_retried_until_a_handler_finishes() {
         (1, world.now)
     );
     world.wait(2);
-    assert_eq!(world.outcomes(), [Outcome::Retry]);
+    assert_eq!(world.outcomes(), [Outcome::Retry(RetryCause::Interrupted)]);
     assert_eq!(
         world.stats(),
         QueueStats {
@@ -252,7 +259,7 @@ fn one_failed_reply_runs_the_request_again_even_if_a_timed_out_run_succeeded() {
     world.wait(HANDLER_TIMEOUT.as_secs());
     let retry = world.receive(PACKET).unwrap();
     world.finish(slow);
-    assert_eq!(world.outcomes(), [Outcome::Retry]);
+    assert_eq!(world.outcomes(), [Outcome::Retry(RetryCause::Interrupted)]);
     for is_confirmed in [false, true] {
         assert_eq!(world.table.on_reply_sent(retry).as_deref(), Some("a:1"));
         world
@@ -261,7 +268,7 @@ fn one_failed_reply_runs_the_request_again_even_if_a_timed_out_run_succeeded() {
         assert_eq!(world.outcomes(), []);
     }
     world.finish(retry);
-    assert_eq!(world.outcomes(), [Outcome::Retry]);
+    assert_eq!(world.outcomes(), [Outcome::Retry(RetryCause::Interrupted)]);
     assert!(world.receive(PACKET).is_some());
 }
 
@@ -314,7 +321,7 @@ fn newest_reader_decides_the_handler_timeout() {
     world.table.open_reader(&world.queue, settings);
     world.receive(PACKET);
     world.wait(HANDLER_TIMEOUT.as_secs() / 10);
-    assert_eq!(world.outcomes(), [Outcome::Retry]);
+    assert_eq!(world.outcomes(), [Outcome::Retry(RetryCause::Interrupted)]);
 }
 
 #[test]

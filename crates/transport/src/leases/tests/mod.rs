@@ -75,6 +75,7 @@ impl World {
             handler_timeout: HANDLER_TIMEOUT,
             retries_after_timeout,
             retries_failed_jobs: false,
+            retry_delays: Rc::default(),
         };
         world.table.open_reader(&world.queue, settings);
         world.table.on_broker_connected(&world.broker, world.now);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{PACKET, World};
+use crate::leases::backoff::RetryCause;
 use crate::leases::lease::Outcome;
 use crate::leases::peers::ConsumerHeartbeat;
 use crate::leases::steps::Task;
@@ -62,7 +63,10 @@ fn drained_lease_is_acknowledged_after_a_failed_round() {
 #[test]
 fn peer_is_dead_after_five_seconds_regardless_of_round_count() {
     for (heartbeat, outcome) in [
-        (ConsumerHeartbeat(7), Outcome::Retry),
+        (
+            ConsumerHeartbeat(7),
+            Outcome::Retry(RetryCause::Interrupted),
+        ),
         (ConsumerHeartbeat(-7), Outcome::Requeue),
     ] {
         let mut world = World::new(None);

@@ -15,7 +15,7 @@ const QUICK: Duration = ms(1700);
 /// How long a pending pop can keep taking messages after a fault begins.
 const IN_FLIGHT_TIME: Duration = ms(1200);
 
-/// The longest backoff after each of the first four failures.
+/// The longest backoff after each of the first four failures, whether they're crashes or errors.
 const BACKOFFS: [Duration; 4] = [Duration::ZERO, seconds(5), seconds(20), seconds(80)];
 
 /// Longer than any run.

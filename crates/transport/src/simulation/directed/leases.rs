@@ -95,7 +95,7 @@ fn messages_that_we_requeued_survive_the_loss_of_their_broker() {
 
 #[test]
 fn requeued_calls_leave_a_silent_broker_sooner_than_requeued_jobs() {
-    let request = r#"{"id":"1","message":{"from":"WorkClient-1:client","method":"run"}}"#;
+    let request = r#"{"id":"1","message":{"from":"WorkClient-1:client","method":"run"},"from":"WorkClient-1:client"}"#;
     for (packet, is_call) in [(request, true), (r#"{"id":"1","message":{}}"#, false)] {
         let mut fleet = Fleet::new(2, OUTBOX);
         fleet.read(QUEUE, options(true));
@@ -111,18 +111,53 @@ fn requeued_calls_leave_a_silent_broker_sooner_than_requeued_jobs() {
 }
 
 #[test]
-fn failed_job_runs_five_times_and_becomes_a_dead_letter_even_on_a_full_broker() {
-    let mut fleet = Fleet::new(1, OUTBOX);
-    fleet.brokers[0].push(QUEUE, &["a"]);
-    fleet.read(QUEUE, options(true));
-    fleet.brokers[0].set_full(true);
-    for (runs, backoff) in [(1, 0), (2, 5000), (3, 20_000), (4, 80_000), (5, 0)] {
-        assert_eq!(fleet.started.len(), runs);
+fn failed_job_follows_its_schedule_and_becomes_a_dead_letter_even_on_a_full_broker() {
+    let schedules: [&[u64]; 3] = [&[], &[0, 4000], &[3000, 2000, 8000, 3000, 3000, 40_000]];
+    for delays in schedules {
+        let mut fleet = Fleet::new(1, OUTBOX);
+        fleet.brokers[0].push(QUEUE, &["a"]);
+        let retry_delays = delays.iter().copied().map(ms).collect();
+        fleet.read(
+            QUEUE,
+            QueueOptions {
+                retry_delays,
+                ..options(true)
+            },
+        );
+        fleet.brokers[0].set_full(true);
+        for (retries, delay) in delays.iter().enumerate() {
+            fleet.finish(HandlerOutcome::Failed);
+            if *delay > 0 {
+                fleet.run(delay - 500);
+                assert_eq!(fleet.started.len(), retries + 1, "too early: {delays:?}");
+            }
+            fleet.run(delay / 4 + 1500);
+            assert_eq!(fleet.started.len(), retries + 2, "too late: {delays:?}");
+        }
         fleet.finish(HandlerOutcome::Failed);
-        fleet.run(backoff + 1500);
+        fleet.run(1500);
+        assert_eq!(fleet.started.len(), delays.len() + 1);
+        assert_eq!(fleet.brokers[0].list(DEAD_LETTERS), ["a"]);
     }
-    assert_eq!(fleet.started.len(), 5);
-    assert_eq!(fleet.brokers[0].list(DEAD_LETTERS), ["a"]);
+}
+
+#[test]
+fn message_that_times_out_runs_five_times_whatever_the_retry_delays_are() {
+    for retry_delays in [Vec::new(), vec![seconds(3600); 10]] {
+        let mut fleet = Fleet::new(1, OUTBOX);
+        fleet.brokers[0].push(QUEUE, &["a"]);
+        fleet.read(
+            QUEUE,
+            QueueOptions {
+                handler_timeout: ms(100),
+                retry_delays,
+                ..options(true)
+            },
+        );
+        fleet.run(110_000);
+        assert_eq!(fleet.started.len(), 5);
+        assert_eq!(fleet.brokers[0].list(DEAD_LETTERS), ["a"]);
+    }
 }
 
 #[test]
@@ -171,7 +206,7 @@ fn rescheduled_job_keeps_its_lease_until_a_broker_accepts_it() {
 
 #[test]
 fn fifth_failure_makes_a_dead_letter_and_tells_the_caller() {
-    let request = r#"{"id":"1","message":{"from":"WorkClient-1:client","method":"run"}}"#;
+    let request = r#"{"id":"1","message":{"from":"WorkClient-1:client","method":"run"},"from":"WorkClient-1:client"}"#;
     let mut fleet = Fleet::new(1, None);
     let count = format!(
         "{QUEUE}:failures:{}",

@@ -390,6 +390,7 @@ fn options(has_leases: bool) -> QueueOptions {
         handler_timeout: seconds(600),
         retries_after_timeout: true,
         retries_failed_jobs: true,
+        retry_delays: Vec::new(),
         watches_length: false,
         cleanup_filter: None,
         sweep_interval: seconds(5),

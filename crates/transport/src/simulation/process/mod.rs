@@ -42,6 +42,9 @@ const BACKLOG_READER: u32 = 4;
 
 const SENDER: u32 = 1;
 
+/// With the most jitter, these equal the longest waits after a crash, so one time limit covers both.
+const RETRY_DELAYS: [Duration; 4] = [Duration::ZERO, seconds(4), seconds(16), seconds(64)];
+
 /// Time for another consumer to take over a dead one's leases: one heartbeat interval, five missed
 /// heartbeats, and the round trips.
 pub(super) const TAKEOVER_TIME: Duration = seconds(7);
@@ -234,6 +237,7 @@ impl Process {
                 handler_timeout: scenario.handler_timeout,
                 retries_after_timeout: true,
                 retries_failed_jobs: self.world.scenario.has_failing_jobs,
+                retry_delays: RETRY_DELAYS.to_vec(),
                 watches_length: scenario.seed.is_multiple_of(3),
                 cleanup_filter: Some("*:client".into()),
                 sweep_interval: seconds(5),

@@ -269,7 +269,7 @@ fn random_command(random: &mut Rng) -> Cmd {
         ),
         27 => retry.eval(
             ("q:index", "q", "q:delayed", lease, other_lease),
-            (count, 1, 3_600_000, 0.5, 0.9),
+            (count, 1, 3_600_000, 0.5, 0.9, &[0, 5000, 20_000][..]),
         ),
         28 => dead_letter.eval(
             (

@@ -217,11 +217,33 @@ fn renew_renames_existing_leases_up_to_the_byte_limit() {
 }
 
 #[test]
-fn retry_backs_off_until_the_fifth_failure_makes_a_dead_letter() {
+fn retries_share_a_timer_per_second_and_their_counts_outlive_the_backoff() {
+    let fixture = Fixture::start();
+    let mut redis = fixture.connect();
+    let [.., retry, _] = SCRIPTS;
+    let keys = ("index", "q", "delayed", "lease:a", "lease:b", "lease:c");
+    let (now, week) = (1_800_000_000_100_u64, 604_800_000);
+    let jitter = &[1.0, 1.000_001, 1.25][..];
+    redis.lease(&["a", "b", "c"]);
+    redis.run_while_full(&retry.eval(keys, (99, now, 60_000, jitter, week)));
+
+    assert_eq!(redis.call("KEYS", "*:ttl").split(' ').count(), 2);
+    let mut ttl = |key: &str| redis.call("PTTL", key).parse::<u64>().unwrap();
+    assert!((week - 30_000..=week + 900).contains(&ttl("q:retry-1800604801:ttl")));
+    let count = format!("q:failures:{}", sha1_smol::Sha1::from("c").digest());
+    assert!(ttl(&count) > week * 5 / 4);
+}
+
+#[test]
+fn retry_backs_off_until_the_schedule_runs_out() {
     let fixture = Fixture::start();
     let mut redis = fixture.connect();
     let [dead_letter, .., retry, _] = SCRIPTS;
-    let retry = retry.eval(("index", "q", "delayed", "lease:a"), (99, 7, 60_000, 0.5));
+    let schedule = &[0, 5000, 20_000, 80_000][..];
+    let retry = retry.eval(
+        ("index", "q", "delayed", "lease:a"),
+        (99, 7, 60_000, 0.5, schedule),
+    );
     redis.call("LPUSH", ("q", "waiting"));
 
     for delayed in ["[]", "[a 2507]", "[a 10007]", "[a 40007]"] {
@@ -231,8 +253,8 @@ fn retry_backs_off_until_the_fifth_failure_makes_a_dead_letter() {
         assert_eq!(redis.scores("delayed"), delayed);
         assert_eq!(redis.call("EXISTS", ("index", "lease:a")), "0");
     }
-    // The failure count and the timer for stock services both expire.
-    assert!(redis.call("INFO", "keyspace").contains("keys=4,expires=2"));
+    // The failure count and the three timers for stock services all expire.
+    assert!(redis.call("INFO", "keyspace").contains("keys=6,expires=4"));
 
     redis.lease(&["a"]);
     assert_eq!(redis.run_while_full(&retry), "[2]");

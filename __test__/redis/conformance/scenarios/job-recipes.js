@@ -1,0 +1,160 @@
+'use strict';
+
+// Runs the code in docs/jobs.md. Only the imports and the manager's port are replaced.
+
+const { times } = require('../../../../harness/helpers.js');
+const imqueue = require('../../../../harness/imqueue.js');
+const { readInfo } = require('../../../../harness/info.js');
+const { readSource } = require('../../../support/repository.js');
+const {
+    deadLetters,
+    keys,
+    leases,
+    onAll,
+    scenario,
+    scheduled,
+    setMaxMemory,
+} = require('./helpers.js');
+
+const AsyncFunction = (async () => {}).constructor;
+const QUICK_RETRIES = { manager: { atLeastOnce: true, concurrency: 10, retryDelays: [0, 0] } };
+
+function codeUnder(heading) {
+    const [, code] = new RegExp(`^## ${heading}$.*?\`\`\`js\n(.*?)\`\`\``, 'ms').exec(
+        readSource('docs/jobs.md'),
+    );
+
+    return code.replaceAll(/^import .*/gm, '');
+}
+
+/** Runs `code` with the variables in `scope`, along with core's queue class. */
+function run(world, code, scope) {
+    function ClusteredRedisQueue(name, options) {
+        const { logger } = world.options;
+
+        return world.own(new imqueue.core.ClusteredRedisQueue(name, { ...options, logger }));
+    }
+    const variables = { ClusteredRedisQueue, ...scope };
+
+    return new AsyncFunction(...Object.keys(variables), code)(...Object.values(variables));
+}
+
+/** Runs a recipe that adds a handler to `queue`, and starts that queue. */
+async function startRecipe(world, code, scope) {
+    const queue = world.createQueue('Jobs').removeAllListeners('message');
+
+    await run(world, code, { manager: world.manager, queue, ...scope });
+    return queue.start();
+}
+
+exports['job recipes: a failing job reaches the error tracker, and then the dead letter handler'] =
+    scenario(async world => {
+        const [mailIsDown, dbIsDown] = [new Error('mail is down'), new Error('the db is down')];
+        const [tracked, marked] = [[], []];
+        const code = ['A worker', 'Why a job failed', 'Dead letters'].map(codeUnder).join('');
+
+        await run(world, code, {
+            RustUDPClusterManager: function (options) {
+                return world.createManager(options);
+            },
+            Sentry: { captureException: error => tracked.push(error) },
+            db: { markFailed: (...args) => (marked.push(args), Promise.reject(dbIsDown)) },
+            sendMail: () => new Promise((_, reject) => setImmediate(reject, mailIsDown)),
+        });
+        await world.expectEqual(
+            'the job is kept if that handler fails too',
+            async () => (await deadLetters(world, 'Jobs:dead-letters')).length,
+            1,
+        );
+        const { id, message } = JSON.parse(await deadLetters(world, 'Jobs:dead-letters'));
+
+        world.checkEqual(
+            'the tracker gets each error',
+            tracked,
+            times(3, () => mailIsDown),
+        );
+        world.checkEqual(
+            'the handler is retried',
+            marked,
+            times(3, () => [message, id]),
+        );
+        world.receive(world.message());
+    }, QUICK_RETRIES);
+
+exports['job recipes: forwarding works off a backlog that has filled every broker'] = scenario(
+    async (world, ...brokers) => {
+        const sender = await world.queue({ name: 'Sender' });
+        const padding = 'x'.repeat(5000);
+
+        await Promise.all(times(1500, () => sender.send('Jobs', { ...world.message(), padding })));
+        await world.manager.flush();
+        for (const broker of brokers) {
+            await broker.call(
+                'CONFIG',
+                'SET',
+                'maxmemory',
+                (await readInfo(broker, 'used_memory')) - 500_000,
+            );
+        }
+        await world.queue({ name: 'Archive' });
+        await startRecipe(world, codeUnder('Forwarding a job'));
+        await world.expectEqual('every job is archived', () => world.lost, 0, 60_000);
+        world.checkMatch('the brokers were full', world.warnings, 'jobsBlocked');
+        world.checkEqual('none fails', world.manager.stats().queues.Jobs.failed, 0);
+    },
+    { ...QUICK_RETRIES, brokers: 3 },
+);
+
+exports["job recipes: a job that can't be forwarded is kept"] = scenario(async world => {
+    await onAll(world, 'SET', 'imq:Archive', 'the wrong type');
+    const queue = await startRecipe(world, codeUnder('Forwarding a job'));
+
+    await Promise.all(times(20, () => queue.send('Jobs', world.message())));
+    await world.expectEqual(
+        'all become dead letters',
+        async () => (await deadLetters(world, 'Jobs')).length,
+        20,
+    );
+    (await deadLetters(world, 'Jobs')).forEach(packet => world.receive(JSON.parse(packet).message));
+}, QUICK_RETRIES);
+
+exports[
+    'job recipes: a recurring job keeps one chain through duplicates, errors and full brokers'
+] = scenario(
+    async world => {
+        const sender = await world.queue({ name: 'Sender' });
+        const [confirmSends] = codeUnder('Forwarding a job').split('queue.on');
+        const recorded = [];
+        let queries = 0;
+        const query = result =>
+            ++queries % 5 === 0 ? Promise.reject(new Error('no db')) : result();
+
+        await Promise.all(times(2, () => sender.send('Jobs', { run: 1 })));
+        await world.manager.flush();
+        await setMaxMemory(world, 1);
+        const queue = await startRecipe(world, confirmSends + codeUnder('Recurring jobs'), {
+            DAY: 200,
+            buildReport: () => Promise.reject(new Error('no report')),
+            console: { error() {} },
+            db: {
+                getLastRun: () => query(() => recorded.at(-1) ?? 0),
+                setLastRun: number => query(() => recorded.push(number)),
+            },
+        });
+
+        await world.expectAbove('the chain continues', () => recorded.at(-1), 8, 30_000);
+        await queue.stop();
+        await world.expectEqual('no lease is left', () => leases(world), []);
+        const waiting = await onAll(world, 'LRANGE', 'imq:Jobs', 0, -1);
+
+        world.checkEqual(
+            'one run is left',
+            [...waiting.flat(), ...(await scheduled(world, 'Jobs'))].length,
+            1,
+        );
+        world.checkEqual('nothing is dead', await keys(world, '*:dead-letters'), []);
+        world.receive(world.message());
+    },
+    // A limit of 1 stands in for the database lock.
+    { manager: { ...QUICK_RETRIES.manager, concurrency: 1 } },
+);
