@@ -525,9 +525,6 @@ export interface ClusterStats {
      */
     calls: Record<string, CallStats>;
 
-    /** The reason each queue fell back to `discoveryOnly`, keyed by queue name. */
-    discoveryOnly: Record<string, string>;
-
     /** Failures since startup. These are also logged. */
     failures: {
         /** Messages that no broker confirmed. Some may still have arrived. */
@@ -692,9 +689,8 @@ export interface QueueStats {
     handled: number;
 
     /**
-     * The `handled` messages whose handlers threw or rejected, in any mode. With `atLeastOnce`, it
-     * includes calls that rpc couldn't answer. It doesn't include errors that rpc sends to the
-     * caller, or that `@imqueue/job` catches.
+     * The `handled` messages whose handlers threw or rejected, in any mode. It doesn't include
+     * errors that rpc or `@imqueue/job` catches.
      */
     failed: number;
 
@@ -926,8 +922,7 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      * within 3 seconds. A new manager isn't ready until initial discovery finishes, usually after
      * 1.2 seconds.
      *
-     * It's always `false` if any queue is in discovery-only mode, because the manager can't see
-     * core's connections.
+     * It's always `false` with `discoveryOnly`, because the manager can't see core's connections.
      */
     readonly isReady: boolean;
 
@@ -938,7 +933,7 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      * @param options - Pass a `signal`, such as `AbortSignal.timeout(10_000)`, to limit the wait.
      * @throws `AbortError` if the signal aborts first. The message says why the manager wasn't
      * ready, such as a wrong password, and `cause` is the signal's reason.
-     * @throws `Error` if the manager is destroyed or a queue is in discovery-only mode.
+     * @throws `Error` if the manager is destroyed or `discoveryOnly` is on.
      */
     ready(options?: { signal?: AbortSignal }): Promise<void>;
 
@@ -948,7 +943,8 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      *
      * @param cluster - An object with `add`, `remove` and, ideally, `find` methods.
      * @returns The same object, with an `id` that you can pass to {@link remove}.
-     * @throws `TypeError` if a required method is missing.
+     * @throws `TypeError` if a required method is missing, or with code `ERR_UNSUPPORTED_CORE` if
+     * the manager can't deliver messages for this version of core.
      */
     init(cluster: ICluster): InitializedCluster;
 
@@ -981,7 +977,7 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      * @throws `AggregateError` if any messages have failed since the last `flush()`. Its `errors`
      * hold one {@link SendError} per batch, up to 100. Each failure is reported once, regardless of
      * which queue or handler sent the message.
-     * @throws `Error` if a queue is in discovery-only mode, where core delivers the messages.
+     * @throws `Error` with `discoveryOnly`, where core delivers the messages.
      */
     flush(): Promise<void>;
 

@@ -21,13 +21,11 @@ const {
     warnIfUnused,
 } = require('./setup-checks.js');
 const { readManagerOptions } = require('./options.js');
-const { takeOver } = require('./queue/placeholder.js');
+const { takeOver, unsupportedCore } = require('./queue/placeholder.js');
 const { sleep } = require('./util/time.js');
-const { fallbackError } = require('./transport/tls.js');
 const { TransportPool } = require('./transport/pool.js');
 const { withErrorCode } = require('./util/codes.js');
 
-/** @import { Cluster } from './discovery/cluster-sync.js' */
 /** @import { BrokerAddress, CircuitCause, InitializedCluster } from '../index.js' */
 
 /**
@@ -43,7 +41,6 @@ const { withErrorCode } = require('./util/codes.js');
 /**
  * @typedef {ReturnType<TransportPool['stats']> & {
  *     discovery: ReturnType<Discovery['stats']> & { wakeups: number },
- *     discoveryOnly: Record<string, string>,
  * }} Stats
  */
 
@@ -59,7 +56,8 @@ const RECONCILE_INTERVAL_MS = 4000;
  */
 const READY_POLL_MS = 25;
 
-const DISCOVERY_ONLY_REASON = 'a queue is in discovery-only mode, so core delivers its messages';
+const DISCOVERY_ONLY_REASON =
+    'the manager is in discovery-only mode, so core delivers the messages';
 
 /**
  * The cluster manager, exported as `RustUDPClusterManager`. Its public members are documented in
@@ -98,12 +96,6 @@ class ClusterManager extends EventEmitter {
      * @type {Map<InitializedCluster, ClusterSync | undefined>}
      */
     #syncs = new Map();
-    /**
-     * The clusters that had to fall back to discovery-only mode, and why.
-     *
-     * @type {Map<Cluster, { queue: string, reason: string }>}
-     */
-    #fallbacks = new Map();
 
     /**
      * @param {import('./native/bridge.js').NativeBridge} bridge
@@ -167,7 +159,6 @@ class ClusterManager extends EventEmitter {
 
         if (attached) {
             this.#syncs.get(attached)?.detach();
-            this.#fallbacks.delete(attached);
             this.#syncs.delete(attached);
         }
         if (this.#syncs.size === 0) {
@@ -196,7 +187,7 @@ class ClusterManager extends EventEmitter {
     }
 
     async flush() {
-        if (this.#isDiscoveryOnly) {
+        if (this.#settings.discoveryOnly) {
             throw new Error(`flush() is not available: ${DISCOVERY_ONLY_REASON}`);
         }
         await this.#failures.reportAfter(async () => this.#pool?.flush());
@@ -224,7 +215,7 @@ class ClusterManager extends EventEmitter {
             if (!this.#discovery) {
                 throw new Error('the manager was destroyed before it became ready');
             }
-            if (this.#isDiscoveryOnly) {
+            if (this.#settings.discoveryOnly) {
                 throw new Error(`ready() is not available: ${reason}`);
             }
             await sleep(READY_POLL_MS, { ref: true });
@@ -244,7 +235,6 @@ class ClusterManager extends EventEmitter {
             clearInterval(this.#reconcileTimer);
             this.#forEachSync(sync => sync.detach());
             this.#syncs.clear();
-            this.#fallbacks.clear();
             this.#logger.flush();
             this.#closed = Promise.resolve().then(() => this.#emitSafely('close'));
         }
@@ -267,27 +257,21 @@ class ClusterManager extends EventEmitter {
         await this.destroy();
     }
 
-    get #isDiscoveryOnly() {
-        return this.#settings.discoveryOnly || this.#fallbacks.size > 0;
-    }
-
     /** Explains why the manager isn't ready, or returns `undefined` if it is. */
     #notReadyReason() {
         if (!this.#discovery) {
             return 'the manager was destroyed';
         }
-        return this.#isDiscoveryOnly ? DISCOVERY_ONLY_REASON : this.#pool?.notReadyReason();
+        return this.#settings.discoveryOnly ? DISCOVERY_ONLY_REASON : this.#pool?.notReadyReason();
     }
 
     /** @returns {Stats} */
     #currentStats(/** @type {Discovery} */ discovery) {
         const pool = /** @type {TransportPool} */ (this.#pool);
-        const fallbacks = [...this.#fallbacks.values()].map(({ queue, reason }) => [queue, reason]);
 
         return {
             discovery: { ...discovery.stats(), wakeups: this.#bridge.wakeups },
             ...pool.stats(),
-            discoveryOnly: Object.fromEntries(fallbacks),
         };
     }
 
@@ -354,15 +338,14 @@ class ClusterManager extends EventEmitter {
     }
 
     /**
-     * Connects a new cluster to our transport, or starts a sync for it if that isn't possible.
+     * Connects a new cluster to our transport, or starts a sync if it delivers its own messages.
      *
      * @param {InitializedCluster} cluster
      * @param {Discovery} discovery
      */
     #attach(cluster, discovery) {
         const pool = this.#settings.discoveryOnly ? undefined : this.#pool;
-        const { accessSetting } = this.#settings;
-        const { imq, fallback } = pool ? takeOver(cluster, pool, accessSetting) : {};
+        const imq = pool && takeOver(cluster, pool);
 
         if (imq) {
             checkMisplacedOptions(imq, this.#settings, this.#logger);
@@ -380,49 +363,23 @@ class ClusterManager extends EventEmitter {
         }
         // The callback runs if we later find that this is one of core's clusters, even though
         // `takeOver` didn't recognize it.
-        const sync = new ClusterSync(cluster, discovery, this.#logger, (queue, hasTls) => {
-            const reason = 'this version of @imqueue/core is not recognized';
-
-            if (pool && (hasTls || accessSetting)) {
+        const sync = new ClusterSync(cluster, discovery, this.#logger, queue => {
+            if (pool) {
                 // `init()` has already returned, so all we can do is throw an uncaught exception.
-                // Core hasn't connected yet, so it hasn't sent a password.
+                // Core hasn't connected yet, so it hasn't taken a message or sent a password.
                 sync.detach();
                 callUser(() => {
-                    throw fallbackError(queue, reason, accessSetting);
+                    throw unsupportedCore(queue, 'the cluster that it passed is not recognized');
                 });
-            } else if (pool && !this.#fallbacks.has(cluster)) {
-                this.#fallBack(cluster, { queue, reason });
             }
         });
 
-        if (fallback) {
-            this.#fallBack(cluster, fallback);
-        }
         this.#syncs.set(cluster, sync);
         // Core calls `init()` from its queue's constructor, and can't accept brokers until that
         // returns.
         Promise.resolve().then(() => {
             discovery.all().forEach(({ endpoint }) => sync.joined(endpoint));
         });
-    }
-
-    /**
-     * Records that a queue fell back to discovery-only mode, and warns once per reason.
-     *
-     * @type {(cluster: Cluster, fallback: { queue: string, reason: string }) => void}
-     */
-    #fallBack(cluster, fallback) {
-        const { queue, reason } = fallback;
-
-        debug('queue %s: falling back to discovery-only mode: %s', queue, reason);
-        this.#fallbacks.set(cluster, fallback);
-        this.#logger.once(
-            'warn',
-            'discoveryOnly',
-            `queue ${queue} is in discovery-only mode, without failover, batching or ` +
-                `atLeastOnce: ${reason}`,
-            reason,
-        );
     }
 
     /**

@@ -242,7 +242,6 @@ function readManagerOptions(given) {
             address: isEveryInterface ? EVERY_INTERFACE : address,
             brokers: options.brokers && entries,
             credentials: options.credentials,
-            accessSetting,
             // With a broker list, only open the UDP port if the user set `port` explicitly.
             listens: !options.brokers || given?.port !== undefined,
             concurrency: options.concurrency,
@@ -288,7 +287,7 @@ function rejectMisspelledVariables(/** @type {Variables} */ env) {
 
 /**
  * Looks for credentials or TLS configured on the manager. Core only reads a queue's own settings,
- * so if there are any, we must never fall back to it.
+ * so if there are any, it must not deliver the messages.
  *
  * @param {ManagerOptions} options
  * @param {import('./discovery/broker-entry.js').Entry[]} entries

@@ -31,7 +31,7 @@ COPY LICENSE THIRD-PARTY-NOTICES.txt /usr/share/doc/imqueue-udp-cluster/
 # The redis user. Compose 2.40.1 can only copy secrets if every image has a numeric user and no group.
 USER 999
 ENTRYPOINT ["drain-on-stop.sh"]
-CMD ["redis-server", "--appendonly", "yes", "--loadmodule", "/usr/local/lib/promoter.so"]
+CMD ["redis-server", "--appendonly", "yes", "--aof-use-rdb-preamble", "no", "--loadmodule", "/usr/local/lib/promoter.so"]
 
 # `doctor` and the dashboard.
 FROM node:24.19.0-bookworm-slim AS cli

@@ -25,7 +25,8 @@ services:
       IMQ_ANNOUNCER_PASSWORD: ${REDIS_PASSWORD}
     command: >-
       redis-server --maxmemory 640mb --maxmemory-policy noeviction
-      --appendonly yes --save "" --notify-keyspace-events Ex --tcp-keepalive 15 --loadmodule /usr/local/lib/promoter.so
+      --appendonly yes --aof-use-rdb-preamble no --save ""
+      --notify-keyspace-events Ex --tcp-keepalive 15 --loadmodule /usr/local/lib/promoter.so
     # The image drains the broker on SIGTERM.
     stop_grace_period: 75s
 

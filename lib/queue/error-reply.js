@@ -1,7 +1,7 @@
 'use strict';
 
-// When rpc's reply can't be sent, or there isn't one, we send an error instead so that the caller
-// doesn't wait forever. crates/transport/src/packet.rs builds a similar reply for dead letters.
+// When rpc's reply can't be sent, or a handler fails without one, we send an error instead so that
+// the caller doesn't wait forever. crates/transport/src/packet.rs builds one for dead letters.
 
 const { errorText } = require('../util/error-text.js');
 const { oneLine } = require('../util/logger.js');
@@ -42,7 +42,7 @@ function errorReply(service, to, message, cause) {
 }
 
 /**
- * Builds an error reply for a request whose handlers finished without replying.
+ * Builds an error reply for a request whose handlers failed without replying.
  *
  * @type {(service: string, id: string, request: Request) => ReturnType<typeof buildReply>}
  */

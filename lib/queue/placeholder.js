@@ -6,14 +6,14 @@
 // server to represent the whole fleet, then replace its queue's public methods with `Queue`'s, so
 // core never opens a connection. Nothing else in core is changed.
 //
-// If that isn't possible, the queue falls back to *discovery-only* mode: core gets the real brokers
-// from ../discovery/cluster-sync.js and delivers the messages itself.
+// If that isn't possible, we throw. Leaving delivery to core would silently drop our guarantees.
 
 const { randomUUID } = require('node:crypto');
 
 const { Queue } = require('./index.js');
 const { isPromise } = require('../util/time.js');
 const tls = require('../transport/tls.js');
+const { withErrorCode } = require('../util/codes.js');
 
 /** The methods that we replace on core's inner queue. */
 const METHODS = /** @type {const} */ ([
@@ -28,35 +28,34 @@ const METHODS = /** @type {const} */ ([
     'unsubscribe',
 ]);
 
+const SINGLE_MANAGER_ADVICE = 'Give the queue one manager, or upgrade to @imqueue/core 3';
+const VERSION_ADVICE =
+    'Pin core to a version that worked, or update imqueue-udp-cluster. You can also set ' +
+    '"discoveryOnly" to let core deliver the messages, but not if you rely on "atLeastOnce", ' +
+    "@imqueue/job or the manager's credentials. Core before 3.5 also ignores TLS, and would send " +
+    'your password in clear text';
+
 /**
  * Routes a cluster's messages through our transport, if it belongs to a core queue.
  *
  * @param {import('../discovery/cluster-sync.js').Cluster} cluster - must belong to a queue that
  *     hasn't started yet
  * @param {import('../transport/pool.js').TransportPool} pool
- * @param {string} [accessSetting] - describes any credentials or TLS set on the manager, which core
- *     would ignore
- * @returns {{ imq?: import('../native/types.js').CoreQueue, fallback?: { queue: string, reason:
- *     string } }} the queue that we took over, or the reason for falling back
- * @throws {TypeError} if the credentials or TLS options can't be honored
+ * @returns {import('../native/types.js').CoreQueue | undefined} the queue that we took over
+ * @throws {TypeError} if this version of core isn't supported, or if the credentials or TLS options
+ *     can't be honored
  */
-function takeOver(cluster, pool, accessSetting) {
+function takeOver(cluster, pool) {
     if (!isCoreCluster(cluster)) {
-        return {};
+        return undefined;
     }
     const id = randomUUID();
     const placeholder = /** @type {any} */ ({ host: `fleet-${id}.invalid`, id, port: 0 });
     const { imq } = /** @type {any} */ (cluster.add(placeholder)) ?? {};
-    const reason = findFallbackReason(imq);
-    const { isOn: usesTls } = pool.tlsOf(imq?.options ?? {});
 
-    if (reason && (accessSetting || usesTls)) {
-        throw tls.fallbackError(imq?.name ?? id, reason, accessSetting);
-    }
-    if (reason) {
-        cluster.remove(placeholder);
-        return { fallback: { queue: String(imq?.name ?? id), reason } };
-    }
+    checkCore(imq);
+    // Report invalid TLS variables now, rather than on the first connection.
+    pool.tlsOf(imq.options);
     checkQueueOptions(imq, pool.logger);
     const queue = new Queue(imq, pool);
 
@@ -64,7 +63,7 @@ function takeOver(cluster, pool, accessSetting) {
         imq[method] = queue[method].bind(queue);
     }
     Object.defineProperty(imq, 'available', { configurable: true, get: () => queue.available });
-    return { imq };
+    return imq;
 }
 
 /**
@@ -111,23 +110,32 @@ function isCoreCluster(/** @type {Record<string, any>} */ cluster) {
     return ['add', 'find', 'remove'].every(isBound);
 }
 
-/** Explains why we can't take over core's inner queue, or returns `undefined` if we can. */
-function findFallbackReason(/** @type {any} */ imq) {
+/** Throws unless we can take over core's inner queue. */
+function checkCore(/** @type {any} */ imq) {
     if (!imq?.options) {
-        return 'this version of @imqueue/core does not expose its queue';
+        throw unsupportedCore(imq?.name, 'its cluster does not expose the queue');
     }
     const missing = [...METHODS, 'on', 'rawListeners'].find(
         name => typeof imq[name] !== 'function',
     );
 
     if (missing) {
-        return `queues in this version of @imqueue/core have no ${missing}() method`;
+        throw unsupportedCore(imq.name, `its queues have no ${missing}() method`);
     }
     // Without `available`, core would also send through managers that have no brokers.
     if (imq.options.clusterManagers?.length > 1 && !('available' in imq)) {
-        return 'using several managers requires @imqueue/core 3.x';
+        throw unsupportedCore(imq.name, 'it cannot use several managers', SINGLE_MANAGER_ADVICE);
     }
-    return undefined;
 }
 
-exports.takeOver = takeOver;
+/** @type {(queue: string | undefined, reason: string, advice?: string) => TypeError} */
+function unsupportedCore(queue, reason, advice = VERSION_ADVICE) {
+    const error = new TypeError(
+        `RustUDPClusterManager cannot deliver messages for ${queue ? `queue ${queue}` : 'a queue'} ` +
+            `with this version of @imqueue/core: ${reason}. ${advice}`,
+    );
+
+    return withErrorCode(error, 'ERR_UNSUPPORTED_CORE');
+}
+
+module.exports = { takeOver, unsupportedCore };

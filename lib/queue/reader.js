@@ -4,7 +4,6 @@ const { SHUTDOWN_ADVICE } = require('../native/process-exit.js');
 const { isCall, missingReply } = require('./error-reply.js');
 const { LateCalls, timeInQueue } = require('./late-calls.js');
 const { decode, isDeadLetterQueue } = require('./packet.js');
-const { isService } = require('./settings.js');
 const { oneLine } = require('../util/logger.js');
 const { isPromise, now } = require('../util/time.js');
 
@@ -153,8 +152,8 @@ class Reader {
     }
 
     /**
-     * Decides what happens to a message whose handlers have finished. If that leaves a caller
-     * without a reply, sends it an error.
+     * Decides what happens to a message whose handlers have finished. If they failed without
+     * answering a call, sends the caller an error.
      *
      * @type {(message: RunningMessage, isAsync: boolean) => HandlerOutcome}
      */
@@ -171,20 +170,14 @@ class Reader {
             logger.report('warn', 'finishedAfterDestroy', line, imq.name, 1);
             return 'finishedAfterDestroy';
         }
-        if (!isAtLeastOnce) {
+        if (!isAtLeastOnce || !message.hasFailed) {
             return 'finished';
         }
-        // rpc 3 hides its own failures, so a missing reply is the only sign of one. Other listeners
-        // may still reply later. A call that timed out is being retried, so that run will reply.
-        const needsReply = !message.isAnswered && !message.isReleased;
-        const cannotReply = message.hasFailed || (isAsync && isService(imq.options));
-
-        if (needsReply && cannotReply && message.isCall) {
+        // A call that timed out is being retried, so that run will reply.
+        if (message.isCall && !message.isAnswered && !message.isReleased) {
             this.#failCall(message);
         }
-        return message.hasFailed && !message.isCall && !message.isRescheduled
-            ? 'failed'
-            : 'finished';
+        return message.isCall || message.isRescheduled ? 'finished' : 'failed';
     }
 
     #failCall(/** @type {RunningMessage} */ message) {
@@ -194,7 +187,6 @@ class Reader {
         const reply = missingReply(imq.name, String(packetId), { from, method: String(requested) });
         const { message: line, method } = reply.error;
 
-        message.hasFailed = true;
         logger.report('error', 'unsendableReply', line, `${imq.name}.${method}`, 1);
         send(from, reply).catch(error => this.#onHandlerFailed(error, packetId));
     }

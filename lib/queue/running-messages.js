@@ -19,7 +19,7 @@ const MAX_TIMED_OUT = 10_000;
  * @property {unknown} packetId - the ID in the packet, which an rpc reply echoes in its `to` field.
  *     `undefined` if the transport doesn't need to track the reply
  * @property {unknown} body - what the handlers received. Only set with `atLeastOnce`
- * @property {boolean} hasFailed - whether a handler threw or rejected, or rpc failed to reply
+ * @property {boolean} hasFailed - whether a handler threw or rejected
  * @property {boolean} isAnswered - whether a handler has sent a reply or rescheduled the message
  * @property {boolean} isCall - whether its sender is waiting for a reply
  * @property {boolean} isReleased - whether the handlers have finished or timed out

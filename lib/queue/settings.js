@@ -105,7 +105,6 @@ function keyOf(imq, name) {
 }
 
 module.exports = {
-    isService,
     keyOf,
     publishSettleMs,
     readDelay,

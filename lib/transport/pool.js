@@ -124,16 +124,22 @@ class TransportPool {
     }
 
     /**
-     * Returns a queue's TLS settings, from its `tls` option or else the environment.
+     * Returns a queue's TLS settings, from its own `tls` option or else the environment.
      *
      * @param {QueueOptions} options
      * @returns {import('./tls.js').TlsSettings}
      * @throws {RangeError} if a TLS variable is invalid
      */
     tlsOf({ tls: option }) {
-        if (option === undefined || option === null) {
+        const isUnset = option === undefined || option === null;
+
+        if (isUnset || tls.isCopyOfVariables(option)) {
             this.#env ??= this.#options.readEnv();
-            return (this.#tlsVariables ??= tls.readVariables(this.#env));
+            this.#tlsVariables ??= tls.readVariables(this.#env);
+            // An option that asks for TLS must never end up without it.
+            if (isUnset || this.#tlsVariables.isOn) {
+                return this.#tlsVariables;
+            }
         }
         return { isOn: Boolean(option), options: typeof option === 'object' ? option : {} };
     }

@@ -36,6 +36,9 @@ const SUPPORTED_OPTIONS = [
     'servername',
 ];
 
+/** Every version of the variables and their files that `isCopyOfVariables` has seen. */
+const readings = new Set();
+
 /**
  * Reads IMQ_REDIS_TLS and IMQ_REDIS_TLS_*, which `@imqueue/core` introduced in 3.5.
  *
@@ -66,15 +69,37 @@ function readVariables(env) {
     };
     const options = Object.entries({
         ...files,
-        passphrase: env.IMQ_REDIS_TLS_KEY_PASSPHRASE || undefined,
+        passphrase: env.IMQ_REDIS_TLS_KEY_PASSPHRASE?.trim() || undefined,
         rejectUnauthorized: flag('IMQ_REDIS_TLS_REJECT_UNAUTHORIZED'),
-        servername: env.IMQ_REDIS_TLS_SERVERNAME || undefined,
+        servername: env.IMQ_REDIS_TLS_SERVERNAME?.trim() || undefined,
     });
 
     return {
         isOn: isOn ?? Object.values(files).some(text => text !== undefined),
         options: Object.fromEntries(options.filter(([, value]) => value !== undefined)),
     };
+}
+
+/**
+ * Whether a queue's `tls` option only repeats the variables. Core 3.5 and newer fills it in from
+ * `process.env`, and keeps passing its first reading after the files have been renewed.
+ */
+function isCopyOfVariables(/** @type {unknown} */ option) {
+    const variables = Object.entries(process.env).filter(([name]) =>
+        name.startsWith('IMQ_REDIS_TLS'),
+    );
+    const identify = (/** @type {any} */ options) =>
+        JSON.stringify([variables, SUPPORTED_OPTIONS.map(name => pem(options[name]))]);
+
+    if (typeof option !== 'object' || variables.length === 0) {
+        return false;
+    }
+    try {
+        readings.add(identify(readVariables(process.env).options));
+    } catch {
+        // The files may be in the middle of a renewal, but an earlier reading can still match.
+    }
+    return readings.has(identify(option));
 }
 
 /** @type {(variable: string, path: string) => string} */
@@ -190,27 +215,6 @@ function allowedVersions(/** @type {NodeOptions} */ { maxVersion, minVersion }) 
 }
 
 /**
- * Builds the error for a queue that can't fall back to discovery-only mode, because core would
- * ignore the user's credentials or TLS settings.
- *
- * @param {string} queue
- * @param {string} reason - why the transport can't deliver its messages
- * @param {string} [accessSetting] - describes the manager setting that core would ignore. If
- *     omitted, the error blames the queue's `tls` option
- */
-function fallbackError(queue, reason, accessSetting) {
-    const risk = accessSetting
-        ? `core would ignore ${accessSetting}`
-        : 'core before 3.5 ignores the "tls" option and would send the password in clear ' +
-          'text. If your version of core supports "tls", set "discoveryOnly" on the manager';
-
-    return new TypeError(
-        `RustUDPClusterManager cannot deliver messages for queue ${queue}: ${reason}. It will ` +
-            `not fall back to core, because ${risk}`,
-    );
-}
-
-/**
  * Converts the `tls` option for the transport, decrypting the private key. If the key is
  * unreadable, this calls `onProblem` and passes it through unchanged, so every connection fails
  * with an error that points to the key.
@@ -274,4 +278,4 @@ function pem(/** @type {unknown} */ value) {
     return [value].flat().map(text).join('\n');
 }
 
-module.exports = { checkOptions, fallbackError, nativeOptions, readVariables, watchFiles };
+module.exports = { checkOptions, isCopyOfVariables, nativeOptions, readVariables, watchFiles };

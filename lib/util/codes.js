@@ -73,7 +73,6 @@ const LOG_CODES = /** @type {const} */ ([
     'clusterFailed',
     'dbIgnored',
     'decodeFailed',
-    'discoveryOnly',
     'eventHandlerFailed',
     'finishedAfterDestroy',
     'handlerFailed',
@@ -105,6 +104,7 @@ const ERROR_CODES = /** @type {const} */ ([
     'ERR_REDIS_CLUSTER',
     'ERR_REGISTER',
     'ERR_UNSENDABLE_REPLY',
+    'ERR_UNSUPPORTED_CORE',
 ]);
 
 /** @typedef {(typeof LOG_CODES)[number]} LogCode */

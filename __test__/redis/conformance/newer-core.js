@@ -3,6 +3,8 @@
 // Stand-ins for core versions that we can't install. They subclass the installed core and only
 // override public methods. The GitHub workflow runs every scenario against the latest real core.
 
+const { readFileSync } = require('node:fs');
+
 const { ClusteredRedisQueue } = require('../../../harness/imqueue.js').core;
 
 /**
@@ -34,4 +36,20 @@ class ClosingQueue extends ClusteredRedisQueue {
     }
 }
 
-exports.ClosingQueue = ClosingQueue;
+/** The TLS files as they were when the process created its first queue. */
+let firstTlsFiles;
+
+/** Mimics core 3.5, which fills in a missing `tls` option from the environment. */
+class TlsCopyingQueue extends ClusteredRedisQueue {
+    constructor(name, options) {
+        firstTlsFiles ??= Object.fromEntries(
+            ['ca', 'cert', 'key'].map(part => [
+                part,
+                readFileSync(process.env[`IMQ_REDIS_TLS_${part.toUpperCase()}_FILE`]),
+            ]),
+        );
+        super(name, { ...options, tls: options.tls ?? firstTlsFiles });
+    }
+}
+
+module.exports = { ClosingQueue, TlsCopyingQueue };

@@ -316,17 +316,6 @@ describe('a manager with custom clusters', () => {
         );
     });
 
-    it("warns once about discovery-only mode if it doesn't recognize core's queue", async () => {
-        manager.init({ add: () => ({ queue: { send() {} } }), remove() {} });
-        fake.listener.adds(aServer(1), aServer(2)).wake();
-        await advance(120_000);
-
-        expect(fake.logger.warn.mock.calls).toEqual([
-            [expect.stringContaining('[signaturesOff]')],
-            [expect.stringContaining('is in discovery-only mode')],
-        ]);
-    });
-
     it('warns if no queue ever uses it', async () => {
         await advance(120_000);
 

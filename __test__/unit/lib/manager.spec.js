@@ -337,7 +337,6 @@ describe('RustUDPClusterManager', () => {
                 brokers: {},
                 calls: {},
                 queues: {},
-                discoveryOnly: {},
                 failures: { interruptedSubscriptions: 0, events: 0, messages: 0, tooLarge: 0 },
                 outbox: { bytes: 0, evicted: 0, messages: 0, redelivered: 0 },
                 discovery: {

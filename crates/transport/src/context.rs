@@ -20,6 +20,7 @@ use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::admission::Occupied;
 use crate::api::log_code::LogCode;
 use crate::api::mailbox::Mailbox;
 use crate::broker::Broker;
@@ -57,7 +58,7 @@ pub(crate) struct Context {
     pub(crate) lease_table: RefCell<LeaseTable>,
     /// The batches that the event loop is still dispatching. Each channel reports how long the
     /// batch's handlers blocked.
-    pub(crate) batches: RefCell<BTreeMap<u64, oneshot::Sender<Duration>>>,
+    pub(crate) batches: RefCell<BTreeMap<u64, (oneshot::Sender<Duration>, Option<Occupied>)>>,
     /// Held while an event waits for a broker. The lock is fair, so events stay in order.
     pub(crate) publish_lock: Mutex<()>,
     pub(crate) waiting_event_bytes: Cell<usize>,
@@ -241,10 +242,11 @@ impl Context {
         ids: Vec<LeaseId>,
         packets: Vec<Bytes>,
         previous: Option<u64>,
+        occupied: Option<Occupied>,
     ) -> oneshot::Receiver<Duration> {
         let batch = ids[0];
         let (sender, answer) = oneshot::channel();
-        self.batches.borrow_mut().insert(batch, sender);
+        self.batches.borrow_mut().insert(batch, (sender, occupied));
         self.mailbox.offer(batch, ids, previous);
         self.emit(Notification::Messages {
             receiver,
@@ -256,9 +258,13 @@ impl Context {
         answer
     }
 
-    /// Tells a batch's reader that the event loop won't start any more of its messages.
+    /// Tells a batch's reader that the event loop won't start any more of its messages. That reader
+    /// may be stuck waiting for its broker, so release what the other readers need right away.
     pub(crate) fn finish_batch(&self, batch: u64, duration: Duration) {
-        if let Some(reader) = self.batches.borrow_mut().remove(&batch) {
+        for id in self.mailbox.unstarted(batch) {
+            self.lease_table.borrow_mut().set_slot(id, None);
+        }
+        if let Some((reader, _occupied)) = self.batches.borrow_mut().remove(&batch) {
             reader.send(duration).ok();
         }
     }

@@ -3,6 +3,7 @@
 // Handlers that throw or reject, and jobs that ask to run again.
 
 const { times } = require('../../../../harness/helpers.js');
+const { coreVersion } = require('../../../../harness/imqueue.js');
 const { sleep } = require('../../../../harness/wait.js');
 const { runNode } = require('../../../support/run-node.js');
 const {
@@ -296,40 +297,51 @@ const UNANSWERABLE = {
     circular: argument => throwError((argument.self = argument)),
 };
 
-for (const isHidden of [false, true]) {
-    exports[
-        `failing handlers: a call fails at once if rpc can't build a reply${isHidden ? ' and hides that' : ''}`
-    ] = scenario(async world => {
-        const { Calculator } = require('../../../../harness/calculator.js');
-        const service = world.own(new Calculator(world.options));
-        const [listener] = service.imq.listeners('message');
+exports[
+    "failing handlers: a call that rpc can't answer fails at once, unless rpc hides the failure"
+] = scenario(async world => {
+    const { Calculator } = require('../../../../harness/calculator.js');
+    const client = await world.client();
+    const ways = Object.keys(UNANSWERABLE);
+    const errors = [];
+
+    Calculator.prototype.double = argument => {
+        world.receive(argument);
+        return UNANSWERABLE[argument.way](argument);
+    };
+    await world.service();
+    ways.forEach(way =>
+        client.double({ ...world.message(), way }).catch(error => errors.push(error)),
+    );
+    await world.expectEqual('the calls are handled', () => statsOf(world, 'Calculator').handled, 4);
+    await world.expectEqual('no lease is left', () => leases(world), []);
+    const { failed, retries } = statsOf(world, 'Calculator');
+    // rpc 3 catches the failure itself, so its callers time out, as they do with core.
+    const seen = coreVersion.startsWith('2.') ? ways : [];
+
+    world.checkEqual('they are not retried', [failed, retries], [seen.length, 0]);
+    await world.expectEqual(
+        'each visible failure rejects its call, and names the method',
+        () => errors.map(({ code, message }) => [code, message.includes('Calculator.double()')]),
+        seen.map(() => ['ERR_UNSENDABLE_REPLY', true]),
+    );
+    world.checkEqual('they are logged', /unsendableReply/.test(world.warnings), seen.length > 0);
+}, AT_LEAST_ONCE);
+
+exports['failing handlers: calls succeed if the service still has a cluster option'] = scenario(
+    async (world, ...brokers) => {
         const client = await world.client();
 
-        Calculator.prototype.double = argument => {
-            world.receive(argument);
-            return UNANSWERABLE[argument.way](argument);
-        };
-        if (isHidden) {
-            // rpc 3 does this itself.
-            service.imq.off('message', listener);
-            service.imq.on('message', (...args) => listener(...args).catch(() => {}));
-        }
-        await service.start();
-        for (const way of Object.keys(UNANSWERABLE)) {
-            const call = client.double({ ...world.message(), way }).catch(error => {
-                world.checkEqual('the error has a code', error.code, 'ERR_UNSENDABLE_REPLY');
-                world.checkMatch('it names the method', error.message, 'Calculator.double()');
-            });
-
-            await world.resolves(`the call that fails with ${way}`, call);
-        }
-        await world.expectEqual('no lease is left', () => leases(world), []);
-        const { failed, retries } = statsOf(world, 'Calculator');
-
-        world.checkEqual('they are counted, but not retried', [failed, retries], [4, 0]);
-        world.checkMatch('they are logged', world.warnings, /unsendableReply/);
-    }, AT_LEAST_ONCE);
-}
+        // Core sends half of the replies through this list, where we can't see them.
+        world.hasStockQueue = true;
+        await world.service({
+            cluster: brokers.slice(0, 1).map(({ host, port }) => ({ host, port })),
+        });
+        await Promise.all(times(100, () => world.call(client)));
+        world.checkNoMatch('no reply is reported missing', world.warnings, /unsendableReply/);
+    },
+    AT_LEAST_ONCE,
+);
 
 exports['failing handlers: a plain listener can still answer a call after it returns'] = scenario(
     async world => {

@@ -70,38 +70,70 @@ exports['discoveryOnly leaves message delivery to core'] = {
     },
 };
 
-exports['a queue falls back to discoveryOnly if core lacks a method'] = {
+/** Returns the error from creating a queue, if there is one. */
+function errorFromCreating(world, options) {
+    try {
+        world.createQueue('Unstarted', options);
+        return undefined;
+    } catch (error) {
+        return error;
+    }
+}
+
+exports['a queue throws if core lacks a method, and works with discoveryOnly'] = {
     control: false,
     async run(world, broker) {
         delete imqueue.core.RedisQueue.prototype.queueLength;
-        let error;
+        world.checkMatch('the error names the method', errorFromCreating(world), /queueLength/);
+        const clusterManagers = [world.createManager({ discoveryOnly: true })];
 
-        try {
-            world.createQueue('Secure', { tls: true });
-        } catch (cause) {
-            error = cause;
-        }
-        world.checkMatch('a queue with TLS throws', error?.message, /queueLength.*clear text/);
-        await expectCoreToDeliver(world, broker);
-        world.checkEqual('one warning is logged', world.warnings.length, 1);
-        world.checkMatch('the warning names the method', world.warnings, /queueLength/);
-        world.checkMatch(
-            'stats() names the method',
-            world.manager.stats().discoveryOnly.Work,
-            /queueLength/,
-        );
+        await expectCoreToDeliver(world, broker, { clusterManagers });
     },
 };
 
-exports['a queue with two managers works even if one finds no brokers'] = {
+exports['a publisher on an unrecognized core exits before it can take any jobs'] = {
+    brokers: 1,
     control: false,
     async run(world, broker) {
-        const clusterManagers = [world.createManager({ name: 'nobody' }), world.manager];
+        await world.push(broker, 100);
+        const child = world.process(
+            `const init = manager.init.bind(manager);
+
+            manager.init = cluster => init({ ...cluster, add: server => cluster.add(server) });
+            process.on('uncaughtException', error => require('node:fs').writeSync(1, error.code) && process.exit(1));
+            await new core.ClusteredRedisQueue('Work', { clusterManagers: [manager], logger: silentLogger }).start();`,
+            { manager: { atLeastOnce: true } },
+        );
+        let output = '';
+
+        child.stdout.on('data', text => (output += text));
+        await world.expectEqual('the process exits', () => [child.exitCode, output], [
+            1,
+            'ERR_UNSUPPORTED_CORE',
+        ]);
+        await world.queue();
+    },
+};
+
+exports[
+    'a queue with two managers throws on core 2.x, and otherwise works even if one finds no brokers'
+] = {
+    control: false,
+    async run(world, broker) {
+        const clusterManagers = [world.own(world.createManager({ name: 'nobody' })), world.manager];
+
+        if (imqueue.coreVersion.startsWith('2.')) {
+            world.checkMatch(
+                'the error says why',
+                errorFromCreating(world, { clusterManagers }),
+                /several managers/,
+            );
+            clusterManagers.shift();
+        }
         const queue = await world.queue({ clusterManagers });
 
         world.traffic(() => world.send(queue));
         await world.used(broker);
-        releaseReaders(world);
     },
 };
 

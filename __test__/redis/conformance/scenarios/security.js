@@ -51,23 +51,26 @@ function repeat(world, makeDatagram) {
     return () => clearInterval(timer);
 }
 
-exports['TLS: renewed files are used without a restart, and half-written ones are ignored'] =
-    scenario(
+for (const isCopied of [false, true]) {
+    exports[
+        `TLS: renewed files are used without a restart, and half-written ones are ignored${isCopied ? ' (core 3.5+)' : ''}`
+    ] = scenario(
         async world => {
             const [old, renewed] = [1, 2].map(() => makeCertificates(['127.0.0.1']));
             const [brokerFiles, files] = [writeFiles(old), writeFiles(old)];
             const { broker, tlsPort } = await addTlsBroker(world, brokerFiles);
             const warnings = [];
-            const { clusterManagers } = clusterOptions(
-                { logger: { ...silentLogger, warn: line => warnings.push(line) } },
-                {
-                    IMQ_REDIS_TLS_CA_FILE: files.authority,
-                    IMQ_REDIS_TLS_CERT_FILE: files.cert,
-                    IMQ_REDIS_TLS_KEY_FILE: files.key,
-                    REDIS_CLUSTER: `rediss://127.0.0.1:${tlsPort}`,
-                },
-            );
-            const queue = await world.queue({ brokers: [broker], clusterManagers });
+            const Queue = isCopied ? require('../newer-core.js').TlsCopyingQueue : undefined;
+            // Core only sees `process.env`, but clusterOptions() also takes the variables directly.
+            const env = Object.assign(isCopied ? process.env : {}, {
+                IMQ_REDIS_TLS_CA_FILE: files.authority,
+                IMQ_REDIS_TLS_CERT_FILE: files.cert,
+                IMQ_REDIS_TLS_KEY_FILE: files.key,
+                REDIS_CLUSTER: `rediss://127.0.0.1:${tlsPort}`,
+            });
+            const logger = { ...silentLogger, warn: line => warnings.push(line) };
+            const options = { ...clusterOptions({ logger }, env), Queue, brokers: [broker] };
+            const queue = await world.queue(options);
             const restartAndSend = async () => {
                 await broker.stop();
                 await broker.start({ announce: false });
@@ -96,10 +99,11 @@ exports['TLS: renewed files are used without a restart, and half-written ones ar
             await broker.call('ACL', 'SETUSER', 'late', 'on', '>secret', '~*', '+@all');
             const credentials = { password: 'secret', username: 'late' };
 
-            await world.queue({ ...credentials, brokers: [broker], clusterManagers, name: 'Late' });
+            await world.queue({ ...credentials, ...options, name: 'Late' });
         },
         { brokers: 0 },
     );
+}
 
 for (const usesTls of [false, true]) {
     const outcome = usesTls ? 'nothing with TLS' : 'the password without TLS';

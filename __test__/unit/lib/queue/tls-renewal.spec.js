@@ -106,6 +106,52 @@ it('ignores the files for a queue with its own tls option', async () => {
     expect(native.renewTls).not.toHaveBeenCalled();
 });
 
+describe("core 3.5's copy of the variables", () => {
+    const aCopy = more => ({ tls: { ca: Buffer.from('old'), ...more } });
+
+    it('is renewed like the variables', async () => {
+        const { native } = await startQueue(aCopy());
+
+        writeCa('new');
+        await advance(CHECK_MS);
+        expect(native.renewTls.mock.calls).toMatchObject([[{ ca: 'new' }]]);
+    });
+
+    it('is still recognized during and after a renewal, even by a new manager', async () => {
+        const { createQueue, natives } = await startQueue(aCopy());
+
+        writeCa('');
+        await createQueue(aCopy()).start();
+        writeCa('new');
+        expect(natives).toHaveLength(1);
+        expect((await startQueue(aCopy())).native.options.tls.ca).toBe('new');
+    });
+
+    it('is recognized although core trims the values', async () => {
+        process.env.IMQ_REDIS_TLS_SERVERNAME = 'redis\n';
+        const { native } = await startQueue(aCopy({ servername: 'redis' }));
+
+        writeCa('new');
+        await advance(CHECK_MS);
+        expect(native.renewTls.mock.calls).toMatchObject([[{ ca: 'new', servername: 'redis' }]]);
+    });
+
+    it("isn't confused with an option that adds to the same files", async () => {
+        const { native } = await startQueue(aCopy({ minVersion: 'TLSv1.3' }));
+
+        expect(native.options.tls.allowsTls12).toBe(false);
+    });
+
+    it.each([
+        [false, '1'],
+        [{}, '0'],
+    ])("isn't confused with tls: %j while IMQ_REDIS_TLS is %s", async (tls, flag) => {
+        jest.replaceProperty(process, 'env', { IMQ_REDIS_TLS: flag });
+
+        expect(Boolean((await startQueue({ tls })).native.options.tls)).toBe(Boolean(tls));
+    });
+});
+
 it('stops watching the files once the transport closes', async () => {
     const { native, queue } = await startQueue();
 

@@ -9,12 +9,7 @@ const nodeTls = {};
 
 jest.mock('node:tls', () => nodeTls);
 
-const {
-    checkOptions,
-    fallbackError,
-    nativeOptions,
-    readVariables,
-} = require('../../../../lib/transport/tls.js');
+const { checkOptions, nativeOptions, readVariables } = require('../../../../lib/transport/tls.js');
 
 let directory;
 
@@ -208,9 +203,4 @@ describe('readVariables', () => {
             expect(() => readVariables({ [name]: 'nonsense' })).toThrow(name);
         },
     );
-});
-
-it('fallbackError names the queue, the reason and the setting that core would ignore', () => {
-    expect(fallbackError('Work', 'too old').message).toMatch(/Work.*too old.*tls/);
-    expect(fallbackError('Work', 'too old', 'my URL').message).toMatch(/Work.*too old.*my URL/);
 });

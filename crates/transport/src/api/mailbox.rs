@@ -221,9 +221,11 @@ impl Mailbox {
         Some(message)
     }
 
-    /// Whether any of a batch's messages have yet to start.
-    pub(crate) fn has_unstarted(&self, batch: u64) -> bool {
-        lock(&self.offers).get(&batch).is_some_and(Offer::has_more)
+    /// Returns the messages in a batch that have yet to start.
+    pub(crate) fn unstarted(&self, batch: u64) -> Vec<LeaseId> {
+        let offers = lock(&self.offers);
+        let offer = offers.get(&batch);
+        offer.map_or_else(Vec::new, |offer| offer.messages.as_slice().to_vec())
     }
 
     /// Returns whether this is the first reply to the call.

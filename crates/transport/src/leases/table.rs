@@ -248,14 +248,15 @@ impl LeaseTable {
         first_copy
     }
 
-    /// Gives a message a concurrency slot, which it holds until its handler finishes or times out.
-    pub(crate) fn assign_slot(&mut self, id: LeaseId, slot: Slot) {
+    /// Sets or frees the concurrency slot of a message that hasn't started. Once it starts, it holds
+    /// the slot until its handler finishes or times out.
+    pub(crate) fn set_slot(&mut self, id: LeaseId, slot: Option<Slot>) {
         if let Some(Lease {
             state: LeaseState::Read { slot: place },
             ..
         }) = self.leases.get_mut(&id)
         {
-            *place = Some(slot);
+            *place = slot;
         }
     }
 

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::lease_manager;
-use crate::admission::{Occupied, Permits};
+use crate::admission::Permits;
 use crate::api::log_code::LogCode;
 use crate::client::connection::command;
 use crate::client::resp::Reply;
@@ -76,14 +76,14 @@ pub(crate) struct Offer {
     is_cut_short: bool,
     offered_at: Time,
     emptied_at: Option<Instant>,
-    /// `None` if the batch is going straight back, so that an idle process can take it.
-    occupied: Option<Occupied>,
+    /// Whether the batch is going straight back, so that an idle process can take it.
+    is_declined: bool,
 }
 
 impl Offer {
     /// Whether every message may still start, so that a later batch can follow in order.
     pub(crate) fn is_intact(&self) -> bool {
-        self.occupied.is_some() && !self.is_cut_short
+        self.pending.is_some() && !self.is_declined && !self.is_cut_short
     }
 }
 
@@ -134,6 +134,8 @@ impl Deliverer {
         let read_count = taken.len();
         let messages = self.without_duplicates(taken);
         let offered = &messages[..self.admit(&messages, permits)];
+        let admission = &self.receiver.admission;
+        let is_declined = queue.was_empty && admission.is_busy() && self.context.is_available();
         let pending = offered.first().map(|first| {
             let ids = offered.iter().map(|message| message.id).collect();
             let packets = offered.iter().map(|message| message.packet.clone());
@@ -144,13 +146,12 @@ impl Deliverer {
                 ids,
                 packets.collect(),
                 previous,
+                (!is_declined).then(|| admission.occupy()),
             );
             (first.id, answer)
         });
-        let admission = &self.receiver.admission;
-        let is_declined = queue.was_empty && admission.is_busy() && self.context.is_available();
         Offer {
-            occupied: (pending.is_some() && !is_declined).then(|| admission.occupy()),
+            is_declined,
             pending,
             offered_count: offered.len(),
             duplicate_count: read_count - messages.len(),
@@ -173,16 +174,17 @@ impl Deliverer {
                 ..Delivery::default()
             };
         };
-        let timely_answer = match offer.occupied {
-            Some(_) => select! {
+        let timely_answer = match offer.is_declined {
+            false => select! {
                 biased;
                 duration = answer => Some(duration.unwrap_or_default()),
                 () = self.start_is_overdue(offer.offered_at) => None,
             },
-            None => None,
+            true => None,
         };
         // Withdraw the next batch first, or it could start as soon as this one is gone.
-        let is_stuck = timely_answer.is_none() || self.context.mailbox.has_unstarted(*batch);
+        let is_stuck =
+            timely_answer.is_none() || !self.context.mailbox.unstarted(*batch).is_empty();
         let later = next.filter(|_| is_stuck).map(|next| self.withdraw(next));
         let mut unstarted = self.withdraw(&mut offer);
         unstarted.extend(later.into_iter().flatten());
@@ -272,7 +274,7 @@ impl Deliverer {
         if !permits.slots.is_empty() {
             self.context.leases(|table, _| {
                 for (message, slot) in messages.iter().zip(permits.slots.drain(..)) {
-                    table.assign_slot(message.id, slot);
+                    table.set_slot(message.id, Some(slot));
                 }
             });
         }

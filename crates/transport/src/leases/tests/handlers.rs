@@ -223,7 +223,7 @@ fn slot_is_held_until_the_handler_times_out_even_without_retries() {
         world
             .table
             .on_message(&world.queue, &world.broker, Some(id), PACKET, world.now);
-        world.table.assign_slot(id, limiter.try_acquire().unwrap());
+        world.table.set_slot(id, limiter.try_acquire());
         // A handler that hasn't started can't finish.
         world.finish(id);
         world.table.on_handler_started(id, world.now);

@@ -125,6 +125,8 @@ struct Fleet {
     is_blocked: bool,
     /// How long the event loop says that each batch blocked it.
     batch_time: u64,
+    /// How many of each batch's messages the event loop starts.
+    starts_per_batch: usize,
     /// What the `credentials` function returns, or `None` if it hangs.
     credentials: Option<Result<Credentials, String>>,
     /// The ID and packet of each message whose handler has started.
@@ -195,6 +197,7 @@ impl Fleet {
             last_seq: 0,
             is_blocked: false,
             batch_time: 0,
+            starts_per_batch: usize::MAX,
             credentials: None,
             started: Vec::new(),
             delivered: Vec::new(),
@@ -225,7 +228,7 @@ impl Fleet {
     fn on_notification(&mut self, notification: Notification) {
         match &notification {
             Notification::Messages { batch, packets, .. } => {
-                for packet in packets {
+                for packet in packets.iter().take(self.starts_per_batch) {
                     let id = self.transport.start_next(*batch);
                     self.started.extend(id.map(|id| (id, text(packet))));
                 }

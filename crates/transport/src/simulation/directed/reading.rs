@@ -176,6 +176,54 @@ fn reading_ahead_stays_within_the_concurrency_limit() {
     assert_eq!((fleet.started.len(), unstarted_count(&fleet)), (5, 0));
 }
 
+/// Reads a backlog from the first of two brokers for `time`, and then freezes that broker while the
+/// reader is reading ahead. The event loop only starts the first message of the last batch.
+fn freeze_while_reading_ahead(batch_time: u64, options: QueueOptions, time: u64) -> Fleet {
+    let mut fleet = Fleet::new(2, None);
+    let run_and_finish = |fleet: &mut Fleet| {
+        fleet.run(TICK);
+        for (message, _) in fleet.started.drain(..) {
+            fleet.transport.command(Command::HandlerFinished {
+                message,
+                outcome: HandlerOutcome::Finished,
+                is_urgent: true,
+            });
+        }
+    };
+    fleet.batch_time = batch_time;
+    fleet.read(QUEUE, options);
+    fleet.brokers[0].push(QUEUE, &["backlog"; 1000]);
+    (0..time / TICK).for_each(|_| run_and_finish(&mut fleet));
+    fleet.starts_per_batch = 1;
+    run_and_finish(&mut fleet);
+    fleet.brokers[0].set_frozen(true);
+    (0..10).for_each(|_| run_and_finish(&mut fleet));
+    fleet.starts_per_batch = usize::MAX;
+    fleet
+}
+
+#[test]
+fn frozen_broker_does_not_make_an_idle_process_hand_back_other_brokers_messages() {
+    // The other broker's first pop has to time out, since it began before any handler blocked.
+    let mut fleet = freeze_while_reading_ahead(200, options(false), 1500);
+    fleet.brokers[1].push(QUEUE, &["a"]);
+    fleet.run(100);
+    assert_eq!(fleet.started_packets(), ["a"]);
+    assert_eq!(fleet.brokers[1].received("RPUSH"), 0);
+}
+
+#[test]
+fn frozen_broker_does_not_hold_the_slots_of_messages_that_never_started() {
+    let limited = QueueOptions {
+        concurrency: Some(6),
+        ..options(false)
+    };
+    let mut fleet = freeze_while_reading_ahead(4, limited, 100);
+    fleet.brokers[1].push(QUEUE, &["a"; 10]);
+    fleet.run(500);
+    assert_eq!(fleet.started.len(), 6);
+}
+
 #[test]
 fn closing_interrupts_the_pop_and_leaves_later_messages_alone() {
     for queue in [QUEUE, REPLY_QUEUE] {
