@@ -285,8 +285,8 @@ export interface RustUDPClusterManagerOptions {
     /**
      * How long a job waits before each retry after its handler throws or rejects, as a list of up
      * to 1,000 delays in milliseconds, each from 0 to 2^40. When the list runs out, the job becomes
-     * a dead letter, so `[]` turns these retries off. Each delay is a minimum, and jitter adds up to
-     * a quarter.
+     * a dead letter, so `[]` turns these retries off. Each delay is a minimum, which jitter lengthens
+     * by up to 25%.
      *
      * @remarks
      * Crashes and timeouts have their own schedule, which this option doesn't change. All of a job's
@@ -346,7 +346,7 @@ export interface RustUDPClusterManagerOptions {
      * How long a message's handlers may run, in milliseconds, from 100 to 2^40. After that, the
      * manager logs a warning and frees the message's {@link concurrency} slot. With `atLeastOnce`,
      * it also retries the message and counts the timeout as a failure. A message becomes a dead
-     * letter on its fifth timeout. With only `safeDelivery`, messages are retried only if you set
+     * letter on its fifth failure. With only `safeDelivery`, messages are retried only if you set
      * this option explicitly.
      *
      * @remarks

@@ -105,25 +105,36 @@ exports['job recipes: forwarding works off a backlog that has filled every broke
     { ...QUICK_RETRIES, brokers: 3 },
 );
 
-exports["job recipes: a job that can't be forwarded is kept"] = scenario(async world => {
-    await onAll(world, 'SET', 'imq:Archive', 'the wrong type');
-    const queue = await startRecipe(world, codeUnder('Forwarding a job'));
+exports["job recipes: large jobs that can't be forwarded to full brokers are kept"] = scenario(
+    async world => {
+        const sender = await world.queue({ name: 'Sender' });
+        const padding = 'x'.repeat(150_000);
 
-    await Promise.all(times(20, () => queue.send('Jobs', world.message())));
-    await world.expectEqual(
-        'all become dead letters',
-        async () => (await deadLetters(world, 'Jobs')).length,
-        20,
-    );
-    (await deadLetters(world, 'Jobs')).forEach(packet => world.receive(JSON.parse(packet).message));
-}, QUICK_RETRIES);
+        // The small jobs wait in memory, so `flush()` rejects for those too.
+        await Promise.all(
+            times(40, index => sender.send('Jobs', index % 2 ? { padding } : world.message())),
+        );
+        await world.manager.flush();
+        await setMaxMemory(world, 1);
+        await startRecipe(world, codeUnder('Forwarding a job'));
+        await world.expectEqual(
+            'only the large ones become dead letters',
+            async () => (await deadLetters(world, 'Jobs')).map(packet => packet.includes(padding)),
+            times(20, () => true),
+            30_000,
+        );
+        await setMaxMemory(world, 0);
+        await world.queue({ name: 'Archive' });
+    },
+    QUICK_RETRIES,
+);
 
 exports[
     'job recipes: a recurring job keeps one chain through duplicates, errors and full brokers'
 ] = scenario(
     async world => {
         const sender = await world.queue({ name: 'Sender' });
-        const [confirmSends] = codeUnder('Forwarding a job').split('queue.on');
+        const [sendAndConfirm] = codeUnder('Forwarding a job').split('queue.on');
         const recorded = [];
         let queries = 0;
         const query = result =>
@@ -132,7 +143,7 @@ exports[
         await Promise.all(times(2, () => sender.send('Jobs', { run: 1 })));
         await world.manager.flush();
         await setMaxMemory(world, 1);
-        const queue = await startRecipe(world, confirmSends + codeUnder('Recurring jobs'), {
+        const queue = await startRecipe(world, sendAndConfirm + codeUnder('Recurring jobs'), {
             DAY: 200,
             buildReport: () => Promise.reject(new Error('no report')),
             console: { error() {} },
