@@ -17,9 +17,10 @@ beforeEach(async () => {
 afterEach(() => fleet?.stop());
 
 test.each([
-    ['without safeDelivery', false],
-    ['with safeDelivery', true],
-])("a long-lived queue doesn't leak memory %s", async (_, safeDelivery) => {
+    ['by default', {}],
+    ['with safeDelivery', { queue: { safeDelivery: true } }],
+    ['with atLeastOnce', { manager: { atLeastOnce: true } }],
+])("a long-lived queue doesn't leak memory %s", async (_, options) => {
     const [{ host, port }] = fleet.brokers;
     const result = await runNode([
         '--expose-gc',
@@ -29,7 +30,7 @@ test.each([
         '--no-flush-bytecode',
         PROGRAM,
         `${host}:${port}`,
-        JSON.stringify({ safeDelivery }),
+        JSON.stringify(options),
     ]);
 
     // Comparing the whole result shows stderr on failure.

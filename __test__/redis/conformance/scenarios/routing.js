@@ -2,6 +2,7 @@
 
 // Brokers that are announced and connected, but unhealthy.
 
+const { startSlowLink } = require('../../../support/slow-link.js');
 const { block } = require('../../../../harness/wait.js');
 
 const statsOf = (world, { address }) => world.manager.stats?.().brokers[address] ?? {};
@@ -241,10 +242,15 @@ exports["blocking the event loop for 2 s doesn't make distant brokers look unhea
     manager: { aliveTimeoutCorrection: 5000, atLeastOnce: true },
     control: false,
     async run(world) {
-        const remotes = await Promise.all([1, 2, 3].map(() => world.remoteBroker()));
+        for (let count = 0; count < 3; count += 1) {
+            const broker = await world.fleet.add({ announce: false });
+            const link = await startSlowLink(broker, { latency: 50 });
+
+            world.defer(link.close);
+            await world.announce(link.port);
+        }
         const queue = await world.queue();
 
-        remotes.forEach(({ proxy }) => (proxy.latency = 50));
         world.traffic(() => world.send(queue));
         await world.flow();
         block(2000);

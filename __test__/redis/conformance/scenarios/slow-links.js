@@ -8,7 +8,7 @@ const MBIT = 125_000;
 
 async function brokerBehindSlowLink(world, rate) {
     const broker = await world.fleet.add({ announce: false });
-    const link = await startSlowLink(broker, rate);
+    const link = await startSlowLink(broker, { uplink: rate });
 
     world.defer(link.close);
     await world.announce(link.port);
