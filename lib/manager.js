@@ -21,7 +21,7 @@ const {
     warnIfUnused,
 } = require('./setup-checks.js');
 const { readManagerOptions } = require('./options.js');
-const { takeOver, unsupportedCore } = require('./queue/placeholder.js');
+const { refuse, takeOver } = require('./queue/placeholder.js');
 const { sleep } = require('./util/time.js');
 const { TransportPool } = require('./transport/pool.js');
 const { withErrorCode } = require('./util/codes.js');
@@ -365,12 +365,8 @@ class ClusterManager extends EventEmitter {
         // `takeOver` didn't recognize it.
         const sync = new ClusterSync(cluster, discovery, this.#logger, queue => {
             if (pool) {
-                // `init()` has already returned, so all we can do is throw an uncaught exception.
-                // Core hasn't connected yet, so it hasn't taken a message or sent a password.
                 sync.detach();
-                callUser(() => {
-                    throw unsupportedCore(queue, 'the cluster that it passed is not recognized');
-                });
+                refuse(queue);
             }
         });
 

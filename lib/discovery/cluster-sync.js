@@ -56,8 +56,8 @@ class ClusterSync {
      * @param {Cluster} cluster - the argument to `init()`
      * @param {import('./index.js').Discovery} discovery
      * @param {import('../util/logger.js').ThrottledLogger} logger
-     * @param {(name: string | undefined) => void} onQueue - called if `add` returns a queue, which
-     *     means that the cluster is core's
+     * @param {(queue: any) => void} onQueue - called if `add` returns a queue, which means that
+     *     the cluster is core's
      */
     constructor(cluster, discovery, logger, onQueue) {
         this.#cluster = cluster;
@@ -149,7 +149,7 @@ class ClusterSync {
         const queue = Object.values(result ?? {}).find(value => typeof value?.send === 'function');
 
         if (queue) {
-            this.#onQueue(queue.name);
+            this.#onQueue(queue);
         }
     }
 

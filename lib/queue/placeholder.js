@@ -13,6 +13,7 @@ const { randomUUID } = require('node:crypto');
 const { Queue } = require('./index.js');
 const { isPromise } = require('../util/time.js');
 const tls = require('../transport/tls.js');
+const { callUser } = require('../util/user-code.js');
 const { withErrorCode } = require('../util/codes.js');
 
 /** The methods that we replace on core's inner queue. */
@@ -128,6 +129,24 @@ function checkCore(/** @type {any} */ imq) {
     }
 }
 
+/**
+ * Handles a queue from a core that we only recognized after giving it a real broker. `init()` has
+ * returned by then, so all we can do is throw an uncaught exception. The process may survive that,
+ * so we also keep the queue from taking messages. Removing its broker isn't safe, because core 2.x
+ * would delete them.
+ *
+ * @param {any} imq - core's inner queue, which hasn't connected yet
+ */
+function refuse(imq) {
+    const error = unsupportedCore(imq.name, 'the cluster that it passed is not recognized');
+
+    callUser(() => {
+        throw error;
+    });
+    imq.start = imq.send = () => Promise.reject(error);
+    Promise.resolve(imq.stop?.()).catch(() => {});
+}
+
 /** @type {(queue: string | undefined, reason: string, advice?: string) => TypeError} */
 function unsupportedCore(queue, reason, advice = VERSION_ADVICE) {
     const error = new TypeError(
@@ -138,4 +157,4 @@ function unsupportedCore(queue, reason, advice = VERSION_ADVICE) {
     return withErrorCode(error, 'ERR_UNSUPPORTED_CORE');
 }
 
-module.exports = { takeOver, unsupportedCore };
+module.exports = { refuse, takeOver };

@@ -22,10 +22,12 @@ function errorText(/** @type {unknown} */ error) {
 
 /** Like `errorText`, with a stack trace for each. */
 function errorDetails(/** @type {unknown} */ error) {
-    return describeChain(error, part => `${summaryOf(part)} ${framesOf(part)}`.trimEnd());
+    return describeChain(error, (part, isCause) =>
+        `${summaryOf(part, isCause)} ${framesOf(part)}`.trimEnd(),
+    );
 }
 
-/** @type {(error: unknown, describe: (error: unknown) => string) => string} */
+/** @type {(error: unknown, describe: (part: unknown, isCause: boolean) => string) => string} */
 function describeChain(error, describe) {
     const chain = new Set([error]);
     const texts = [];
@@ -33,7 +35,7 @@ function describeChain(error, describe) {
     // This loop also visits the causes that it adds, and the set prevents cycles.
     for (const part of chain) {
         try {
-            texts.push(describe(part));
+            texts.push(describe(part, texts.length > 0));
             causesOf(part).forEach(cause => chain.size <= MAX_CAUSES && chain.add(cause));
         } catch {
             texts.push('unknown error (cannot convert it to a string)');
@@ -42,12 +44,20 @@ function describeChain(error, describe) {
     return texts.join('; caused by ');
 }
 
-/** An `AggregateError`, such as Node.js's for a refused connection, may have no message itself. */
-function causesOf(/** @type {any} */ error) {
-    const errors = Array.isArray(error?.errors) ? error.errors.slice(0, MAX_CAUSES) : [];
+/**
+ * Besides `cause`, this finds the errors inside an `AggregateError`, such as Node.js's for a refused
+ * connection, and a `SuppressedError`. Those may have no useful message themselves.
+ */
+function causesOf(/** @type {any} */ value) {
+    const { cause, error, errors, suppressed } = Object(value);
+    const inner = [
+        error,
+        suppressed,
+        ...(Array.isArray(errors) ? errors.slice(0, MAX_CAUSES) : []),
+    ];
 
-    // Other libraries use `errors` for data, such as the values that failed validation.
-    return [error?.cause, ...errors.filter(hasMessage)].filter(cause => cause !== undefined);
+    // Other libraries use these names for data, such as the values that failed validation.
+    return [cause, ...inner.filter(hasMessage)].filter(part => part !== undefined);
 }
 
 /** This also accepts plain objects, which is what rpc rejects with. */
@@ -55,22 +65,21 @@ function hasMessage(/** @type {any} */ value) {
     return typeof value?.message === 'string';
 }
 
-function summaryOf(/** @type {any} */ error) {
+function summaryOf(/** @type {any} */ error, /** @type {boolean} */ isCause) {
     if (!hasMessage(error)) {
-        return oneLine(typeof error === 'string' ? error : show(error), MAX_SUMMARY_LENGTH);
+        // Show a thrown object's own values, but only the class of one that's attached as a cause.
+        const options = { breakLength: Infinity, customInspect: false, depth: isCause ? -1 : 0 };
+
+        return oneLine(
+            typeof error === 'string' ? error : inspect(error, options),
+            MAX_SUMMARY_LENGTH,
+        );
     }
     const { code, message, name } = error;
     const text = [name, message].filter(part => part && typeof part === 'string').join(': ');
     const hasCode = ['number', 'string'].includes(typeof code) && !text.includes(code);
 
     return oneLine(text, MAX_SUMMARY_LENGTH) + (hasCode ? ` (${oneLine(String(code))})` : '');
-}
-
-/** Shows a plain object's own values, but only the class of anything else, such as a socket. */
-function show(/** @type {unknown} */ value) {
-    const isPlain = ['Array', 'Object', undefined].includes(Object(value).constructor?.name);
-
-    return inspect(value, { breakLength: Infinity, customInspect: false, depth: isPlain ? 0 : -1 });
 }
 
 /** Leaves out the start of the stack trace, which repeats the message. */

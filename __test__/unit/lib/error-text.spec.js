@@ -33,6 +33,20 @@ it.each([
         () => Object.assign(Object.create(null), { status: 503 }),
         '[Object: null prototype] { status: 503 }',
     ],
+    [
+        'a class instance',
+        () =>
+            new (class Failure {
+                status = 503;
+            })(),
+        'Failure { status: 503 }',
+    ],
+    ['a wrapped error', () => ({ error: { message: 'no' } }), '{ error: [Object] }; caused by no'],
+    [
+        'headers as a cause',
+        () => anError('a', { cause: { token: 'secret' } }),
+        'Error: a; caused by [Object]',
+    ],
     ['a revoked proxy', revokedProxy, UNKNOWN],
     [
         'a getter that throws',

@@ -91,29 +91,38 @@ exports['a queue throws if core lacks a method, and works with discoveryOnly'] =
     },
 };
 
-exports['a publisher on an unrecognized core exits before it can take any jobs'] = {
-    brokers: 1,
-    control: false,
-    async run(world, broker) {
-        await world.push(broker, 100);
-        const child = world.process(
-            `const init = manager.init.bind(manager);
+for (const [source, fixedList] of Object.entries({ heartbeats: false, 'a list': true })) {
+    exports[
+        `an unrecognized core throws, and takes no jobs even if the process survives (${source})`
+    ] = {
+        brokers: 1,
+        control: false,
+        async run(world, broker) {
+            await world.push(broker, 100);
+            const child = world.process(
+                `const init = manager.init.bind(manager);
 
-            manager.init = cluster => init({ ...cluster, add: server => cluster.add(server) });
-            process.on('uncaughtException', error => require('node:fs').writeSync(1, error.code) && process.exit(1));
-            await new core.ClusteredRedisQueue('Work', { clusterManagers: [manager], logger: silentLogger }).start();`,
-            { manager: { atLeastOnce: true } },
-        );
-        let output = '';
+                manager.init = cluster => init({ ...cluster, add: server => cluster.add(server) });
+                // Give core time to connect and read.
+                process.on('uncaughtException', error => setTimeout(() => process.send(error.code ?? ''), 1500));
+                await new core.ClusteredRedisQueue('Work', { clusterManagers: [manager], logger: silentLogger }).start();`,
+                {
+                    manager: {
+                        atLeastOnce: true,
+                        brokers: fixedList ? [broker.address] : undefined,
+                    },
+                },
+            );
+            const codes = [];
 
-        child.stdout.on('data', text => (output += text));
-        await world.expectEqual('the process exits', () => [child.exitCode, output], [
-            1,
-            'ERR_UNSUPPORTED_CORE',
-        ]);
-        await world.queue();
-    },
-};
+            child.on('message', code => codes.push(code));
+            await world.expectEqual('the error is thrown', () => codes[0], 'ERR_UNSUPPORTED_CORE');
+            world.checkEqual('the jobs are untouched', await broker.call('LLEN', 'imq:Work'), 100);
+            child.kill('SIGKILL');
+            await world.queue();
+        },
+    };
+}
 
 exports[
     'a queue with two managers throws on core 2.x, and otherwise works even if one finds no brokers'
