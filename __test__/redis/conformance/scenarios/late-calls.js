@@ -19,7 +19,7 @@ const statsOf = (world, name = 'Work') => world.manager.stats().queues[name] ?? 
 const oldRequest = (message, more) =>
     JSON.stringify({
         id: randomUUID(),
-        message: { ...message, method: 'work' },
+        message: { ...message, from: 'Caller-1:client', method: 'work' },
         from: 'Caller-1:client',
         sentAt: Date.now() - 30_000,
         timeout: TIMEOUT_MS,
