@@ -66,7 +66,7 @@ class RunningMessages {
             this.#byPacketId.set(message.packetId, message);
         }
         // Only an object has an identity, so that's all we can recognize in `send()`.
-        if (typeof message.body === 'object' && message.body !== null) {
+        if (!message.isCall && typeof message.body === 'object' && message.body !== null) {
             jobsByBody.set(message.body, message);
         }
         this.count += 1;
