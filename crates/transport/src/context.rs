@@ -56,9 +56,8 @@ pub(crate) struct Context {
     pub(crate) wanted: RefCell<BTreeMap<String, BrokerAddress>>,
     pub(crate) receivers: RefCell<BTreeMap<u32, Rc<Receiver>>>,
     pub(crate) lease_table: RefCell<LeaseTable>,
-    /// The batches that the event loop is still dispatching. Each channel reports how long the
-    /// batch's handlers blocked.
-    pub(crate) batches: RefCell<BTreeMap<u64, (oneshot::Sender<Duration>, Option<Occupied>)>>,
+    /// The batches that the event loop is still dispatching.
+    pub(crate) batches: RefCell<BTreeMap<u64, OfferedBatch>>,
     /// Held while an event waits for a broker. The lock is fair, so events stay in order.
     pub(crate) publish_lock: Mutex<()>,
     pub(crate) waiting_event_bytes: Cell<usize>,
@@ -75,6 +74,14 @@ pub(crate) struct Context {
     pub(crate) discovery_finished: CancellationToken,
     /// Canceled after the final shutdown, when all of this transport's tasks can be dropped.
     pub(crate) stopped: CancellationToken,
+}
+
+/// A batch that the event loop hasn't finished.
+pub(crate) struct OfferedBatch {
+    /// Reports how long the batch's handlers blocked.
+    reader: oneshot::Sender<Duration>,
+    /// `None` if the batch is going straight back to its queue.
+    _occupied: Option<Occupied>,
 }
 
 impl Context {
@@ -245,8 +252,12 @@ impl Context {
         occupied: Option<Occupied>,
     ) -> oneshot::Receiver<Duration> {
         let batch = ids[0];
-        let (sender, answer) = oneshot::channel();
-        self.batches.borrow_mut().insert(batch, (sender, occupied));
+        let (reader, answer) = oneshot::channel();
+        let offered = OfferedBatch {
+            reader,
+            _occupied: occupied,
+        };
+        self.batches.borrow_mut().insert(batch, offered);
         self.mailbox.offer(batch, ids, previous);
         self.emit(Notification::Messages {
             receiver,
@@ -264,8 +275,8 @@ impl Context {
         for id in self.mailbox.unstarted(batch) {
             self.lease_table.borrow_mut().set_slot(id, None);
         }
-        if let Some((reader, _occupied)) = self.batches.borrow_mut().remove(&batch) {
-            reader.send(duration).ok();
+        if let Some(offered) = self.batches.borrow_mut().remove(&batch) {
+            offered.reader.send(duration).ok();
         }
     }
 
