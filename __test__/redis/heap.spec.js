@@ -17,10 +17,9 @@ beforeEach(async () => {
 afterEach(() => fleet?.stop());
 
 test.each([
-    ['by default', {}],
-    ['with safeDelivery', { queue: { safeDelivery: true } }],
-    ['with atLeastOnce', { manager: { atLeastOnce: true } }],
-])("a long-lived queue doesn't leak memory %s", async (_, options) => {
+    ['without safeDelivery', false],
+    ['with safeDelivery', true],
+])("a long-lived queue doesn't leak memory %s", async (_, safeDelivery) => {
     const [{ host, port }] = fleet.brokers;
     const result = await runNode([
         '--expose-gc',
@@ -30,7 +29,7 @@ test.each([
         '--no-flush-bytecode',
         PROGRAM,
         `${host}:${port}`,
-        JSON.stringify(options),
+        JSON.stringify({ safeDelivery }),
     ]);
 
     // Comparing the whole result shows stderr on failure.
