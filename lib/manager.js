@@ -267,11 +267,9 @@ class ClusterManager extends EventEmitter {
 
     /** @returns {Stats} */
     #currentStats(/** @type {Discovery} */ discovery) {
-        const pool = /** @type {TransportPool} */ (this.#pool);
-
         return {
             discovery: { ...discovery.stats(), wakeups: this.#bridge.wakeups },
-            ...pool.stats(),
+            .../** @type {TransportPool} */ (this.#pool).stats(),
         };
     }
 

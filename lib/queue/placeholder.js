@@ -134,10 +134,8 @@ function checkCore(/** @type {any} */ imq) {
  * returned by then, so all we can do is throw an uncaught exception. The process may survive that,
  * so we also keep the queue from taking messages. Removing its broker isn't safe, because core 2.x
  * would delete them.
- *
- * @param {any} imq - core's inner queue, which hasn't connected yet
  */
-function refuse(imq) {
+function refuse(/** @type {any} */ imq) {
     const error = unsupportedCore(imq.name, 'the cluster that it passed is not recognized');
 
     callUser(() => {

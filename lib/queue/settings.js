@@ -53,16 +53,12 @@ function readerSettings(options, managerSettings) {
         // Setting `safeDelivery` doesn't opt in to running slow jobs twice, since @imqueue/job
         // always sets it.
         retriesAfterTimeout: atLeastOnce || handlerTimeout !== undefined,
-        retriesFailedJobs: atLeastOnce && !isService(options),
+        // Only an rpc service's queue has `multiProcess` among its options.
+        retriesFailedJobs: atLeastOnce && !('multiProcess' in options),
         retryDelays,
         sweepInterval: Math.max(sweepInterval, MIN_SWEEP_INTERVAL_MS),
         watchesLength: skipLateCalls,
     };
-}
-
-/** Whether a queue belongs to an rpc service, which passes it all of the service's options. */
-function isService(/** @type {QueueOptions} */ options) {
-    return 'multiProcess' in options;
 }
 
 /** Reads the `publishSettleTime` option, falling back to IMQ_PUBLISH_SETTLE_TIME. */
