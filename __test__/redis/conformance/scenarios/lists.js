@@ -6,7 +6,7 @@
 const { once } = require('node:events');
 
 const { TcpProxy } = require('../../../support/tcp-proxy.js');
-const { sleep } = require('../../../../harness/wait.js');
+const { sleep, waitForEvent } = require('../../../../harness/wait.js');
 const { scenario, useList } = require('./helpers.js');
 
 for (const [fault, { begin, end, inFlight }] of Object.entries({
@@ -101,33 +101,38 @@ exports['list: two addresses for the same Redis count as one broker, with the se
 
 exports[
     'list: a standby address takes over from a hung one, and a "down" applies to both addresses'
-] = scenario(async (world, broker, other) => {
-    const proxy = await TcpProxy.start(broker);
-    const first = `127.0.0.1:${proxy.port}`;
+] = scenario(
+    async (world, other) => {
+        // Whichever address connects first wins. This broker must never have announced itself, because
+        // a silenced one's last heartbeat can still be on its way.
+        const broker = await world.fleet.add({ announce: false });
+        const proxy = await TcpProxy.start(broker);
+        const first = `127.0.0.1:${proxy.port}`;
+        const manager = useList(world, [first, other.address], {
+            port: world.fleet.port,
+            atLeastOnce: true,
+        });
+        const state = address => manager.stats().brokers[address]?.state;
+        const queue = await world.queue();
 
-    await broker.silence();
-    const manager = useList(world, [first, other.address], {
-        port: world.fleet.port,
-        atLeastOnce: true,
-    });
-    const state = address => manager.stats().brokers[address]?.state;
-    const queue = await world.queue();
+        world.defer(() => proxy.close());
+        await world.expectEqual('the listed address connects', () => state(first), 'ready');
+        const added = waitForEvent(manager, 'add', ({ port }) => port === broker.port);
 
-    world.defer(() => proxy.close());
-    await broker.announce();
-    await world.expect(
-        'the announced address is on standby',
-        () => manager.servers.length === 3 && !state(broker.address),
-    );
-    await broker.leave();
-    await world.expectEqual('the listed address leaves too', () => state(first), 'leaving');
-    await broker.announce();
-    await world.expectEqual('the listed address returns', () => state(first), 'ready');
-    proxy.partition();
-    await world.expectEqual('the standby takes over', () => state(broker.address), 'ready');
-    proxy.heal();
-    await world.send(queue);
-});
+        await broker.announce();
+        await world.resolves('the "add" event', added);
+        await world.expect('the announced address is on standby', () => !state(broker.address));
+        await broker.leave();
+        await world.expectEqual('the listed address leaves too', () => state(first), 'leaving');
+        await broker.announce();
+        await world.expectEqual('the listed address returns', () => state(first), 'ready');
+        proxy.partition();
+        await world.expectEqual('the standby takes over', () => state(broker.address), 'ready');
+        proxy.heal();
+        await world.send(queue);
+    },
+    { brokers: 1 },
+);
 
 exports["readiness: the manager isn't ready while writes are forbidden, or after stop()"] =
     scenario(

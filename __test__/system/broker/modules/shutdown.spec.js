@@ -27,8 +27,10 @@ describeModules("a module in a Redis that's busy or shutting down", () => {
     };
 
     it('announces `down` on SIGTERM without waiting for the final save', async () => {
-        const broker = await fixture.redis({ config: ['--save', '900', '1'] });
-        await broker.call('DEBUG', 'POPULATE', '1000000');
+        // At 1 ms per key, saving takes about a second, and needs almost no CPU.
+        const config = ['--save', '900', '1', '--rdb-key-save-delay', '1000'];
+        const broker = await fixture.redis({ config });
+        await broker.call('DEBUG', 'POPULATE', '1000');
         await broker.call('SET', 'changed', '1');
         await fixture.recorder.up({ address: broker.address });
         const since = broker.signal('SIGTERM');

@@ -95,8 +95,9 @@ describe("a sidecar's health checks", () => {
             await sleep(60);
         }
         await fixture.recorder.up({ id: up.id }, monotonicNow());
+        // Heartbeats continue while it reconnects, so they don't show that it has finished.
+        await waitFor(async () => (await sidecar.metric('redis_state{state="ready"}')) === 1);
         expect(fixture.recorder.datagrams.some(({ type }) => type === 'down')).toBe(false);
-        expect(await sidecar.metric('redis_state{state="ready"}')).toBe(1);
     });
 
     it('warns when Redis refuses connections from services', async () => {
