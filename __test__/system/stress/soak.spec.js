@@ -1,7 +1,7 @@
 'use strict';
 
-// In each round, random brokers join, leave, crash or restart, while a client calls a service.
-// For a longer run: SOAK_SECONDS=1800 SOAK_SEED=7 npx jest soak
+// In each round, random brokers join, leave, crash or restart, while a client calls a service in
+// each delivery mode. For a longer run: SOAK_SECONDS=1800 SOAK_SEED=7 npx jest soak
 
 const fc = require('fast-check');
 
@@ -25,17 +25,23 @@ const CONVERGENCE_MS = 3500;
 /** How long Redis keeps running after `down`, so that its last messages can be read. */
 const GRACE_MS = 500;
 
+/** With `atLeastOnce`, a client resends its calls after about 12 s without their broker. */
+const RESEND_MS = 30_000;
+/** Each of the two workloads has a service and a client. */
+const READERS = 4;
+
 const FATE = fc.record({
     after: fc.nat(500),
     end: fc.constantFrom('none', 'none', 'none', 'leave', 'crash'),
     restart: fc.boolean(),
 });
 
-jest.setTimeout(SECONDS * 1000 + 60_000);
+jest.setTimeout(SECONDS * 1000 + RESEND_MS + 60_000);
 
 onLinux('needs /proc', describe)(`a constantly changing fleet (seed ${SEED})`, () => {
     const crashes = [];
     const running = new Set();
+    let atLeastOnce;
     let fakes;
     let fleet;
     let observers;
@@ -49,12 +55,16 @@ onLinux('needs /proc', describe)(`a constantly changing fleet (seed ${SEED})`, (
             observe,
         );
         workload = await startWorkload({ manager: { name: NAME, port: fleet.port } });
+        atLeastOnce = await startWorkload({
+            manager: { atLeastOnce: true, name: NAME, port: fleet.port },
+            name: 'Reliable',
+        });
     });
 
     afterAll(async () => {
         await Promise.all(observers.map(({ manager }) => manager.destroy()));
         fakes.forEach(fake => fake.kill());
-        await workload.close();
+        await Promise.all([workload.close(), atLeastOnce.close()]);
         await fleet.stop();
     });
 
@@ -62,11 +72,13 @@ onLinux('needs /proc', describe)(`a constantly changing fleet (seed ${SEED})`, (
         const deadline = monotonicNow() + SECONDS * 1000;
         // The first broker never goes down.
         const [stable, ...changing] = [...fleet.brokers, ...fakes];
-        const pids = [process.pid, ...workload.processes.map(child => child.pid)];
+        const pids = [process, ...workload.processes, ...atLeastOnce.processes].map(
+            ({ pid }) => pid,
+        );
         const samples = [];
 
-        await waitForReaders(stable);
-        await workload.setRate(100);
+        await waitForReaders(stable, READERS);
+        await Promise.all([workload.setRate(100), atLeastOnce.setRate(100)]);
         for (let seed = SEED; monotonicNow() < deadline; seed += 1) {
             const fates = fc.sample(FATE, { numRuns: changing.length, seed, unbiased: true });
             const stoppedPorts = await Promise.all(
@@ -79,7 +91,7 @@ onLinux('needs /proc', describe)(`a constantly changing fleet (seed ${SEED})`, (
             observers[0] = observe({});
             await Promise.all(observers.map(observer => expectConverged(observer, stoppedPorts)));
             await Promise.all(
-                fleet.brokers.filter(({ pid }) => pid).map(one => waitForReaders(one)),
+                fleet.brokers.filter(({ pid }) => pid).map(one => waitForReaders(one, READERS)),
             );
             samples.push(pids.map(resourceUsage));
         }
@@ -89,6 +101,10 @@ onLinux('needs /proc', describe)(`a constantly changing fleet (seed ${SEED})`, (
         expect(answered).toBeGreaterThan(SECONDS * 50);
         expect(duplicates).toBe(0);
         expect(unanswered.filter(call => !crashes.some(at => wasInFlight(call, at)))).toEqual([]);
+        const reliable = await atLeastOnce.finish(RESEND_MS);
+
+        expect(reliable.answered).toBeGreaterThan(SECONDS * 50);
+        expect(reliable.unanswered).toEqual([]);
         pids.forEach((_, index) => expectNoLeak(samples.map(sample => sample[index])));
     });
 

@@ -103,6 +103,18 @@ it('exports every statistic under its own name, with durations in seconds', asyn
     ]);
 });
 
+it('labels every series with its worker under node:cluster', async () => {
+    registry = new Registry();
+    jest.isolateModules(() => {
+        jest.doMock('node:cluster', () => ({ worker: { id: 3 } }));
+        require('../../../lib/probes/index.js').registerMetrics(manager, registry);
+    });
+    const series = await scrape();
+
+    expect(series).toContain('queue_wait_duration_seconds_count{queue="q",worker="3"} 31');
+    expect(series.filter(line => !line.includes('worker="3"'))).toEqual([]);
+});
+
 it("takes one fresh snapshot per scrape, and drops a removed broker's series", async () => {
     await scrape();
     manager.stats.mockReturnValue({ ...createStats(), brokers: {} });

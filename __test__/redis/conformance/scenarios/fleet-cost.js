@@ -126,20 +126,25 @@ exports['fleet cost: idle readers back off while a broker is full'] = scenario(
     AT_LEAST_ONCE,
 );
 
-exports["fleet cost: a scheduled job doesn't wake every sender and reader"] = scenario(
-    async (world, broker) => {
-        const senders = await startProcesses(world, 20, 'Sender');
+for (const [mode, settings] of [
+    ['', { brokers: 1 }],
+    [', with atLeastOnce', AT_LEAST_ONCE],
+]) {
+    exports[`fleet cost: a scheduled job doesn't wake every sender and reader${mode}`] = scenario(
+        async (world, broker) => {
+            const senders = await startProcesses(world, 20, 'Sender');
 
-        await startProcesses(world, 20, 'Work');
-        await Promise.all(times(100, job => world.send(senders[job % 20], 1000 + 30 * job)));
-        await world.expect('all jobs arrive', () => world.lost === 0);
-        // The script runs this command once per call, plus once for each job it moves.
-        const runs = (await world.count(broker, 'zremrangebyscore')) - world.sent;
+            await startProcesses(world, 20, 'Work');
+            await Promise.all(times(100, job => world.send(senders[job % 20], 1000 + 30 * job)));
+            await world.expect('all jobs arrive', () => world.lost === 0);
+            // The script runs this command once per call, plus once for each job it moves.
+            const runs = (await world.count(broker, 'zremrangebyscore')) - world.sent;
 
-        world.checkBelow('the script runs fewer than 4 times per job', runs, 4 * world.sent);
-    },
-    { brokers: 1 },
-);
+            world.checkBelow('the script runs fewer than 4 times per job', runs, 4 * world.sent);
+        },
+        settings,
+    );
+}
 
 exports["fleet cost: other processes don't download a large scheduled job"] = scenario(
     async (world, broker) => {

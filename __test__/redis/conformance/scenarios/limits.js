@@ -38,15 +38,17 @@ exports["limits: a handler's microtasks finish before the next handler starts"] 
     },
 };
 
-for (const [name, { isDelayed, options }] of Object.entries({
+for (const [name, { isDelayed, manager, options }] of Object.entries({
     messages: {},
     'messages with safeDelivery': { options: SAFE },
+    'messages with atLeastOnce': { manager: { atLeastOnce: true } },
     'delayed messages': { isDelayed: true },
 })) {
     exports[`limits: reading large ${name} uses little Redis memory`] = {
         brokers: 1,
         // Core's script loads every due message into memory.
-        control: !isDelayed && !options,
+        control: !isDelayed && !manager && !options,
+        manager,
         async run(world, broker) {
             await world.push(broker, 200);
             for (let count = 0; count < 20; count += 1) {

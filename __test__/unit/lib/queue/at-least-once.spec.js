@@ -148,6 +148,30 @@ describe('a handler that fails', () => {
     });
 });
 
+describe('a call whose handler fails without replying', () => {
+    /** Resolves with the messages that were sent. `meanwhile` runs before the handler rejects. */
+    async function failCall(meanwhile) {
+        const { handler, native } = await startQueue({}, AT_LEAST_ONCE);
+        let fail;
+
+        handler.mockReturnValue(new Promise((_, reject) => (fail = reject)));
+        const [id] = await native.deliver([aPacket()]);
+
+        await meanwhile?.(native, id);
+        fail(new Error('the database is down'));
+        await settle();
+        return native.sent.map(({ packet }) => JSON.parse(packet).message);
+    }
+
+    it('gets an error reply', async () => {
+        expect(await failCall()).toMatchObject([{ error: { method: 'add' }, to: 'request-1' }]);
+    });
+
+    it('gets no reply if it has timed out, since its retry will answer', async () => {
+        expect(await failCall((native, id) => native.emit('onTimedOut', id))).toEqual([]);
+    });
+});
+
 it("a job that looks like a reply isn't replaced with an error if it can't be encoded", async () => {
     const { native, queue } = await startQueue({}, AT_LEAST_ONCE);
     const job = { request: { from: 'Mail', method: 'POST' }, size: 1n, to: 'ada@example.com' };
