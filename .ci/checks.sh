@@ -1,4 +1,4 @@
-# Runs checks in parallel lanes, and reports their results and times. Sourced by .ci/run.
+# Runs checks, parts and lanes, and reports their results and times. Sourced by .ci/run.
 
 export NO_COLOR=1
 unset FORCE_COLOR
@@ -7,7 +7,20 @@ export CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0
 
 results=$(mktemp -d)
 trap 'rm -rf "$results"' EXIT
-lane=main
+lane=setup
+declare -A finished
+# The tests start thousands of processes that all load the same modules.
+export NODE_COMPILE_CACHE=$results/compile-cache
+
+# part NAME: runs the part_NAME function, and reports right away whether its checks passed.
+part() {
+    local lane=$1 started=$SECONDS earlier verdict=ok
+
+    earlier=$(grep -c ^FAILED "$results/summary")
+    "part_$1"
+    [[ $(grep -c ^FAILED "$results/summary") -eq $earlier ]] || verdict=FAILED
+    printf '%-6s %4d s wall  .ci/run %s\n' "$verdict" $((SECONDS - started)) "$1" | tee -a "$results/parts" | sed 's/^/===== /'
+}
 
 # lanes NAME...: runs the lane_NAME functions in parallel and waits for them all. Lanes whose names
 # start with "background" run at the lowest CPU priority.
@@ -59,6 +72,12 @@ check() {
     } 9>"$results/lock"
 }
 
+# once COMMAND...: like `check`, for a setup step that an earlier part may have run already.
+once() {
+    [[ ${finished[$*]-} ]] || check "$@"
+    finished[$*]=yes
+}
+
 # count_tests WORD LOG: sums the numbers that precede WORD in Cargo's and Jest's summary lines.
 count_tests() {
     grep -aE '^(test result|Tests):' "$2" | grep -oE "[0-9]+ $1" | awk '{ n += $1 } END { print n + 0 }'
@@ -75,7 +94,7 @@ excerpt() {
 report() {
     [[ ! -f $results/failures ]] || cat "$results/failures"
     printf '\n##### all checks\n'
-    cat "$results/summary"
+    cat "$results/summary" "$results/parts"
     # CI often keeps only the end of a log, so name every failure again here.
     if [[ -f $results/failures ]]; then
         grep -aE '^##### |^  ● |^---- .* stdout ----$|^ +(FAIL|Expected|Received|thrown)' "$results/failures" | awk '!seen[$0]++'

@@ -7,6 +7,21 @@ PATH=$RUNTIMES/@oven/bun-linux-x64/bin:$RUNTIMES/@deno/linux-x64-glibc:$PATH
 # Nothing is edited during a run, so incremental compilation would only cost time.
 export CARGO_INCREMENTAL=0
 
+install_test_tools() {
+    apt_install binutils iproute2 openssl &&
+        # Don't install Redis system-wide. The tests unpack it, as they would for a new contributor.
+        node lib/testing/ensure-redis.js &&
+        install_node 20 22 26 &&
+        install_bun_and_deno
+}
+
+install_system_tools() {
+    apt_install chromium dnsmasq-base nftables systemd xz-utils &&
+        apt_unpack prometheus &&
+        conda_install kubernetes-helm=4 &&
+        node scripts/other-servers.js
+}
+
 # install_node MAJOR...: installs the latest release of each of these Node.js versions.
 install_node() {
     local version

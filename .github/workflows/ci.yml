@@ -7,9 +7,9 @@ on:
   # The release and weekly workflows call this one.
   workflow_call:
     inputs:
-      checks:
-        description: The argument for .ci/run
-        type: string
+      release:
+        description: Whether to run `.ci/run release` too
+        type: boolean
 
 permissions:
   contents: read
@@ -18,11 +18,17 @@ env:
   CARGO_TERM_COLOR: always
 
 jobs:
-  # Runs all required checks on a fresh Debian system. The script installs what it needs.
+  # Runs each part of the gate on a fresh Debian system. The script installs what it needs.
   gate:
-    name: .ci/run ${{ inputs.checks }}
+    name: .ci/run ${{ matrix.part }}
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ inputs.checks == 'all' && 180 || 90 }}
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [lint, test, delivery, system, quiet, release]
+        exclude:
+          - part: ${{ inputs.release && 'none' || 'release' }}
     container:
       image: rust:1.95.0-bookworm
       # Tests create network namespaces.
@@ -38,9 +44,11 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup toolchain install --no-self-update
       - uses: Swatinem/rust-cache@c19371144df3bb44fab255c43d04cbc2ab54d1c4 # v2.9.1
-      - run: bash .ci/run ${CHECKS:+"$CHECKS"}
+        with:
+          key: ${{ matrix.part }}
+      - run: bash .ci/run "$PART"
         env:
-          CHECKS: ${{ inputs.checks }}
+          PART: ${{ matrix.part }}
 
   kubernetes:
     name: Helm chart on kind

@@ -73,7 +73,7 @@ jobs:
     needs: version
     uses: ./.github/workflows/ci.yml
     with:
-      checks: all
+      release: true
 
   core-3:
     if: github.event_name != 'push'

@@ -13,7 +13,7 @@ jobs:
   tests:
     uses: ./.github/workflows/ci.yml
     with:
-      checks: all
+      release: true
 
   faults:
     runs-on: ubuntu-24.04

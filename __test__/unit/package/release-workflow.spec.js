@@ -45,6 +45,13 @@ describe('the release workflow', () => {
         expect(jobs['core-3'].secrets).toBeUndefined();
     });
 
+    it('rehearses every part of .ci/run', () => {
+        const { gate } = parse(readSource(jobs.tests.uses)).jobs;
+
+        expect(gate.strategy.matrix.part).toEqual(readSource('.ci/run').match(/(?<=^part_)\w+/gm));
+        expect(jobs.tests.with).toEqual({ release: true });
+    });
+
     it.each([
         ['accepts', 'example.com/my-team', 'public', /^$/],
         ['accepts', 'example.com:5000/team/sub_group', 'public', /^$/],

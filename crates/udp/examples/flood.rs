@@ -1,4 +1,4 @@
-//! Sends RATE datagrams per second to this machine, for `__test__/system/stress/flood.spec.js` and
+//! Sends RATE datagrams per second to this machine, for `__test__/system/stress/flood.quiet.spec.js` and
 //! `bench/discovery.js`.
 //!
 //! Usage: `flood KIND ADDRESS:PORT RATE SECONDS [ID@HOST:PORT]...`, where the trailing arguments

@@ -1,7 +1,7 @@
 'use strict';
 
 // Legitimate traffic that comes close to our limits, and background work that fails. The
-// 100,000-message tests are in __test__/system/stress/backlog.spec.js.
+// 100,000-message tests are in __test__/system/stress/backlog.release.spec.js.
 
 const { randomUUID } = require('node:crypto');
 const { setImmediate } = require('node:timers/promises');

@@ -1,7 +1,7 @@
 'use strict';
 
 // An rpc client keeps each request until the reply arrives or `callTimeout` expires. The simulation
-// covers cases that take minutes, and __test__/system/broker/drain/under-load.spec.js covers
+// covers cases that take minutes, and __test__/system/broker/drain/under-load.quiet.spec.js covers
 // drains.
 
 const { times } = require('../../../../harness/helpers.js');

@@ -1,7 +1,7 @@
 'use strict';
 
 // The `skipLateCalls` option and the totals in `stats().queues`. See
-// __test__/system/stress/overload.spec.js for full surges.
+// __test__/system/stress/overload.quiet.spec.js for full surges.
 
 const { randomUUID } = require('node:crypto');
 
