@@ -33,6 +33,12 @@ const RESERVATION = '0.0.0';
 const LICENSE_FILES = ['LICENSE', 'THIRD-PARTY-NOTICES.txt'];
 const PUBLISH = ['publish', '--ignore-scripts', '--access', 'public'];
 
+/** Until the first release, these pages say that the package isn't on npm. */
+const UNPUBLISHED = {
+    'README.md': /on npm yet|\.tgz/,
+    'docs/install.md': /on npm yet/,
+};
+
 /** npm scans a new version before serving it, which usually takes minutes but can top an hour. */
 const WAIT_SECONDS = Number(process.env.NPM_WAIT_SECONDS ?? 7200);
 const POLL_INTERVAL_MS = (1000 * WAIT_SECONDS) / 240;
@@ -71,6 +77,7 @@ async function main() {
     if (values.reserve) {
         reserve();
     } else if (values.check) {
+        checkInstallSteps();
         NAMES.forEach(checkAccess);
         // This throws if another commit has released this version, before we replace its images.
         NAMES.forEach(isServed);
@@ -85,6 +92,7 @@ async function main() {
                 console.log(`packed ${pack(directory)}`),
             );
         } else {
+            checkInstallSteps();
             NAMES.forEach(checkAccess);
             platforms.forEach(publish);
             // npm would silently skip a missing optional dependency and write a broken lockfile.
@@ -123,6 +131,21 @@ function trustCommand(name) {
     const repository = new URL(url).pathname.slice(1);
 
     return `npm trust github ${name} --repo ${repository} --file release.yml --environment release --allow-publish --yes`;
+}
+
+/** The docs ship with the package, and a published version can't be corrected. */
+function checkInstallSteps() {
+    const stale = Object.entries(UNPUBLISHED).flatMap(([file, pattern]) =>
+        fs
+            .readFileSync(join(root, file), 'utf8')
+            .split('\n')
+            .flatMap((line, index) => (pattern.test(line) ? `${file}:${index + 1}` : [])),
+    );
+
+    assert.ok(
+        stale.length === 0,
+        `the docs still describe an unpublished package, at ${stale.join(', ')}. See "One-time setup" in CONTRIBUTING.md`,
+    );
 }
 
 /**

@@ -1,10 +1,10 @@
 'use strict';
 
-// Pastes the README's example into an empty folder, and adds nothing to it. The packages come from
-// a local registry. The README needs rpc 3, so without `IMQ_CORE_DIR`, that registry has a
+// Pastes the README's commands and files, and adds nothing to them. The other packages come from a
+// local registry. "Your own project" needs rpc 3, so without `IMQ_CORE_DIR`, that registry has a
 // stand-in.
 
-const { copyFileSync, rmSync } = require('node:fs');
+const { copyFileSync, writeFileSync } = require('node:fs');
 const { join } = require('node:path');
 
 const imqueue = require('../../../harness/imqueue.js');
@@ -15,16 +15,23 @@ const { Registry } = require('./registry.js');
 
 const FRAMEWORK = ['@imqueue/core', '@imqueue/rpc'];
 const HAS_RPC_3 = !imqueue.coreVersion.startsWith('2.');
+const WARNING = /warn|error|\[\w+\]$/im;
 
-const [, example] = readSource('README.md').split(/^## /m);
-const blocks = language =>
-    example.match(new RegExp(`(?<=^\`{3}${language}\n).*?(?=\n\`{3})`, 'gms'));
-const [setUp, tryIt] = blocks('sh');
-const [dev, service, client] = tryIt.split('\n');
+/** Returns the code blocks in a section of the README. */
+function blocks(title, language) {
+    const section = readme.split(/^## /m).find(text => text.startsWith(title));
+
+    return section.match(new RegExp(`(?<=^\`{3}${language}\n).*?(?=\n\`{3})`, 'gms'));
+}
+
+const readme = readSource('README.md');
+const [dev, ...examples] = blocks('A service and a client', 'sh')[0].split('\n');
+const [setUp, tryIt] = blocks('Your own project', 'sh');
 
 const [owner, user] = [new Project(), new Project()];
 const registry = new Registry();
 const terminals = [];
+let project;
 
 async function publish(folder) {
     const tarball = await owner.run('npm', 'pack', '--silent', folder);
@@ -47,12 +54,30 @@ function publishStandIn() {
 }
 
 /** Runs a command in its own process group, so that we can interrupt it the way Ctrl+C does. */
-function openTerminal(command) {
-    const line = ['setsid', 'sh', '-c', `cd "$0" && ${command}`, user.directory];
+function openTerminal(directory, command) {
+    const line = ['setsid', 'sh', '-c', `cd "$0" && ${command}`, directory];
     const terminal = new LoggedProcess(line, { env: user.env });
 
     terminals.push(terminal);
     return terminal;
+}
+
+async function interrupt(terminal) {
+    if (terminal.isRunning) {
+        process.kill(-terminal.pid, 'SIGINT');
+        await terminal.exited;
+    }
+}
+
+/** Starts a service and then its client, and resolves once the client has printed its answer. */
+async function call(directory, [service, client]) {
+    const callee = openTerminal(directory, service);
+
+    await callee.logged('first broker found', 60_000);
+    const caller = openTerminal(directory, client);
+
+    await caller.logged(/# prints (.*\d)/.exec(client)[1], 60_000);
+    return { callee, caller };
 }
 
 jest.setTimeout(600_000);
@@ -60,46 +85,54 @@ jest.setTimeout(600_000);
 beforeAll(async () => {
     await registry.start(FRAMEWORK);
     registry.connect(owner, registry.token);
-    await publish(ROOT);
     await (HAS_RPC_3
         ? Promise.all(FRAMEWORK.map(name => publish(join(imqueue.directory, 'node_modules', name))))
         : publishStandIn());
+    if (!readme.includes("isn't on npm yet")) {
+        await publish(ROOT);
+    }
 
+    // The commands create a folder next to the checkout, so give them a copy of it.
     user.env = owner.env;
-    rmSync(join(user.directory, 'package.json'));
-    await user.run('sh', '-ec', setUp);
-    blocks('ts').forEach(code => user.write(/^\/\/ (.*)/.exec(code)[1], code));
+    await user.run('tar', '-xzf', await user.run('npm', 'pack', '--silent', ROOT));
+    project = (await user.run('sh', '-ec', `cd package\n${setUp}\npwd`)).split('\n').at(-1);
+    for (const code of blocks('Your own project', 'ts')) {
+        writeFileSync(join(project, /^\/\/ (.*)/.exec(code)[1]), code);
+    }
+    await openTerminal(ROOT, dev).logged(/http:\/\/127[^`]+/.exec(readme)[0], 60_000);
 });
 
 afterAll(async () => {
-    for (const terminal of terminals.filter(({ isRunning }) => isRunning).toReversed()) {
-        process.kill(-terminal.pid, 'SIGINT');
-        await terminal.exited;
+    for (const terminal of terminals.toReversed()) {
+        await interrupt(terminal);
     }
     await registry.stop();
-    [owner, user].forEach(project => project.remove());
+    [owner, user].forEach(folder => folder.remove());
 });
 
-it("the README's example prints its answer and exits, without warnings", async () => {
-    const [dashboard] = /http:[^`]+/.exec(example);
+it('the examples run from a checkout, without warnings', async () => {
+    const { callee, caller } = await call(ROOT, examples);
+    const log = callee.log + caller.log;
 
-    await openTerminal(dev).logged(dashboard, 60_000);
-    const callee = openTerminal(service);
+    await Promise.all([caller, callee].map(interrupt));
+    expect(log).not.toMatch(WARNING);
+});
 
-    await callee.logged('first broker found', 60_000);
-    const caller = openTerminal(client);
+it("the README's project prints its answer and exits, without warnings", async () => {
+    const { callee, caller } = await call(project, tryIt.split('\n'));
 
-    await caller.logged(client.split('# prints ')[1], 60_000);
     expect(await caller.exited).toMatchObject({ code: 0 });
-    expect(callee.log + caller.log).not.toMatch(/warn|error|\[\w+\]$/im);
+    expect(callee.log + caller.log).not.toMatch(WARNING);
 });
 
 if (HAS_RPC_3) {
-    it("the README's example has no type errors", async () => {
+    it("the README's project has no type errors", async () => {
         const flags = '--noEmit --strict --skipLibCheck --module nodenext'.split(' ');
         const tsc = [require.resolve('typescript/bin/tsc'), ...flags, '--types', 'node'];
         const typeRoots = ['--typeRoots', join(ROOT, 'node_modules/@types')];
 
-        expect(await user.run('node', ...tsc, ...typeRoots, 'service.ts', 'client.ts')).toBe('');
+        const files = ['service.ts', 'client.ts'].map(file => join(project, file));
+
+        expect(await user.run('node', ...tsc, ...typeRoots, ...files)).toBe('');
     });
 }

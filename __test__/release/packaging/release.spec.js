@@ -50,6 +50,8 @@ describe.each(['npm@11.21.3', 'npm@12.2.3'])('a release with %s', npm => {
         CHECKOUT.forEach(file =>
             cpSync(join(ROOT, file), join(checkout.directory, file), { recursive: true }),
         );
+        // The maintainer has updated the install steps. publish.spec.js checks that they have to.
+        ['README.md', 'docs/install.md'].forEach(file => checkout.write(file, `npm add ${name}`));
         await user.run('npm', 'pkg', 'set', 'overrides.@imqueue/core=2.0.26');
         await user.run('npm', 'install', '@imqueue/rpc@1.17.0');
         await registry.start();

@@ -3,14 +3,31 @@
 // The README's headline figures must match the latest benchmark results. For its code, see
 // __test__/release/packaging/readme.spec.js.
 
+const { spawnSync } = require('node:child_process');
+
 const { calls, failover } = require('../../../docs/gain.json');
-const { readSource } = require('../../support/repository.js');
+const { ROOT, readSource } = require('../../support/repository.js');
 
 const readme = readSource('README.md');
 
 /** Returns the first value in a row of the first table that has this label. */
 const benchmark = label =>
     new RegExp(`^\\| ${label}[^|]*\\| ([\\d,]+)`, 'm').exec(readSource('docs/benchmarks.md'))[1];
+
+it("the docs only install the package by name once it's on npm", () => {
+    const pattern =
+        '(npm|pnpm|yarn|bun) (add|install|i) ([^`]* )?imqueue-udp-cluster|npx (-y |--yes )?imqueue-udp';
+    const { stdout } = spawnSync(
+        'grep',
+        ['-rnE', pattern, 'README.md', 'docs', 'deploy', 'examples', 'lib'],
+        {
+            cwd: ROOT,
+            encoding: 'utf8',
+        },
+    );
+
+    expect(stdout).toMatch(readme.includes("isn't on npm yet") ? /^$/ : /^docs\/install\.md:/m);
+});
 
 describe('the README', () => {
     it('quotes the same losses to a full broker as the chart', () => {
