@@ -1,5 +1,5 @@
-//! Sends RATE datagrams per second to this machine, for `__test__/system/stress/flood.quiet.spec.js` and
-//! `bench/discovery.js`.
+//! Sends RATE datagrams per second to this machine, for `bench/discovery.js` and
+//! `__test__/system/stress/flood.quiet.spec.js`.
 //!
 //! Usage: `flood KIND ADDRESS:PORT RATE SECONDS [ID@HOST:PORT]...`, where the trailing arguments
 //! are the brokers to attack. It only sends to loopback addresses, and prints its totals as a line

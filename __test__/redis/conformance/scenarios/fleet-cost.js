@@ -3,9 +3,11 @@
 // The load that many processes put on a broker must not grow quadratically. Each manager has its
 // own transport and connections, so it stands in for a process.
 
+const { Redis } = require('ioredis');
+
 const { times } = require('../../../../harness/helpers.js');
 const { readInfo } = require('../../../../harness/info.js');
-const { sleep } = require('../../../../harness/wait.js');
+const { sleep, waitForEvent } = require('../../../../harness/wait.js');
 const { keys, scenario } = require('./helpers.js');
 
 const AT_LEAST_ONCE = { brokers: 1, manager: { atLeastOnce: true } };
@@ -22,6 +24,27 @@ function startProcesses(world, count, name, options) {
     };
 
     return Promise.all(times(count, start));
+}
+
+/**
+ * Counts runs of the script that moves due jobs, by the command it starts with. `INFO` can't tell
+ * that apart from the lease scripts' commands. Resolves with a function that returns the total.
+ */
+async function countDueScripts(broker) {
+    const client = new Redis({ host: broker.host, lazyConnect: true, port: broker.port });
+    const monitor = await client.monitor();
+    let runs = 0;
+
+    monitor.on('monitor', (_, command) => {
+        runs += Number(command.join(' ') === 'ZREMRANGEBYSCORE imq:Work:delayed 1 0');
+    });
+    return async () => {
+        const isLast = (_, [name]) => name.toUpperCase() === 'ECHO';
+
+        await Promise.all([waitForEvent(monitor, 'monitor', isLast), broker.call('ECHO', 'done')]);
+        monitor.disconnect();
+        return runs;
+    };
 }
 
 /** Measures how much a counter grows per second. */
@@ -135,11 +158,13 @@ for (const [mode, settings] of [
             const senders = await startProcesses(world, 20, 'Sender');
 
             await startProcesses(world, 20, 'Work');
+            const countRuns = await countDueScripts(broker);
+
             await Promise.all(times(100, job => world.send(senders[job % 20], 1000 + 30 * job)));
             await world.expect('all jobs arrive', () => world.lost === 0);
-            // The script runs this command once per call, plus once for each job it moves.
-            const runs = (await world.count(broker, 'zremrangebyscore')) - world.sent;
+            const runs = await countRuns();
 
+            world.checkAbove('the script runs', runs, 0);
             world.checkBelow('the script runs fewer than 4 times per job', runs, 4 * world.sent);
         },
         settings,
@@ -153,10 +178,20 @@ exports["fleet cost: other processes don't download a large scheduled job"] = sc
         await startProcesses(world, 20, 'Work');
         await large.send('Work', { ...world.message(), padding: 'x'.repeat(5_000_000) }, 3000);
         await Promise.all(others.map(sender => world.send(sender, 4000)));
-        await world.expect('all jobs arrive', () => world.lost === 0);
-        const megabytes = (await readInfo(broker, 'total_net_output_bytes')) / 1e6;
+        let bytes = 0;
 
-        world.checkBelow('the broker sends less than 30 MB', megabytes, 30);
+        // Stop counting when it's due. From then on, a reader whose event loop is busy rightly hands
+        // it back for another to download, and these readers all share one loop.
+        await world.expect('the large job comes due', async () => {
+            const total = await readInfo(broker, 'total_net_output_bytes');
+            const hasMoved = (await world.count(broker, 'lpush')) > 0;
+
+            bytes = hasMoved ? bytes : total;
+            return hasMoved;
+        });
+        // The sender reads its own job back, to check that the broker still has it.
+        world.checkBelow('the broker sends less than 30 MB', bytes / 1e6, 30);
+        await world.expect('all jobs arrive', () => world.lost === 0, 30_000);
     },
     AT_LEAST_ONCE,
 );

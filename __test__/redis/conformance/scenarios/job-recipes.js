@@ -6,15 +6,7 @@ const { times } = require('../../../../harness/helpers.js');
 const imqueue = require('../../../../harness/imqueue.js');
 const { readInfo } = require('../../../../harness/info.js');
 const { readSource } = require('../../../support/repository.js');
-const {
-    deadLetters,
-    keys,
-    leases,
-    onAll,
-    scenario,
-    scheduled,
-    setMaxMemory,
-} = require('./helpers.js');
+const { deadLetters, keys, leases, onAll, scenario, setMaxMemory } = require('./helpers.js');
 
 const AsyncFunction = (async () => {}).constructor;
 const QUICK_RETRIES = { manager: { atLeastOnce: true, concurrency: 10, retryDelays: [0, 0] } };
@@ -156,13 +148,18 @@ exports[
         await world.expectAbove('the chain continues', () => recorded.at(-1), 8, 30_000);
         await queue.stop();
         await world.expectEqual('no lease is left', () => leases(world), []);
-        const waiting = await onAll(world, 'LRANGE', 'imq:Jobs', 0, -1);
-
-        world.checkEqual(
-            'one run is left',
-            [...waiting.flat(), ...(await scheduled(world, 'Jobs'))].length,
-            1,
+        // Count both keys at once, since the next run moves from one to the other when it's due.
+        const script = "return redis.call('LLEN', KEYS[1]) + redis.call('ZCARD', KEYS[2])";
+        const [first, second] = await onAll(
+            world,
+            'EVAL',
+            script,
+            2,
+            'imq:Jobs',
+            'imq:Jobs:delayed',
         );
+
+        world.checkEqual('one run is left', first + second, 1);
         world.checkEqual('nothing is dead', await keys(world, '*:dead-letters'), []);
         world.receive(world.message());
     },

@@ -103,8 +103,8 @@ exports[
     'list: a standby address takes over from a hung one, and a "down" applies to both addresses'
 ] = scenario(
     async (world, other) => {
-        // Whichever address connects first wins. This broker must never have announced itself, because
-        // a silenced one's last heartbeat can still be on its way.
+        // Whichever address connects first wins. This broker must never have announced itself,
+        // because a silenced one's last heartbeat can still be on its way.
         const broker = await world.fleet.add({ announce: false });
         const proxy = await TcpProxy.start(broker);
         const first = `127.0.0.1:${proxy.port}`;

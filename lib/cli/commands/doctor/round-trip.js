@@ -3,7 +3,8 @@
 // `doctor`'s round-trip checks, which run the transport's commands on keys that no service reads.
 //
 // A rejected command is only an error if the transport depends on it (see docs/acl.md).
-// __test__/system/monitoring/servers.release.spec.js compares each verdict with what real services can do.
+// __test__/system/monitoring/servers.release.spec.js compares each verdict with what real
+// services can do.
 
 const { randomUUID } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
