@@ -14,11 +14,17 @@ class Calculator extends IMQService {
     }
 }
 
-// The plain JavaScript equivalent of `@expose()`. Only rpc 1.x reads the metadata.
-const { prototype } = Calculator;
-Reflect.defineMetadata?.('design:paramtypes', [Number], prototype, 'double');
-Reflect.defineMetadata?.('design:returntype', Number, prototype, 'double');
-expose()(prototype, 'double', Object.getOwnPropertyDescriptor(prototype, 'double'));
+// Clients can only call exposed methods, so add a line like this for each new one.
+exposeMethod('double', [Number], Number);
+
+/** The plain JavaScript equivalent of `@expose()`. rpc 1.x also needs the method's types. */
+function exposeMethod(name, parameterTypes, returnType) {
+    const { prototype } = Calculator;
+
+    Reflect.defineMetadata?.('design:paramtypes', parameterTypes, prototype, name);
+    Reflect.defineMetadata?.('design:returntype', returnType, prototype, name);
+    expose()(prototype, name, Object.getOwnPropertyDescriptor(prototype, name));
+}
 
 class CalculatorClient extends IMQClient {
     double(number) {

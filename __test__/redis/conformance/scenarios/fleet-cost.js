@@ -180,8 +180,8 @@ exports["fleet cost: other processes don't download a large scheduled job"] = sc
         await Promise.all(others.map(sender => world.send(sender, 4000)));
         let bytes = 0;
 
-        // Stop counting when it's due. From then on, a reader whose event loop is busy rightly hands
-        // it back for another to download, and these readers all share one loop.
+        // Stop counting when it's due. From then on, a reader whose event loop is busy rightly
+        // hands it back for another to download, and these readers all share one loop.
         await world.expect('the large job comes due', async () => {
             const total = await readInfo(broker, 'total_net_output_bytes');
             const hasMoved = (await world.count(broker, 'lpush')) > 0;
