@@ -62,7 +62,7 @@ fn detects_a_call_repeated_by_a_short_partition() {
 
 #[test]
 fn detects_a_dead_letter_with_too_few_failures() {
-    let one_count_for_all = Bug::Script("':failures:' .. hash", "':failures:'");
+    let one_count_for_all = Bug::Script(" .. redis.sha1hex(packet)\n", "\n");
     let scenario = with_fault(Fault::Poison(Death::Killed), 3);
     expect_violation(scenario, one_count_for_all, "is a dead letter after");
 }
@@ -74,7 +74,7 @@ fn detects_a_failed_job_that_is_dropped_or_retried_too_often() {
         ..Scenario::recommended(1)
     };
     expect_violation(scenario.clone(), Bug::AcknowledgesFailures, "is lost");
-    let allows_six = Bug::Script("20000, 80000 }", "20000, 80000, 0 }");
+    let allows_six = Bug::Script("if not delay then", "if failures > 5 then");
     expect_violation(scenario, allows_six, "has run 6 times");
 }
 
