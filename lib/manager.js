@@ -114,7 +114,7 @@ class ClusterManager extends EventEmitter {
         if (!settings.passive) {
             const isUnused = () => this.#discovery !== undefined && this.#syncs.size === 0;
 
-            this.#cancelUnusedWarning = warnIfUnused(isUnused, this.#logger);
+            this.#cancelUnusedWarning = warnIfUnused(isUnused, settings, this.#logger);
         }
     }
 
@@ -294,6 +294,16 @@ class ClusterManager extends EventEmitter {
     };
 
     /**
+     * Logs a failed DNS lookup, unless the manager is unused. It may then belong to a test that has
+     * already ended (see `warnIfUnused`). Lookups repeat, so a later queue still gets the warning.
+     */
+    #onLookupFailed(/** @type {string} */ entry, /** @type {string} */ warning) {
+        if (this.#syncs.size > 0 || this.#settings.passive) {
+            this.#logger.report('warn', 'lookupFailed', warning, entry);
+        }
+    }
+
+    /**
      * Starts discovery and creates the transport pool. `init()` calls this again to restart a
      * destroyed manager.
      */
@@ -312,6 +322,7 @@ class ClusterManager extends EventEmitter {
             left: (endpoint, reason) => forEachTarget(target => target.left(endpoint, reason)),
             restarted: endpoint => pool.joined(endpoint),
             keyRemoved: () => forEachTarget(target => target.dropBrokersWithoutHeartbeats()),
+            lookupFailed: (entry, warning) => this.#onLookupFailed(entry, warning),
             emit: (...event) => this.#emitSafely(...event),
         });
         const pool = new TransportPool(this.#discovery, this.#settings, {

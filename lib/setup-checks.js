@@ -32,11 +32,15 @@ const UNSIGNED_ADVICE =
 /**
  * Schedules a warning that no queue is using the manager.
  *
+ * A manager that doesn't listen for heartbeats only gets the immediate check. It holds nothing open,
+ * so tests have no reason to destroy it, and Jest fails a run that logs after a test has ended.
+ *
  * @param {() => boolean} isUnused - whether the manager is running without any clusters
+ * @param {Settings} settings
  * @param {ThrottledLogger} logger
  * @returns {() => void} a function that cancels the warning
  */
-function warnIfUnused(isUnused, logger) {
+function warnIfUnused(isUnused, { listens }, logger) {
     const warn = (/** @type {string} */ advice) =>
         logger.once('warn', 'managerUnused', `no queue is using this manager. ${advice}`);
 
@@ -48,7 +52,7 @@ function warnIfUnused(isUnused, logger) {
             warn(advice);
         }
     });
-    return after(UNUSED_AFTER_MS, () => warn(UNUSED_ADVICE));
+    return listens ? after(UNUSED_AFTER_MS, () => warn(UNUSED_ADVICE)) : () => {};
 }
 
 /**

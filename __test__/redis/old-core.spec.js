@@ -6,7 +6,10 @@ const { join } = require('node:path');
 
 const { runScript } = require('../support/run-node.js');
 
-test('startFleet() and the manager warn about core 1.x before the service can crash', async () => {
+test.each([
+    ['heartbeats', '{ port }'],
+    ['a list', "{ brokers: ['127.0.0.1:1'] }"],
+])('startFleet() and a manager with %s warn about core 1.x at once', async (_, options) => {
     const directory = mkdtempSync(join(tmpdir(), 'imqueue-old-core-'));
     const core = join(directory, '@imqueue', 'core');
 
@@ -16,7 +19,7 @@ test('startFleet() and the manager warn about core 1.x before the service can cr
     const { stderr } = await runScript(`
         require(${JSON.stringify(core)});
         require('./lib/testing').startFleet({ brokers: 0 }).then(({ port }) => {
-            new (require('.').UDPClusterManager)({ port });
+            new (require('.').UDPClusterManager)(${options});
             setImmediate(process.exit);
         });
     `);

@@ -31,7 +31,6 @@ class BrokerList {
      */
     #serversByEntry = new Map();
     #isOpen = true;
-    #logger;
     #sink;
     /**
      * The error for each `dns+` entry whose last lookup failed.
@@ -44,12 +43,12 @@ class BrokerList {
 
     /**
      * @param {readonly Entry[]} entries
-     * @param {import('../util/logger.js').ThrottledLogger} logger
-     * @param {{ joined(server: Server): void, left(server: Server): void }} sink - receives
-     *     changes, but never before the constructor returns
+     * @param {object} sink - callbacks, which never run before the constructor returns
+     * @param {(server: Server) => void} sink.joined
+     * @param {(server: Server) => void} sink.left
+     * @param {(entry: string, warning: string) => void} sink.lookupFailed
      */
-    constructor(entries, logger, sink) {
-        this.#logger = logger;
+    constructor(entries, sink) {
         this.#sink = sink;
         for (const entry of entries) {
             if (!entry.isDns) {
@@ -105,12 +104,7 @@ class BrokerList {
                 const problem = `${entry}: DNS lookup failed (${errorText(error.message)})`;
 
                 this.errors.set(entry, problem);
-                this.#logger.report(
-                    'warn',
-                    'lookupFailed',
-                    `${problem}. Still using the last known addresses`,
-                    entry,
-                );
+                this.#sink.lookupFailed(entry, `${problem}. Still using the last known addresses`);
             } else {
                 if (this.errors.delete(entry)) {
                     debug('%s: DNS lookup recovered', entry);

@@ -63,7 +63,8 @@ class Discovery {
      * @param {import('../native/bridge.js').NativeBridge} bridge
      * @param {import('../options.js').Settings} settings
      * @param {import('../util/logger.js').ThrottledLogger} logger
-     * @param {Omit<ConstructorParameters<typeof HeartbeatListener>[2], 'log'>} sink
+     * @param {Omit<ConstructorParameters<typeof HeartbeatListener>[2], 'log'> &
+     *     Pick<ConstructorParameters<typeof BrokerList>[1], 'lookupFailed'>} sink
      * @throws {Error} if the addon cannot be loaded, or cannot listen
      */
     constructor(bridge, settings, logger, sink) {
@@ -84,7 +85,8 @@ class Discovery {
             bridge.load();
         }
         if (settings.brokers) {
-            this.#list = new BrokerList(settings.brokers, logger, {
+            this.#list = new BrokerList(settings.brokers, {
+                lookupFailed: sink.lookupFailed,
                 joined: server => {
                     debug('broker %s: added from list entry %s', server.endpoint, server.name);
                     this.#listChanges.added += 1;

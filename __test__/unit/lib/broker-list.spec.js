@@ -3,7 +3,7 @@
 const dns = require('node:dns');
 
 const { advance, isPending, setUp, settle, startQueue } = require('./queue/setup.js');
-const { aServer, createCluster } = require('../../support/fake-package.js');
+const { aServer, createCluster, createFakePackage } = require('../../support/fake-package.js');
 
 const LOOKUP_INTERVAL_MS = 2000;
 const NAME = 'dns+redis.internal:6379';
@@ -315,4 +315,43 @@ it('waits for the first lookup even if the process has been running for a while'
     const { manager } = await startQueue({}, { brokers: [NAME] });
 
     expect(manager.isReady).toBe(false);
+});
+
+// A user's test may import a config that creates a manager, and Jest fails if that logs later.
+describe('a manager with only a list and no queue', () => {
+    beforeEach(() => {
+        answer = NOT_FOUND;
+    });
+
+    it.each([
+        ['a fixed entry', { brokers: ['cache:1'] }, {}],
+        ["a name that doesn't resolve", { brokers: [NAME] }, {}],
+        ['discoveryOnly', { brokers: ['cache:1'], discoveryOnly: true }, {}],
+        ['REDIS_CLUSTER', {}, { DISABLE_CLUSTER_MANAGER: '1', REDIS_CLUSTER: `cache:1,${NAME}` }],
+        ['a managed Redis', {}, { REDIS_CLUSTER: 'rediss://cache' }],
+    ])('logs nothing and opens nothing with %s', async (_, options, env) => {
+        const { api, binding, logger } = createFakePackage();
+
+        api.clusterOptions({ ...options, logger }, env);
+        await advance(120_000);
+
+        expect(Object.values(logger).flatMap(method => method.mock.calls)).toEqual([]);
+        expect(binding.environments).toEqual([]);
+    });
+
+    it('warns about a failing lookup once it gets a queue', async () => {
+        const { createQueue, logged } = setUp({ brokers: [NAME] });
+
+        await advance(10_000);
+        createQueue();
+        await advance(LOOKUP_INTERVAL_MS + 1);
+        expect(logged('warn', 'lookupFailed')).toHaveLength(1);
+    });
+
+    it('warns about a failing lookup if it is passive, and so expects no queue', async () => {
+        const { logged } = setUp({ brokers: [NAME], passive: true });
+
+        await settle();
+        expect(logged('warn', 'lookupFailed')).toHaveLength(1);
+    });
 });
