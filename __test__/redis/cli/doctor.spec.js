@@ -98,6 +98,8 @@ it.concurrent.each([
             host: '::1',
         },
     ],
+    ['an append-only file', { args: '--at-least-once', info: { aof_enabled: 1 } }],
+    ['no append-only file in the default mode', { info: { aof_enabled: 0 } }],
     ['an ACL without commands that nobody needs', forbids('PING', 'PEXPIRE', 'LPOS')],
 ])('finds nothing wrong with %s', async (_, setup) => {
     expect(await doctor(setup)).toMatchObject({ exit: 0, findings: [], ok: true });
@@ -203,6 +205,7 @@ describe('settings and queues', () => {
             'warning missingCommand: a:1 lacks RENAMENX, WATCH, which a drain needs',
             { replies: { RENAMENX: UNKNOWN, WATCH: UNKNOWN } },
         ],
+        ['warning noPersistence', { args: '--at-least-once', info: { aof_enabled: 0 } }],
         ['error stalledConsumer', { clients: [client({ idle: 9 })] }],
         ['warning notAtLeastOnce', { args: '--at-least-once', clients: [client()] }],
         // Two containers share a pid and hostname, and connected in a different order to each
@@ -299,6 +302,7 @@ it.concurrent.each([
     ['settings,queues', 'a:1 forbids INFO', { replies: { INFO: 'NOPERM', LPUSHX: 'OOM' } }],
     ['settings', 'does not report its tcp-keepalive', keepalive(undefined)],
     ['settings', 'does not report its client-output', bufferLimit(undefined)],
+    ['settings', 'does not report its appendonly', { args: '--at-least-once' }],
     ['settings', 'a:1 forbids CONFIG GET', forbids('CONFIG GET')],
     ['settings', 'connection limit', { replies: { anonymous: 'ERR max number of clients' } }],
     [

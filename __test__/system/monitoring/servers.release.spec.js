@@ -29,7 +29,7 @@ const FEATURES = ['messages', 'delayed messages', 'events', 'leases'];
 const CALLS = ['messages', 'delayed messages', 'leases'];
 
 const LAST_SLOT = 16_383;
-const RECOMMENDED = ['--notify-keyspace-events', 'Ex', '--tcp-keepalive', '15'];
+const RECOMMENDED = '--notify-keyspace-events Ex --tcp-keepalive 15 --appendonly yes'.split(' ');
 const CREDENTIALS = { username: 'app', password: 'secret' };
 const ENV = { REDIS_USERNAME: CREDENTIALS.username, REDIS_PASSWORD: CREDENTIALS.password };
 
@@ -165,6 +165,7 @@ describe('on a server that allows everything the transport needs, doctor', () =>
         ['no SCRIPT', removed('SCRIPT', 'EVALSHA'), ['stockCommand']],
         ['no EVAL', without('-eval'), ['optionalCommand']],
         ['no PSUBSCRIBE, SET or SETNX', without('-psubscribe -set -setnx'), BOTH],
+        ['no append-only file', { args: ['--appendonly', 'no'] }, ['noPersistence']],
         ['no PING', removed('PING'), []],
         ['no SCAN, LLEN or EXISTS', without('-scan -llen -exists'), BOTH, /SCAN/],
         [

@@ -16,6 +16,7 @@ it.each([
     ['timeout', 'a firewall', 'a NetworkPolicy'],
     ['missedBroker', 'a firewall', 'a NetworkPolicy'],
     ['keepalive', 'in redis.conf', "brokers' pods"],
+    ['noPersistence', 'CONFIG SET appendonly yes', 'volumes'],
     ['clockSkew', 'hosts', 'nodes'],
     ['noConsumer', 'this queue.', 'kubectl get pods'],
     ['notAnnounced', 'announce HOST:PORT --port 9', 'kubectl logs'],
@@ -54,6 +55,7 @@ it.each([
     ['the same key file', ['unknownKey', 'unsigned']],
     ['who is sending this', ['badSignature', 'replay']],
     ['SELECTED_INTERFACES', ['unreachable', 'wrongAddress']],
+    ['--advertise', ['unreachable', 'wrongAddress']],
     ['requirepass', ['openDefaultUser', 'protected']],
     ['noeviction', ['evictionPolicy']],
     ['IMQ_REDIS_TLS=1', ['tlsMissing']],
@@ -61,6 +63,11 @@ it.each([
     ['docs/acl.md', ['optionalCommand', 'stockCommand']],
 ])('mentions "%s" for %j', (phrase, codes) => {
     codes.forEach(code => expect(advise(code, {})).toContain(phrase));
+});
+
+it.each(['refused', 'timeout'])('for %s, only suspects the address if it was announced', code => {
+    expect(advise(code, { listens: true })).toMatch(/SELECTED_INTERFACES.*--advertise/);
+    expect(advise(code, { listens: false })).not.toMatch(/SELECTED_INTERFACES|--advertise/);
 });
 
 it('repeats a custom port in the commands that it suggests', () => {

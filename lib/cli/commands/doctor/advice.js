@@ -34,7 +34,10 @@ function advise(code, { listens, port }) {
         'This only matters if a service uses core without this package, or with discoveryOnly.';
     const orUrl = (/** @type {string} */ url) => (listens ? '' : `. Or list it as ${url}`);
     const attack = `Find out who is sending this: ${DOCS}/security.md`;
-    const address = `Set SELECTED_INTERFACES for this broker: ${DOCS}/settings.md`;
+    const address =
+        'If the broker announces the wrong address, set SELECTED_INTERFACES (for a host with two ' +
+        `networks) or the sidecar's --advertise (for a published Docker port): ${DOCS}/settings.md`;
+    const orAddress = listens ? `. ${address}` : '';
 
     /** @type {Record<string, string>} */
     const advice = {
@@ -85,6 +88,11 @@ function advise(code, { listens, port }) {
             `Start the service that reads this queue${isPod ? ' (kubectl get pods)' : ''}. If ` +
             'it is already running, look for [connectionFailed] in its log, and run doctor ' +
             'where the service runs',
+        // Redis would start empty if it were restarted with this setting but without the file.
+        noPersistence: isPod
+            ? 'Give the brokers volumes and "appendonly yes". With the Helm chart, see ' +
+              `${DOCS}/deployment.md#switch-persistence-tls-or-the-secret`
+            : 'Run "CONFIG SET appendonly yes" first, and then set "appendonly yes" in redis.conf',
         noRedis: 'Make sure that the announced port is the Redis port',
         noReplicas: 'Start its replicas, or lower min-replicas-to-write',
         notAnnounced: isPod
@@ -121,7 +129,7 @@ function advise(code, { listens, port }) {
         replay: attack,
         refused:
             'Start this Redis server. If it is already running, add this address to its "bind" ' +
-            'setting',
+            `setting${orAddress}`,
         replica: `${listens ? 'Announce' : 'List'} its primary instead. If Sentinel chooses the primary, see ${managed}#sentinel`,
         sentinel:
             'Services do not query Sentinel. Use a proxy or a DNS name that follows the ' +
@@ -134,7 +142,7 @@ function advise(code, { listens, port }) {
             `This ${isPod ? 'pod' : 'process'} is frozen, or its event loop is blocked. Check ` +
             'its log and restart it',
         stockCommand: `${stock} If so, allow these commands: ${DOCS}/acl.md`,
-        timeout: `Check whether Redis is hung or ${firewall} is dropping the connection`,
+        timeout: `Check whether Redis is hung or ${firewall} is dropping the connection${orAddress}`,
         tls:
             'Point NODE_EXTRA_CA_CERTS at the CA certificate, here and in your services. For ' +
             `other causes, or if you do not have that file, see ${managed}#certificates`,

@@ -227,6 +227,9 @@ async function* checkSettings(/** @type {ObservedBroker} */ broker, /** @type {F
     } else if (evicts && !Number(info.evicted_keys)) {
         yield warning('evictionPolicy', 'evicts queues when it is full');
     }
+    if (reading.info && facts.settings.atLeastOnce) {
+        yield* checkPersistence(info);
+    }
     try {
         connection = await Connection.open(endpoint, facts.settings.access);
         // A provider may block one check's command but allow the others.
@@ -240,6 +243,18 @@ async function* checkSettings(/** @type {ObservedBroker} */ broker, /** @type {F
     }
     yield* checkSignatures(broker, facts.settings);
     yield* checkDefaultUser(broker, facts.settings);
+}
+
+/** Only warns, because calls survive a crash without a disk. Snapshots are too rare to count. */
+function* checkPersistence(/** @type {Record<string, string>} */ info) {
+    if (info.aof_enabled === undefined) {
+        yield 'does not report its appendonly setting';
+    } else if (info.aof_enabled === '0') {
+        yield warning(
+            'noPersistence',
+            'has no append-only file, so a crash can lose jobs, retries and dead letters',
+        );
+    }
 }
 
 /**
