@@ -236,6 +236,8 @@ it('sets the threshold of each alert that has one', () => {
         '> 0.5',
         '< 4',
     ]);
+    // The default share must be gone, even from a rule that has a second number.
+    expect(exprOf('HandlersFailing')).not.toContain('> 0.1');
 });
 
 it('lets Prometheus and the documented ScaledObject reach their ports', () => {

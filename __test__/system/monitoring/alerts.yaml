@@ -92,3 +92,17 @@ tests:
       - expr: count by (queue) (ALERTS{alertname="ImqueueHandlersFailing", alertstate="firing"})
         eval_time: 5m
         exp_samples: [{value: 1, labels: '{queue="running"}'}, {value: 1, labels: '{queue="new"}'}]
+
+  # On three quiet queues, one, two and four jobs succeed on their first retry.
+  - interval: 1m
+    input_series:
+      - {series: 'imqueue_manager_queue_handled_total{queue="one"}', values: 0x5 2x10}
+      - {series: 'imqueue_manager_queue_failed_total{queue="one"}', values: 0x5 1x10}
+      - {series: 'imqueue_manager_queue_handled_total{queue="two"}', values: 0x5 4x10}
+      - {series: 'imqueue_manager_queue_failed_total{queue="two"}', values: 0x5 2x10}
+      - {series: 'imqueue_manager_queue_handled_total{queue="four"}', values: 0x5 8x10}
+      - {series: 'imqueue_manager_queue_failed_total{queue="four"}', values: 0x5 4x10}
+    promql_expr_test:
+      - expr: count by (queue) (last_over_time(ALERTS{alertname="ImqueueHandlersFailing", alertstate="firing"}[15m]))
+        eval_time: 15m
+        exp_samples: [{value: 1, labels: '{queue="four"}'}]

@@ -111,10 +111,11 @@ groups:
 
       # A failed backlog goes quiet after 90 seconds, until its last attempt 10 minutes later. The
       # range exceeds `for` so that this still fires before the first dead letter.
+      # It takes a few failures, since a single one is already a large share of a quiet queue.
       - alert: ImqueueHandlersFailing
         expr: >-
-          sum by (namespace, queue) (rate(imqueue_manager_queue_failed_total[5m]))
-          / sum by (namespace, queue) (rate(imqueue_manager_queue_handled_total[5m])) > 0.1
+          (sum by (namespace, queue) (increase(imqueue_manager_queue_failed_total[5m])) > 3)
+          / sum by (namespace, queue) (increase(imqueue_manager_queue_handled_total[5m])) > 0.1
         for: 3m
         labels:
           severity: warning
