@@ -2,11 +2,22 @@
 
 // Runs the code in docs/jobs.md. Only the imports and the manager's port are replaced.
 
+const { mkdirSync } = require('node:fs');
+const { join } = require('node:path');
+
 const { times } = require('../../../../harness/helpers.js');
 const imqueue = require('../../../../harness/imqueue.js');
 const { readInfo } = require('../../../../harness/info.js');
 const { readSource } = require('../../../support/repository.js');
-const { deadLetters, keys, leases, onAll, scenario, setMaxMemory } = require('./helpers.js');
+const {
+    deadLetters,
+    keys,
+    leases,
+    onAll,
+    scenario,
+    scheduled,
+    setMaxMemory,
+} = require('./helpers.js');
 
 const AsyncFunction = (async () => {}).constructor;
 const QUICK_RETRIES = { manager: { atLeastOnce: true, concurrency: 10, retryDelays: [0, 0] } };
@@ -126,7 +137,6 @@ exports[
 ] = scenario(
     async world => {
         const sender = await world.queue({ name: 'Sender' });
-        const [sendAndConfirm] = codeUnder('Forwarding a job').split('queue.on');
         const recorded = [];
         let queries = 0;
         const query = result =>
@@ -135,7 +145,7 @@ exports[
         await Promise.all(times(2, () => sender.send('Jobs', { run: 1 })));
         await world.manager.flush();
         await setMaxMemory(world, 1);
-        const queue = await startRecipe(world, sendAndConfirm + codeUnder('Recurring jobs'), {
+        const queue = await startRecipe(world, codeUnder('Recurring jobs'), {
             DAY: 200,
             buildReport: () => Promise.reject(new Error('no report')),
             console: { error() {} },
@@ -165,4 +175,41 @@ exports[
     },
     // A limit of 1 stands in for the database lock.
     { manager: { ...QUICK_RETRIES.manager, concurrency: 1 } },
+);
+
+/** Makes a snapshot fail, so that the broker refuses writes until snapshots are turned off. */
+async function breakSaving(world, broker) {
+    const [, directory] = await broker.call('CONFIG', 'GET', 'dir');
+
+    mkdirSync(join(directory, 'dump.rdb'));
+    await broker.call('CONFIG', 'SET', 'save', '3600 1');
+    await broker.call('BGSAVE');
+    await world.expect('the broker refuses writes', () =>
+        broker.call('DEL', 'nothing').catch(error => error.message.startsWith('MISCONF')),
+    );
+}
+
+exports["job recipes: a recurring job survives a deploy while its broker can't save"] = scenario(
+    async (world, broker) => {
+        let lastRun = 0;
+        const db = { getLastRun: () => lastRun, setLastRun: number => (lastRun = number) };
+        const startWorker = buildReport =>
+            startRecipe(world, codeUnder('Recurring jobs'), { DAY: 200, buildReport, db });
+        const oldWorker = await startWorker(() => breakSaving(world, broker));
+
+        await oldWorker.send('Jobs', { run: 1 });
+        await world.expectEqual(
+            'the first run ends',
+            () => world.manager.stats().queues.Jobs?.handled,
+            1,
+        );
+        await world.destroy(oldWorker);
+        await broker.call('CONFIG', 'SET', 'save', '');
+        world.checkEqual('the next run was never stored', await scheduled(world, 'Jobs'), []);
+
+        await startWorker(async () => {});
+        await world.expectAbove('the chain continues', () => lastRun, 2, 30_000);
+        world.receive(world.message());
+    },
+    { ...QUICK_RETRIES, brokers: 1 },
 );
