@@ -15,6 +15,7 @@ const NUMBER = '(?:0|[1-9]\\d*)';
 const LABEL = `(?:${NUMBER}|\\d*[A-Za-z][\\dA-Za-z]*)`;
 const VALID = new RegExp(`^${NUMBER}\\.${NUMBER}\\.${NUMBER}(?:-${LABEL}(?:\\.${LABEL})*)?$`);
 
+const UNRELEASED = /^## \[Unreleased\]/m;
 const IN_MANIFEST = /(?<=^ {2}"version": ")[^"]+/gm;
 const IN_CARGO_LOCK = /(?<=^name = "imqueue-(?!udp-fuzz)[\w-]+"\r?\nversion = ")[^"]+/gm;
 
@@ -38,14 +39,26 @@ function set(version) {
     if (!VALID.test(version)) {
         throw new Error(`expected a version such as 1.2.3 or 1.2.3-rc.1, got "${version}"`);
     }
+    if (!version.includes('-')) {
+        dateChangelog(version);
+    }
     for (const [file, pattern] of Object.entries(PLACES)) {
         fs.writeFileSync(join(root, file), read(file).replace(pattern, version));
     }
-    if (!version.includes('-')) {
-        const heading = `## [${version}] - ${new Date().toISOString().slice(0, 10)}`;
-        const changelog = read('CHANGELOG.md').replace(/^## \[Unreleased\]/m, heading);
+}
 
-        fs.writeFileSync(join(root, 'CHANGELOG.md'), changelog);
+/** Moves the unreleased changes under this version, unless an earlier run already has. */
+function dateChangelog(version) {
+    const changelog = read('CHANGELOG.md');
+
+    if (!UNRELEASED.test(changelog)) {
+        throw new Error('CHANGELOG.md has no "## [Unreleased]" section to date');
+    }
+    if (!changelog.includes(`## [${version}]`)) {
+        const heading = `## [${version}] - ${new Date().toISOString().slice(0, 10)}`;
+        const dated = changelog.replace(UNRELEASED, `$&\n\n${heading}`);
+
+        fs.writeFileSync(join(root, 'CHANGELOG.md'), dated);
     }
 }
 

@@ -58,8 +58,26 @@ describe('scripts/version.js', () => {
         }
 
         script(copy, '98.7.6');
-        expect(read('CHANGELOG.md')).toMatch(/^## \[98\.7\.6\] - \d{4}-\d\d-\d\d\n$/);
         expect(spawnSync('grep', ['-rF', '98.7.6-rc', copy]).status).toBe(1);
+    });
+
+    it('dates each stable version once, and keeps a section for the next one', () => {
+        fs.appendFileSync(join(copy, 'CHANGELOG.md'), '\n- A fix.\n');
+        ['98.7.6', '98.7.6', '98.7.7'].forEach(stable => script(copy, stable));
+
+        expect(read('CHANGELOG.md').replaceAll(/\d{4}-\d\d-\d\d/g, 'DATE')).toBe(
+            '## [Unreleased]\n\n## [98.7.7] - DATE\n\n## [98.7.6] - DATE\n\n- A fix.\n',
+        );
+    });
+
+    it('changes nothing if the changelog has no section to date', () => {
+        fs.writeFileSync(join(copy, 'CHANGELOG.md'), '# Changelog\n');
+
+        expect(script(copy, '98.7.6')).toMatchObject({
+            status: 1,
+            stderr: expect.stringContaining('no "## [Unreleased]" section'),
+        });
+        expect(script(copy, '--check').stdout).toBe(`${version}\n`);
     });
 
     it.each(['binding.js', 'Cargo.toml', 'npm/darwin-x64/package.json', CHART])(
