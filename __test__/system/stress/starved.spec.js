@@ -7,7 +7,8 @@ const { Sender } = require('../../support/udp.js');
 const { limitCpu } = require('../../../harness/cpu-quota.js');
 const { withProcesses } = require('./processes.js');
 
-const BROKERS = 50;
+/** The heartbeats sent during a pause must fit in Ubuntu's default socket buffer of 208 KiB. */
+const BROKERS = 30;
 const STOP_MS = 8000;
 const TIMEOUT_MS = 60_000;
 
