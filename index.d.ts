@@ -273,7 +273,11 @@ export interface RustUDPClusterManagerOptions {
      * crash. You don't need core's `safeDelivery` option, and setting it to `false` has no effect.
      *
      * A job whose handler throws or rejects is retried according to {@link retryDelays}. To avoid a
-     * retry, catch the error. An rpc call isn't retried for this.
+     * retry, catch the error. There's no retry if an rpc method throws, or if the handler has sent
+     * the received object back to its queue. That copy replaces the job, even without a delay.
+     *
+     * To keep jobs, brokers need a disk (`appendonly yes`). Otherwise, a crash loses waiting
+     * retries, dead letters and any job that's no longer in an outbox.
      *
      * Requires Redis 6.2 or newer. Throws a `RangeError` if combined with {@link discoveryOnly}. See
      * docs/guarantees.md.
@@ -286,15 +290,17 @@ export interface RustUDPClusterManagerOptions {
      * How long a job waits before each retry after its handler throws or rejects, as a list of up
      * to 1,000 delays in milliseconds, each from 0 to 2^40. When the list runs out, the job becomes
      * a dead letter, so `[]` turns these retries off. Each delay is a minimum, which jitter lengthens
-     * by up to 25%.
+     * by up to 25%. Even a delay of 100 ms takes about a second.
      *
      * @remarks
      * Crashes and timeouts have their own schedule, which this option doesn't change. All of a job's
-     * failures share one count, and the latest one decides which schedule applies.
+     * failures share one count, and the latest one decides which schedule applies. Crashes and
+     * duplicates therefore use up attempts too, so add a few spare delays.
      *
      * Throws a `RangeError` unless {@link atLeastOnce} is on. See docs/jobs.md.
      *
-     * @defaultValue `[1000, 10_000, 60_000, 600_000]`: five attempts over at least 11 minutes.
+     * @defaultValue `[1000, 10_000, 60_000, 600_000]`: five attempts over about 11 minutes. A job
+     * that fails throughout a 100-second outage waits about ten more minutes.
      */
     retryDelays?: readonly number[];
 
@@ -320,8 +326,12 @@ export interface RustUDPClusterManagerOptions {
      *
      * Each message, including the request of each unanswered call, counts as its packet size plus
      * 800 bytes. When the outbox is full, it evicts copies larger than 100 kB first, then the
-     * oldest. An evicted message stays on its broker, but can't be resent if that broker loses its
-     * data.
+     * oldest. An evicted message that has reached a broker stays there, but can't be resent if that
+     * broker loses its data.
+     *
+     * While no broker is reachable, an evicted job is lost, even though `send()` resolved. Its error
+     * handler and `flush()` report it. To outlast an outage, allow for every job sent during it:
+     * `jobs/second × (bytes/packet + 800) × seconds`.
      *
      * @defaultValue 64,000,000
      */
@@ -944,7 +954,8 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      * @param cluster - An object with `add`, `remove` and, ideally, `find` methods.
      * @returns The same object, with an `id` that you can pass to {@link remove}.
      * @throws `TypeError` if a required method is missing, or with code `ERR_UNSUPPORTED_CORE` if
-     * the manager can't deliver messages for this version of core.
+     * the manager can't deliver messages for this version of core. Spying on or wrapping core's
+     * `addServer()` also causes that error, as does a custom cluster that creates core's queues.
      */
     init(cluster: ICluster): InitializedCluster;
 
@@ -998,7 +1009,10 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
     /** Keeps the process alive while the manager is listening. This is the default. */
     ref(): this;
 
-    /** Allows the process to exit while the manager is still listening. */
+    /**
+     * Allows the process to exit while the manager is still listening. In tests, call
+     * {@link destroy} instead, because the manager can still log after a test has ended.
+     */
     unref(): this;
 }
 

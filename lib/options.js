@@ -18,7 +18,7 @@ const validate = require('./util/validate.js');
 const EVERY_INTERFACE = '255.255.255.255';
 const DEFAULT_PORT = 63000;
 
-/** Five attempts over at least 11 minutes, which outlasts a database restart or failover. */
+/** Five attempts over about 11 minutes, which outlasts a database restart or failover. */
 const DEFAULT_RETRY_DELAYS_MS = [1000, 10_000, 60_000, 600_000];
 
 /** The key under which `clusterOptions()` passes its `env` argument to the manager. */

@@ -1,7 +1,7 @@
 //! The outbox holds copies of messages that may have to be redelivered.
 //!
-//! An evicted message is still delivered, unless its broker is lost. Large copies are evicted
-//! first, so that a few of them can't push out thousands of small calls.
+//! An evicted message can be lost if its broker dies, or if no broker is reachable. Large copies
+//! are evicted first, so that a few of them can't push out thousands of small calls.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;
