@@ -272,6 +272,12 @@ export interface RustUDPClusterManagerOptions {
      * Consumers hold a *lease* on each message they handle, so another process can take over after a
      * crash. You don't need core's `safeDelivery` option, and setting it to `false` has no effect.
      *
+     * Once a job's `send()` has resolved without calling its error handler, a running sender keeps
+     * that job until a broker confirms it. The exceptions are `clear()`, destroying the queue, a job
+     * over 100 kB that every reachable broker refuses, and a queue whose key Redis rejects (`NOPERM`
+     * or `WRONGTYPE`). When the outbox is full (see {@link maxOutboxBytes}), new jobs fail instead.
+     * **Catch `send()`,** since an unhandled rejection ends the process along with its waiting jobs.
+     *
      * A job whose handler throws or rejects is retried according to {@link retryDelays}. To avoid a
      * retry, catch the error. There's no retry if an rpc method throws, or if the handler has sent
      * the received object back to its queue. That copy replaces the job, even without a delay.
@@ -322,15 +328,17 @@ export interface RustUDPClusterManagerOptions {
 
     /**
      * The size limit in bytes for the {@link atLeastOnce} outbox, as an integer from 1024 to 2^32.
-     * Queues that use the same manager and credentials share one outbox.
+     * Copies and unconfirmed jobs each get this much, so the outbox can use twice the limit. Queues
+     * that use the same manager and credentials share one outbox.
      *
      * Each message, including the request of each unanswered call, counts as its packet size plus
-     * 800 bytes. When the outbox is full, it evicts copies larger than 100 kB first, then the
-     * oldest. An evicted message that has reached a broker stays there, but can't be resent if that
-     * broker loses its data.
+     * 800 bytes. When the copies reach the limit, those larger than 100 kB are evicted first, then
+     * the oldest. An evicted message that has reached a broker stays there, but can't be resent if
+     * that broker loses its data.
      *
-     * While no broker is reachable, an evicted job is lost, even though `send()` resolved. Its error
-     * handler and `flush()` report it. To outlast an outage, allow for every job sent during it:
+     * A job that no broker has confirmed yet is never evicted. If a new one doesn't fit, its `send()`
+     * waits for the confirmation. If no broker takes the job, it fails with a {@link SendError}
+     * within `routing.sendTimeout`. To outlast an outage, allow for every job sent during it:
      * `jobs/second × (bytes/packet + 800) × seconds`.
      *
      * @defaultValue 64,000,000
@@ -553,10 +561,17 @@ export interface ClusterStats {
     };
 
     /**
-     * The `atLeastOnce` outbox. `messages` and `bytes` give its current size, `evicted` counts
-     * copies discarded because of `maxOutboxBytes`, and `redelivered` counts resent messages.
+     * The `atLeastOnce` outbox. `messages` and `bytes` give its current size, including unconfirmed
+     * jobs. `evicted` counts copies discarded because of `maxOutboxBytes`, `refused` counts new jobs
+     * that found no room and then failed, and `redelivered` counts resent messages.
      */
-    outbox: { messages: number; bytes: number; evicted: number; redelivered: number };
+    outbox: {
+        messages: number;
+        bytes: number;
+        evicted: number;
+        refused: number;
+        redelivered: number;
+    };
 
     /**
      * The queues this manager reads, keyed by name, excluding rpc clients' reply queues. A closed

@@ -68,18 +68,23 @@ const METRICS = [
     perQueue('duplicates', 'duplicates_total', 'Duplicate messages that were not run'),
     {
         name: 'outbox_messages',
-        help: 'Messages kept for redelivery',
+        help: 'Unconfirmed jobs, and copies kept for redelivery',
         read: ({ outbox }) => [[outbox.messages]],
     },
     {
         name: 'outbox_bytes',
-        help: 'Size of the messages kept for redelivery',
+        help: 'Size of the outbox, which can reach twice maxOutboxBytes',
         read: ({ outbox }) => [[outbox.bytes]],
     },
     {
         name: 'outbox_evicted_total',
         help: 'Messages left unprotected because the outbox was full',
         read: ({ outbox }) => [[outbox.evicted]],
+    },
+    {
+        name: 'outbox_refused_total',
+        help: 'New jobs that failed because the outbox was full and no broker confirmed them',
+        read: ({ outbox }) => [[outbox.refused]],
     },
     {
         name: 'outbox_redelivered_total',

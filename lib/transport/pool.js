@@ -56,7 +56,7 @@ const MEMBERSHIP_BY_REASON = {
  */
 class TransportPool {
     /** Counters carried over from closed transports, so that `stats()` still includes them. */
-    #closedStats = { outbox: { evicted: 0, redelivered: 0 }, queues: {} };
+    #closedStats = { outbox: { evicted: 0, redelivered: 0, refused: 0 }, queues: {} };
     #options;
     #discovery;
     /** @type {Record<string, string | undefined> | undefined} */
@@ -254,7 +254,7 @@ class TransportPool {
      * @returns {{
      *     brokers: Record<string, BrokerStats>,
      *     failures: TransportPool['failures'],
-     *     outbox: Record<'bytes' | 'evicted' | 'messages' | 'redelivered', number>,
+     *     outbox: Record<'bytes' | 'evicted' | 'messages' | 'redelivered' | 'refused', number>,
      *     queues: Record<string, typeof IDLE_QUEUE & ReturnType<HandlerStats['snapshot']>>,
      * }}
      */
@@ -385,7 +385,11 @@ class TransportPool {
         ]);
 
         this.#closedStats = {
-            outbox: { evicted: outbox.evicted, redelivered: outbox.redelivered },
+            outbox: {
+                evicted: outbox.evicted,
+                redelivered: outbox.redelivered,
+                refused: outbox.refused,
+            },
             queues: Object.fromEntries(
                 closed.filter(([, counts]) => Object.values(counts).some(Boolean)),
             ),

@@ -32,6 +32,7 @@ const NATIVE_LOG_CODES = /** @type {const} */ ([
     'interfaceMissing',
     'invalidHeartbeat',
     'jobsBlocked',
+    'jobsRefused',
     'keyFileInvalid',
     'keyRemoved',
     'keysEvicted',

@@ -376,6 +376,7 @@ impl Transport {
             ("evicted", outbox.evicted),
             ("messages", outbox.messages as u64),
             ("redelivered", outbox.redelivered),
+            ("refused", outbox.refused),
         ] {
             each.call(("outbox", String::new(), name, A(value as f64)).into())?;
         }

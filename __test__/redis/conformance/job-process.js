@@ -19,7 +19,7 @@ class JobQueueStandIn {
     }
 
     push(job) {
-        this.send({ job });
+        this.send({ job }).catch(logger.error);
     }
 
     onPop(handler) {

@@ -44,6 +44,7 @@ exports.QUICK_SCENARIOS = [
     'atLeastOnce: a backlog is redelivered when its broker freezes',
     'atLeastOnce: a full outbox evicts copies and logs a warning',
     'atLeastOnce: a message requeued by stop() survives a broker crash',
+    'full outbox: new jobs are refused while brokers are full, and accepted afterward',
     'jobs: a producer that floods full brokers gets an error, but loses no accepted jobs',
     'calls: a stock service answers requests that were resent after a restart (plain)',
     "calls: a restart only resends that broker's calls, and duplicate replies are dropped",

@@ -338,7 +338,7 @@ describe('RustUDPClusterManager', () => {
                 calls: {},
                 queues: {},
                 failures: { interruptedSubscriptions: 0, events: 0, messages: 0, tooLarge: 0 },
-                outbox: { bytes: 0, evicted: 0, messages: 0, redelivered: 0 },
+                outbox: { bytes: 0, evicted: 0, messages: 0, redelivered: 0, refused: 0 },
                 discovery: {
                     added: 0,
                     removed: 0,

@@ -27,7 +27,7 @@ const createStats = () => ({
         ups: 11,
     },
     failures: { messages: 12 },
-    outbox: { bytes: 13, evicted: 14, messages: 15, redelivered: 16 },
+    outbox: { bytes: 13, evicted: 14, messages: 15, redelivered: 16, refused: 40 },
     queues: {
         q: {
             deadLetters: 17,
@@ -81,6 +81,7 @@ it('exports every statistic under its own name, with durations in seconds', asyn
         'outbox_evicted_total 14',
         'outbox_messages 15',
         'outbox_redelivered_total 16',
+        'outbox_refused_total 40',
         'queue_dead_letters_total{queue="q"} 17',
         'queue_duplicates_total{queue="q"} 18',
         'queue_failed_total{queue="q"} 30',

@@ -89,10 +89,11 @@ impl Context {
         let first_turn = random() as u32 as usize;
         let consumer = consumer_id(u128::from(random()) << 64 | u128::from(random()));
         let lease_table = LeaseTable::new(consumer, settings.owner.clone(), settings.lease_limits);
+        let allowance = Arc::clone(&mailbox.allowance);
         let no_tls = || Err("TLS is required, but was not set up".to_owned());
         Rc::new_cyclic(|this| Self {
             tls: RefCell::new(settings.tls.clone().unwrap_or_else(no_tls)),
-            router: RefCell::new(Router::new(settings.routing, first_turn)),
+            router: RefCell::new(Router::new(settings.routing, first_turn, allowance)),
             settings,
             credentials: CredentialsProvider::new(Arc::clone(&mailbox)),
             mailbox,
@@ -166,9 +167,6 @@ impl Context {
         let mut router = self.router.borrow_mut();
         let result = operation(&mut router, self.started_at.elapsed());
         let actions = mem::take(&mut router.actions);
-        self.mailbox
-            .is_overflowing
-            .store(router.is_overflowing(), Relaxed);
         drop(router);
         if let Some(context) = self.this.upgrade() {
             actions
@@ -415,7 +413,8 @@ mod tests {
             max_message_bytes: 0,
             tls: None,
         };
-        let context = Context::new(settings, Arc::new(Mailbox::new(Arc::new(|| {}))), |_, _| {});
+        let mailbox = Mailbox::new(Arc::new(|| {}), None);
+        let context = Context::new(settings, Arc::new(mailbox), |_, _| {});
         let mut runs = 0;
         let test = async {
             context.spawn(async move |context| {

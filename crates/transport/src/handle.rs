@@ -9,7 +9,7 @@ use std::time::Duration;
 use imqueue_udp::Waker;
 
 use crate::api::mailbox::{Input, Mailbox};
-use crate::routing::CallId;
+use crate::routing::{CallId, Room};
 use crate::{Command, Notification, Outgoing, Request, Settings, Stats, system, worker};
 
 /// Applies backpressure to fast senders: `send()` waits while more than this is still unwritten.
@@ -34,7 +34,7 @@ impl Transport {
     ///
     /// Fails if the transport thread or its runtime can't be created.
     pub fn start(settings: Settings, waker: Waker) -> io::Result<Self> {
-        let mailbox = Arc::new(Mailbox::new(waker));
+        let mailbox = Arc::new(Mailbox::new(waker, settings.routing.outbox_bytes));
         let shared = Arc::clone(&mailbox);
         system::spawn_on_thread(move || worker::run(settings, shared))?;
         Ok(Self(mailbox))
@@ -42,23 +42,28 @@ impl Transport {
 
     /// Queues a message, to be written at [`end_turn`](Self::end_turn) or after about 1 ms.
     ///
-    /// Returns `true` if no broker is usable or too much is already waiting. The message is queued
-    /// anyway, but the sender should wait for [`Notification::Accepted`] or
-    /// [`Notification::Failed`].
+    /// Returns `true` if no broker is usable, too much is already waiting, or it's a job that the
+    /// outbox has no room for. The message is queued anyway, but the sender should wait for
+    /// [`Notification::Accepted`] or [`Notification::Failed`].
     ///
     /// A call with a timeout only waits until the very first broker connects. rpc starts its timer
     /// when `send()` resolves, so any other wait would extend the timeout.
     pub fn send(&self, message: Outgoing) -> bool {
         let unsent = self.0.unsent_bytes.fetch_add(message.packet.len(), Relaxed);
+        let room = match message.is_job() {
+            true => self.0.allowance.reserve(message.packet.as_bytes()),
+            false => Room::NotNeeded,
+        };
         let is_blocked = unsent > MAX_UNSENT_BYTES
             || !self.0.is_available.load(Relaxed)
-            || self.0.is_overflowing.load(Relaxed);
+            || matches!(room, Room::Lacking);
         let has_timeout = message.call.is_some_and(|call| call.timeout.is_some());
         let is_awaited = is_blocked && !(has_timeout && self.0.has_connected.load(Relaxed));
         self.0.post(
             Input::Send {
                 message,
                 is_awaited,
+                room,
             },
             false,
         );
@@ -117,6 +122,12 @@ impl Transport {
         let (sender, answer) = sync_mpsc::channel();
         self.0.post_quietly(Input::Stats(sender));
         answer
+    }
+
+    /// Lets the simulation plant a leak.
+    #[cfg(test)]
+    pub(crate) fn reserve_room(&self) -> Room {
+        self.0.allowance.reserve(b"")
     }
 
     /// Returns why the transport can't write to any broker or can't read one of its queues, or

@@ -32,6 +32,7 @@ exports.SCENARIOS = {
     ...require('./routing.js'),
     ...require('./redelivery.js'),
     ...require('./jobs.js'),
+    ...require('./full-outbox.js'),
     ...require('./job-recipes.js'),
     ...require('./one-queue.js'),
     ...require('./events.js'),

@@ -84,6 +84,26 @@ exports['job recipes: a failing job reaches the error tracker, and then the dead
         world.receive(world.message());
     }, QUICK_RETRIES);
 
+exports['job recipes: a worker survives a send() that its full outbox refuses'] = scenario(
+    async world => {
+        const logged = [];
+        const code = codeUnder('A worker');
+        const other = await world.queue();
+
+        await setMaxMemory(world, 1);
+        await world.send(other);
+        await run(world, code, {
+            RustUDPClusterManager: function () {
+                return world.manager;
+            },
+            console: { error: (...args) => logged.push(args.join(' ')) },
+        });
+        world.checkMatch('the failure is caught', logged, 'the outbox is full');
+        await setMaxMemory(world, 0);
+    },
+    { manager: { atLeastOnce: true, maxOutboxBytes: 1024 } },
+);
+
 exports['job recipes: forwarding works off a backlog that has filled every broker'] = scenario(
     async (world, ...brokers) => {
         const sender = await world.queue({ name: 'Sender' });

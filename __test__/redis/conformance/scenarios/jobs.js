@@ -241,6 +241,28 @@ exports['@imqueue/job: jobs that are pushed while all brokers are full wait for 
     },
 );
 
+exports['@imqueue/job: a publisher logs the jobs that its full outbox refuses, and keeps running'] =
+    scenario(async world => {
+        const { child, errors } = await startJobProcess(world, 'publisher');
+        const padding = 'x'.repeat(95_000);
+        // The preload's outbox has the default size, which holds 667 of these jobs.
+        const [kept, refused] = [667, 33];
+
+        await setMaxMemory(world, 1);
+        times(kept, () => child.send({ ...world.message(), padding }));
+        times(refused, () => child.send({ padding }));
+        await world.expectEqual(
+            'push() logs each refused job',
+            () => errors.filter(line => !line.includes('[sendFailed]')).length,
+            refused,
+            30_000,
+        );
+        await setMaxMemory(world, 0);
+        await startJobProcess(world, 'worker');
+        await world.expectEqual('the other jobs finish', () => world.lost, 0, 60_000);
+        world.checkEqual('the publisher is still running', child.exitCode, null);
+    });
+
 exports['@imqueue/job: a waiting job reaches its error handler if the publisher shuts down'] =
     scenario(async world => {
         const { child, errors } = await startJobProcess(world, 'publisher');

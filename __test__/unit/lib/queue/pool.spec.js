@@ -319,7 +319,12 @@ describe('stats', () => {
                     name,
                     1,
                 ]),
-                ...['bytes', 'evicted', 'redelivered'].map(name => ['outbox', '', name, 1]),
+                ...['bytes', 'evicted', 'redelivered', 'refused'].map(name => [
+                    'outbox',
+                    '',
+                    name,
+                    1,
+                ]),
                 ['queues', 'Uneventful', 'running', 1],
             ];
             expect(manager.stats().queues.Work).toMatchObject({ retries: total, running: 1 });
@@ -327,7 +332,7 @@ describe('stats', () => {
         }
         const { outbox, queues } = manager.stats();
 
-        expect(outbox).toMatchObject({ bytes: 0, evicted: 2, redelivered: 2 });
+        expect(outbox).toMatchObject({ bytes: 0, evicted: 2, redelivered: 2, refused: 2 });
         expect(Object.keys(queues)).toEqual(['Work']);
         expect(queues.Work).toMatchObject({
             handled: 2,

@@ -22,6 +22,7 @@ pub enum LogCode {
     DnsChanged,
     HandlerTimeout,
     JobsBlocked,
+    JobsRefused,
     KeysEvicted,
     LeaseFailed,
     LeaseLost,

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Mutex, MutexGuard, PoisonError, mpsc as sync_mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc as sync_mpsc};
 use std::time::Duration;
 use std::{fmt, mem, vec};
 
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use crate::api::notifications::NotificationQueue;
 use crate::leases::LeaseId;
 use crate::leases::recent::RecentMap;
-use crate::routing::CallId;
+use crate::routing::{Allowance, CallId, Room};
 use crate::{BrokerAddress, Command, Notification, Outgoing, Stats};
 
 /// How long the transport thread waits for a turn to end before taking the input it has so far.
@@ -29,6 +29,7 @@ pub(crate) enum Input {
     Send {
         message: Outgoing,
         is_awaited: bool,
+        room: Room,
     },
     Command(Command),
     /// The event loop claimed this message.
@@ -77,8 +78,7 @@ pub(crate) struct Mailbox {
     /// The total size of the messages waiting for their first write.
     pub(crate) unsent_bytes: AtomicUsize,
     pub(crate) is_available: AtomicBool,
-    /// Whether too many jobs are waiting for full brokers, in which case new ones are rejected.
-    pub(crate) is_overflowing: AtomicBool,
+    pub(crate) allowance: Arc<Allowance>,
     /// Whether any broker has ever worked.
     pub(crate) has_connected: AtomicBool,
 }
@@ -90,7 +90,7 @@ impl fmt::Debug for Mailbox {
 }
 
 impl Mailbox {
-    pub(crate) fn new(waker: Waker) -> Self {
+    pub(crate) fn new(waker: Waker, outbox_bytes: Option<usize>) -> Self {
         Self {
             to_transport: Mutex::default(),
             has_input: Notify::new(),
@@ -100,7 +100,7 @@ impl Mailbox {
             waker,
             unsent_bytes: AtomicUsize::new(0),
             is_available: AtomicBool::new(false),
-            is_overflowing: AtomicBool::new(false),
+            allowance: Allowance::new(outbox_bytes),
             has_connected: AtomicBool::new(false),
         }
     }

@@ -104,6 +104,13 @@ pub struct Outgoing {
     pub call: Option<CallOptions>,
 }
 
+impl Outgoing {
+    /// Whether this is neither an rpc request nor a reply.
+    pub(crate) fn is_job(&self) -> bool {
+        self.call.is_none() && !imqueue_redis::keys::is_reply_queue(&self.key)
+    }
+}
+
 /// Options for an rpc call.
 #[derive(Clone, Copy, Debug)]
 pub struct CallOptions {
@@ -365,6 +372,9 @@ pub struct Stats {
     pub outbox: OutboxStats,
     /// Counters for each queue being read, by name. Excludes reply queues.
     pub queues: Vec<(String, QueueStats)>,
+    /// How many of the outbox's bytes count against the allowance for unconfirmed jobs.
+    #[cfg(test)]
+    pub(crate) reserved_bytes: usize,
     /// How many messages are in backlogs or waiting for a search.
     #[cfg(test)]
     pub(crate) remembered_messages: usize,

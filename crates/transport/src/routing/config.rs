@@ -78,8 +78,8 @@ pub struct Config {
     /// The maximum number of unconfirmed bytes per broker, so that faster brokers get the rest.
     pub window_bytes: usize,
 
-    /// The outbox's size limit, or `None` without `atLeastOnce`. Of the fields below, only
-    /// `retry_after` applies in both modes.
+    /// The size limit for the outbox's copies, and again for its unconfirmed jobs, or `None` without
+    /// `atLeastOnce`. Of the fields below, only `retry_after` applies in both modes.
     pub outbox_bytes: Option<usize>,
     /// How long a client can be unable to read a broker's replies before it resends its calls. The
     /// default outlasts a 10 s network partition plus the 2 s it can take to reconnect.
@@ -122,7 +122,7 @@ pub struct Config {
     /// broker or a failover takes seconds to recover, so faster retries would only add load.
     pub retry_after: Duration,
     /// A message that is lost this many times in a row may itself be the cause, so its next
-    /// unconfirmed write fails.
+    /// unconfirmed write fails. A small unconfirmed job is retried every `send_timeout` instead.
     pub max_losses: u32,
 }
 

@@ -108,8 +108,6 @@ impl Router {
                     batch.back_off(now, &self.config);
                     batch.is_forced = false;
                     batch.rejected_by.clear();
-                } else if batch.is_rejected_by_broker() {
-                    self.park(&mut batch, now);
                 }
             }
         }
@@ -121,6 +119,9 @@ impl Router {
         // Fail rejected messages, so that their senders can back off.
         let is_rejected =
             batch.losses == 0 && batch.stalled_at.is_none() && !batch.rejected_by.is_empty();
+        if is_rejected && batch.is_rejected_by_broker() {
+            self.park(&mut batch, now);
+        }
         let waits_since = batch
             .stalled_at
             .or(batch.awaits_primary_since.filter(|_| !is_rejected));
@@ -312,18 +313,15 @@ impl Router {
     }
 
     /// Handles a write with an unknown outcome. Outbox messages are redelivered, up to `max_losses`
-    /// times in a row. Other messages fail, because they probably arrived and the user hasn't opted
-    /// in to duplicates.
+    /// times in a row unless they're small unconfirmed jobs. Other messages fail, because they
+    /// probably arrived and the user hasn't opted in to duplicates.
     pub(super) fn on_unknown(&mut self, index: usize, mut batch: Batch, cause: &str, now: Time) {
-        if batch.losses < self.config.max_losses {
-            self.redeliver(
-                Some(index),
-                batch.extract(Message::is_in_outbox),
-                batch.losses,
-                cause,
-                now,
-            );
-        }
+        let has_attempts = batch.losses < self.config.max_losses;
+        let messages = batch.extract(|message| match has_attempts {
+            true => message.may_be_redelivered(),
+            false => message.has_reservation() && !message.is_large(),
+        });
+        self.redeliver(Some(index), messages, batch.losses, cause, now);
         self.fail_unknown(index, batch.messages, cause);
     }
 
@@ -371,9 +369,10 @@ impl Router {
         }
         if let Some(first) = messages.first() {
             debug!(queue = %first.key, messages = messages.len(), ?failure, reason = cause, "send failed");
-            messages
-                .iter()
-                .for_each(|message| self.outbox.remove(message));
+            for message in &messages {
+                self.outbox.stats.refused += u64::from(message.lacks_room());
+                self.outbox.remove(message);
+            }
             self.actions.push(Action::Failed {
                 messages,
                 failure,

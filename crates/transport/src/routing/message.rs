@@ -1,13 +1,13 @@
 //! Outgoing messages and their batches.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::mem;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{BrokerId, RedisId, Time};
+use super::{BrokerId, RedisId, Room, Time};
 use crate::packet;
 
 /// The ID in a request's packet, which the reply refers back to.
@@ -43,16 +43,31 @@ pub(crate) struct Message {
     pub(crate) answers: Cell<Option<u64>>,
     /// Whether this is a reply that was stored on a different broker than its request.
     pub(crate) is_rerouted: Cell<bool>,
-    /// Whether the sender's `send()` is waiting for the first write.
+    /// Whether the sender's `send()` is waiting, usually for the first write.
     pub(crate) is_awaited: Cell<bool>,
     /// Whether the message is no longer needed, because it was answered or cleared.
     pub(crate) is_obsolete: Cell<bool>,
     pub(crate) outbox_slot: Cell<Option<u64>>,
+    pub(crate) room: RefCell<Room>,
 }
 
 impl Message {
     pub(crate) fn is_in_outbox(&self) -> bool {
-        self.outbox_slot.get().is_some()
+        self.outbox_slot.get().is_some() || self.has_reservation()
+    }
+
+    pub(super) fn has_reservation(&self) -> bool {
+        matches!(*self.room.borrow(), Room::Reserved(_))
+    }
+
+    /// Whether this is a job that the outbox can't keep, so its `send()` must not resolve yet.
+    pub(crate) fn lacks_room(&self) -> bool {
+        matches!(*self.room.borrow(), Room::Lacking) && !self.is_obsolete.get()
+    }
+
+    /// A job that lacks room can't wait for a broker, but can still go to one that works.
+    pub(super) fn may_be_redelivered(&self) -> bool {
+        self.is_in_outbox() || self.lacks_room()
     }
 
     pub(crate) fn is_large(&self) -> bool {
@@ -109,6 +124,7 @@ impl Message {
             is_obsolete: self.is_obsolete.clone(),
             is_awaited: self.is_awaited.take().into(),
             outbox_slot: self.outbox_slot.take().into(),
+            room: RefCell::default(),
             ..*self
         }
     }
@@ -160,7 +176,7 @@ pub(super) struct Batch {
     pub(super) messages: Vec<Rc<Message>>,
     /// When the batch was created, or last rejected or lost.
     pub(super) since: Time,
-    /// How many times in a row the batch was lost. Only messages in the outbox survive a loss.
+    /// How many times in a row the batch was lost. Only `atLeastOnce` survives a loss.
     pub(super) losses: u32,
     /// The broker to try first, if the messages have no preference of their own.
     pub(super) preferred_broker: Option<BrokerId>,

@@ -30,6 +30,7 @@ mod tests;
 use std::rc::Rc;
 use std::sync::Arc;
 
+pub(crate) use at_least_once::allowance::{Allowance, Room};
 pub(crate) use at_least_once::backlog::{Poll, PollResult};
 pub(crate) use at_least_once::in_flight_calls::DrainState;
 pub use at_least_once::outbox::OutboxStats;

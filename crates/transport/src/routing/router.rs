@@ -20,8 +20,8 @@ use super::balancer::Balancer;
 use super::broker_record::{BrokerRecord, PendingRequest, RequestKind};
 use super::message::Batch;
 use super::{
-    Action, BrokerId, Cause, CircuitState, Config, ConnectionState, Counters, Health, Message,
-    OutboxStats, Outcome, Readers, RedisId, StateInput, Time,
+    Action, Allowance, BrokerId, Cause, CircuitState, Config, ConnectionState, Counters, Health,
+    Message, OutboxStats, Outcome, Readers, RedisId, StateInput, Time,
 };
 
 /// How many waiting batches a later one can overtake. This bounds the work in `write_waiting`.
@@ -76,7 +76,7 @@ pub(crate) struct Router {
 
 impl Router {
     /// `first_turn` should be random, so that short-lived senders start with different brokers.
-    pub(crate) fn new(config: Config, first_turn: usize) -> Self {
+    pub(crate) fn new(config: Config, first_turn: usize, allowance: Arc<Allowance>) -> Self {
         Self {
             config,
             brokers: Vec::new(),
@@ -89,7 +89,7 @@ impl Router {
             closing: HashMap::new(),
             is_shutting_down: false,
             cut_off_at: Time::ZERO,
-            outbox: Outbox::default(),
+            outbox: Outbox::new(allowance),
             reported_evicted: 0,
             has_connected: false,
             unverified: Vec::new(),
@@ -148,13 +148,10 @@ impl Router {
 
     /// Queues new messages. Those with the same key and preferred broker are batched in order.
     pub(crate) fn send(&mut self, messages: impl IntoIterator<Item = Rc<Message>>, now: Time) {
-        let mut batches = self.batches(messages, now);
-        if self.is_overflowing() {
-            self.reject_overflow(&mut batches);
-        }
+        let batches = self.batches(messages, now);
         if let Some(limit) = self.config.outbox_bytes {
             let messages = batches.iter().flat_map(|batch| &batch.messages);
-            messages.for_each(|message| self.outbox.add(message, limit));
+            messages.for_each(|message| self.outbox.on_sent(message, limit));
         }
         self.waiting.extend(batches);
         self.write_waiting(now);
@@ -168,6 +165,7 @@ impl Router {
             message.is_obsolete.set(true);
             self.outbox.remove(message);
         }
+        self.fail_parked(|_, job| job.is_obsolete.get());
     }
 
     /// Records a request that a task sent on the writer, so it counts toward the broker's health.
@@ -222,6 +220,10 @@ impl Router {
                 if batch.messages[0].delay.is_none() {
                     broker.set_length(batch.key(), length, now, &self.config);
                 }
+                if let Some(limit) = self.config.outbox_bytes {
+                    let messages = batch.messages.iter();
+                    messages.for_each(|message| self.outbox.on_confirmed(message, limit));
+                }
                 self.record_rerouted_replies(index, &batch.messages);
                 self.track(index, &batch, length, sent_at, now);
                 self.actions.push(Action::Confirmed(id, batch.messages));
@@ -256,6 +258,7 @@ impl Router {
     pub(crate) fn tick(&mut self, now: Time) {
         self.balancer.monitor.advance(now);
         if self.config.is_at_least_once() {
+            self.tick_allowance();
             self.tick_redelivery(now);
             self.tick_in_flight_calls(now);
             self.tick_parked(now);
@@ -323,7 +326,7 @@ impl Router {
                 .any(|batch| batch.messages.iter().any(is_match))
     }
 
-    fn unconfirmed(&mut self) -> impl Iterator<Item = &Batch> {
+    pub(super) fn unconfirmed(&mut self) -> impl Iterator<Item = &Batch> {
         let writes = self
             .brokers
             .iter_mut()
@@ -414,7 +417,7 @@ impl Router {
     }
 
     pub(crate) fn outbox_stats(&self) -> OutboxStats {
-        self.outbox.stats
+        self.outbox.total_stats()
     }
 
     pub(super) fn index(&self, id: BrokerId) -> Option<usize> {

@@ -30,6 +30,10 @@ pub(super) enum Bug {
     KeepsAnsweredCalls,
     /// Services report a failed handler as finished.
     AcknowledgesFailures,
+    /// `send()` resolves without waiting, even if the outbox has no room for the job.
+    ResolvesEarly,
+    /// Processes reserve room for a job, and never give it back.
+    LeaksRoom,
 }
 
 /// The duration of bugs that have a start time.

@@ -40,6 +40,10 @@ pub(super) struct Message {
     /// The sender's `callTimeout`.
     pub(super) timeout: Option<Duration>,
     pub(super) sent_at: Time,
+    /// Whether `send()` has resolved without an error.
+    pub(super) has_resolved: bool,
+    /// Whether the sender was told that a broker confirmed the message.
+    pub(super) is_confirmed: bool,
     pub(super) runs: Vec<HandlerRun>,
     /// How many of the runs ended with a failed handler.
     pub(super) failures: usize,
@@ -119,6 +123,8 @@ impl Message {
             sender_pid: 0,
             timeout: None,
             sent_at: now(),
+            has_resolved: false,
+            is_confirmed: false,
             runs: Vec::new(),
             failures: 0,
             done_at: None,

@@ -144,6 +144,18 @@ fn detects_messages_left_in_the_outbox() {
 }
 
 #[test]
+fn detects_a_resolved_job_that_a_full_outbox_drops() {
+    let scenario = Scenario::overflowing(|broker| Fault::FullBroker(broker, seconds(10)));
+    expect_violation(scenario, Bug::ResolvesEarly, "its send() had resolved");
+}
+
+#[test]
+fn detects_room_that_is_never_given_back() {
+    let scenario = Scenario::overflowing(|broker| Fault::FullBroker(broker, seconds(10)));
+    expect_violation(scenario, Bug::LeaksRoom, "against its allowance");
+}
+
+#[test]
 fn detects_a_scheduled_job_duplicated_by_a_clean_restart() {
     let restart = |broker| {
         (

@@ -16,6 +16,8 @@ use crate::routing::{Action, BrokerId, ConnectionState, Message};
 use crate::tasks::{self, timer};
 use crate::{Failure, Notification};
 
+const OUTBOX_IS_FULL: &str = "the outbox is full (see \"maxOutboxBytes\")";
+
 pub(super) fn execute(context: &Rc<Context>, action: Action) {
     // An earlier action in the same list may have removed the broker.
     let with_broker = |id, act: &dyn Fn(&Rc<Broker>)| context.broker(id).iter().for_each(act);
@@ -86,6 +88,7 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
 }
 
 fn on_confirmed(context: &Rc<Context>, id: BrokerId, messages: &[Rc<Message>]) {
+    accept(context, messages);
     // An in-flight call may be resent, and that write can still fail.
     let finished = messages
         .iter()
@@ -99,7 +102,7 @@ fn on_confirmed(context: &Rc<Context>, id: BrokerId, messages: &[Rc<Message>]) {
     }
 }
 
-/// Notifies the senders, with one notification per run of messages to the same queue.
+/// Notifies the senders, with one notification per run of messages that share a queue and a cause.
 fn on_failed(
     context: &Context,
     messages: &[Rc<Message>],
@@ -110,10 +113,24 @@ fn on_failed(
     let broker = broker.and_then(|id| context.broker(id));
     let at_broker = broker.map_or(String::new(), |broker| format!(" at {}", broker.endpoint));
     complete_replies(context, messages, false);
-    for messages in messages.chunk_by(|left, right| left.key == right.key) {
+    let are_alike = |left: &Rc<Message>, right: &Rc<Message>| {
+        left.key == right.key && left.lacks_room() == right.lacks_room()
+    };
+    for messages in messages.chunk_by(are_alike) {
         // An rpc 1.x service would crash if its reply's `send()` rejected.
         if is_reply_queue(&messages[0].key) {
             accept(context, messages);
+        }
+        let mut cause = cause.clone().unwrap_or_else(|| context.last_failure());
+        if messages[0].lacks_room() {
+            let line = format!("{OUTBOX_IS_FULL}, so new jobs are being refused: {cause}");
+            context.log(
+                Level::Warn,
+                LogCode::JobsRefused,
+                line,
+                messages.len() as u64,
+            );
+            cause = format!("{OUTBOX_IS_FULL}, and {cause}");
         }
         let first_seq = messages.iter().map(|message| message.seq).min();
         context.emit(Notification::Failed {
@@ -122,7 +139,7 @@ fn on_failed(
             count: messages.len(),
             failure,
             target: format!("{}{at_broker}", messages[0].key),
-            cause: cause.clone().unwrap_or_else(|| context.last_failure()),
+            cause,
         });
     }
 }
@@ -169,15 +186,16 @@ fn log_unread_queue(context: &Context, broker: &Broker, queue: &str) {
 
 fn log_full_outbox(context: &Context, count: u64) {
     let line = format!(
-        "the outbox is full (see \"maxOutboxBytes\"): {count} messages will not be resent if \
-         their broker is lost"
+        "{OUTBOX_IS_FULL}, so it evicted its copies of {count} messages, which can no longer be \
+         resent"
     );
     context.log(Level::Warn, LogCode::OutboxFull, line, count);
 }
 
-/// Resolves any `send()` that's waiting on these messages.
+/// Resolves any `send()` that's waiting on these messages, unless its job lacks room in the outbox.
 fn accept(context: &Context, messages: &[Rc<Message>]) {
-    for message in messages.iter().filter(|message| message.is_awaited.take()) {
+    let may_resolve = messages.iter().filter(|message| !message.lacks_room());
+    for message in may_resolve.filter(|message| message.is_awaited.take()) {
         message.start_call_timer(context.started_at.elapsed());
         context.emit(Notification::Accepted(message.seq));
     }

@@ -1,6 +1,6 @@
 //! Processes the user's messages and commands in order.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::requests::{begin, shut_down};
 use super::sources::{on_source, read_until_empty};
 use crate::api::mailbox::Input;
 use crate::context::Context;
-use crate::routing::{Call, CallId, Delay, Message, Router};
+use crate::routing::{Call, CallId, Delay, Message, Room, Router};
 use crate::system::unix_millis;
 use crate::tasks::readiness;
 use crate::{BrokerStats, Command, Outgoing, Stats};
@@ -25,7 +25,8 @@ pub(super) fn process(context: &Rc<Context>, inputs: Vec<Input>) {
             Input::Send {
                 message,
                 is_awaited,
-            } => messages.push(Rc::new(prepare(context, message, is_awaited))),
+                room,
+            } => messages.push(Rc::new(prepare(context, message, is_awaited, room))),
             Input::Started(message) => {
                 context.leases(|table, now| table.on_handler_started(message, now))
             }
@@ -76,7 +77,8 @@ pub(super) fn process(context: &Rc<Context>, inputs: Vec<Input>) {
 
 /// Converts a user's message for the router. If it answers a running message, also tells the lease
 /// table.
-fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
+fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool, room: Room) -> Message {
+    let is_job = outgoing.is_job();
     let Outgoing {
         sender,
         seq,
@@ -110,7 +112,6 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
     // A reply's `send()` never rejects, so it can't report a failure.
     let can_be_notified = is_tracked || (is_awaited && !is_reply_queue(&key));
     let is_fire_and_forget = !can_be_notified && !context.settings.routing.is_at_least_once();
-    let is_job = call.is_none() && !is_reply_queue(&key);
     let mut message = Message {
         key: key.into(),
         packet: packet.into(),
@@ -124,6 +125,7 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool) -> Message {
         is_tracked: Cell::new(is_tracked || is_awaited),
         answers: Cell::new(answers),
         is_awaited: Cell::new(is_awaited),
+        room: RefCell::new(room),
         ..Message::default()
     };
     message.may_be_parked = is_job && !message.is_large();
@@ -154,6 +156,8 @@ fn stats(context: &Context) -> Stats {
         brokers: brokers.collect(),
         outbox: router.outbox_stats(),
         queues: context.leases(|table, now| table.stats(now)),
+        #[cfg(test)]
+        reserved_bytes: context.mailbox.allowance.usage().1,
         #[cfg(test)]
         remembered_messages: router.remembered_messages().count(),
         #[cfg(test)]

@@ -8,13 +8,14 @@
 //!
 //! | When | The router | Where |
 //! | --- | --- | --- |
-//! | A message is sent | Keeps a copy. If the outbox is full, evicts large copies and then the oldest | `outbox.rs`: `add` |
+//! | A job is sent | Keeps it until it's confirmed. If its *allowance* is full, `send()` waits for the outcome | `allowance.rs` |
+//! | A call or reply is sent, or a job is confirmed | Keeps a copy. If the outbox is full, evicts large copies and then the oldest | `outbox.rs`: `add` |
 //! | A broker confirms a write | Adds the messages to a backlog, and polls it | `redelivery.rs`: `track`, `poll` |
 //! | A reader requeues messages | Keeps copies, since their senders may have discarded theirs | `redelivery.rs`: `adopt` |
 //! | A job or reply leaves its queue | Discards the copy if the broker still responds `poll_interval` later | `backlog.rs`: `release` |
 //! | A call is answered or times out, or its client is destroyed | Discards the copy | `in_flight_calls.rs`: `on_answered`, `discard_calls` |
 //! | This process clears a queue, or a delayed message vanishes early without a drain | Discards the copies | `../router.rs`: `clear`; `redelivery.rs`: `on_poll_result` |
-//! | The writer closes during a write | Redelivers the batch, up to `max_losses` times in a row | `../failures.rs`: `on_unknown` |
+//! | The writer closes during a write | Redelivers the batch, up to `max_losses` times in a row. Small unconfirmed jobs have no limit | `../failures.rs`: `on_unknown` |
 //! | A broker is hung, and another one works | Redelivers its overdue writes and its backlogs, except for calls that may have started. Confirmed jobs wait for `write_timeout` | `redelivery.rs`: `redeliver_if_hung` |
 //! | A broker is disconnected for `reconnect_within`, and another is connected | Redelivers its backlogs, except for calls that may have started | `redelivery.rs`: `tick_redelivery` |
 //! | A broker is dropped or becomes a replica | Redelivers its backlogs, with the same exception if it was dropped for not replying | `redelivery.rs`: `lose_backlogs` |
@@ -24,9 +25,9 @@
 //! | A reply is stored on a different broker than its request | Flags it as *rerouted*, so the lease is held until the client takes it | `in_flight_calls.rs`: `record_rerouted_replies` |
 //! | No broker is available, or all of them reject a reply or redelivery | Keeps trying past `send_timeout` | `../failures.rs`: `may_wait`, `retry_one` |
 //! | Every broker rejects a small job | *Parks* it, and tries again after `retry_after` | `parked.rs`: `park`, `tick_parked` |
-//! | Parked jobs exceed half of `maxOutboxBytes` | Rejects new ones in `send()` | `parked.rs`: `reject_overflow` |
 //! | A backlog stalls, and two lookups in a row only find readers elsewhere | Avoids that broker for that queue, and moves the *stranded* messages | `unread.rs`: `on_readers`; `stranded.rs`: `tick_stranded` |
 
+pub(super) mod allowance;
 pub(super) mod backlog;
 pub(super) mod in_flight_calls;
 pub(super) mod outbox;

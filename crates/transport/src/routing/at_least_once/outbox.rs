@@ -1,12 +1,14 @@
 //! The outbox holds copies of messages that may have to be redelivered.
 //!
-//! An evicted message can be lost if its broker dies, or if no broker is reachable. Large copies
-//! are evicted first, so that a few of them can't push out thousands of small calls.
+//! Large copies are evicted first, so that a few of them can't push out thousands of small calls.
+//! Unconfirmed jobs are never evicted, and are counted separately (`allowance.rs`).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;
 use std::rc::Rc;
+use std::sync::Arc;
 
+use super::allowance::{Allowance, Room};
 use crate::packet::without_marker;
 use crate::routing::{CallId, Message};
 
@@ -20,12 +22,14 @@ pub struct OutboxStats {
     pub messages: usize,
     pub bytes: usize,
     pub evicted: u64,
+    pub refused: u64,
     pub redelivered: u64,
 }
 
 #[derive(Debug, Default)]
 pub(in crate::routing) struct Outbox {
-    /// The messages, keyed by a slot number that increases with each new message.
+    pub(super) allowance: Arc<Allowance>,
+    /// The copies, keyed by a slot number that increases with each new one.
     messages: BTreeMap<u64, Rc<Message>>,
     next_slot: u64,
     large_slots: BTreeSet<u64>,
@@ -34,12 +38,44 @@ pub(in crate::routing) struct Outbox {
     /// The confirmed requests and rerouted replies that have left the outbox since the last tick. A
     /// sender or a lease is waiting for them to complete.
     completed: Vec<Rc<Message>>,
+    /// `messages` and `bytes` only count the copies.
     pub(in crate::routing) stats: OutboxStats,
 }
 
 impl Outbox {
+    pub(in crate::routing) fn new(allowance: Arc<Allowance>) -> Self {
+        Self {
+            allowance,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the counters for copies and unconfirmed jobs together.
+    pub(in crate::routing) fn total_stats(&self) -> OutboxStats {
+        let (jobs, bytes) = self.allowance.usage();
+        OutboxStats {
+            messages: self.stats.messages + jobs,
+            bytes: self.stats.bytes + bytes,
+            ..self.stats
+        }
+    }
+
+    /// Keeps a copy of a new message, unless it's a job. Those count against the allowance instead.
+    pub(in crate::routing) fn on_sent(&mut self, message: &Rc<Message>, limit: usize) {
+        if matches!(*message.room.borrow(), Room::NotNeeded) {
+            self.add(message, limit);
+        }
+    }
+
+    /// Turns a job into an ordinary copy when it's first confirmed.
+    pub(in crate::routing) fn on_confirmed(&mut self, message: &Rc<Message>, limit: usize) {
+        if !matches!(message.room.take(), Room::NotNeeded) && !message.is_obsolete.get() {
+            self.add(message, limit);
+        }
+    }
+
     pub(in crate::routing) fn add(&mut self, message: &Rc<Message>, limit: usize) {
-        let bytes = cost(message);
+        let bytes = cost(&message.packet);
         self.next_slot += 1;
         message.outbox_slot.set(Some(self.next_slot));
         self.messages.insert(self.next_slot, Rc::clone(message));
@@ -70,12 +106,15 @@ impl Outbox {
     }
 
     pub(in crate::routing) fn remove(&mut self, message: &Message) {
+        if message.has_reservation() {
+            message.room.take();
+        }
         let slot = message.outbox_slot.take();
         let Some((slot, message)) = slot.and_then(|slot| self.messages.remove_entry(&slot)) else {
             return;
         };
         self.stats.messages -= 1;
-        self.stats.bytes -= cost(&message);
+        self.stats.bytes -= cost(&message.packet);
         self.large_slots.remove(&slot);
         if let Some(call) = &message.call {
             self.calls.remove(&call.id);
@@ -119,8 +158,8 @@ impl Outbox {
 }
 
 /// The memory charged for a message. The marker is excluded, so every copy costs the same.
-pub(in crate::routing) fn cost(message: &Message) -> usize {
-    OVERHEAD + without_marker(&message.packet).len()
+pub(super) fn cost(packet: &[u8]) -> usize {
+    OVERHEAD + without_marker(packet).len()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! A rejected call fails, so that its caller can back off. But a job's `send()` has already resolved,
 //! and an error handler rarely does more than log, so the job is *parked* until a broker accepts it.
 //! Large jobs still fail: Redis counts an upload toward `maxmemory`, so retrying them would use up
-//! the room that's left.
+//! the room that's left. So do jobs that the outbox has no room for.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -19,7 +19,6 @@ const ATTEMPT_BYTES: usize = 500_000;
 #[derive(Debug, Default)]
 pub(in crate::routing) struct ParkedJobs {
     pub(in crate::routing) jobs: VecDeque<Rc<Message>>,
-    bytes: usize,
     /// Whether a job was rejected since the last attempt. Only the first rejection sets `retry_at`,
     /// or a steady stream of new jobs would starve the parked ones.
     was_rejected: bool,
@@ -28,28 +27,17 @@ pub(in crate::routing) struct ParkedJobs {
 }
 
 impl Router {
-    /// Whether new jobs must be rejected. Half of the limit is left for those already on their way.
-    pub(crate) fn is_overflowing(&self) -> bool {
-        self.config
-            .outbox_bytes
-            .is_some_and(|limit| self.parked.bytes > limit / 2)
-    }
-
     /// Parks the eligible jobs from a batch that every broker rejected.
     pub(in crate::routing) fn park(&mut self, batch: &mut Batch, now: Time) {
-        let Some(limit) = self.config.outbox_bytes else {
-            return;
-        };
-        let parked = &mut self.parked;
-        let count_before = parked.jobs.len();
+        let count_before = self.parked.jobs.len();
         for message in mem::take(&mut batch.messages) {
-            if message.may_be_parked && parked.bytes < limit {
-                parked.bytes += cost(&message);
-                parked.jobs.push_back(message);
+            if message.may_be_parked && self.try_keep(&message) {
+                self.parked.jobs.push_back(message);
             } else {
                 batch.messages.push(message);
             }
         }
+        let parked = &mut self.parked;
         if parked.jobs.len() > count_before && !mem::replace(&mut parked.was_rejected, true) {
             parked.retry_at = now + self.config.retry_after;
             parked.rejection.clone_from(&batch.rejection);
@@ -57,20 +45,6 @@ impl Router {
                 batch.rejection.clone().unwrap_or_default(),
             ));
         }
-    }
-
-    /// Fails the new jobs whose `send()` can still reject.
-    pub(in crate::routing) fn reject_overflow(&mut self, batches: &mut Vec<Batch>) {
-        batches.retain_mut(|batch| {
-            let jobs = batch.extract(|job| {
-                job.may_be_parked && job.is_awaited.get() && !job.is_rescheduled_job()
-            });
-            self.actions.push(Action::Dequeued(
-                jobs.iter().map(|job| job.packet.len()).sum(),
-            ));
-            self.fail_unwritten(jobs, 0, self.parked.rejection.clone());
-            !batch.messages.is_empty()
-        });
     }
 
     pub(in crate::routing) fn tick_parked(&mut self, now: Time) {
@@ -82,12 +56,12 @@ impl Router {
             return;
         }
         self.parked.was_rejected = false;
-        let remaining_bytes = self.parked.bytes.saturating_sub(ATTEMPT_BYTES);
+        let mut bytes = 0;
         let mut jobs = Vec::new();
-        while self.parked.bytes > remaining_bytes
+        while bytes < ATTEMPT_BYTES
             && let Some(job) = self.parked.jobs.pop_front()
         {
-            self.parked.bytes -= cost(&job);
+            bytes += cost(&job.packet);
             jobs.push(job);
         }
         let batches = self.batches(jobs, now);
@@ -98,7 +72,6 @@ impl Router {
         let jobs = mem::take(&mut self.parked.jobs).into_iter();
         let (failed, rest): (Vec<_>, Vec<_>) = jobs.partition(|job| matches(self, job));
         self.parked.jobs = rest.into();
-        self.parked.bytes -= failed.iter().map(|job| cost(job)).sum::<usize>();
         self.fail_unwritten(failed, 0, self.parked.rejection.clone());
     }
 }

@@ -224,6 +224,11 @@ impl Router {
                 messages: copies.collect(),
                 losses: losses + 1,
                 since: now,
+                // If these messages are what breaks the connection, let others use it for a while.
+                retry_at: match losses < self.config.max_losses {
+                    true => Time::ZERO,
+                    false => now + self.config.send_timeout,
+                },
                 ..Batch::default()
             });
         }
@@ -307,7 +312,7 @@ impl Router {
         };
         let writes = self.brokers[index].writes().map(|(_, batch)| batch);
         let lost = writes.filter(|batch| is_overdue(batch)).map(|batch| Batch {
-            messages: batch.extract(Message::is_in_outbox),
+            messages: batch.extract(Message::may_be_redelivered),
             losses: batch.losses,
             ..Batch::default()
         });

@@ -5,22 +5,25 @@ use std::rc::Rc;
 use super::simulation::Fate;
 use super::*;
 
-/// Creates a full broker, and an outbox with room for about ten jobs.
-fn full_world() -> World {
-    let mut world = World::new(1, Some(8000));
-    world.brokers[0].rejection = Some("OOM");
+/// Creates full brokers, and an outbox with room for ten jobs.
+fn full_world(count: usize) -> World {
+    let mut world = World::new(count, Some(8100));
+    for broker in &mut world.brokers {
+        broker.rejection = Some("OOM");
+    }
     world.run(1500);
     world
 }
 
 /// Sends a job and returns whether it was accepted.
-fn send_job(world: &mut World, is_awaited: bool) -> bool {
+fn send_job(world: &mut World) -> bool {
     let number = world.fates.len();
+    let packet = number.to_string();
     let job = Message {
         key: world.queue.into(),
-        packet: number.to_string().into(),
+        room: world.allowance.reserve(packet.as_bytes()).into(),
+        packet: packet.into(),
         may_be_parked: true,
-        is_awaited: is_awaited.into(),
         ..Message::default()
     };
     world.fates.push(Fate::default());
@@ -30,43 +33,54 @@ fn send_job(world: &mut World, is_awaited: bool) -> bool {
 }
 
 #[test]
-fn jobs_are_rejected_at_half_the_limit_unless_their_send_has_already_resolved() {
-    for (is_awaited, expected) in [(true, 5), (false, 10)] {
-        let mut world = full_world();
-        let accepted = (0..15).filter(|_| send_job(&mut world, is_awaited)).count();
-        world.brokers[0].rejection = None;
-        world.run(1500);
-        assert_eq!((accepted, world.consumed(1)), (expected, expected));
-        assert!(send_job(&mut world, true));
-    }
+fn jobs_are_parked_until_the_allowance_is_full() {
+    let mut world = full_world(1);
+    let accepted = (0..15).filter(|_| send_job(&mut world)).count();
+    world.brokers[0].rejection = None;
+    world.run(1500);
+    assert_eq!((accepted, world.consumed(1)), (10, 10));
+    assert_eq!(world.allowance.usage(), (0, 0));
 }
 
 #[test]
 fn parked_jobs_are_retried_once_a_second_even_as_new_ones_arrive() {
-    let mut world = full_world();
+    let mut world = full_world(1);
     for attempts in [1, 2, 6] {
-        send_job(&mut world, false);
+        send_job(&mut world);
         world.run(400);
         assert_eq!(world.counters(0).refused, attempts);
     }
 }
 
 #[test]
-fn parked_jobs_keep_up_the_backpressure_during_an_outage_until_their_sender_closes() {
-    let mut world = full_world();
-    assert!((0..5).all(|_| send_job(&mut world, true)));
+fn parked_jobs_keep_their_room_during_an_outage_until_their_sender_closes() {
+    let mut world = full_world(1);
+    assert!((0..10).all(|_| send_job(&mut world)));
     world.disconnect(0, 0, 0);
     world.run(3000);
-    assert!(!send_job(&mut world, true));
+    assert_eq!(world.allowance.usage(), (10, 8010));
     world.route(|router, now| router.close_sender(0, 0, now));
     world.run(5200);
     assert!(world.fates.iter().all(|fate| fate.errors.len() == 1));
-    assert!(!world.router.is_overflowing());
+    assert_eq!(world.allowance.usage(), (0, 0));
+}
+
+#[test]
+fn job_is_parked_if_one_broker_is_full_and_a_replica_then_goes_away() {
+    let mut world = full_world(2);
+    world.brokers[1].rejection = Some("READONLY");
+    send_job(&mut world);
+    world.run(300);
+    world.transition(1, StateInput::Source(Membership::Banned));
+    world.run(10_000);
+    world.brokers[0].rejection = None;
+    world.run(1500);
+    assert!(is_written_once(&world));
 }
 
 #[test]
 fn message_that_cannot_be_parked_fails_without_a_warning_about_parked_jobs() {
-    let mut world = full_world();
+    let mut world = full_world(1);
     world.load(5);
     assert_eq!(world.fates[0].errors, [(Failure::NoBroker, "OOM".into())]);
     assert!(

@@ -48,6 +48,7 @@ pub(super) struct Redis {
 
 pub(super) struct World {
     pub(super) router: Router,
+    pub(super) allowance: Arc<Allowance>,
     pub(super) brokers: Vec<Redis>,
     pub(super) fates: Vec<Fate>,
     /// Each change's broker, and whether the circuit opened or closed.
@@ -70,8 +71,10 @@ impl World {
 
     pub(super) fn with(count: usize, outbox_bytes: Option<usize>, mut config: Config) -> Self {
         config.outbox_bytes = outbox_bytes;
+        let allowance = Allowance::new(outbox_bytes);
         let mut world = Self {
-            router: Router::new(config, 0),
+            router: Router::new(config, 0, Arc::clone(&allowance)),
+            allowance,
             brokers: Vec::from_iter((0..count).map(|_| Redis {
                 pops: usize::MAX,
                 ..Redis::default()

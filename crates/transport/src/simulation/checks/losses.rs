@@ -30,18 +30,11 @@ pub(in crate::simulation) fn is_guaranteed(
         let may_lose_retry = fault.loses_data && message.failures > 0;
         (may_lose && message.sent_at <= fault.detected_at.min(fault.until)) || may_lose_retry
     };
-    // A send may only fail if every broker was affected by a fault.
-    let is_valid_rejection = message.rejected_at.is_some_and(|rejected_at| {
-        let period = rejected_at.saturating_sub(REJECTION_TIME)..=rejected_at;
-        BROKERS
-            .iter()
-            .all(|broker| history.is_broker_disturbed(broker, &period))
-    });
     let may_time_out = message
         .timeout
         .is_some_and(|timeout| timeout < allowed_time(scenario, history, message));
 
-    !is_valid_rejection
+    !is_valid_rejection(history, message)
         && !may_time_out
         && !history.has_sender_exited(message)
         && (scenario.has_leases || can_finish(message.work))
@@ -49,6 +42,16 @@ pub(in crate::simulation) fn is_guaranteed(
             .0
             .iter()
             .any(is_exposed)
+}
+
+/// A send may only fail if every broker was affected by a fault.
+pub(super) fn is_valid_rejection(history: &History, message: &Message) -> bool {
+    message.rejected_at.is_some_and(|rejected_at| {
+        let period = rejected_at.saturating_sub(REJECTION_TIME)..=rejected_at;
+        BROKERS
+            .iter()
+            .all(|broker| history.is_broker_disturbed(broker, &period))
+    })
 }
 
 /// Whether a consumer may have leased the message and crashed before its first run. Redis keeps

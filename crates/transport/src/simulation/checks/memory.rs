@@ -62,7 +62,7 @@ pub(in crate::simulation) async fn watch_memory(processes: Rc<Processes>) {
     }
 }
 
-/// Describes any messages that a process still holds, other than its in-flight calls.
+/// Describes any room or messages that a process still holds, other than its in-flight calls.
 pub(in crate::simulation) fn leaked_messages(
     processes: &Processes,
     process: &Process,
@@ -84,6 +84,12 @@ pub(in crate::simulation) fn leaked_messages(
         .filter(is_in_flight_call)
         .count();
     let stats = process.stats.borrow();
+    if let bytes @ 1.. = stats.reserved_bytes {
+        let name = process.name();
+        return Some(format!(
+            "{name} still counts {bytes} bytes against its allowance"
+        ));
+    }
     let (copies, remembered) = (stats.outbox.messages, stats.remembered_messages);
     (copies > in_flight_calls || remembered > 0).then(|| {
         format!(

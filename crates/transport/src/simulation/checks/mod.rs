@@ -7,16 +7,18 @@
 //! | File | Invariant |
 //! | --- | --- |
 //! | `losses.rs` | Every message completes, or becomes a dead letter for a valid reason |
+//! | `unconfirmed.rs` | A job whose `send()` has resolved is kept until it's confirmed |
 //! | `repeats.rs` | No message runs twice without a reason |
 //! | `times.rs` | Every message completes in time |
 //! | `order.rs` | On a stable fleet, each publisher's events stay in order |
-//! | `memory.rs` | Senders hold no messages outside their outbox |
+//! | `memory.rs` | Senders hold no messages outside their outbox, and give back all of its room |
 
 mod losses;
 mod memory;
 mod order;
 mod repeats;
 mod times;
+mod unconfirmed;
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -62,6 +64,7 @@ pub(super) fn check_messages(world: &World, dead_letters: &[MessageId]) {
     for (id, message) in history.messages.iter().enumerate() {
         let problems = [
             losses::check_outcome(scenario, &history, message, dead_letters.contains(&id)),
+            unconfirmed::check_kept(scenario, &history, message),
             repeats::check_runs(scenario, &history, id),
             times::check_time(scenario, &history, message)
                 .filter(|_| is_guaranteed(scenario, &history, message)),

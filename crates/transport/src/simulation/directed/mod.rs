@@ -3,6 +3,7 @@
 //! Seeds check the delivery guarantees. These tests cover what those don't, such as order, limits,
 //! warnings and readiness. Each one plays the event loop, and all times are virtual milliseconds.
 
+mod allowance;
 mod brokers;
 mod connections;
 mod credentials;
@@ -133,6 +134,8 @@ struct Fleet {
     started: Vec<(u64, String)>,
     /// The events and replies received.
     delivered: Vec<String>,
+    /// The messages whose `send()` didn't have to wait.
+    unawaited: Vec<u64>,
     accepted: Vec<u64>,
     confirmed: Vec<u64>,
     failed: Vec<(u64, Failure)>,
@@ -201,6 +204,7 @@ impl Fleet {
             credentials: None,
             started: Vec::new(),
             delivered: Vec::new(),
+            unawaited: Vec::new(),
             accepted: Vec::new(),
             confirmed: Vec::new(),
             failed: Vec::new(),
@@ -310,7 +314,9 @@ impl Fleet {
     fn send(&mut self, mut message: Outgoing) -> u64 {
         self.last_seq += 1;
         message.seq = self.last_seq;
-        self.transport.send(message);
+        if !self.transport.send(message) {
+            self.unawaited.push(self.last_seq);
+        }
         self.last_seq
     }
 

@@ -150,20 +150,11 @@ fn stranded_message_stays_with_a_warning_if_the_acl_prevents_the_move() {
 }
 
 #[test]
-fn parked_jobs_fail_beyond_the_outbox_limit_or_at_shutdown() {
-    let mut fleet = Fleet::new(1, Some(20_000));
+fn parked_jobs_fail_at_shutdown() {
+    let mut fleet = Fleet::new(1, OUTBOX);
     fleet.brokers[0].set_full(true);
-    for _ in 0..5 {
-        fleet.send(job(QUEUE, &"x".repeat(10_000)));
-    }
+    let seqs = ["a", "b"].map(|packet| fleet.send(tracked(packet)));
     assert_eq!(fleet.request(Request::Flush, 200), Ok(2));
     fleet.shut_down(false);
-    let counts = fleet
-        .notifications
-        .iter()
-        .filter_map(|notification| match notification {
-            Notification::Failed { count, .. } => Some(*count),
-            _ => None,
-        });
-    assert_eq!(Vec::from_iter(counts), [3, 2]);
+    assert_eq!(fleet.failed, seqs.map(|seq| (seq, Failure::NoBroker)));
 }

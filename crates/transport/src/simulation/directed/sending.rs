@@ -152,23 +152,6 @@ fn small_jobs_wait_for_a_full_broker_and_others_fail() {
 }
 
 #[test]
-fn new_jobs_are_rejected_while_parked_ones_fill_half_the_outbox() {
-    let mut fleet = Fleet::new(1, Some(20_000));
-    fleet.brokers[0].set_full(true);
-    let seqs = ["a", "b", "c", "d"].map(|letter| {
-        fleet.run(50);
-        fleet.send(job(QUEUE, &letter.repeat(3500)))
-    });
-    fleet.settle();
-    assert_eq!(fleet.failed, [(seqs[3], Failure::NoBroker)]);
-    fleet.brokers[0].set_full(false);
-    fleet.run(1200);
-    fleet.send(job(QUEUE, "e"));
-    fleet.settle();
-    assert_eq!(fleet.brokers[0].list(QUEUE).len(), 4);
-}
-
-#[test]
 fn closing_a_sender_gives_up_on_its_parked_jobs_only() {
     let mut fleet = Fleet::new(1, OUTBOX);
     fleet.brokers[0].set_full(true);

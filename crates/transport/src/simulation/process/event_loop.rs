@@ -61,10 +61,13 @@ impl Process {
                 self.note(&format!(
                     "could not send {count} messages for {target}: {cause}"
                 ));
-                let sent = self.sent_messages.borrow();
-                for id in seqs.iter().filter_map(|seq| sent.get(seq)) {
-                    self.world.history.borrow_mut().messages[*id].rejected_at = Some(now());
-                }
+                self.update_sent(&seqs, |message| message.rejected_at = Some(now()));
+            }
+            Notification::Accepted(seq) => {
+                self.update_sent(&[seq], |message| message.has_resolved = true)
+            }
+            Notification::Confirmed(seqs) => {
+                self.update_sent(&seqs, |message| message.is_confirmed = true)
             }
             Notification::Lost(endpoint) => self.note(&format!("has lost {endpoint}")),
             Notification::ReceiverFailed { message, .. } => self.note(&message),
@@ -78,11 +81,14 @@ impl Process {
             Notification::CredentialsWanted(..) => {
                 unreachable!("no simulated broker needs credentials")
             }
-            Notification::Available(_)
-            | Notification::TimedOut(_)
-            | Notification::Accepted(_)
-            | Notification::Confirmed(_)
-            | Notification::Circuit(..) => {}
+            Notification::Available(_) | Notification::TimedOut(_) | Notification::Circuit(..) => {}
+        }
+    }
+
+    fn update_sent(&self, seqs: &[u64], update: impl Fn(&mut Message)) {
+        let sent = self.sent_messages.borrow();
+        for id in seqs.iter().filter_map(|seq| sent.get(seq)) {
+            update(&mut self.world.history.borrow_mut().messages[*id]);
         }
     }
 

@@ -116,7 +116,7 @@ pub(super) struct Process {
     is_exiting: Cell<bool>,
     last_seq: Cell<u64>,
     requests: RefCell<BTreeMap<u64, oneshot::Sender<()>>>,
-    /// The calls and jobs sent so far, keyed by sequence number so that failures can be matched up.
+    /// The calls and jobs sent so far, keyed by sequence number so that outcomes can be matched up.
     sent_messages: RefCell<BTreeMap<u64, MessageId>>,
     inner_calls: RefCell<BTreeMap<MessageId, oneshot::Sender<()>>>,
 }
@@ -221,6 +221,9 @@ impl Process {
         let has_notifications = Arc::new(Notify::new());
         let waker = Arc::clone(&has_notifications);
         let transport = Transport::start(settings, Arc::new(move || waker.notify_one())).unwrap();
+        if scenario.bug == Some(Bug::LeaksRoom) {
+            std::mem::forget(transport.reserve_room());
+        }
         self.transport.replace(Some(Rc::new(transport)));
         self.note("starts");
 

@@ -42,12 +42,16 @@ impl Process {
             Some(Bug::SendsTwice(start)) if is_now(start) => 2,
             _ => 1,
         };
-        (0..copies).for_each(|_| self.send_packet(id, &message));
+        for _ in 0..copies {
+            let must_wait = self.send_packet(id, &message);
+            message.has_resolved = !must_wait || scenario.bug == Some(Bug::ResolvesEarly);
+        }
         history.messages.push(message);
         id
     }
 
-    fn send_packet(&self, id: MessageId, message: &Message) {
+    /// Returns whether `send()` has to wait.
+    fn send_packet(&self, id: MessageId, message: &Message) -> bool {
         let packet_id = packet::new_id();
         let is_call = matches!(message.kind, Kind::Call | Kind::InnerCall);
         let sender = &self.reply_queue["imq:".len()..];
@@ -59,14 +63,15 @@ impl Process {
                 fans_out: false,
                 settle_time: seconds(7),
             };
-            return drop(self.request(Request::Publish(event)));
+            drop(self.request(Request::Publish(event)));
+            return false;
         }
         let queue = if message.is_in_backlog {
             BACKLOG_QUEUE
         } else {
             WORK_QUEUE
         };
-        self.send(Outgoing {
+        let must_wait = self.send(Outgoing {
             is_tracked: true,
             id: Some(packet_id),
             delay: Some(message.delay).filter(|delay| !delay.is_zero()),
@@ -78,6 +83,7 @@ impl Process {
         self.sent_messages
             .borrow_mut()
             .insert(self.last_seq.get(), id);
+        must_wait
     }
 
     /// Sends a message to [`CLEARED_QUEUE`].
@@ -117,8 +123,10 @@ impl Process {
         }
     }
 
-    pub(super) fn send(&self, message: Outgoing) {
-        self.transport().send(message);
+    /// Returns whether `send()` has to wait.
+    pub(super) fn send(&self, message: Outgoing) -> bool {
+        let must_wait = self.transport().send(message);
         self.transport().end_turn();
+        must_wait
     }
 }

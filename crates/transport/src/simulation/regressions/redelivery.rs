@@ -271,3 +271,27 @@ fn cleared_messages_stay_deleted_through_a_restart_and_a_drain() {
         .check();
     }
 }
+
+#[test]
+fn small_outbox_keeps_its_resolved_jobs_while_every_broker_fails() {
+    let outages: [fn(&'static str) -> Fault; 4] = [
+        |broker| Fault::RestartBroker(broker, Data::All, seconds(45)),
+        |broker| Fault::FreezeBroker(broker, seconds(45)),
+        |broker| Fault::CutBroker(broker, seconds(45)),
+        |broker| Fault::FullBroker(broker, seconds(45)),
+    ];
+    for (outage, seed) in outages.into_iter().cycle().zip(0..12) {
+        let report = run::run(Scenario {
+            seed,
+            has_heartbeats: seed % 3 == 0,
+            ..Scenario::overflowing(outage)
+        });
+        if let Some(failure) = report.failure {
+            panic!("{failure}");
+        }
+        assert!(
+            report.log_codes.contains(&LogCode::JobsRefused),
+            "seed {seed}"
+        );
+    }
+}

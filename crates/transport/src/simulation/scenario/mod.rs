@@ -124,6 +124,16 @@ impl Scenario {
         }
     }
 
+    /// Returns a scenario in which the fault hits every broker at once, and the outbox is small.
+    pub(super) fn overflowing(fault: fn(Host) -> Fault) -> Self {
+        Self {
+            outbox_bytes: SMALL_OUTBOX_BYTES,
+            faults: BROKERS.map(|broker| (fault(broker), ms(0))).into(),
+            faults_overlap: true,
+            ..Self::recommended(1)
+        }
+    }
+
     pub(super) fn random(seed: u64) -> Self {
         let random = &mut Rng::with_seed(seed);
         let (at_least_once, has_leases) = match random.u8(..10) {
@@ -226,7 +236,7 @@ impl Scenario {
         }
     }
 
-    /// Whether senders keep a copy of every message. There's no guarantee if the outbox overflows.
+    /// Whether senders keep a copy of every message. A small outbox only keeps unconfirmed jobs.
     pub(super) fn keeps_copies(&self) -> bool {
         self.at_least_once && self.outbox_bytes == OUTBOX_BYTES
     }
