@@ -273,10 +273,10 @@ export interface RustUDPClusterManagerOptions {
      * crash. You don't need core's `safeDelivery` option, and setting it to `false` has no effect.
      *
      * Once a job's `send()` has resolved without calling its error handler, a running sender keeps
-     * that job until a broker confirms it. The exceptions are `clear()`, destroying the queue, a job
-     * over 100 kB that every reachable broker refuses, and a queue whose key Redis rejects (`NOPERM`
-     * or `WRONGTYPE`). When the outbox is full (see {@link maxOutboxBytes}), new jobs fail instead.
-     * **Catch `send()`,** since an unhandled rejection ends the process along with its waiting jobs.
+     * that job until a broker confirms it. The exceptions are `clear()`, destroying the queue, and a
+     * job over 100 kB that every reachable broker refuses. When the outbox is full (see
+     * {@link maxOutboxBytes}), new jobs fail instead. **Catch `send()`,** since an unhandled
+     * rejection ends the process along with its waiting jobs.
      *
      * A job whose handler throws or rejects is retried according to {@link retryDelays}. To avoid a
      * retry, catch the error. There's no retry if an rpc method throws, or if the handler has sent
@@ -337,9 +337,9 @@ export interface RustUDPClusterManagerOptions {
      * that broker loses its data.
      *
      * A job that no broker has confirmed yet is never evicted. If a new one doesn't fit, its `send()`
-     * waits for the confirmation. If no broker takes the job, it fails with a {@link SendError}
-     * within `routing.sendTimeout`. To outlast an outage, allow for every job sent during it:
-     * `jobs/second × (bytes/packet + 800) × seconds`.
+     * waits for the confirmation. If no broker takes the job, it fails with a {@link SendError},
+     * after at most `routing.sendTimeout` without progress. To outlast an outage, allow for every
+     * job sent during it: `jobs/second × (bytes/packet + 800) × seconds`.
      *
      * @defaultValue 64,000,000
      */

@@ -71,6 +71,14 @@ impl Router {
         }
         if now >= batch.retry_at {
             if let Some(index) = self.balancer.pick(&self.brokers, &batch, now) {
+                // Retries ignore the window, so these would pile up in a hung broker's buffer.
+                if self.health_at(index).has_timed_out {
+                    let jobs = batch.extract(Message::lacks_room);
+                    self.fail_unwritten(jobs, batch.losses, batch.rejection.clone());
+                    if batch.messages.is_empty() {
+                        return;
+                    }
+                }
                 debug!(
                     broker = %self.brokers[index].endpoint,
                     queue = %batch.key(),
@@ -119,7 +127,7 @@ impl Router {
         // Fail rejected messages, so that their senders can back off.
         let is_rejected =
             batch.losses == 0 && batch.stalled_at.is_none() && !batch.rejected_by.is_empty();
-        if is_rejected && batch.is_rejected_by_broker() {
+        if is_rejected {
             self.park(&mut batch, now);
         }
         let waits_since = batch
@@ -179,6 +187,9 @@ impl Router {
         if time <= self.progress_at + timeout.min(self.config.write_timeout) {
             return;
         }
+        // An idle sender has made no progress either, so a new burst isn't a reason to refuse jobs.
+        let is_new = |oldest: &Batch| time <= oldest.since + timeout.min(self.config.write_timeout);
+        let is_new_burst = self.waiting.front().is_some_and(is_new);
         let mut waiting_bytes = 0;
         for mut batch in mem::take(&mut self.waiting) {
             waiting_bytes += batch.bytes();
@@ -187,8 +198,12 @@ impl Router {
             let is_over = is_beyond_limit || time > batch.since.max(self.progress_at) + timeout;
             if is_over || !self.closing.is_empty() {
                 let failed = batch.extract(|message| {
-                    let may_wait =
-                        self.may_wait(message) && (message.is_in_outbox() || !is_beyond_limit);
+                    let may_wait = match message.lacks_room() {
+                        true => is_new_burst,
+                        false => {
+                            self.may_wait(message) && (message.is_in_outbox() || !is_beyond_limit)
+                        }
+                    };
                     (is_over && !may_wait) || self.is_closing_overdue(message)
                 });
                 if is_over
@@ -262,19 +277,22 @@ impl Router {
     }
 
     /// Fails writes that weren't confirmed within `write_timeout`. Unless their sender is closing,
-    /// messages in the outbox are exempt: they either wait for this broker or go to another.
+    /// messages in the outbox are exempt: they either wait for this broker or go to another. So do
+    /// jobs that lack room, until `send_timeout`.
     fn time_out_writes(&mut self, index: usize) {
         let timeout = self.config.write_timeout;
-        let deadline = self.balancer.monitor.previous_tick.saturating_sub(timeout);
-        let can_fail = |message: &Message| {
-            !message.is_in_outbox() || self.closing.contains_key(&message.sender)
-        };
+        let time = self.balancer.monitor.previous_tick;
+        let deadline = time.saturating_sub(timeout);
         let old = self.brokers[index]
             .writes()
             .take_while(|(sent_at, _)| *sent_at < deadline);
         let mut messages = Vec::new();
         for (_, batch) in old {
-            let failed = batch.extract(can_fail);
+            let has_time = time <= batch.since + self.config.send_timeout;
+            let failed = batch.extract(|message| {
+                let may_wait = message.is_in_outbox() || (message.lacks_room() && has_time);
+                !may_wait || self.closing.contains_key(&message.sender)
+            });
             let fire_and_forget = failed.iter().filter(|message| message.is_fire_and_forget);
             batch.timed_out.extend(fire_and_forget.cloned());
             messages.extend(failed);

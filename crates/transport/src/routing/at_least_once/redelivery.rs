@@ -306,8 +306,10 @@ impl Router {
         let is_overdue = |batch: &Batch| {
             // Copies slow each other down, so each one gets twice as long as the last.
             let timeout = config.hung_after * (1 << batch.losses.min(MAX_TIMEOUT_DOUBLINGS));
-            // A delayed message that isn't due soon can wait longer for its confirmation.
-            let is_urgent = batch.messages[0].is_due_by(now + config.search_ahead);
+            // A delayed message that isn't due soon can wait longer for its confirmation, unless
+            // its `send()` is waiting too.
+            let first = &batch.messages[0];
+            let is_urgent = first.is_due_by(now + config.search_ahead) || first.lacks_room();
             health.overdue > timeout && (is_urgent || health.overdue > config.write_timeout)
         };
         let writes = self.brokers[index].writes().map(|(_, batch)| batch);

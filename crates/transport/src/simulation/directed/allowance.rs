@@ -73,10 +73,10 @@ fn full_brokers_refuse_the_jobs_that_lack_room_even_within_one_turn() {
 }
 
 #[test]
-fn job_that_lacks_room_waits_for_a_silent_broker_until_write_timeout() {
+fn job_that_lacks_room_waits_for_a_silent_broker_until_send_timeout() {
     for (silence, accepted, failed) in [
-        (1000, vec![4], vec![]),
-        (6000, vec![], vec![(4, Failure::OutcomeUnknown)]),
+        (29_000, vec![4], vec![]),
+        (30_200, vec![], vec![(4, Failure::OutcomeUnknown)]),
     ] {
         let mut fleet = Fleet::new(1, SMALL_OUTBOX);
         fleet.brokers[0].set_frozen(true);
@@ -107,16 +107,55 @@ fn one_silent_broker_fails_no_job_with_or_without_room() {
 }
 
 #[test]
-fn healthy_brokers_take_a_burst_of_any_size_after_an_idle_period() {
-    // Try every phase of the router's tick.
-    for idle in (6000..6050).step_by(10) {
-        let mut fleet = Fleet::new(2, SMALL_OUTBOX);
-        fleet.run(idle);
-        for _ in 0..80 {
-            fleet.send(tracked(&"x".repeat(1_000_000)));
-        }
-        fleet.request(Request::Flush, 20_000).unwrap();
-        assert_eq!((fleet.resolved().len(), &fleet.failed), (80, &vec![]));
+fn short_stall_after_an_idle_period_fails_no_job_in_a_burst() {
+    let mut fleet = Fleet::new(1, SMALL_OUTBOX);
+    fleet.run(6000);
+    fleet.brokers[0].set_frozen(true);
+    // The burst queues up behind an unanswered ping.
+    fleet.run(1100);
+    for _ in 0..80 {
+        fleet.send(tracked(&"x".repeat(1_000_000)));
+    }
+    fleet.run(1000);
+    fleet.brokers[0].set_frozen(false);
+    fleet.request(Request::Flush, 20_000).unwrap();
+    assert_eq!((fleet.resolved().len(), &fleet.failed), (80, &vec![]));
+}
+
+#[test]
+fn scheduled_job_that_lacks_room_leaves_a_silent_broker_after_hung_after() {
+    let mut fleet = Fleet::new(2, SMALL_OUTBOX);
+    fleet.brokers[0].set_frozen(true);
+    (0..2).for_each(|_| _ = fleet.send(delayed(&"x".repeat(3000), 100_000)));
+    fleet.run(1500);
+    assert_eq!(fleet.resolved(), [1, 2]);
+}
+
+#[test]
+fn jobs_that_lack_room_do_not_pile_up_on_a_hung_broker_while_the_other_is_full() {
+    let mut fleet = Fleet::new(2, SMALL_OUTBOX);
+    fleet.brokers[0].set_full(true);
+    fleet.brokers[1].set_frozen(true);
+    fleet.run(6500);
+    fleet.send_jobs("abcde");
+    fleet.settle();
+    assert_eq!(fleet.failed, [4, 5].map(|seq| (seq, Failure::NoBroker)));
+    fleet.brokers[1].set_frozen(false);
+    fleet.settle();
+    assert_eq!(fleet.stored(), "abc");
+}
+
+#[test]
+fn small_job_is_kept_while_its_key_is_forbidden_or_misused() {
+    for error in ["NOPERM No permissions to access a key", "WRONGTYPE"] {
+        let mut fleet = Fleet::new(1, OUTBOX);
+        fleet.brokers[0].reject("LPUSH", error);
+        fleet.send_jobs("a");
+        fleet.run(40_000);
+        assert!(fleet.logged(LogCode::JobsBlocked) > 0);
+        fleet.brokers[0].overrides.take();
+        fleet.run(1200);
+        assert_eq!((fleet.stored(), &fleet.failed), ("a".into(), &vec![]));
     }
 }
 
@@ -187,7 +226,7 @@ fn calls_and_unconfirmed_jobs_do_not_push_each_other_out() {
     fleet.settle();
     assert_eq!(fleet.stats().outbox.evicted, 0);
     (0..10).for_each(|_| _ = fleet.send(call()));
-    fleet.run(6000);
+    fleet.run(30_200);
     let outbox = fleet.stats().outbox;
     assert_eq!((outbox.messages, outbox.evicted), (6, 10));
     assert_eq!(fleet.failed, [(7, Failure::OutcomeUnknown)]);

@@ -251,11 +251,3 @@ fn reply_is_forced_into_a_full_broker() {
     fleet.settle();
     assert_eq!(fleet.brokers[0].list(REPLY_QUEUE), ["a"]);
 }
-
-#[test]
-fn job_that_no_retry_could_deliver_is_not_parked() {
-    let mut fleet = Fleet::new(1, OUTBOX);
-    fleet.brokers[0].reject("LPUSH", "WRONGTYPE");
-    fleet.send(job(QUEUE, "a"));
-    assert_eq!(fleet.request(Request::Flush, 200), Ok(0));
-}
