@@ -184,7 +184,16 @@ export interface RustUDPClusterManagerOptions {
      * Receives log lines, at most one per minute for each cause. Warnings and errors end with a
      * code in brackets, such as `[settingIgnored]`.
      *
-     * @defaultValue `console`
+     * @remarks
+     * Without this option, the manager uses the `logger` of its first queue, service or client, and
+     * chooses again if it stops and restarts. It uses the console until it has a queue, or with
+     * {@link discoveryOnly}, until that queue has a broker.
+     *
+     * An asynchronous logger can't finish while the process exits, so the console then gets a copy
+     * of the last warnings and errors, including lost messages. If you set this option, the console
+     * gets nothing, so pass a logger that writes synchronously.
+     *
+     * @defaultValue The first queue's `logger`
      */
     logger?: Logger;
 

@@ -20,6 +20,7 @@ const {
     warnIfUnstarted,
     warnIfUnused,
 } = require('./setup-checks.js');
+const { useQueueLogger } = require('./queue-logger.js');
 const { readManagerOptions } = require('./options.js');
 const { refuse, takeOver } = require('./queue/placeholder.js');
 const { sleep } = require('./util/time.js');
@@ -80,7 +81,10 @@ class ClusterManager extends EventEmitter {
     #failures = new Failures();
     /** What `stats()` returns after `destroy()`. @type {Stats | undefined} */
     #finalStats;
+    #hasOwnLogger;
     #logger;
+    /** Whether the next queue's logger becomes ours. */
+    #needsLogger = false;
     /** @type {TransportPool | undefined} */
     #pool;
     /** @type {NodeJS.Timeout | undefined} */
@@ -103,9 +107,10 @@ class ClusterManager extends EventEmitter {
      */
     constructor(bridge, options) {
         super();
-        const { logger, readEnv, settings, warnings } = readManagerOptions(options);
+        const { hasOwnLogger, logger, readEnv, settings, warnings } = readManagerOptions(options);
 
         this.#bridge = bridge;
+        this.#hasOwnLogger = hasOwnLogger;
         this.#logger = new ThrottledLogger(logger, 'RustUDPClusterManager');
         this.#readEnv = readEnv;
         this.#settings = settings;
@@ -340,6 +345,7 @@ class ClusterManager extends EventEmitter {
             this.#settings.listens ? `UDP port ${this.#settings.port}` : 'no UDP port',
         );
         this.#pool = pool;
+        this.#needsLogger = !this.#hasOwnLogger;
         if (this.#isReferenced) {
             this.ref();
         }
@@ -354,7 +360,7 @@ class ClusterManager extends EventEmitter {
      */
     #attach(cluster, discovery) {
         const pool = this.#settings.discoveryOnly ? undefined : this.#pool;
-        const imq = pool && takeOver(cluster, pool);
+        const imq = pool && takeOver(cluster, pool, this.#onQueue);
 
         if (imq) {
             checkMisplacedOptions(imq, this.#settings, this.#logger);
@@ -373,6 +379,7 @@ class ClusterManager extends EventEmitter {
         // The callback runs if we later find that this is one of core's clusters, even though
         // `takeOver` didn't recognize it.
         const sync = new ClusterSync(cluster, discovery, this.#logger, queue => {
+            this.#onQueue(queue);
             if (pool) {
                 sync.detach();
                 refuse(queue);
@@ -386,6 +393,14 @@ class ClusterManager extends EventEmitter {
             discovery.all().forEach(({ endpoint }) => sync.joined(endpoint));
         });
     }
+
+    /** Without a logger of its own, a manager uses that of its first queue since it started. */
+    #onQueue = (/** @type {unknown} */ queue) => {
+        if (this.#needsLogger) {
+            this.#needsLogger = false;
+            useQueueLogger(this.#logger, queue);
+        }
+    };
 
     /**
      * Calls `action` on each cluster's sync. It may remove a cluster, so we iterate over a copy.

@@ -17,6 +17,7 @@ const validate = require('./util/validate.js');
 
 const EVERY_INTERFACE = '255.255.255.255';
 const DEFAULT_PORT = 63000;
+const DEFAULT_LOGGER = console;
 
 /** Five attempts over about 11 minutes, which outlasts a database restart or failover. */
 const DEFAULT_RETRY_DELAYS_MS = [1000, 10_000, 60_000, 600_000];
@@ -49,7 +50,7 @@ const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS = {
     useAliveCheck: aliveCheck ?? true,
     // Ignored, but accepted for compatibility with core's manager. Only the queue's option matters.
     handleSignals: true,
-    logger: console,
+    logger: DEFAULT_LOGGER,
     discoveryOnly: false,
     maxBrokers: 1024,
     maxMessageBytes: MAX_MESSAGE_BYTES,
@@ -235,6 +236,8 @@ function readManagerOptions(given) {
         );
     }
     return {
+        // A service can also choose a logger by changing the default.
+        hasOwnLogger: given?.logger !== undefined || options.logger !== DEFAULT_LOGGER,
         logger: options.logger,
         readEnv,
         settings: Object.freeze({

@@ -90,7 +90,7 @@ const SHUTDOWN_ADVICE =
 const emitter = process;
 
 /**
- * One entry for each open transport.
+ * One entry for each open transport, and sometimes one for the log (../queue-logger.js).
  *
  * @type {Set<ExitHooks>}
  */
@@ -153,7 +153,7 @@ function onExit(code = process.exitCode) {
     if (exitDeadline === undefined) {
         exitDeadline = now() + EXIT_TIMEOUT_MS;
         debug(
-            'exit with code %s: flushing %d transports. The leases of running handlers are %s',
+            'exit with code %s: running %d exit hooks. The leases of running handlers are %s',
             code ?? 0,
             exitHooks.size,
             isError
@@ -259,4 +259,15 @@ function hasReceivedSignal() {
     return isSignaled;
 }
 
-module.exports = { SHUTDOWN_ADVICE, hasReceivedSignal, shutDownOnSignal, watchProcessExit };
+/** Whether the process is exiting, or has been told to by a signal. */
+function isExiting() {
+    return isSignaled || exitDeadline !== undefined;
+}
+
+module.exports = {
+    SHUTDOWN_ADVICE,
+    hasReceivedSignal,
+    isExiting,
+    shutDownOnSignal,
+    watchProcessExit,
+};

@@ -42,11 +42,13 @@ const VERSION_ADVICE =
  * @param {import('../discovery/cluster-sync.js').Cluster} cluster - must belong to a queue that
  *     hasn't started yet
  * @param {import('../transport/pool.js').TransportPool} pool
+ * @param {(queue: import('../native/types.js').CoreQueue) => void} onQueue - called before we log
+ *     anything about the queue
  * @returns {import('../native/types.js').CoreQueue | undefined} the queue that we took over
  * @throws {TypeError} if this version of core isn't supported, or if the credentials or TLS options
  *     can't be honored
  */
-function takeOver(cluster, pool) {
+function takeOver(cluster, pool, onQueue) {
     if (!isCoreCluster(cluster)) {
         return undefined;
     }
@@ -55,6 +57,7 @@ function takeOver(cluster, pool) {
     const { imq } = /** @type {any} */ (cluster.add(placeholder)) ?? {};
 
     checkCore(imq);
+    onQueue(imq);
     // Report invalid TLS variables now, rather than on the first connection.
     pool.tlsOf(imq.options);
     checkQueueOptions(imq, pool.logger);

@@ -102,7 +102,7 @@ function withManager(queueName, options, clusterOptions) {
         return options;
     }
     debug('register: queue %s is using the shared manager', queueName);
-    shared ??= clusterOptions({ logger });
+    shared ??= clusterOptions();
     // Accept credentials from the environment, since `imq client generate` has no option for them.
     const { REDIS_PASSWORD: password, REDIS_USERNAME: username } = process.env;
     const credentials =

@@ -12,6 +12,7 @@ const { inEmptyContext } = require('./user-code.js');
 /** @typedef {'info' | 'warn' | 'error'} Level */
 /** @typedef {import('../../index.js').Logger} Logger */
 /** @typedef {(level: Level, code: LogCode, message: string) => void} Report - writes to the log */
+/** @typedef {(level: Level, line: string) => void} OnLine */
 
 /** Publishes each log record as a `LogRecord` (see index.d.ts). */
 const logChannel = channel('imqueue-udp-cluster:log');
@@ -68,6 +69,8 @@ const codesWrittenOnce = new WeakMap();
  */
 class ThrottledLogger {
     #logger;
+    /** @type {OnLine | undefined} */
+    #onLine;
     #prefix;
     /** @type {Map<string, Suppressed>} */
     #suppressed = new Map();
@@ -81,6 +84,17 @@ class ThrottledLogger {
     constructor(logger, prefix) {
         this.#logger = logger;
         this.#prefix = prefix;
+    }
+
+    /**
+     * Writes to another logger from now on.
+     *
+     * @param {Logger} logger
+     * @param {OnLine} [onLine] - also gets each line, just before the logger does
+     */
+    use(logger, onLine) {
+        this.#logger = logger;
+        this.#onLine = onLine;
     }
 
     /**
@@ -98,9 +112,12 @@ class ThrottledLogger {
         }
         inEmptyContext(() => logChannel.publish({ level, code, message: line }));
         try {
-            inEmptyContext(() =>
-                this.#logger[level](level === 'info' ? line : withCode(line, code)),
-            );
+            inEmptyContext(() => {
+                const text = level === 'info' ? line : withCode(line, code);
+
+                this.#onLine?.(level, text);
+                this.#logger[level](text);
+            });
         } catch {
             // A broken logger mustn't take the manager down.
         }

@@ -60,12 +60,9 @@ it.each([
     expect(optionsAfter(options)).toEqual({ ...expected, clusterManagers: ['shared'] });
 });
 
-it("passes the queue's logger to the manager, and any other arguments to core", () => {
-    const logger = { warn() {} };
+it('passes any other arguments to core', () => {
+    core.default.create('Work', {}, 'mode');
 
-    core.default.create('Work', { logger }, 'mode');
-
-    expect(clusterOptions).toHaveBeenCalledWith({ logger });
     expect(create).toHaveBeenCalledWith('Work', expect.anything(), 'mode');
     expect(create.mock.contexts).toEqual([core.default]);
 });
