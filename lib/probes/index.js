@@ -5,11 +5,16 @@
 const cluster = /** @type {import('node:cluster').Cluster} */ (
     /** @type {unknown} */ (require('node:cluster'))
 );
-const { createServer } = require('node:http');
+// Imported so that fake timers in the user's tests can't replace it.
+const { setImmediate } = require('node:timers');
 const { Counter, Gauge, Registry } = require('prom-client');
 
 const validate = require('../util/validate.js');
+const { createBoundedServer } = require('../util/bounded-server.js');
 const { HISTOGRAMS, METRICS } = require('./metrics.js');
+
+/** @typedef {import('../util/bounded-server.js').Reply} Reply */
+/** @typedef {import('node:http').IncomingMessage} Request */
 
 const PREFIX = 'imqueue_manager_';
 
@@ -99,21 +104,42 @@ function createHistogram({ field, help, name: suffix }, takeSnapshot) {
 function serveProbes(manager, registry = new Registry()) {
     registerMetrics(manager, registry);
 
-    return createServer(async ({ url = '' }, response) => {
-        const [path] = url.split('?');
+    /** The scrape that's about to start. @type {Promise<Reply> | undefined} */
+    let nextScrape;
 
-        if (path === '/ready') {
-            response.writeHead(manager.isReady ? 200 : 503).end();
-        } else if (path === '/metrics') {
-            await registry.metrics().then(
-                text => response.writeHead(200, { 'content-type': registry.contentType }).end(text),
-                // Another metric in a shared registry can throw.
-                error => response.writeHead(500).end(String(error)),
-            );
-        } else {
-            response.writeHead(404).end();
+    /** Requests that arrive in the same turn share a scrape, so a burst can't block the service. */
+    function scrape() {
+        nextScrape ??= new Promise(resolve => setImmediate(resolve))
+            .then(async () => {
+                nextScrape = undefined;
+                return reply(200, await registry.metrics(), registry.contentType);
+            })
+            // Another metric in a shared registry can throw.
+            .catch(error => reply(500, String(error)));
+        return nextScrape;
+    }
+
+    /** Answers without waiting, so that slow scrapes can't make a service look unready. */
+    function answerNow(/** @type {Request} */ request) {
+        if (pathOf(request) === '/ready') {
+            return reply(manager.isReady ? 200 : 503);
         }
-    });
+        return reply(pathOf(request) === '/metrics' ? 503 : 404);
+    }
+
+    return createBoundedServer(
+        async request => (pathOf(request) === '/metrics' ? scrape() : answerNow(request)),
+        answerNow,
+    );
+}
+
+function pathOf(/** @type {Request} */ { url = '' }) {
+    return url.split('?', 1)[0];
+}
+
+/** @type {(status: number, text?: string, type?: string) => Reply} */
+function reply(status, text = '', type = 'text/plain') {
+    return { body: Buffer.from(text), headers: { 'content-type': type }, status };
 }
 
 // Assign each export separately so that ES modules can import it by name.

@@ -22,6 +22,9 @@ export interface MetricsRegistry {
  * - `/metrics` serves everything in the registry, including the metrics from
  *   {@link registerMetrics}.
  *
+ * The server has no authentication, so restrict who can reach its port. It answers one request per
+ * connection, and closes the oldest connection if there are more than 1,200.
+ *
  * @param manager - The manager to report on.
  * @param registry - Pass your own registry to serve its metrics too. Defaults to a new one.
  * @throws `TypeError` if `manager` is not a manager or `registry` is not a registry.

@@ -5,6 +5,7 @@ const { readFileSync } = require('node:fs');
 const { createSecureContext } = require('node:tls');
 const { setFlagsFromString } = require('node:v8');
 
+const { MAX_CLIENTS, createBoundedServer } = require('../../../util/bounded-server.js');
 const { readVariables, watchFiles } = require('../../../transport/tls.js');
 const { endpointOf, isLoopback } = require('../../../util/server.js');
 const { Observer } = require('../../fleet/observer.js');
@@ -15,11 +16,10 @@ const { interrupted } = require('../../interrupted.js');
 const { UsageError } = require('../../options.js');
 const { History } = require('./history.js');
 const { collectMetrics } = require('./metrics.js');
-const { MAX_CLIENTS, createBoundedServer } = require('./server.js');
 const { WorkCounter } = require('./work.js');
 
 /** @typedef {import('../../options.js').Settings} Settings */
-/** @typedef {import('./server.js').Reply} Reply */
+/** @typedef {import('../../../util/bounded-server.js').Reply} Reply */
 /** @typedef {Record<string, (query: URLSearchParams) => Reply | Promise<Reply>>} Routes */
 
 const MAX_CHANGES = 10;
@@ -76,7 +76,7 @@ async function startDashboard(/** @type {Settings} */ settings) {
     const routes = createRoutes(new Observer(settings).on('log', console.error));
     // Without a host, Node.js listens on `::`, or on 0.0.0.0 if the system has no IPv6.
     const bind = settings.http.host === '::' ? { port: settings.http.port } : settings.http;
-    const server = createBoundedServer(answer, json({ error: 'Too many requests' }, 503));
+    const server = createBoundedServer(answer, () => json({ error: 'Too many requests' }, 503));
 
     /** @type {(request: import('node:http').IncomingMessage) => Promise<Reply>} */
     async function answer(request) {

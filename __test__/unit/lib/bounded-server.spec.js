@@ -4,18 +4,18 @@ const { once } = require('node:events');
 const { connect } = require('node:net');
 const { PassThrough } = require('node:stream');
 
-const {
-    MAX_CLIENTS,
-    createBoundedServer,
-} = require('../../../../lib/cli/commands/serve/server.js');
-const { waitFor } = require('../../../../harness/wait.js');
+const { MAX_CLIENTS, createBoundedServer } = require('../../../lib/util/bounded-server.js');
+const { waitFor } = require('../../../harness/wait.js');
 
 const REQUEST = 'GET / HTTP/1.1\r\nHost: localhost\r\n\r\n';
 const reply = (body, status = 200) => ({ body, headers: {}, status });
 let server;
 
 async function listen(answer) {
-    server = createBoundedServer(answer, reply(Buffer.from('busy'), 503)).listen(0, '127.0.0.1');
+    server = createBoundedServer(answer, () => reply(Buffer.from('busy'), 503)).listen(
+        0,
+        '127.0.0.1',
+    );
     await once(server, 'listening');
 }
 

@@ -1,6 +1,7 @@
 'use strict';
 
-// An HTTP server with bounded memory use, no matter what its unauthenticated clients do.
+// An HTTP server with bounded memory use, no matter what its unauthenticated clients do. Both
+// the CLI's `serve` and `serveProbes` use it.
 
 const { createServer, maxHeaderSize } = require('node:http');
 
@@ -25,9 +26,10 @@ const MAX_UNSENT_BYTES = 16 * 2 ** 20;
  *
  * @param {(request: import('node:http').IncomingMessage) => Promise<Reply>} answer - must not
  *     reject. Large replies should share their `body`
- * @param {Reply} busy - the reply if too many requests are waiting
+ * @param {(request: import('node:http').IncomingMessage) => Reply} answerNow - used instead if too
+ *     many requests are waiting
  */
-function createBoundedServer(answer, busy) {
+function createBoundedServer(answer, answerNow) {
     /** Each connection and the body it's reading, oldest first. @type {Map<Socket, Buffer?>} */
     const sockets = new Map();
     /** The bodies being sent, oldest first, with their readers. @type {Map<Buffer, Set<Socket>>} */
@@ -59,7 +61,8 @@ function createBoundedServer(answer, busy) {
 
         // A request counts until its reply is ready, even if the client has hung up.
         waiting += 1;
-        const { body, headers, status } = waiting > MAX_CLIENTS ? busy : await answer(request);
+        const { body, headers, status } =
+            waiting > MAX_CLIENTS ? answerNow(request) : await answer(request);
         waiting -= 1;
 
         if (!socket.destroyed) {
