@@ -146,3 +146,10 @@ describe('the debug log', () => {
         expect(await run('')).toMatchObject({ code: 0, stderr: '', stdout: '' });
     });
 });
+
+it('a name with a line break cannot forge a line in the debug log', async () => {
+    const source = "require('./lib/util/debug.js').debug('an event on %s failed', 'a\\nb')";
+    const { stderr } = await runScript(source, { env: { NODE_DEBUG: 'imqueue-udp-cluster' } });
+
+    expect(stderr).toContain('an event on a b failed\n');
+});

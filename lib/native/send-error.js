@@ -17,7 +17,7 @@ const ERROR_PREFIXES = {
 /** @type {(code: SendError['code'], subject: string, cause: string) => SendError} */
 function sendError(code, subject, cause) {
     const error = new Error(
-        `${ERROR_PREFIXES[code]} ${subject}: ${oneLine(cause, MAX_LINE_LENGTH)}`,
+        `${ERROR_PREFIXES[code]} ${oneLine(subject, MAX_LINE_LENGTH)}: ${oneLine(cause, MAX_LINE_LENGTH)}`,
     );
 
     return withErrorCode(

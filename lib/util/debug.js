@@ -13,6 +13,8 @@
 const { writeSync } = require('node:fs');
 const { debuglog, format } = require('node:util');
 
+const { oneLine } = require('./logger.js');
+
 const isEnabled = debuglog('imqueue-udp-cluster').enabled;
 
 /** Replaced by the addon's writer as soon as that's loaded. */
@@ -32,7 +34,7 @@ let writeLine = (/** @type {string} */ line) => {
  */
 function debug(template, ...values) {
     if (isEnabled) {
-        writeLine(format(template, ...values));
+        writeLine(oneLine(format(template, ...values), Infinity));
     }
 }
 

@@ -105,7 +105,8 @@ class ThrottledLogger {
      * @param {string} message
      */
     write(level, code, message) {
-        const line = `${this.#prefix}: ${message}`;
+        // Any line may quote a name that came from the network, such as a caller's.
+        const line = oneLine(`${this.#prefix}: ${message}`, Infinity);
 
         if (this.#isDuplicate(line)) {
             return;
@@ -243,7 +244,7 @@ function summary(/** @type {Suppressed} */ { count, message, messages }) {
  * that they can't affect the terminal or forge a line.
  */
 function oneLine(/** @type {string} */ text, maxLength = MAX_TEXT_LENGTH) {
-    return text.replace(/[\p{Cc}\p{Bidi_Control}]+/gu, ' ').slice(0, maxLength);
+    return text.replace(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]+/gu, ' ').slice(0, maxLength);
 }
 
 module.exports = { ThrottledLogger, oneLine, withCode };

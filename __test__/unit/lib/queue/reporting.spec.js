@@ -63,6 +63,32 @@ describe('the log', () => {
         ]);
     });
 
+    describe('has no control characters from a name', () => {
+        const NAME = 'Evil\n\x1b[2J\u2028\u202e-1:client';
+        const CLEAN = 'imq:Evil [2J -1:client';
+
+        it('when a reply fails, and neither has the error', async () => {
+            const { logged, native, queue } = await startQueue();
+            const onError = jest.fn();
+
+            await queue.send(NAME, {}, 0, onError);
+            await native.fail(native.sent, 'ERR_NO_BROKER', 'down');
+            expect(logged('error', 'sendFailed')).toEqual([expect.stringContaining(CLEAN)]);
+            expect(onError.mock.lastCall[0].message).toContain(CLEAN);
+        });
+
+        it('when an event fails', async () => {
+            const { logged, native, queue } = await startQueue();
+
+            native.stall('publish');
+            const published = queue.publish({}, NAME);
+
+            await native.reject('publish', 'ERR_OUTCOME_UNKNOWN');
+            await published;
+            expect(logged('error', 'publishFailed')).toEqual([expect.stringContaining(CLEAN)]);
+        });
+    });
+
     it('goes to the console if the queue has no logger', async () => {
         const error = jest.spyOn(console, 'error').mockImplementation(() => {});
         const { native } = await startQueue({ logger: undefined });
