@@ -312,9 +312,10 @@ function findAccessSetting(options, entries) {
 function readRouting(/** @type {ManagerOptions} */ { routing = {} }, /** @type {Variables} */ env) {
     const sendTimeout = routing.sendTimeout ?? Number(env.IMQ_SEND_INIT_TIMEOUT);
 
-    return Object.fromEntries(
-        Object.entries({ ...routing, sendTimeout }).filter(([, ms]) => ms > 0),
-    );
+    const timings = Object.entries({ ...routing, sendTimeout }).filter(([, ms]) => ms > 0);
+
+    // The addon also reads inherited keys, and some libraries add to `Object.prototype`.
+    return Object.setPrototypeOf(Object.fromEntries(timings), null);
 }
 
 /** Reads `keyFile` and `signatures`. An option takes precedence over its environment variable. */

@@ -52,7 +52,8 @@ function registerMetrics(manager, registry) {
                 // series has to disappear.
                 metric.reset();
                 for (const [value, labels = {}] of read(takeSnapshot())) {
-                    metric.inc({ ...labels, ...OWN_LABELS }, value);
+                    // prom-client would reject anything that's been added to `Object.prototype`.
+                    metric.inc(Object.assign(Object.create(null), labels, OWN_LABELS), value);
                 }
             },
         });

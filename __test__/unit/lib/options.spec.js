@@ -109,7 +109,7 @@ describe('RustUDPClusterManager', () => {
         name => {
             const read = ms => readManagerOptions({ routing: { [name]: ms } }).settings.routing;
 
-            expect([read(undefined), read(100)]).toStrictEqual([{}, { [name]: 100 }]);
+            expect([undefined, 100].map(read).map(Object.entries)).toEqual([[], [[name, 100]]]);
             expect(() => read(99)).toThrow(RangeError);
         },
     );
