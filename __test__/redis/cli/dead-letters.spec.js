@@ -50,6 +50,37 @@ it('applies --limit across brokers, and includes the content in JSON', async () 
     });
 });
 
+describe('a deeply nested dead letter', () => {
+    const nested = depth => `${'['.repeat(depth)}1${']'.repeat(depth)}`;
+
+    it.each(['id', 'from', 'message'])('is listed as undecodable if its %s is', async field => {
+        const deep = `{"${field}":${nested(20_000)}}`;
+        const fleet = await simulate({ data: [['LPUSH', DEAD, deep], bury('x')] });
+
+        expect(await fleet.json('dead-letters')).toMatchObject({
+            deadLetters: [
+                { id: 'x' },
+                { base64: btoa(deep), error: expect.stringContaining('nested') },
+            ],
+            exit: 0,
+        });
+    });
+
+    it('is shown in full at 1,000 levels', async () => {
+        const fleet = await simulate({ data: [['LPUSH', DEAD, `{"message":${nested(1000)}}`]] });
+        const { deadLetters } = await fleet.json('dead-letters');
+
+        expect(JSON.stringify(deadLetters[0].message)).toBe(nested(1000));
+    });
+
+    it('can still be requeued by its ID', async () => {
+        const deep = `{"id":"x","message":${nested(20_000)}}`;
+        const fleet = await simulate({ data: [['LPUSH', DEAD, deep]] });
+
+        expect(await fleet.json('requeue Q --id x')).toMatchObject({ exit: 0, requeued: 1 });
+    });
+});
+
 it('requeues one dead letter by ID, or all of them in order', async () => {
     const fleet = await simulate(
         { data: [bury('w', 'imq:Q'), bury('xyz')] },

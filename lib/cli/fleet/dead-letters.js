@@ -10,6 +10,12 @@ const { DEAD_SUFFIX } = require('./keys.js');
 const { Observer } = require('./observer.js');
 const { error } = require('./problems.js');
 
+/**
+ * How deeply a dead letter can be nested before we show it as undecodable. `JSON.parse` takes any
+ * depth, but `JSON.stringify` runs out of stack after a few thousand levels.
+ */
+const MAX_DEPTH = 1000;
+
 /** Requeues the dead letter in ARGV[1], or the oldest by default. Returns 0 if it's gone. */
 const REQUEUE = `${LUA_CALL}
 local dead, queue, missing = unpack(KEYS)
@@ -63,7 +69,7 @@ class DeadLetterList {
             return;
         }
         for await (const letter of this.read()) {
-            if (describe(letter).id === id) {
+            if (idOf(letter) === id) {
                 yield await this.#move(letter);
             }
         }
@@ -79,9 +85,31 @@ class DeadLetterList {
 function describe(/** @type {Buffer} */ packet) {
     try {
         const { from, id, message } = decode(packet.toString());
+
+        checkDepth([from, id, message]);
         return { bytes: packet.length, id, from, message };
     } catch (cause) {
         return { bytes: packet.length, error: String(cause), base64: packet.toString('base64') };
+    }
+}
+
+/** Goes level by level, since recursion would overflow the stack too. */
+function checkDepth(/** @type {any[]} */ values) {
+    for (let depth = 0, level = values; level.length > 0; depth++) {
+        if (depth > MAX_DEPTH) {
+            throw new RangeError(`the packet is nested more than ${MAX_DEPTH} levels deep`);
+        }
+        level = level.flatMap(value =>
+            value && typeof value === 'object' ? Object.values(value) : [],
+        );
+    }
+}
+
+function idOf(/** @type {Buffer} */ packet) {
+    try {
+        return decode(packet.toString()).id;
+    } catch {
+        return undefined;
     }
 }
 
