@@ -98,7 +98,10 @@ it.concurrent.each([
             host: '::1',
         },
     ],
-    ['an append-only file', { args: '--at-least-once', info: { aof_enabled: 1 } }],
+    [
+        'an append-only file',
+        { args: '--at-least-once', info: { aof_enabled: 1, aof_last_bgrewrite_status: 'ok' } },
+    ],
     ['no append-only file in the default mode', { info: { aof_enabled: 0 } }],
     ['an ACL without commands that nobody needs', forbids('PING', 'PEXPIRE', 'LPOS')],
 ])('finds nothing wrong with %s', async (_, setup) => {
@@ -206,6 +209,10 @@ describe('settings and queues', () => {
             { replies: { RENAMENX: UNKNOWN, WATCH: UNKNOWN } },
         ],
         ['warning noPersistence', { args: '--at-least-once', info: { aof_enabled: 0 } }],
+        [
+            'warning cannotSave: a:1 failed to rewrite its append-only file',
+            { args: '--at-least-once', info: { aof_enabled: 1, aof_last_bgrewrite_status: 'err' } },
+        ],
         ['error stalledConsumer', { clients: [client({ idle: 9 })] }],
         ['warning notAtLeastOnce', { args: '--at-least-once', clients: [client()] }],
         // Two containers share a pid and hostname, and connected in a different order to each

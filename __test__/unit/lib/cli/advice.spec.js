@@ -74,3 +74,14 @@ it('repeats a custom port in the commands that it suggests', () => {
     expect(advise('deadLetters', { port: 1234 })).toContain('dead-letters --port 1234"');
     expect(advise('deadLetters', { port: 63_000 })).not.toContain('--port');
 });
+
+it.each(['', 'api'])(
+    'offers listed brokers an alternative to a disk, with a Kubernetes host of %j',
+    host => {
+        process.env.KUBERNETES_SERVICE_HOST = host;
+        expect(advise('noPersistence', { listens: false })).toContain(
+            'managed-redis.md#persistence',
+        );
+        expect(advise('noPersistence', { listens: true })).not.toContain('managed-redis.md');
+    },
+);

@@ -37,6 +37,10 @@ function advise(code, { listens, port }) {
     const address =
         'If the broker announces the wrong address, set SELECTED_INTERFACES (for a host with two ' +
         `networks) or the sidecar's --advertise (for a published Docker port): ${DOCS}/settings.md`;
+    const orManaged = listens
+        ? ''
+        : '. If your provider has no such setting, as on ElastiCache, use a replica with ' +
+          `automatic failover: ${managed}#persistence`;
     const orAddress = listens ? `. ${address}` : '';
 
     /** @type {Record<string, string>} */
@@ -91,8 +95,9 @@ function advise(code, { listens, port }) {
         // Redis would start empty if it were restarted with this setting but without the file.
         noPersistence: isPod
             ? 'Give the brokers volumes and "appendonly yes". With the Helm chart, see ' +
-              `${DOCS}/deployment.md#switch-persistence-tls-or-the-secret`
-            : 'Run "CONFIG SET appendonly yes" first, and then set "appendonly yes" in redis.conf',
+              `${DOCS}/deployment.md#switch-persistence-tls-or-the-secret${orManaged}`
+            : 'Run "CONFIG SET appendonly yes" first, and then set "appendonly yes" in ' +
+              `redis.conf${orManaged}`,
         noRedis: 'Make sure that the announced port is the Redis port',
         noReplicas: 'Start its replicas, or lower min-replicas-to-write',
         notAnnounced: isPod

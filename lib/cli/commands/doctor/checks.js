@@ -254,6 +254,12 @@ function* checkPersistence(/** @type {Record<string, string>} */ info) {
             'noPersistence',
             'has no append-only file, so a crash can lose jobs, retries and dead letters',
         );
+    } else if (info.aof_last_bgrewrite_status === 'err') {
+        // Redis accepts writes and reports the file as enabled even if it couldn't create it.
+        yield warning(
+            'cannotSave',
+            'failed to rewrite its append-only file. If it has never written one, a crash loses jobs',
+        );
     }
 }
 
