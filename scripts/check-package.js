@@ -13,7 +13,7 @@ const { join } = require('node:path');
 const NEWEST_GLIBC = [2, 34];
 
 /** The size limit in bytes, excluding the binary. About half of it is docs and their images. */
-const MAX_SIZE = 400_000;
+const MAX_SIZE = 450_000;
 
 const root = join(__dirname, '..');
 const manifest = require('../package.json');
@@ -71,6 +71,7 @@ function tarballHasTheRightFiles() {
         'LICENSE',
         'README.md',
         'SECURITY.md',
+        'THIRD-PARTY-NOTICES.txt',
         'binding.d.ts',
         'binding.js',
         'docs',
