@@ -106,25 +106,40 @@ async function main() {
 /** Publishes an empty version under each unclaimed name, using the maintainer's credentials. */
 function reserve() {
     const user = npm(['whoami']).stdout.trim();
-    const existing = new Map(NAMES.map(name => [name, view(name)]));
+    const unclaimed = NAMES.filter(name => !isReserved(name, user));
 
-    for (const [name, published] of existing) {
-        // Some registries don't list owners. npm formats each one as `name <email>`.
-        const owners = [published?.maintainers ?? user]
-            .flat()
-            .map(owner => owner.name ?? owner.split(' ')[0]);
-
-        assert.ok(owners.includes(user), `${name} belongs to ${owners}, not to ${user}`);
-    }
-    for (const [name, published] of existing) {
-        if (!published) {
-            // npm needs the terminal to prompt for two-factor authentication.
-            npm([...PUBLISH, stageReservation(name)], { stdio: 'inherit' });
+    NAMES.forEach(name => reserveName(name, unclaimed.includes(name)));
+    // The loader requires the unscoped names, so it would run a stranger's package that had one. We
+    // don't publish under them, though, so a failure here doesn't block the release.
+    for (const name of scope ? PLATFORMS.map(plainName) : []) {
+        try {
+            reserveName(name, !isReserved(name, user));
+        } catch (error) {
+            console.log(`WARNING: could not reserve ${name}: ${error.message.split('\n')[0]}`);
         }
-        console.log(`reserved ${name}`);
     }
     console.log('\nNow let the release workflow publish these packages:\n');
     NAMES.forEach(name => console.log(trustCommand(name)));
+}
+
+/** Whether `user` already has this name. Throws if someone else does. */
+function isReserved(name, user) {
+    const published = view(name);
+    // Some registries don't list owners. npm formats each one as `name <email>`.
+    const owners = [published?.maintainers ?? user]
+        .flat()
+        .map(owner => owner.name ?? owner.split(' ')[0]);
+
+    assert.ok(owners.includes(user), `${name} belongs to ${owners}, not to ${user}`);
+    return Boolean(published);
+}
+
+function reserveName(name, isUnclaimed) {
+    if (isUnclaimed) {
+        // npm needs the terminal to prompt for two-factor authentication.
+        npm([...PUBLISH, stageReservation(name)], { stdio: 'inherit' });
+    }
+    console.log(`reserved ${name}`);
 }
 
 function trustCommand(name) {

@@ -18,7 +18,7 @@ const REPOSITORY_URL = 'https://example.com/owner/repository';
 const CHECKOUT = [
     ...files.filter(file => file !== '*.node'),
     ...['package.json', 'package-lock.json', 'README.md', 'LICENSE', 'npm', 'scripts'],
-    ...['Cargo.toml', 'Cargo.lock', 'fuzz/Cargo.lock', 'deploy/helm', 'THIRD-PARTY-NOTICES.txt'],
+    ...['Cargo.toml', 'Cargo.lock', 'fuzz/Cargo.lock', 'deploy/helm'],
 ];
 
 /** One of these matches the checkout's version, which is compiled into the binary. */
@@ -120,6 +120,23 @@ describe.each(['npm@11.21.3', 'npm@12.2.3'])('a release with %s', npm => {
         await expect(reserve()).rejects.toThrow(/403.*win32/);
         await expect(user.run('npm', 'view', `${name}-darwin-arm64`)).rejects.toThrow('E404');
         maintainer.env.NPM_SCOPE = '@owner';
+    });
+
+    it('also reserves the unscoped names, and only warns about those that it cannot get', async () => {
+        const taken = `${name}-linux-arm64-musl`;
+        const manifest = { files: [], maintainers: [{ name: 'stranger' }], version: '1.0.0' };
+
+        maintainer.write('package.json', JSON.stringify({ ...manifest, name: taken }));
+        await maintainer.run('npm', 'publish');
+        const output = await reserve();
+
+        expect(output.match(/(?<=^WARNING: could not reserve )[\w-]+/gm)).toEqual([
+            `${name}-win32-x64-msvc`,
+            taken,
+        ]);
+        expect(output).toContain(`${taken} belongs to stranger`);
+        expect(output.match(/^npm trust /gm)).toHaveLength(PLATFORMS.length + 1);
+        expect(await user.run('npm', 'view', `${name}-darwin-arm64`, 'version')).toBe('0.0.0');
     });
 
     it('publishes nothing until every package trusts the workflow', async () => {
