@@ -1,7 +1,7 @@
 'use strict';
 
 // The README's headline figures must match the latest benchmark results. For its code, see
-// __test__/release/packaging/readme.spec.js.
+// __test__/release/packaging/readme.spec.js and test-runners.spec.js.
 
 const { spawnSync } = require('node:child_process');
 

@@ -1,10 +1,10 @@
 'use strict';
 
 const path = require('node:path');
-const { mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 
-const { ROOT } = require('../../support/repository.js');
+const { ROOT, readSource } = require('../../support/repository.js');
 const { runNode } = require('../../support/run-node.js');
 const { freePort } = require('../../support/udp.js');
 
@@ -79,6 +79,21 @@ describe("a service's tests", () => {
         const { code, signal, stderr } = await runJest(directory, '--detectOpenHandles');
 
         expect(stderr).toMatch(/^Tests:\s+3 passed, 3 total$/m);
+        expect(stderr).not.toMatch(/open handle|did not exit/);
+        expect([code, signal]).toEqual([0, null]);
+    });
+
+    it("pass if they're the README's example, as printed", async () => {
+        const [, name, source] = /Save it as `(.*?)`.*?```js\n(.*?)```/s.exec(
+            readSource('README.md'),
+        );
+
+        mkdirSync(path.join(directory, 'node_modules'));
+        symlinkSync(ROOT, path.join(directory, 'node_modules', 'imqueue-udp-cluster'));
+        writeFileSync(path.join(directory, name), source);
+        const { code, signal, stderr } = await runJest(directory, '--detectOpenHandles');
+
+        expect(stderr).toMatch(/^Tests:\s+1 passed, 1 total$/m);
         expect(stderr).not.toMatch(/open handle|did not exit/);
         expect([code, signal]).toEqual([0, null]);
     });
