@@ -303,12 +303,13 @@ export interface RustUDPClusterManagerOptions {
      *
      * @remarks
      * Crashes and timeouts have their own schedule, which this option doesn't change. All of a job's
-     * failures share one count, and the latest one decides which schedule applies. Crashes and
-     * duplicates therefore use up attempts too, so add a few spare delays.
+     * failures share one count, and the latest one decides which schedule applies. Crashes,
+     * timeouts and duplicates therefore use up attempts too, so add a few spare delays. They don't
+     * help if the fifth or a later failure is a crash or timeout, which always makes a dead letter.
      *
      * Throws a `RangeError` unless {@link atLeastOnce} is on. See docs/jobs.md.
      *
-     * @defaultValue `[1000, 10_000, 60_000, 600_000]`: five attempts over about 11 minutes. A job
+     * @defaultValue `[1000, 10_000, 60_000, 600_000]`: five attempts over 11 to 14 minutes. A job
      * that fails throughout a 100-second outage waits about ten more minutes.
      */
     retryDelays?: readonly number[];
@@ -990,13 +991,17 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      * Waits for brokers to confirm every message that this manager's queues have sent so far. It
      * doesn't wait for later messages or for published events.
      *
-     * With `atLeastOnce`, it waits indefinitely while no broker is available. If every broker
-     * refuses writes, it rejects instead. Jobs of up to 100 kB are reported as
+     * With `atLeastOnce`, it waits out an outage, but only if the process has already reached a
+     * broker. In a script that starts during one, messages fail after `routing.sendTimeout` (30
+     * seconds) and it rejects, so await {@link ready} before you send.
+     *
+     * If every broker refuses writes, it rejects. Jobs of up to 100 kB are reported as
      * `ERR_OUTCOME_UNKNOWN` and sent once a broker recovers. Larger jobs are lost.
      *
      * @throws `AggregateError` if any messages have failed since the last `flush()`. Its `errors`
-     * hold one {@link SendError} per batch, up to 100. Each failure is reported once, regardless of
-     * which queue or handler sent the message.
+     * hold one {@link SendError} per batch, up to 100. It covers all of the manager's queues and
+     * handlers. A `flush()` that you call after this one has settled doesn't report the same failures
+     * again, so its success doesn't mean that those messages were stored.
      * @throws `Error` with `discoveryOnly`, where core delivers the messages.
      */
     flush(): Promise<void>;

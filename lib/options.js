@@ -19,7 +19,7 @@ const EVERY_INTERFACE = '255.255.255.255';
 const DEFAULT_PORT = 63000;
 const DEFAULT_LOGGER = console;
 
-/** Five attempts over about 11 minutes, which outlasts a database restart or failover. */
+/** Five attempts over 11 to 14 minutes, which outlasts a database restart or failover. */
 const DEFAULT_RETRY_DELAYS_MS = [1000, 10_000, 60_000, 600_000];
 
 /** The key under which `clusterOptions()` passes its `env` argument to the manager. */

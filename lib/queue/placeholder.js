@@ -30,6 +30,9 @@ const METHODS = /** @type {const} */ ([
 ]);
 
 const SINGLE_MANAGER_ADVICE = 'Give the queue one manager, or upgrade to @imqueue/core 3';
+const SPY_ADVICE =
+    "A spy or wrapper on core's addServer(), removeServer() or findServer() can cause this, so " +
+    'remove it first.';
 const VERSION_ADVICE =
     'Pin core to a version that worked, or update imqueue-udp-cluster. You can also set ' +
     '"discoveryOnly" to let core deliver the messages, but not if you rely on "atLeastOnce", ' +
@@ -139,7 +142,11 @@ function checkCore(/** @type {any} */ imq) {
  * would delete them.
  */
 function refuse(/** @type {any} */ imq) {
-    const error = unsupportedCore(imq.name, 'the cluster that it passed is not recognized');
+    const error = unsupportedCore(
+        imq.name,
+        'the cluster that it passed is not recognized',
+        `${SPY_ADVICE} ${VERSION_ADVICE}`,
+    );
 
     callUser(() => {
         throw error;

@@ -93,7 +93,7 @@ describe('a cluster that is not recognized but creates queues', () => {
         const { add, rethrows } = discover();
 
         await settle();
-        expect(rethrows[0]).toThrow(/queue Work .*not recognized/);
+        expect(rethrows[0]).toThrow(/queue Work .*not recognized.*spy.*addServer/);
         expect(add).toHaveBeenCalledTimes(1);
     });
 
