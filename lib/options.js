@@ -17,8 +17,9 @@ const validate = require('./util/validate.js');
 
 const EVERY_INTERFACE = '255.255.255.255';
 const DEFAULT_PORT = 63000;
+const DEFAULT_LOGGER = console;
 
-/** Five attempts over about 11 minutes, which outlasts a database restart or failover. */
+/** Five attempts over 11 to 14 minutes, which outlasts a database restart or failover. */
 const DEFAULT_RETRY_DELAYS_MS = [1000, 10_000, 60_000, 600_000];
 
 /** The key under which `clusterOptions()` passes its `env` argument to the manager. */
@@ -49,7 +50,7 @@ const DEFAULT_UDP_CLUSTER_MANAGER_OPTIONS = {
     useAliveCheck: aliveCheck ?? true,
     // Ignored, but accepted for compatibility with core's manager. Only the queue's option matters.
     handleSignals: true,
-    logger: console,
+    logger: DEFAULT_LOGGER,
     discoveryOnly: false,
     maxBrokers: 1024,
     maxMessageBytes: MAX_MESSAGE_BYTES,
@@ -235,6 +236,8 @@ function readManagerOptions(given) {
         );
     }
     return {
+        // A service can also choose a logger by changing the default.
+        hasOwnLogger: given?.logger !== undefined || options.logger !== DEFAULT_LOGGER,
         logger: options.logger,
         readEnv,
         settings: Object.freeze({
@@ -309,9 +312,10 @@ function findAccessSetting(options, entries) {
 function readRouting(/** @type {ManagerOptions} */ { routing = {} }, /** @type {Variables} */ env) {
     const sendTimeout = routing.sendTimeout ?? Number(env.IMQ_SEND_INIT_TIMEOUT);
 
-    return Object.fromEntries(
-        Object.entries({ ...routing, sendTimeout }).filter(([, ms]) => ms > 0),
-    );
+    const timings = Object.entries({ ...routing, sendTimeout }).filter(([, ms]) => ms > 0);
+
+    // The addon also reads inherited keys, and some libraries add to `Object.prototype`.
+    return Object.setPrototypeOf(Object.fromEntries(timings), null);
 }
 
 /** Reads `keyFile` and `signatures`. An option takes precedence over its environment variable. */

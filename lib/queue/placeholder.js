@@ -30,6 +30,9 @@ const METHODS = /** @type {const} */ ([
 ]);
 
 const SINGLE_MANAGER_ADVICE = 'Give the queue one manager, or upgrade to @imqueue/core 3';
+const SPY_ADVICE =
+    "A spy or wrapper on core's addServer(), removeServer() or findServer() can cause this, so " +
+    'remove it first.';
 const VERSION_ADVICE =
     'Pin core to a version that worked, or update imqueue-udp-cluster. You can also set ' +
     '"discoveryOnly" to let core deliver the messages, but not if you rely on "atLeastOnce", ' +
@@ -42,11 +45,13 @@ const VERSION_ADVICE =
  * @param {import('../discovery/cluster-sync.js').Cluster} cluster - must belong to a queue that
  *     hasn't started yet
  * @param {import('../transport/pool.js').TransportPool} pool
+ * @param {(queue: import('../native/types.js').CoreQueue) => void} onQueue - called before we log
+ *     anything about the queue
  * @returns {import('../native/types.js').CoreQueue | undefined} the queue that we took over
  * @throws {TypeError} if this version of core isn't supported, or if the credentials or TLS options
  *     can't be honored
  */
-function takeOver(cluster, pool) {
+function takeOver(cluster, pool, onQueue) {
     if (!isCoreCluster(cluster)) {
         return undefined;
     }
@@ -55,6 +60,7 @@ function takeOver(cluster, pool) {
     const { imq } = /** @type {any} */ (cluster.add(placeholder)) ?? {};
 
     checkCore(imq);
+    onQueue(imq);
     // Report invalid TLS variables now, rather than on the first connection.
     pool.tlsOf(imq.options);
     checkQueueOptions(imq, pool.logger);
@@ -136,7 +142,11 @@ function checkCore(/** @type {any} */ imq) {
  * would delete them.
  */
 function refuse(/** @type {any} */ imq) {
-    const error = unsupportedCore(imq.name, 'the cluster that it passed is not recognized');
+    const error = unsupportedCore(
+        imq.name,
+        'the cluster that it passed is not recognized',
+        `${SPY_ADVICE} ${VERSION_ADVICE}`,
+    );
 
     callUser(() => {
         throw error;

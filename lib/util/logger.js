@@ -12,6 +12,7 @@ const { inEmptyContext } = require('./user-code.js');
 /** @typedef {'info' | 'warn' | 'error'} Level */
 /** @typedef {import('../../index.js').Logger} Logger */
 /** @typedef {(level: Level, code: LogCode, message: string) => void} Report - writes to the log */
+/** @typedef {(level: Level, line: string) => void} OnLine */
 
 /** Publishes each log record as a `LogRecord` (see index.d.ts). */
 const logChannel = channel('imqueue-udp-cluster:log');
@@ -68,6 +69,8 @@ const codesWrittenOnce = new WeakMap();
  */
 class ThrottledLogger {
     #logger;
+    /** @type {OnLine | undefined} */
+    #onLine;
     #prefix;
     /** @type {Map<string, Suppressed>} */
     #suppressed = new Map();
@@ -84,6 +87,17 @@ class ThrottledLogger {
     }
 
     /**
+     * Writes to another logger from now on.
+     *
+     * @param {Logger} logger
+     * @param {OnLine} [onLine] - also gets each line, just before the logger does
+     */
+    use(logger, onLine) {
+        this.#logger = logger;
+        this.#onLine = onLine;
+    }
+
+    /**
      * Writes a line without throttling.
      *
      * @param {Level} level
@@ -91,16 +105,20 @@ class ThrottledLogger {
      * @param {string} message
      */
     write(level, code, message) {
-        const line = `${this.#prefix}: ${message}`;
+        // Any line may quote a name that came from the network, such as a caller's.
+        const line = oneLine(`${this.#prefix}: ${message}`, Infinity);
 
         if (this.#isDuplicate(line)) {
             return;
         }
         inEmptyContext(() => logChannel.publish({ level, code, message: line }));
         try {
-            inEmptyContext(() =>
-                this.#logger[level](level === 'info' ? line : withCode(line, code)),
-            );
+            inEmptyContext(() => {
+                const text = level === 'info' ? line : withCode(line, code);
+
+                this.#onLine?.(level, text);
+                this.#logger[level](text);
+            });
         } catch {
             // A broken logger mustn't take the manager down.
         }
@@ -226,7 +244,7 @@ function summary(/** @type {Suppressed} */ { count, message, messages }) {
  * that they can't affect the terminal or forge a line.
  */
 function oneLine(/** @type {string} */ text, maxLength = MAX_TEXT_LENGTH) {
-    return text.replace(/[\p{Cc}\p{Bidi_Control}]+/gu, ' ').slice(0, maxLength);
+    return text.replace(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]+/gu, ' ').slice(0, maxLength);
 }
 
 module.exports = { ThrottledLogger, oneLine, withCode };
