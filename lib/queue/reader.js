@@ -184,9 +184,7 @@ class Reader {
         const { imq, logger, send } = this.#context;
         const { from, packetId } = message;
         const { method: requested } = /** @type {any} */ (message.body);
-        // `String()` can throw for an object, such as a deeply nested array.
-        const id = typeof packetId === 'object' ? '' : String(packetId);
-        const reply = missingReply(imq.name, id, { from, method: String(requested) });
+        const reply = missingReply(imq.name, String(packetId), { from, method: String(requested) });
         const { message: line, method } = reply.error;
 
         logger.report('error', 'unsendableReply', line, `${imq.name}.${method}`, 1);

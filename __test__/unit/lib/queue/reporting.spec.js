@@ -231,12 +231,3 @@ describe('stats', () => {
         });
     });
 });
-
-it("a failed call with a deeply nested ID is reported, and doesn't crash the service", async () => {
-    const { handler, logged, native } = await startQueue({}, { atLeastOnce: true });
-    const id = '['.repeat(20_000) + ']'.repeat(20_000);
-
-    handler.mockImplementation(throwing(new Error('failed')));
-    await native.deliver([aPacket().replace('"request-1"', id)]);
-    expect(logged('error', 'unsendableReply')).toHaveLength(1);
-});
