@@ -186,8 +186,8 @@ export interface RustUDPClusterManagerOptions {
      *
      * @remarks
      * Without this option, the manager uses the `logger` of its first queue, service or client, and
-     * chooses again if it stops and restarts. It uses the console until it has a queue, or with
-     * {@link discoveryOnly}, until that queue has a broker.
+     * chooses again if it stops and restarts. It logs to the console until it has a queue (with
+     * {@link discoveryOnly}, until that queue has a broker).
      *
      * An asynchronous logger can't finish while the process exits, so the console then gets a copy
      * of the last warnings and errors, including lost messages. If you set this option, the console
@@ -283,9 +283,9 @@ export interface RustUDPClusterManagerOptions {
      *
      * Once a job's `send()` has resolved without calling its error handler, a running sender keeps
      * that job until a broker confirms it. The exceptions are `clear()`, destroying the queue, and a
-     * job over 100 kB that every reachable broker refuses. When the outbox is full (see
-     * {@link maxOutboxBytes}), new jobs fail instead. **Catch `send()`,** since an unhandled
-     * rejection ends the process along with its waiting jobs.
+     * job over 100 kB that every reachable broker refuses or whose connection keeps breaking. When
+     * the outbox is full (see {@link maxOutboxBytes}), new jobs fail instead. **Catch errors from
+     * `send()`,** since an unhandled rejection ends the process along with its waiting jobs.
      *
      * A job whose handler throws or rejects is retried according to {@link retryDelays}. To avoid a
      * retry, catch the error. There's no retry if an rpc method throws, or if the handler has sent
@@ -310,8 +310,9 @@ export interface RustUDPClusterManagerOptions {
      * @remarks
      * Crashes and timeouts have their own schedule, which this option doesn't change. All of a job's
      * failures share one count, and the latest one decides which schedule applies. Crashes,
-     * timeouts and duplicates therefore use up attempts too, so add a few spare delays. They don't
-     * help if the fifth or a later failure is a crash or timeout, which always makes a dead letter.
+     * timeouts and duplicates therefore use up attempts too, so add a few spare delays. From the
+     * fifth failure on, though, a crash or timeout turns the job into a dead letter, no matter how
+     * many delays remain.
      *
      * Throws a `RangeError` unless {@link atLeastOnce} is on. See docs/jobs.md.
      *
@@ -338,8 +339,9 @@ export interface RustUDPClusterManagerOptions {
 
     /**
      * The size limit in bytes for the {@link atLeastOnce} outbox, as an integer from 1024 to 2^32.
-     * Copies and unconfirmed jobs each get this much, so the outbox can use twice the limit. Queues
-     * that use the same manager and credentials share one outbox.
+     * It applies separately to jobs that no broker has confirmed yet and to the copies that are kept
+     * for resending, so the outbox can use twice this much. Queues that use the same manager and
+     * credentials share one outbox.
      *
      * Each message, including the request of each unanswered call, counts as its packet size plus
      * 800 bytes. When the copies reach the limit, those larger than 100 kB are evicted first, then
@@ -1014,9 +1016,9 @@ export declare class RustUDPClusterManager extends CoreClusterManager {
      * `ERR_OUTCOME_UNKNOWN` and sent once a broker recovers. Larger jobs are lost.
      *
      * @throws `AggregateError` if any messages have failed since the last `flush()`. Its `errors`
-     * hold one {@link SendError} per batch, up to 100. It covers all of the manager's queues and
-     * handlers. A `flush()` that you call after this one has settled doesn't report the same failures
-     * again, so its success doesn't mean that those messages were stored.
+     * hold one {@link SendError} per batch, up to 100. The error covers all of the manager's
+     * queues and handlers. Once a failure has been reported, later calls don't repeat it, so a later
+     * success doesn't mean that those messages were stored.
      * @throws `Error` with `discoveryOnly`, where core delivers the messages.
      */
     flush(): Promise<void>;
