@@ -85,6 +85,8 @@ class ClusterManager extends EventEmitter {
     #logger;
     /** Whether the next queue's logger becomes ours. */
     #needsLogger = false;
+    /** @type {ReturnType<typeof useQueueLogger>} */
+    #finishLog;
     /** @type {TransportPool | undefined} */
     #pool;
     /** @type {NodeJS.Timeout | undefined} */
@@ -241,6 +243,7 @@ class ClusterManager extends EventEmitter {
             this.#forEachSync(sync => sync.detach());
             this.#syncs.clear();
             this.#logger.flush();
+            this.#finishLog?.();
             this.#closed = Promise.resolve().then(() => this.#emitSafely('close'));
         }
         return this.#closed;
@@ -398,7 +401,7 @@ class ClusterManager extends EventEmitter {
     #onQueue = (/** @type {unknown} */ queue) => {
         if (this.#needsLogger) {
             this.#needsLogger = false;
-            useQueueLogger(this.#logger, queue);
+            this.#finishLog = useQueueLogger(this.#logger, queue);
         }
     };
 

@@ -24,6 +24,7 @@ let exitHook;
  *
  * @param {import('./util/logger.js').ThrottledLogger} managerLogger
  * @param {any} queue - core's inner queue
+ * @returns {(() => void) | undefined} a function to call when the manager is destroyed
  */
 function useQueueLogger(managerLogger, queue) {
     const logger = queue.options?.logger;
@@ -34,6 +35,8 @@ function useQueueLogger(managerLogger, queue) {
     } else {
         managerLogger.use(console);
     }
+    // If the service handles signals alone, it may end the process without our seeing an exit.
+    return queue.options?.handleSignals === false ? printErrors : undefined;
 }
 
 /** @type {import('./util/logger.js').OnLine} */

@@ -59,6 +59,12 @@ describe("a manager that uses its queue's asynchronous logger", () => {
             process.kill(process.pid);`,
                 { queue: 'handleSignals: false' },
             ],
+            [
+                'a SIGTERM that only other code listens for, and raises again',
+                `process.once('SIGTERM', () => queue.destroy().then(() => process.kill(process.pid)));
+            process.kill(process.pid);`,
+                { queue: 'handleSignals: false' },
+            ],
         ].map(([title, ...rest]) => ({ rest, title })),
     )('shows a lost message on the console once, after $title', async ({ rest }) => {
         expect((await run(...rest)).stderr.match(LOST)).toHaveLength(1);
