@@ -127,6 +127,7 @@ fn scheduled_job_that_lacks_room_leaves_a_silent_broker_after_hung_after() {
     let mut fleet = Fleet::new(2, SMALL_OUTBOX);
     fleet.brokers[0].set_frozen(true);
     (0..2).for_each(|_| _ = fleet.send(delayed(&"x".repeat(3000), 100_000)));
+    assert!(fleet.resolved().is_empty());
     fleet.run(1500);
     assert_eq!(fleet.resolved(), [1, 2]);
 }
@@ -174,6 +175,7 @@ fn job_gets_room_that_is_freed_while_it_waits() {
     );
     fleet.report(address(0), Membership::Up);
     assert_eq!(fleet.stored(), "a");
+    assert_eq!(fleet.stats().outbox.evicted, 0);
 }
 
 #[test]
@@ -184,7 +186,8 @@ fn freed_room_resolves_no_send_before_the_first_broker() {
     fleet.send_jobs("d");
     fleet.run(31_000);
     assert_eq!((fleet.resolved(), fleet.failed.len()), (vec![], 4));
-    assert_eq!(fleet.stats().outbox.bytes, 0);
+    let outbox = fleet.stats().outbox;
+    assert_eq!((outbox.bytes, outbox.evicted), (0, 0));
 }
 
 #[test]
