@@ -79,7 +79,7 @@ describe('discovery', () => {
                 passive: true,
                 port: 9,
             });
-            expect(cli.stderr).toMatch(/^bad \uFFFD.*\nworse/);
+            expect(cli.stderr).toMatch(/^bad +\[unsigned\]\nworse/);
         },
     );
 
