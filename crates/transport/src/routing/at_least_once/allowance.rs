@@ -14,8 +14,16 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::outbox::cost;
+use crate::packet::without_marker;
 use crate::routing::{Action, Message, Router};
+
+/// The memory that a message uses in addition to its packet, in bytes.
+const OVERHEAD: usize = 800;
+
+/// The memory charged for a message. The marker is excluded, so every copy costs the same.
+pub(super) fn cost(packet: &[u8]) -> usize {
+    OVERHEAD + without_marker(packet).len()
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Allowance {

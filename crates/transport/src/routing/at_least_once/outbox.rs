@@ -8,12 +8,8 @@ use std::mem;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::allowance::{Allowance, Room};
-use crate::packet::without_marker;
+use super::allowance::{Allowance, Room, cost};
 use crate::routing::{CallId, Message};
-
-/// The memory that a message uses in addition to its packet, in bytes.
-const OVERHEAD: usize = 800;
 
 /// Outbox counters, documented in index.d.ts.
 #[derive(Clone, Copy, Debug, Default)]
@@ -157,11 +153,6 @@ impl Outbox {
     }
 }
 
-/// The memory charged for a message. The marker is excluded, so every copy costs the same.
-pub(super) fn cost(packet: &[u8]) -> usize {
-    OVERHEAD + without_marker(packet).len()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -176,8 +167,8 @@ mod tests {
                 ..Message::default()
             })
         });
-        outbox.add(&evicted, OVERHEAD);
-        outbox.add(&taken, OVERHEAD);
+        outbox.add(&evicted, cost(b""));
+        outbox.add(&taken, cost(b""));
         outbox.remove(&taken);
         let completed = Vec::from_iter(outbox.take_completed().iter().map(|reply| reply.seq));
         assert_eq!(completed, [2]);

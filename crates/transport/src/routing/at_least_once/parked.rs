@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::mem;
 use std::rc::Rc;
 
-use super::outbox::cost;
+use super::allowance::cost;
 use crate::routing::message::Batch;
 use crate::routing::{Action, Message, Router, Time};
 
