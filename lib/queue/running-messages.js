@@ -16,6 +16,8 @@ const MAX_TIMED_OUT = 10_000;
  * @property {Transport} transport - the transport that read it
  * @property {string} key - its queue's Redis key
  * @property {string} from - the sending queue's name
+ * @property {string} method - a call's method as it arrived, since a handler can change the
+ *     request. Empty for a job
  * @property {unknown} packetId - the ID in the packet, which an rpc reply echoes in its `to` field.
  *     `undefined` if the transport doesn't need to track the reply
  * @property {unknown} body - what the handlers received. Only set with `atLeastOnce`
