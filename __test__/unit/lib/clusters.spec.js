@@ -320,7 +320,11 @@ describe('a manager with custom clusters', () => {
         await advance(120_000);
 
         expect(fake.logger.warn.mock.calls).toEqual([
-            [expect.stringMatching(/no queue is using this manager.*core 1\.x.*@imqueue\/job/)],
+            [
+                expect.stringMatching(
+                    /no queue is using this manager.*core 1\.x.*@imqueue\/job.*passive/,
+                ),
+            ],
         ]);
     });
 

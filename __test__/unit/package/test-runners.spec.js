@@ -83,7 +83,7 @@ describe("a service's tests", () => {
         expect([code, signal]).toEqual([0, null]);
     });
 
-    it("pass if they're the README's example, as printed", async () => {
+    function writeReadmeExample() {
         const [, name, source] = /Save it as `(.*?)`.*?```js\n(.*?)```/s.exec(
             readSource('README.md'),
         );
@@ -91,6 +91,40 @@ describe("a service's tests", () => {
         mkdirSync(path.join(directory, 'node_modules'));
         symlinkSync(ROOT, path.join(directory, 'node_modules', 'imqueue-udp-cluster'));
         writeFileSync(path.join(directory, name), source);
+        return source;
+    }
+
+    it("don't hear each other if they're copies of the README's example", async () => {
+        const source = writeReadmeExample();
+        // Both copies listen before either announces, and check what they heard once both are done.
+        const copy = (own, other) => `${source.replace('6379', own)}
+            const { existsSync, writeFileSync } = require('node:fs');
+            const { waitFor } = require(${JSON.stringify(path.join(ROOT, 'harness/wait.js'))});
+            const meet = step => {
+                writeFileSync(__dirname + '/${own}' + step, '');
+                return waitFor(() => existsSync(__dirname + '/${other}' + step), 15_000);
+            };
+
+            beforeAll(() => meet('listening'));
+            test('hears no other broker', async () => {
+                await meet('done');
+                expect(manager.stats().discovery.added).toBe(1);
+            });`;
+
+        writeFileSync(path.join(directory, 'a.copy.test.js'), copy(7001, 7002));
+        writeFileSync(path.join(directory, 'b.copy.test.js'), copy(7002, 7001));
+        const { stderr } = await runJest(
+            directory,
+            '--maxWorkers=2',
+            '--testTimeout=15000',
+            'copy.test',
+        );
+
+        expect(stderr).toMatch(/^Tests:\s+4 passed, 4 total$/m);
+    });
+
+    it("pass if they're the README's example, as printed", async () => {
+        writeReadmeExample();
         const { code, signal, stderr } = await runJest(directory, '--detectOpenHandles');
 
         expect(stderr).toMatch(/^Tests:\s+1 passed, 1 total$/m);
