@@ -1,14 +1,12 @@
 'use strict';
 
-// Runs the code in docs/jobs.md. Only the imports and the manager's port are replaced.
+// Tests the recipes in docs/jobs.md, as printed.
 
 const { mkdirSync } = require('node:fs');
 const { join } = require('node:path');
 
 const { times } = require('../../../../harness/helpers.js');
-const imqueue = require('../../../../harness/imqueue.js');
 const { readInfo } = require('../../../../harness/info.js');
-const { readSource } = require('../../../support/repository.js');
 const {
     deadLetters,
     keys,
@@ -18,37 +16,9 @@ const {
     scheduled,
     setMaxMemory,
 } = require('./helpers.js');
+const { codeUnder, run, spawnRecipe, startRecipe, storeJobs } = require('./recipe-helpers.js');
 
-const AsyncFunction = (async () => {}).constructor;
 const QUICK_RETRIES = { manager: { atLeastOnce: true, concurrency: 10, retryDelays: [0, 0] } };
-
-function codeUnder(heading) {
-    const [, code] = new RegExp(`^## ${heading}$.*?\`\`\`js\n(.*?)\`\`\``, 'ms').exec(
-        readSource('docs/jobs.md'),
-    );
-
-    return code.replaceAll(/^import .*/gm, '');
-}
-
-/** Runs `code` with the variables in `scope`, along with core's queue class. */
-function run(world, code, scope) {
-    function ClusteredRedisQueue(name, options) {
-        const { logger } = world.options;
-
-        return world.own(new imqueue.core.ClusteredRedisQueue(name, { ...options, logger }));
-    }
-    const variables = { ClusteredRedisQueue, ...scope };
-
-    return new AsyncFunction(...Object.keys(variables), code)(...Object.values(variables));
-}
-
-/** Runs a recipe that adds a handler to `queue`, and starts that queue. */
-async function startRecipe(world, code, scope) {
-    const queue = world.createQueue('Jobs').removeAllListeners('message');
-
-    await run(world, code, { manager: world.manager, queue, ...scope });
-    return queue.start();
-}
 
 exports['job recipes: a failing job reaches the error tracker, and then the dead letter handler'] =
     scenario(async world => {
@@ -106,11 +76,7 @@ exports['job recipes: a worker survives a send() that its full outbox refuses'] 
 
 exports['job recipes: forwarding works off a backlog that has filled every broker'] = scenario(
     async (world, ...brokers) => {
-        const sender = await world.queue({ name: 'Sender' });
-        const padding = 'x'.repeat(5000);
-
-        await Promise.all(times(1500, () => sender.send('Jobs', { ...world.message(), padding })));
-        await world.manager.flush();
+        await storeJobs(world, 1500, 'x'.repeat(5000));
         for (const broker of brokers) {
             await broker.call(
                 'CONFIG',
@@ -126,6 +92,33 @@ exports['job recipes: forwarding works off a backlog that has filled every broke
         world.checkEqual('none fails', world.manager.stats().queues.Jobs.failed, 0);
     },
     { ...QUICK_RETRIES, brokers: 3 },
+);
+
+exports['job recipes: waiting for room loses no job in a deploy on full brokers'] = scenario(
+    async world => {
+        const code = codeUnder('Waiting for room');
+        const { concurrency } = QUICK_RETRIES.manager;
+        const expectStall = async worker => {
+            const refusals = async () => Object.values((await worker.stats()).brokers)[0]?.refused;
+
+            await world.expectAbove('the worker keeps retrying', refusals, 3 * concurrency);
+            const { handled, running } = (await worker.stats()).queues.Jobs;
+
+            world.checkEqual('its handlers wait', [handled, running], [0, concurrency]);
+        };
+
+        await storeJobs(world, 200);
+        await setMaxMemory(world, 1);
+        const oldWorker = spawnRecipe(world, code, QUICK_RETRIES.manager);
+
+        await expectStall(oldWorker);
+        await oldWorker.terminate();
+        await expectStall(spawnRecipe(world, code, QUICK_RETRIES.manager));
+        await setMaxMemory(world, 0);
+        await world.queue({ name: 'Archive' });
+        await world.expectEqual('every job is archived', () => world.lost, 0, 30_000);
+    },
+    QUICK_RETRIES,
 );
 
 exports["job recipes: large jobs that can't be forwarded to full brokers are kept"] = scenario(

@@ -42,8 +42,8 @@ pub struct Config {
     /// How long a message waits while no broker is accepting writes. The default outlasts a Redis
     /// restart or failover.
     pub send_timeout: Duration,
-    /// Limits memory use during an outage. If no write has made progress for `write_timeout`,
-    /// waiting messages in excess of this many bytes fail immediately.
+    /// Limits memory use during an outage. If no write has made progress for `write_timeout`, and the
+    /// oldest message has waited that long, those in excess of this many bytes fail immediately.
     pub max_waiting_bytes: usize,
     /// The assumed throughput of a proxy, in bytes per second. A proxy may still be buffering bytes
     /// that have left this host, so silence only counts once they would have drained at this rate.

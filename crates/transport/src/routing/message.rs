@@ -56,6 +56,11 @@ impl Message {
         self.outbox_slot.get().is_some() || self.has_reservation()
     }
 
+    /// Whether this is an `atLeastOnce` job that no broker has confirmed yet.
+    pub(super) fn is_unconfirmed_job(&self) -> bool {
+        !matches!(*self.room.borrow(), Room::NotNeeded)
+    }
+
     pub(super) fn has_reservation(&self) -> bool {
         matches!(*self.room.borrow(), Room::Reserved(_))
     }

@@ -4,6 +4,7 @@
 //! job reserves its room up front, and a full allowance holds back new jobs:
 //!
 //! - A job with a reservation stays in the outbox until it's confirmed, so its `send()` may resolve.
+//!   `../failures.rs` has the exceptions, such as a bad key.
 //! - A job that lacks room is still written, but can fail. Its `send()` waits until the job is
 //!   confirmed or gets a reservation.
 //!

@@ -24,7 +24,8 @@
 //! | A broker is being drained | Resends its in-flight calls if any other broker is then lost | `in_flight_calls.rs`: `on_drain_state`, `resend` |
 //! | A reply is stored on a different broker than its request | Flags it as *rerouted*, so the lease is held until the client takes it | `in_flight_calls.rs`: `record_rerouted_replies` |
 //! | No broker is available, or all of them reject a reply or redelivery | Keeps trying past `send_timeout` | `../failures.rs`: `may_wait`, `retry_one` |
-//! | Every broker rejects a small job | *Parks* it, and tries again after `retry_after` | `parked.rs`: `park`, `tick_parked` |
+//! | Every responding broker rejects an unconfirmed job's key | Fails the job, even if it's being redelivered | `../failures.rs`: `fail_jobs_for_bad_key` |
+//! | Every broker rejects a small job for any other reason | *Parks* it, and tries again after `retry_after` | `parked.rs`: `park`, `tick_parked` |
 //! | A backlog stalls, and two lookups in a row only find readers elsewhere | Avoids that broker for that queue, and moves the *stranded* messages | `unread.rs`: `on_readers`; `stranded.rs`: `tick_stranded` |
 
 pub(super) mod allowance;

@@ -58,7 +58,7 @@ impl Outbox {
 
     /// Keeps a copy of a new message, unless it's a job. Those count against the allowance instead.
     pub(in crate::routing) fn on_sent(&mut self, message: &Rc<Message>, limit: usize) {
-        if matches!(*message.room.borrow(), Room::NotNeeded) {
+        if !message.is_unconfirmed_job() {
             self.add(message, limit);
         }
     }

@@ -90,3 +90,22 @@ fn message_that_cannot_be_parked_fails_without_a_warning_about_parked_jobs() {
             .any(|action| matches!(action, Action::JobsParked(_)))
     );
 }
+
+#[test]
+fn requeued_message_is_parked_even_if_its_key_is_rejected() {
+    let mut world = full_world(1);
+    world.brokers[0].rejection = Some("WRONGTYPE");
+    let copy = Message {
+        key: world.queue.into(),
+        packet: "0".into(),
+        is_job: true,
+        may_be_parked: true,
+        ..Message::default()
+    };
+    world.fates.push(Fate::default());
+    world.route(|router, now| router.send([Rc::new(copy)], now));
+    world.run(10_000);
+    world.brokers[0].rejection = None;
+    world.run(1500);
+    assert!(is_written_once(&world));
+}

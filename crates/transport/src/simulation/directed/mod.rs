@@ -4,6 +4,7 @@
 //! warnings and readiness. Each one plays the event loop, and all times are virtual milliseconds.
 
 mod allowance;
+mod bad_keys;
 mod brokers;
 mod connections;
 mod credentials;
@@ -344,6 +345,14 @@ impl Fleet {
     fn logged(&self, wanted: LogCode) -> usize {
         let is_match = |notification: &&_| matches!(notification, Notification::Log { code, .. } if *code == wanted);
         self.notifications.iter().filter(is_match).count()
+    }
+
+    fn failure_causes(&self) -> Vec<&str> {
+        let notifications = self.notifications.iter();
+        Vec::from_iter(notifications.filter_map(|notification| match notification {
+            Notification::Failed { cause, .. } => Some(&**cause),
+            _ => None,
+        }))
     }
 
     fn failed_steps(&self) -> Vec<&str> {
