@@ -13,6 +13,8 @@ it("the manager, a queue and an announcer work with only jsdom's globals", async
         Object.getOwnPropertyNames(globalThis)
             .filter(name => /^(${MISSING_GLOBALS})$/.test(name))
             .forEach(name => delete globalThis[name]);
+        // Jest 29's jsdom also lacks this method.
+        delete AbortSignal.prototype.throwIfAborted;
 
         const { once } = require('node:events');
         const { core } = require('./harness/imqueue.js');
@@ -31,7 +33,7 @@ it("the manager, a queue and an announcer work with only jsdom's globals", async
                 const received = once(queue, 'message');
 
                 await queue.start();
-                await manager.ready();
+                await manager.ready({ signal: AbortSignal.timeout(10_000) });
                 await queue.send('Work', 'hello');
                 await Promise.all([received, manager.flush()]);
                 await queue.destroy();

@@ -22,7 +22,7 @@ const LOOPBACK_BROADCAST = '127.255.255.255';
  * @property {string} [name] - the fleet name to announce
  * @property {string} server - the name or path of the Redis server
  * @property {string} [sidecar] - the name or path of `imq-announcer`
- * @property {AbortSignal} signal - aborted when the fleet stops
+ * @property {() => void} throwIfStopped - throws if the fleet has been stopped
  * @property {number} udpPort
  * @property {(broker: LocalBroker, id?: string) => Promise<void>} whenDiscovered
  */
@@ -55,10 +55,10 @@ class LocalBroker {
     }
 
     async start({ announce = true } = {}) {
-        const { args, directory, server, signal } = this.#settings;
+        const { args, directory, server, throwIfStopped } = this.#settings;
 
         await this.#stopped;
-        signal.throwIfAborted();
+        throwIfStopped();
         if (!this.#redis?.isRunning) {
             const dir = join(directory, String(this.port));
             const address = ['--bind', this.host, '--port', String(this.port)];
@@ -108,11 +108,19 @@ class LocalBroker {
 
     async announce() {
         const { address, host, port } = this;
-        const { interval, keyFile, logger, name, sidecar, signal, udpPort, whenDiscovered } =
-            this.#settings;
+        const {
+            interval,
+            keyFile,
+            logger,
+            name,
+            sidecar,
+            throwIfStopped,
+            udpPort,
+            whenDiscovered,
+        } = this.#settings;
         const to = `${LOOPBACK_BROADCAST}:${udpPort}`;
 
-        signal.throwIfAborted();
+        throwIfStopped();
         if (sidecar) {
             const args = ['unicast', '--to', to, '--redis', address, '--advertise', host];
 

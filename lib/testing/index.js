@@ -86,7 +86,7 @@ class Fleet {
     #settings;
     /** @type {{ release(): Promise<void> }[]} */
     #reservations = [];
-    #stopping = new AbortController();
+    #isStopped = false;
     /** @type {LocalBroker[]} */
     brokers = [];
 
@@ -107,7 +107,7 @@ class Fleet {
             keyFile,
             logger,
             name: [name].flat()[0],
-            signal: this.#stopping.signal,
+            throwIfStopped: this.#throwIfStopped.bind(this),
             udpPort: port,
             whenDiscovered: this.#whenDiscovered.bind(this),
         };
@@ -136,12 +136,18 @@ class Fleet {
     }
 
     async stop() {
-        this.#stopping.abort(new Error('the fleet has been stopped'));
+        this.#isStopped = true;
         await Promise.all(this.brokers.map(broker => broker.kill()));
         await Promise.all(this.#reservations.splice(0).map(({ release }) => release()));
         await this.#manager.destroy();
         rmSync(this.#settings.directory, { force: true, recursive: true });
         this.#cancelReaping();
+    }
+
+    #throwIfStopped() {
+        if (this.#isStopped) {
+            throw new Error('the fleet has been stopped');
+        }
     }
 
     async [Symbol.asyncDispose]() {
@@ -158,7 +164,7 @@ class Fleet {
         while (
             !this.#manager.servers.some(server => (id ? server.id === id : server.port === port))
         ) {
-            this.#stopping.signal.throwIfAborted();
+            this.#throwIfStopped();
             // Restart the manager in case a test destroyed it.
             this.#manager.init(this.#idleCluster);
             if (now() > deadline) {
