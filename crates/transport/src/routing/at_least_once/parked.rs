@@ -3,8 +3,8 @@
 //! A rejected call fails, so that its caller can back off. But a job's `send()` has already resolved,
 //! and an error handler rarely does more than log, so the job is *parked* until a broker accepts it.
 //! Large jobs still fail: Redis counts an upload toward `maxmemory`, so retrying them would use up
-//! the room that's left. So do jobs that the outbox has no room for. An unconfirmed job whose key is
-//! rejected never gets here (`fail_jobs_for_bad_key`).
+//! the room that's left. So do jobs that the outbox has no room for, and unconfirmed jobs that were
+//! last rejected because of their key (`fail_jobs_for_bad_key`).
 
 use std::collections::VecDeque;
 use std::mem;
