@@ -19,30 +19,30 @@ export interface FleetOptions extends Omit<RustUDPClusterManagerOptions, 'broker
      *
      * @defaultValue 2
      */
-    brokers?: number;
+    brokers?: number | undefined;
 
     /**
      * The name or path of the Redis executable.
      *
      * @defaultValue `redis-server` or `valkey-server` on the `PATH`.
      */
-    server?: string;
+    server?: string | undefined;
 
     /** Extra arguments for every Redis server, such as `['--maxmemory', '10mb']`. */
-    args?: readonly string[];
+    args?: readonly string[] | undefined;
 
     /**
      * The heartbeat interval, in seconds.
      *
      * @defaultValue 0.1
      */
-    interval?: number;
+    interval?: number | undefined;
 
     /**
      * The path to `imq-announcer`, to run it as each broker's sidecar. By default, the test process
      * announces the brokers itself.
      */
-    sidecar?: string;
+    sidecar?: string | undefined;
 
     /**
      * Receives logs from the manager, and from every service, client and queue that uses
@@ -50,20 +50,20 @@ export interface FleetOptions extends Omit<RustUDPClusterManagerOptions, 'broker
      *
      * @defaultValue Logs are discarded.
      */
-    logger?: ILogger;
+    logger?: ILogger | undefined;
 }
 
 /** Options for {@link Fleet.add}. */
 export interface TestBrokerOptions {
     /** Extra arguments for this Redis server, appended to the fleet's. */
-    args?: readonly string[];
+    args?: readonly string[] | undefined;
 
     /**
      * Whether to announce the broker.
      *
      * @defaultValue true
      */
-    announce?: boolean;
+    announce?: boolean | undefined;
 }
 
 /** A Redis server on 127.0.0.1, without persistence, and its announcer. */
