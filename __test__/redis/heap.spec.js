@@ -46,3 +46,36 @@ test.each([
     expect(result).toEqual({ ...result, code: 0 });
     expect(JSON.parse(result.stdout)).toBeLessThan(MAX_BYTES_PER_CALL);
 });
+
+/** Runs `body` with a `manager` in scope, and returns the growth of `memoryUsage()` in MB. */
+async function growthAfter(body) {
+    const script = `
+        const { RustUDPClusterManager } = require('./index.js');
+        const manager = new RustUDPClusterManager({ brokers: ['${fleet.brokers[0].address}'] });
+        const before = process.memoryUsage();
+
+        ${body}
+        console.log(JSON.stringify([before, process.memoryUsage()]));`;
+    const result = await runNode(['--eval', script]);
+
+    expect(result).toEqual({ ...result, code: 0 });
+    const [before, after] = JSON.parse(result.stdout);
+
+    return Object.fromEntries(
+        Object.keys(after).map(key => [key, (after[key] - before[key]) / 1e6]),
+    );
+}
+
+test('10,000 pending flushes take a few kB each', async () => {
+    const body = 'for (let count = 0; count < 10_000; count += 1) manager.flush();';
+    const { heapUsed } = await growthAfter(body);
+
+    expect(heapUsed).toBeLessThan(40);
+});
+
+test("stats() doesn't hold native memory", async () => {
+    const body = 'for (let count = 0; count < 40_000; count += 1) manager.stats();';
+    const { heapTotal, rss } = await growthAfter(body);
+
+    expect(rss - heapTotal).toBeLessThan(40);
+});

@@ -9,10 +9,14 @@ const { nextSeq } = require('../native/transport.js');
  * @property {number} count - how many messages failed
  * @property {SendError[]} errors - one per failed batch
  * @property {number} endSeq - the exclusive upper bound on this period's sequence numbers
+ * @property {number} reportedSeq - the sequence number at which its own flush finished
  */
 
 /** Caps the errors we keep, since a service may never call `flush()`. */
 const MAX_ERRORS = 100;
+
+/** @returns {Period} */
+const newPeriod = () => ({ count: 0, errors: [], endSeq: Infinity, reportedSeq: Infinity });
 
 /**
  * Collects a manager's failed messages until `manager.flush()` reports them. Sequence numbers tell
@@ -24,7 +28,14 @@ class Failures {
      *
      * @type {Period[]}
      */
-    #periods = [{ count: 0, errors: [], endSeq: Infinity }];
+    #periods = [newPeriod()];
+    /**
+     * The periods with failures that a flush may still report. All flushes share this list, since
+     * thousands can be pending in an outage.
+     *
+     * @type {Period[]}
+     */
+    #failedPeriods = [];
 
     /**
      * Records a failed batch of `count` messages.
@@ -36,6 +47,9 @@ class Failures {
             this.#periods.find(({ endSeq }) => firstSeq < endSeq)
         );
 
+        if (period.count === 0) {
+            this.#failedPeriods.push(period);
+        }
         period.count += count;
         if (period.errors.length < MAX_ERRORS) {
             period.errors.push(error);
@@ -50,15 +64,12 @@ class Failures {
      * @throws {AggregateError} if any of those messages failed or are still waiting
      */
     async reportAfter(flush) {
-        // This flush also covers the periods of any earlier ones that are still in progress.
-        const periods = [...this.#periods];
-        const ownPeriod = Object.assign(periods[periods.length - 1], { endSeq: nextSeq() });
+        const ownPeriod = this.#periods[this.#periods.length - 1];
 
-        this.#periods.push({ count: 0, errors: [], endSeq: Infinity });
+        ownPeriod.endSeq = nextSeq();
+        this.#periods.push(newPeriod());
         const waiting = await flush();
-
-        this.#periods.splice(this.#periods.indexOf(ownPeriod), 1);
-
+        const periods = this.#finish(ownPeriod);
         const errors = periods.flatMap(period => period.errors).slice(0, MAX_ERRORS);
         const count = periods.reduce((sum, period) => sum + period.count, 0);
 
@@ -76,6 +87,25 @@ class Failures {
                     : errors[0].message,
             );
         }
+    }
+
+    /**
+     * Finishes a flush, and returns the failed periods that it covers, oldest first. A flush covers
+     * its own period, and those of any flushes that were in progress when it began.
+     */
+    #finish(/** @type {Period} */ ownPeriod) {
+        const beganAt = ownPeriod.endSeq;
+        const covered = this.#failedPeriods.filter(
+            ({ endSeq, reportedSeq }) => endSeq <= beganAt && beganAt < reportedSeq,
+        );
+
+        ownPeriod.reportedSeq = nextSeq();
+        this.#periods.splice(this.#periods.indexOf(ownPeriod), 1);
+        // Forget the periods that were reported before the oldest remaining flush began.
+        this.#failedPeriods = this.#failedPeriods.filter(
+            ({ reportedSeq }) => reportedSeq >= this.#periods[0].endSeq,
+        );
+        return covered.sort((a, b) => a.endSeq - b.endSeq);
     }
 }
 

@@ -343,4 +343,27 @@ describe('manager.flush', () => {
 
         expect(await Promise.all(flushes)).toEqual([['imq:A'], ['imq:A', 'imq:B'], ['imq:C']]);
     });
+
+    it("doesn't repeat a failure from a flush that finished out of order", async () => {
+        const { manager, native, queue } = await startQueue();
+        const flush = () =>
+            manager.flush().then(
+                () => 0,
+                ({ errors }) => errors.length,
+            );
+        const finish = index => native.emit('onDone', native.requests.flush[index].id, 0);
+
+        native.stall('flush');
+        const flushes = [flush()];
+
+        await queue.send('A', {});
+        flushes.push(flush(), flush());
+        await native.fail(native.sent);
+        await finish(1);
+        flushes.push(flush());
+        for (const index of [3, 0, 2]) {
+            await finish(index);
+        }
+        expect(await Promise.all(flushes)).toEqual([0, 1, 1, 0]);
+    });
 });
