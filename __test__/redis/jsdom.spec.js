@@ -34,7 +34,7 @@ it("the manager, a queue and an announcer work with only jsdom's globals", async
 
                 await queue.start();
                 await manager.ready({ signal: AbortSignal.timeout(10_000) });
-                await queue.send('Work', 'hello');
+                await manager.sendAndConfirm(queue, 'Work', 'hello');
                 await Promise.all([received, manager.flush()]);
                 await queue.destroy();
                 await manager.destroy();

@@ -9,7 +9,7 @@ const manager = new RustUDPClusterManager({
 });
 const client = new OrdersClient({
     clusterManagers: [manager],
-    password: process.env.REDIS_PASSWORD,
+    password: process.env.REDIS_PASSWORD ?? '',
     callTimeout: 60_000,
 });
 

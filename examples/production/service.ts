@@ -10,7 +10,7 @@ const manager = new RustUDPClusterManager({
 });
 const options = {
     clusterManagers: [manager],
-    password: process.env.REDIS_PASSWORD,
+    password: process.env.REDIS_PASSWORD ?? '',
     drain: true,
     drainTimeout: 20_000,
 };

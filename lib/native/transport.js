@@ -8,6 +8,7 @@ const { oneLine } = require('../util/logger.js');
 const { now } = require('../util/time.js');
 const { callUser, inEmptyContext } = require('../util/user-code.js');
 const { SHUTDOWN_ADVICE, watchProcessExit } = require('./process-exit.js');
+const { Confirmations } = require('./confirmations.js');
 const { DeferredNotifications } = require('./deferred-notifications.js');
 const { Dispatcher } = require('./dispatcher.js');
 const { TurnQuota } = require('./turn-quota.js');
@@ -75,6 +76,13 @@ function nextSeq() {
  */
 class Transport {
     #bridge;
+    // Unlike `request()`, this doesn't keep the process alive, since it can outlast the jobs.
+    #confirmations = new Confirmations(() => {
+        const id = nextSeq();
+
+        this.native.flush(id);
+        return id;
+    });
     /** Readers and subscribers, by ID. @type {Map<number, Receiver>} */
     #receivers = new Map();
     #dispatcher;
@@ -229,6 +237,9 @@ class Transport {
 
         if (onError) {
             this.#errorHandlers.set(seq, onError);
+            if (this.#confirmations.track(seq, id, onError)) {
+                this.#updateRef();
+            }
         }
         const accepted = waits ? this.#wait(seq) : undefined;
 
@@ -373,7 +384,7 @@ class Transport {
         const hasWork =
             this.hasOpenQueues && (this.brokers.size > 0 || this.#owner.discovery.hasList);
 
-        if (this.#waiting.size > 0 || hasWork) {
+        if (this.#waiting.size > 0 || this.#confirmations.hasPending || hasWork) {
             this.#bridge.ref(this);
         } else {
             this.#bridge.unref(this);
@@ -407,7 +418,13 @@ class Transport {
             this.#timeoutHandlers.delete(message);
         },
         onAccepted: seq => this.#takeResolvers(seq)?.resolve(undefined),
-        onConfirmed: seqs => seqs.forEach(seq => this.#errorHandlers.delete(seq)),
+        onConfirmed: seqs => {
+            for (const seq of seqs) {
+                this.#errorHandlers.delete(seq);
+                this.#confirmations.onConfirmed(seq);
+            }
+            this.#updateRef();
+        },
         onFailed: (seqs, firstSeq, count, code, target, cause) => {
             const subject = count > 1 ? `${count} messages` : 'a message';
             const error = sendError(code, `${subject} for ${target}`, cause);
@@ -417,7 +434,10 @@ class Transport {
             this.#owner.logger.report('error', 'sendFailed', error.message, code, count);
             seqs.forEach(seq => this.#fail(seq, sendError(code, `a message for ${target}`, cause)));
         },
-        onDone: (request, result) => this.#takeResolvers(request)?.resolve(result),
+        onDone: (request, result) => {
+            this.#confirmations.onRequestDone(request);
+            this.#takeResolvers(request)?.resolve(result);
+        },
         onRequestFailed: (request, code, cause) =>
             this.#takeResolvers(request)?.reject(sendError(code, 'an event', cause)),
         onLost: endpoint => {
@@ -462,6 +482,7 @@ class Transport {
      * Reports a failed message exactly once: to `onError` if it has one, or by rejecting `send()`.
      */
     #fail(/** @type {number} */ seq, /** @type {SendError} */ error) {
+        this.#confirmations.onFailed(seq);
         const onError = this.#errorHandlers.get(seq);
         const waiting = this.#takeResolvers(seq);
 

@@ -39,6 +39,9 @@ const VERSION_ADVICE =
     "@imqueue/job or the manager's credentials. Core before 3.5 also ignores TLS, and would send " +
     'your password in clear text';
 
+/** The inner queues whose methods we've replaced. */
+const takenOver = new WeakSet();
+
 /**
  * Routes a cluster's messages through our transport, if it belongs to a core queue.
  *
@@ -70,7 +73,20 @@ function takeOver(cluster, pool, onQueue) {
         imq[method] = queue[method].bind(queue);
     }
     Object.defineProperty(imq, 'available', { configurable: true, get: () => queue.available });
+    takenOver.add(imq);
     return imq;
+}
+
+/**
+ * Whether core would deliver any of this queue's messages itself. This reads core's private fields,
+ * and returns false for an object that lacks them, such as a user's wrapper.
+ */
+function sendsThroughCore(/** @type {{ imqs?: unknown, redisKey?: unknown }} */ queue) {
+    // A `ClusteredRedisQueue` has one `RedisQueue` for each server.
+    if (Array.isArray(queue.imqs)) {
+        return queue.imqs.length === 0 || !queue.imqs.every(imq => takenOver.has(imq));
+    }
+    return queue.redisKey !== undefined && !takenOver.has(queue);
 }
 
 /**
@@ -165,4 +181,4 @@ function unsupportedCore(queue, reason, advice = VERSION_ADVICE) {
     return withErrorCode(error, 'ERR_UNSUPPORTED_CORE');
 }
 
-module.exports = { refuse, takeOver };
+module.exports = { refuse, sendsThroughCore, takeOver };

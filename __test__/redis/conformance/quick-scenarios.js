@@ -59,6 +59,7 @@ exports.QUICK_SCENARIOS = [
     'failing handlers: a job is retried however its handler fails',
     "failing handlers: a job that reschedules itself and rejects doesn't multiply",
     'job recipes: a failing job reaches the error tracker, and then the dead letter handler',
+    'sendAndConfirm: each call gets its own outcome (atLeastOnce: true)',
     "bad keys: NOPERM is reported, and doesn't affect later flushes",
     "failing handlers: a call that rpc can't answer fails at once, unless rpc hides the failure",
     'failing handlers: calls succeed if the service still has a cluster option',

@@ -7,6 +7,7 @@ const { times } = require('../../../../harness/helpers.js');
 const { onAll, scenario } = require('./helpers.js');
 const { codeUnder, spawnRecipe, startRecipe, storeJobs } = require('./recipe-helpers.js');
 
+const FORWARDER = codeUnder('Sending a job');
 const JOBS = 200;
 const QUEUES = ['Archive', 'Audit', 'Jobs', 'Sender', 'Work'];
 
@@ -34,27 +35,58 @@ const flushError = world => world.manager.flush().catch(error => error);
 for (const [reason, { cause, repair }] of Object.entries(FAULTS)) {
     const report = new RegExp(`imq:Audit: ${reason}`);
 
-    for (const heading of ['Forwarding a job', 'Waiting for room']) {
-        exports[`bad keys: with ${reason}, "${heading}" loses no job in a deploy`] = scenario(
-            async world => {
-                await storeJobs(world, JOBS);
-                await cause(world, 'Archive');
-                const worker = spawnRecipe(world, codeUnder(heading), WORKER);
+    exports[`bad keys: with ${reason}, forwarding loses no job in a deploy`] = scenario(
+        async world => {
+            await storeJobs(world, JOBS);
+            await cause(world, 'Archive');
+            const worker = spawnRecipe(world, FORWARDER, WORKER);
 
-                await world.expectAtLeast(
-                    'the handlers fail',
-                    async () => (await worker.stats()).queues.Jobs?.failed,
-                    JOBS,
-                );
-                await worker.terminate();
-                await repair(world, 'Archive');
-                await world.queue({ name: 'Archive' });
-                await startRecipe(world, codeUnder(heading));
-                await world.expectEqual('every job arrives', () => world.lost, 0, 30_000);
-            },
-            { manager: WORKER },
-        );
-    }
+            await world.expectAtLeast(
+                'the handlers fail',
+                async () => (await worker.stats()).queues.Jobs?.failed,
+                JOBS,
+            );
+            await worker.terminate();
+            await repair(world, 'Archive');
+            await world.queue({ name: 'Archive' });
+            await startRecipe(world, FORWARDER);
+            await world.expectEqual('every job arrives', () => world.lost, 0, 30_000);
+        },
+        { manager: WORKER },
+    );
+
+    exports[`bad keys: with ${reason} and a full broker, forwarding loses no job`] = scenario(
+        async (world, full) => {
+            const counts = () => world.manager.stats().queues.Jobs;
+
+            await storeJobs(world, JOBS);
+            await cause(world, 'Archive');
+            // Redis checks permissions first, so this broker has to allow the key to answer `OOM`.
+            await full.call('ACL', 'SETUSER', 'default', 'allkeys');
+            await full.call('CONFIG', 'SET', 'maxmemory', 1);
+            await startRecipe(world, FORWARDER);
+            await world.expectMatch(
+                'some jobs wait for room',
+                () => world.warnings,
+                'jobsBlocked',
+                30_000,
+            );
+            const failedBefore = counts().failed;
+
+            await full.call('CONFIG', 'SET', 'maxmemory', 0);
+            await cause(world, 'Archive');
+            await world.expectAtLeast(
+                'they fail on a retry',
+                () => counts().failed,
+                failedBefore + JOBS,
+                30_000,
+            );
+            await repair(world, 'Archive');
+            await world.queue({ name: 'Archive' });
+            await world.expectEqual('every job arrives', () => world.lost, 0, 30_000);
+        },
+        { manager: WORKER },
+    );
 
     exports[`bad keys: ${reason} is reported, and doesn't affect later flushes`] = scenario(
         async world => {
@@ -81,7 +113,7 @@ for (const [reason, { cause, repair }] of Object.entries(FAULTS)) {
                 const errors = [];
                 const sendBadJob = () => queue.send('Audit', {}, 0, error => errors.push(error));
 
-                await startRecipe(world, codeUnder('Forwarding a job'));
+                await startRecipe(world, FORWARDER);
                 await world.manager.ready();
                 await cause(world, 'Audit');
                 if (when === 'before') {

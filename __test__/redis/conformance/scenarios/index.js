@@ -34,6 +34,7 @@ exports.SCENARIOS = {
     ...require('./jobs.js'),
     ...require('./full-outbox.js'),
     ...require('./job-recipes.js'),
+    ...require('./send-and-confirm.js'),
     ...require('./bad-keys.js'),
     ...require('./one-queue.js'),
     ...require('./events.js'),

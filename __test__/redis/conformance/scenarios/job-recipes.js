@@ -74,19 +74,38 @@ exports['job recipes: a worker survives a send() that its full outbox refuses'] 
     { manager: { atLeastOnce: true, maxOutboxBytes: 1024 } },
 );
 
-exports['job recipes: forwarding works off a backlog that has filled every broker'] = scenario(
-    async (world, ...brokers) => {
-        await storeJobs(world, 1500, 'x'.repeat(5000));
-        for (const broker of brokers) {
-            await broker.call(
-                'CONFIG',
-                'SET',
-                'maxmemory',
-                (await readInfo(broker, 'used_memory')) - 500_000,
-            );
-        }
-        await world.queue({ name: 'Archive' });
-        await startRecipe(world, codeUnder('Forwarding a job'));
+/** Stores a backlog, lowers each broker's memory limit to less than that, and reads `Archive`. */
+async function fillWithBacklog(world) {
+    await storeJobs(world, 1500, 'x'.repeat(5000));
+    for (const broker of world.fleet.brokers) {
+        const used = await readInfo(broker, 'used_memory');
+
+        await broker.call('CONFIG', 'SET', 'maxmemory', used - 500_000);
+    }
+    await world.queue({ name: 'Archive' });
+}
+
+exports['job recipes: forwarding waits for room if its backlog has filled every broker'] = scenario(
+    async world => {
+        await fillWithBacklog(world);
+        await startRecipe(world, codeUnder('Sending a job'));
+        await world.expectMatch('the brokers are full', () => world.warnings, 'jobsBlocked');
+        await world.expectEqual(
+            'the handlers wait',
+            () => world.manager.stats().queues.Jobs.running,
+            QUICK_RETRIES.manager.concurrency,
+        );
+        await setMaxMemory(world, 0);
+        await world.expectEqual('every job is archived', () => world.lost, 0, 60_000);
+        world.checkEqual('none fails', world.manager.stats().queues.Jobs.failed, 0);
+    },
+    { ...QUICK_RETRIES, brokers: 3 },
+);
+
+exports['job recipes: a plain send() works off a backlog that has filled every broker'] = scenario(
+    async world => {
+        await fillWithBacklog(world);
+        await startRecipe(world, "queue.on('message', job => queue.send('Archive', job));");
         await world.expectEqual('every job is archived', () => world.lost, 0, 60_000);
         world.checkMatch('the brokers were full', world.warnings, 'jobsBlocked');
         world.checkEqual('none fails', world.manager.stats().queues.Jobs.failed, 0);
@@ -94,9 +113,9 @@ exports['job recipes: forwarding works off a backlog that has filled every broke
     { ...QUICK_RETRIES, brokers: 3 },
 );
 
-exports['job recipes: waiting for room loses no job in a deploy on full brokers'] = scenario(
+exports['job recipes: forwarding loses no job in a deploy on full brokers'] = scenario(
     async world => {
-        const code = codeUnder('Waiting for room');
+        const code = codeUnder('Sending a job');
         const { concurrency } = QUICK_RETRIES.manager;
         const expectStall = async worker => {
             const refusals = async () => Object.values((await worker.stats()).brokers)[0]?.refused;
@@ -126,13 +145,13 @@ exports["job recipes: large jobs that can't be forwarded to full brokers are kep
         const sender = await world.queue({ name: 'Sender' });
         const padding = 'x'.repeat(150_000);
 
-        // The small jobs wait in memory, so `flush()` rejects for those too.
+        // The small jobs' handlers wait for room, and the large jobs' failures must not affect them.
         await Promise.all(
             times(40, index => sender.send('Jobs', index % 2 ? { padding } : world.message())),
         );
         await world.manager.flush();
         await setMaxMemory(world, 1);
-        await startRecipe(world, codeUnder('Forwarding a job'));
+        await startRecipe(world, codeUnder('Sending a job'));
         await world.expectEqual(
             'only the large ones become dead letters',
             async () => (await deadLetters(world, 'Jobs')).map(packet => packet.includes(padding)),
@@ -142,7 +161,8 @@ exports["job recipes: large jobs that can't be forwarded to full brokers are kep
         await setMaxMemory(world, 0);
         await world.queue({ name: 'Archive' });
     },
-    QUICK_RETRIES,
+    // Leave some slots free while the 20 small jobs wait.
+    { manager: { ...QUICK_RETRIES.manager, concurrency: 30 } },
 );
 
 exports[
@@ -211,12 +231,9 @@ exports["job recipes: a recurring job survives a deploy while its broker can't s
         const oldWorker = await startWorker(() => breakSaving(world, broker));
 
         await oldWorker.send('Jobs', { run: 1 });
-        await world.expectEqual(
-            'the first run ends',
-            () => world.manager.stats().queues.Jobs?.handled,
-            1,
-        );
-        await world.destroy(oldWorker);
+        await world.expectMatch('the next run is refused', () => world.warnings, 'MISCONF');
+        await world.destroy(oldWorker, 20_000);
+        world.checkEqual("the first run isn't recorded", lastRun, 0);
         await broker.call('CONFIG', 'SET', 'save', '');
         world.checkEqual('the next run was never stored', await scheduled(world, 'Jobs'), []);
 

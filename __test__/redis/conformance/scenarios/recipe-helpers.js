@@ -3,7 +3,6 @@
 // Runs the code in docs/jobs.md. Only the imports and the manager's port are replaced.
 
 const { once } = require('node:events');
-const { setTimeout: sleep } = require('node:timers/promises');
 
 const { times } = require('../../../../harness/helpers.js');
 const imqueue = require('../../../../harness/imqueue.js');
@@ -26,7 +25,7 @@ function run(world, code, scope) {
 
         return world.own(new imqueue.core.ClusteredRedisQueue(name, { ...options, logger }));
     }
-    const variables = { ClusteredRedisQueue, sleep, ...scope };
+    const variables = { ClusteredRedisQueue, ...scope };
 
     return new AsyncFunction(...Object.keys(variables), code)(...Object.values(variables));
 }
@@ -42,8 +41,7 @@ async function startRecipe(world, code, scope) {
 /** Like `startRecipe`, but in a child process whose manager has these options. */
 function spawnRecipe(world, code, options) {
     const child = world.process(
-        `const { setTimeout: sleep } = require('node:timers/promises');
-        ${code}
+        `${code}
         process.on('message', () => process.send(manager.stats()));
         await queue.start();`,
         { manager: options, name: 'Jobs' },

@@ -77,6 +77,16 @@ manager.init({});
 // @ts-expect-error protected, as in core
 void manager.clusters;
 
+// `sendAndConfirm()` accepts what `send()` does.
+const queue = IMQ.create('Jobs', options);
+declare const job: Parameters<typeof queue.send>[1];
+export const jobId: Promise<string> = manager.sendAndConfirm(queue, 'Jobs', job);
+manager.sendAndConfirm(new ClusteredRedisQueue('Jobs'), 'Jobs', { tags: ['a', null] }, 1000);
+// @ts-expect-error the queue is missing
+manager.sendAndConfirm('Jobs', job);
+// @ts-expect-error a job must be JSON
+manager.sendAndConfirm(queue, 'Jobs', { size: 1n });
+
 // Events.
 manager.on('add', server => {
     const { transport, type, ...others }: ClusterServer = server;

@@ -45,7 +45,23 @@ export interface IMQOptions extends Partial<IMessageQueueConnection> {
     prefix?: string;
 }
 
+type Json = JsonObject | Json[] | boolean | null | number | string | undefined;
+
+export interface JsonObject {
+    [name: string]: Json;
+}
+
+export interface IMessageQueue {
+    send(
+        to: string,
+        data: JsonObject,
+        delay?: number,
+        onError?: (error: Error) => void,
+    ): Promise<string>;
+}
+
 export declare class ClusteredRedisQueue {
+    send: IMessageQueue['send'];
     constructor(name: string, options?: Partial<IMQOptions>);
 }
 

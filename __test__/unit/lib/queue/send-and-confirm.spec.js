@@ -1,0 +1,142 @@
+'use strict';
+
+const { CLIENT, ENDPOINT, isPending, setUp, settle, startQueue, throwing } = require('./setup.js');
+const { aServer } = require('../../../support/fake-package.js');
+
+const idOf = sent => JSON.parse(sent.packet).id;
+
+/** Like `startQueue`, plus a `send` that resolves with the job's ID or its error. */
+async function start() {
+    const context = await startQueue();
+    const { manager, native, queue } = context;
+
+    return {
+        ...context,
+        confirm: index => native.emit('onConfirmed', [native.sent[index].seq]),
+        send: (sender = queue) => manager.sendAndConfirm(sender, 'Other', {}).catch(error => error),
+    };
+}
+
+it.each([false, true])("settles with its own job's outcome (busy: %p)", async isBusy => {
+    const { confirm, native, send } = await start();
+
+    native.isBusy = isBusy;
+    const [waiting, failing, stored] = [send(), send(), send()];
+
+    await native.fail([native.sent[1]], 'ERR_OUTCOME_UNKNOWN');
+    await Promise.all([0, 2].map(index => native.emit('onAccepted', native.sent[index].seq)));
+    await confirm(2);
+    expect(await failing).toMatchObject({ code: 'ERR_OUTCOME_UNKNOWN' });
+    expect(await stored).toBe(idOf(native.sent[2]));
+    expect(await isPending(waiting)).toBe(true);
+});
+
+it('runs one flush at a time, and only for new jobs', async () => {
+    const { native, send } = await start();
+
+    native.stall('flush');
+    for (let turn = 0; turn < 3; turn += 1) {
+        send();
+        await settle();
+    }
+    expect(native.requests.flush).toHaveLength(1);
+    await native.finish('flush');
+    expect(native.requests.flush).toHaveLength(2);
+    await native.finish('flush', 3);
+    expect(native.requests.flush).toHaveLength(2);
+});
+
+it.each(['is confirmed', 'fails'])('keeps the process alive until the job %s', async outcome => {
+    const { confirm, listener, native, queue, send } = await start();
+
+    listener.reports('remove', aServer(), 'lapsed').wake();
+    await native.emit('onLost', ENDPOINT);
+    // Other messages can keep the flush from finishing.
+    native.stall('flush');
+    send();
+    await settle();
+    expect(native.environment.isReferenced).toBe(true);
+    await (outcome === 'fails' ? native.fail(native.sent) : confirm(0));
+    expect(native.environment.isReferenced).toBe(false);
+    await queue.destroy();
+    expect(native.close).toHaveBeenCalled();
+});
+
+describe('bad input', () => {
+    it.each([
+        [{ queue: undefined }, /^the queue must be .* got undefined/],
+        [{ queue: 'Other' }, /^the queue must be .* got a string/],
+        [{ name: CLIENT }, /^the queue must not be an rpc reply queue/],
+        [{ to: undefined }, /^the destination must be .* got undefined/],
+        [{ to: '' }, /^the destination must be .* got an empty string/],
+        [{ to: CLIENT }, /^the destination must not be an rpc reply queue/],
+        [{ job: 1n }, /BigInt/],
+        ...['soon', NaN, Infinity, 2 ** 53, new Date(0)].map(delay => [
+            { delay },
+            /^the delay must be/,
+        ]),
+    ])('%p is rejected before anything is sent', async (given, message) => {
+        const context = await startQueue({ name: given.name });
+        const { delay, job, queue, to } = { job: {}, queue: context.queue, to: 'Other', ...given };
+
+        await expect(context.manager.sendAndConfirm(queue, to, job, delay)).rejects.toThrow(
+            message,
+        );
+        expect(context.native.sent).toEqual([]);
+    });
+
+    it("doesn't include a delay that has already passed", async () => {
+        const { confirm, manager, native, queue } = await start();
+        const result = manager.sendAndConfirm(queue, 'Other', {}, -5);
+
+        await confirm(0);
+        expect(await result).toBe(idOf(native.sent[0]));
+    });
+
+    it('includes a discoveryOnly manager', async () => {
+        const { manager } = setUp({ discoveryOnly: true });
+        const send = jest.fn();
+
+        await expect(manager.sendAndConfirm({ send }, 'Other', {})).rejects.toThrow(
+            'discovery-only',
+        );
+        expect(send).not.toHaveBeenCalled();
+    });
+});
+
+describe('a stub or wrapper on send()', () => {
+    it.each([
+        ['returns nothing', () => () => {}],
+        ['makes up an ID', () => async () => 'id'],
+        ['drops the error handler', queue => (to, job) => queue.send(to, job)],
+        ['replaces the error handler', queue => (to, job) => queue.send(to, job, 0, () => {})],
+    ])('makes the call reject if it %s', async (_, wrap) => {
+        const { queue, send } = await start();
+
+        expect((await send({ send: wrap(queue) })).message).toMatch('stub or wrapper');
+    });
+
+    it('passes on its own error', async () => {
+        const { send } = await start();
+        const error = new Error('mine');
+
+        expect(await send({ send: throwing(error) })).toBe(error);
+    });
+
+    it('can take its time and send several jobs, which must all be confirmed', async () => {
+        const { confirm, native, queue, send } = await start();
+        const result = send({
+            async send(to, ...rest) {
+                await new Promise(resolve => setImmediate(resolve));
+                await queue.send(to, ...rest);
+                await queue.send('Mirror', ...rest);
+            },
+        });
+
+        await settle();
+        await confirm(1);
+        expect(await isPending(result)).toBe(true);
+        await confirm(0);
+        expect(await result).toBe(idOf(native.sent[0]));
+    });
+});
