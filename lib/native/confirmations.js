@@ -7,24 +7,53 @@
 const { setImmediate } = require('node:timers');
 
 /**
- * The lists that `collectConfirmations` has returned. They're keyed by error handler, since that's
- * the only value of ours that core's `send()` passes on to the transport.
+ * Waiters are keyed by their error handler, since that's the only value of ours that core's
+ * `send()` passes on to the transport.
  *
- * @type {WeakMap<Function, Promise<string>[]>}
+ * @type {WeakMap<Function, Waiter>}
  */
-const listsByHandler = new WeakMap();
+const waitersByHandler = new WeakMap();
 
 /**
- * Returns an empty list, which gains a promise whenever a job reaches a transport with this error
- * handler. The promise resolves with the job's ID once it's confirmed. If the job fails, the
- * handler is called instead.
+ * Waits for one call of `send()` to resolve, and for its jobs to be confirmed. There's normally one
+ * job, but a stub or wrapper on `send()` can send none, or several.
  */
-function collectConfirmations(/** @type {Function} */ onError) {
-    /** @type {Promise<string>[]} */
-    const list = [];
+class Waiter {
+    /** The jobs that have reached a transport. @type {string[]} */
+    #ids = [];
+    #onDone;
+    /** One step for `send()` itself, plus one for each unconfirmed job. */
+    #remainingSteps = 1;
+    /** @type {string | undefined} */
+    #result;
 
-    listsByHandler.set(onError, list);
-    return list;
+    /**
+     * @param {Function} onError - the error handler that will be passed to `send()`
+     * @param {(id: string | undefined) => void} onDone - gets the job's ID, or `undefined` if it
+     *     bypassed our transports. It isn't called if a job fails
+     */
+    constructor(onError, onDone) {
+        this.#onDone = onDone;
+        waitersByHandler.set(onError, this);
+    }
+
+    addJob(/** @type {string} */ id) {
+        this.#ids.push(id);
+        this.#remainingSteps += 1;
+    }
+
+    /** If `send()` resolves with an ID, that tells us which job is the caller's. */
+    onSent(/** @type {unknown} */ value) {
+        this.#result =
+            typeof value === 'string' ? this.#ids.find(id => id === value) : this.#ids[0];
+        this.finishStep();
+    }
+
+    finishStep() {
+        if (--this.#remainingSteps === 0) {
+            this.#onDone(this.#result);
+        }
+    }
 }
 
 /**
@@ -42,7 +71,7 @@ class Confirmations {
     #hasNewJobs = false;
     /** Whether a flush is scheduled or running. */
     #isFlushing = false;
-    /** Resolves each job's promise, by sequence number. @type {Map<number, () => void>} */
+    /** Each unconfirmed job's waiter, by sequence number. @type {Map<number, Waiter>} */
     #pending = new Map();
     #startFlush;
 
@@ -61,19 +90,20 @@ class Confirmations {
      * @type {(seq: number, id: string, onError: Function) => boolean}
      */
     track(seq, id, onError) {
-        const list = listsByHandler.get(onError);
+        const waiter = waitersByHandler.get(onError);
 
-        if (!list) {
+        if (!waiter) {
             return false;
         }
-        list.push(new Promise(resolve => this.#pending.set(seq, () => resolve(id))));
+        waiter.addJob(id);
+        this.#pending.set(seq, waiter);
         this.#hasNewJobs = true;
         this.#scheduleFlush();
         return true;
     }
 
     onConfirmed(/** @type {number} */ seq) {
-        this.#pending.get(seq)?.();
+        this.#pending.get(seq)?.finishStep();
         this.#pending.delete(seq);
     }
 
@@ -107,4 +137,4 @@ class Confirmations {
     };
 }
 
-module.exports = { Confirmations, collectConfirmations };
+module.exports = { Confirmations, Waiter };

@@ -1,7 +1,7 @@
 'use strict';
 
 const validate = require('../util/validate.js');
-const { collectConfirmations } = require('../native/confirmations.js');
+const { Waiter } = require('../native/confirmations.js');
 const { isReplyQueue } = require('./packet.js');
 const { sendsThroughCore } = require('./placeholder.js');
 
@@ -23,12 +23,11 @@ const checkDelay = validate.primitive('number', 'a finite number of milliseconds
 function sendAndConfirm(queue, to, job, delay) {
     return new Promise((resolve, reject) => {
         checkArguments(queue, to, delay);
-        const confirmations = collectConfirmations(reject);
+        const waiter = new Waiter(reject, id =>
+            id ? resolve(id) : reject(new TypeError(BYPASSED)),
+        );
 
-        Promise.resolve(queue.send(to, job, delay, reject))
-            // A wrapper on `send()` may have sent any number of jobs.
-            .then(() => Promise.all(confirmations))
-            .then(([id]) => (id ? resolve(id) : reject(new TypeError(BYPASSED))), reject);
+        Promise.resolve(queue.send(to, job, delay, reject)).then(id => waiter.onSent(id), reject);
     });
 }
 

@@ -123,6 +123,25 @@ describe('a stub or wrapper on send()', () => {
         expect(await send({ send: throwing(error) })).toBe(error);
     });
 
+    it("can't pass off an extra job as the caller's", async () => {
+        const { native, queue, send } = await start();
+        const [tracked, untracked] = [true, false].map(passesHandler =>
+            send({
+                send(to, job, delay, onError) {
+                    queue.send('Audit', job, 0, onError);
+                    return queue.send(to, job, delay, passesHandler ? onError : undefined);
+                },
+            }),
+        );
+
+        await native.emit(
+            'onConfirmed',
+            native.sent.filter(sent => sent.isTracked).map(sent => sent.seq),
+        );
+        expect(await tracked).toBe(idOf(native.sent[1]));
+        expect((await untracked).message).toMatch('stub or wrapper');
+    });
+
     it('can take its time and send several jobs, which must all be confirmed', async () => {
         const { confirm, native, queue, send } = await start();
         const result = send({
