@@ -76,7 +76,7 @@ function nextSeq() {
  */
 class Transport {
     #bridge;
-    // Unlike `request()`, this doesn't keep the process alive, since it can outlast the jobs.
+    // Unlike `request()`, this flush doesn't keep the process alive, since it can outlast the jobs.
     #confirmations = new Confirmations(() => {
         const id = nextSeq();
 

@@ -31,7 +31,11 @@ function sendAndConfirm(queue, to, job, delay) {
     });
 }
 
-/** @type {(queue: any, to: string, delay: unknown) => void} */
+/**
+ * `queue` is `any` because JavaScript callers can pass anything.
+ *
+ * @type {(queue: any, to: string, delay: unknown) => void}
+ */
 function checkArguments(queue, to, delay) {
     validate.methods(queue, 'the queue', ['send']);
     if (typeof to !== 'string' || to === '') {

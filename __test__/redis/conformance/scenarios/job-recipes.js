@@ -232,7 +232,7 @@ exports["job recipes: a recurring job survives a deploy while its broker can't s
 
         await oldWorker.send('Jobs', { run: 1 });
         await world.expectMatch('the next run is refused', () => world.warnings, 'MISCONF');
-        await world.destroy(oldWorker, 20_000);
+        await world.destroy(oldWorker);
         world.checkEqual("the first run isn't recorded", lastRun, 0);
         await broker.call('CONFIG', 'SET', 'save', '');
         world.checkEqual('the next run was never stored', await scheduled(world, 'Jobs'), []);

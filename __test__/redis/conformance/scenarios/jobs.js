@@ -49,6 +49,13 @@ for (const [data, settings] of Object.entries({
             await Promise.all(times(100, () => world.send(sender, HOUR_MS)));
             await world.manager.flush();
             await restartInTurn(world, brokers, 100);
+            // Redis lists a connection before its handshake ends. A sender that's destroyed by then
+            // can't search that broker, and writes its jobs elsewhere.
+            await world.expect('the sender has reconnected', () =>
+                brokers.every(
+                    ({ address }) => world.manager.stats().brokers[address]?.state === 'ready',
+                ),
+            );
             await world.destroy(sender);
             await countScheduled(world);
         }, settings);

@@ -10,8 +10,6 @@ const imqueue = require('../../../../harness/imqueue.js');
 const { freePort } = require('../../../support/ports.js');
 const { onAll, scenario, scheduled, setMaxMemory } = require('./helpers.js');
 
-const AT_LEAST_ONCE = { manager: { atLeastOnce: true } };
-
 const idsOf = packets => packets.flat().map(packet => JSON.parse(packet).id);
 
 /** Resolves with the job's ID or its error. */
@@ -88,11 +86,11 @@ exports['sendAndConfirm: clear() resolves a waiting call, and destroy() rejects 
         await world.expectMatch('the jobs wait', () => world.warnings, 'jobsBlocked');
         await queue.clear();
         world.checkEqual('the first resolves', typeof (await cleared), 'string');
-        await world.destroy(queue, 20_000);
+        await world.destroy(queue);
         world.checkEqual('the second rejects', (await abandoned).code, 'ERR_NO_BROKER');
         world.receive(world.message());
     },
-    AT_LEAST_ONCE,
+    { manager: { atLeastOnce: true } },
 );
 
 exports["sendAndConfirm: a queue that core delivers for is rejected, even if it's down"] = scenario(
