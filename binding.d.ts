@@ -92,7 +92,7 @@ export declare class Transport {
    * Only pass `callTimeout` for rpc requests, with 0 meaning no limit. The packet's `id` is
    * required for rpc requests and delayed messages.
    */
-  send(sender: number, seq: number, isTracked: boolean, key: string, packet: string, delay: number, id?: string | undefined | null, answers?: number | undefined | null, callTimeout?: number | undefined | null): boolean
+  send(sender: number, seq: number, tracking: Tracking, key: string, packet: string, delay: number, id?: string | undefined | null, answers?: number | undefined | null, callTimeout?: number | undefined | null): boolean
   /**
    * Reports that a request's reply has arrived. Returns false for a duplicate, which must be
    * dropped.
@@ -291,6 +291,16 @@ export interface TlsOptions {
   allowsTls12: boolean
   /** Whether TLS 1.3 may be used. */
   allowsTls13: boolean
+}
+
+/** Whether to report a message's outcome with `onConfirmed` or `onFailed`, and how soon. */
+export declare const enum Tracking {
+  /** The sender doesn't need the outcome. */
+  Off = 0,
+  /** A confirmation waits for the next notification or tick. */
+  Lazy = 1,
+  /** A confirmation wakes the event loop. */
+  Eager = 2,
 }
 
 /** Settings shared by all of a transport's queues. */

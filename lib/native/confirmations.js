@@ -3,16 +3,16 @@
 // Tells `manager.sendAndConfirm()` when a broker has stored its job. This only observes: the job
 // takes the same path as any other that has an error handler.
 
-// Imported so that fake timers in the user's tests can't replace it.
-const { setImmediate } = require('node:timers');
+const BYPASSED =
+    'the job cannot be confirmed, though it may still arrive. A stub or wrapper on send() must ' +
+    'pass on all four arguments, including the same error handler, and return the result. The ' +
+    'queue must use RustUDPClusterManager, without core\'s "cluster" option';
 
 /**
- * Waiters are keyed by their error handler, since that's the only value of ours that core's
- * `send()` passes on to the transport.
- *
- * @type {WeakMap<Function, Waiter>}
+ * A waiter is stored on its error handler, since that's the only value of ours that core's `send()`
+ * passes on to the transport. A `WeakMap` would cause long garbage collection pauses under load.
  */
-const waitersByHandler = new WeakMap();
+const WAITER = Symbol('waiter');
 
 /**
  * Waits for one call of `send()` to resolve, and for its jobs to be confirmed. There's normally one
@@ -21,20 +21,26 @@ const waitersByHandler = new WeakMap();
 class Waiter {
     /** The jobs that have reached a transport. @type {string[]} */
     #ids = [];
-    #onDone;
     /** One step for `send()` itself, plus one for each unconfirmed job. */
     #remainingSteps = 1;
+    /** @type {(id: string) => void} */
+    #resolve = () => {};
     /** @type {string | undefined} */
     #result;
+    /** The error handler for `send()`, which rejects `promise`. @type {(error: unknown) => void} */
+    onError = () => {};
+    /** Resolves with the job's ID. @type {Promise<string>} */
+    promise = new Promise((resolve, reject) => {
+        this.#resolve = resolve;
+        this.onError = Object.assign(reject, { [WAITER]: this });
+    });
 
-    /**
-     * @param {Function} onError - the error handler that will be passed to `send()`
-     * @param {(id: string | undefined) => void} onDone - gets the job's ID, or `undefined` if it
-     *     bypassed our transports. It isn't called if a job fails
-     */
-    constructor(onError, onDone) {
-        this.#onDone = onDone;
-        waitersByHandler.set(onError, this);
+    /** Returns the waiter that an error handler belongs to, if any. */
+    static of(/** @type {Function & { [WAITER]?: unknown } | undefined} */ onError) {
+        const waiter = onError?.[WAITER];
+
+        // A user's handler can be a mock that has every property.
+        return waiter instanceof Waiter ? waiter : undefined;
     }
 
     addJob(/** @type {string} */ id) {
@@ -42,99 +48,25 @@ class Waiter {
         this.#remainingSteps += 1;
     }
 
-    /** If `send()` resolves with an ID, that tells us which job is the caller's. */
-    onSent(/** @type {unknown} */ value) {
-        this.#result =
-            typeof value === 'string' ? this.#ids.find(id => id === value) : this.#ids[0];
-        this.finishStep();
+    /** Takes the result of `send()`. If it's an ID, that tells us which job is the caller's. */
+    watch(/** @type {unknown} */ sent) {
+        Promise.resolve(sent).then(value => {
+            this.#result =
+                typeof value === 'string' ? this.#ids.find(id => id === value) : this.#ids[0];
+            this.finishStep();
+        }, this.onError);
     }
 
     finishStep() {
-        if (--this.#remainingSteps === 0) {
-            this.#onDone(this.#result);
+        if (--this.#remainingSteps > 0) {
+            return;
         }
-    }
-}
-
-/**
- * The confirmations that callers are waiting for on one transport.
- *
- * A confirmation doesn't wake the event loop. It comes with the next notification, or on the
- * transport's next tick, up to 50 ms later. To get it sooner, we start a flush, whose result is a
- * notification. Only one runs at a time, because each polls until it's done, and thousands of them
- * would slow the recovery from an outage.
- */
-class Confirmations {
-    /** The latest flush's request ID. */
-    #flushId = 0;
-    /** Whether a job has been added since the latest flush started. */
-    #hasNewJobs = false;
-    /** Whether a flush is scheduled or running. */
-    #isFlushing = false;
-    /** Each unconfirmed job's waiter, by sequence number. @type {Map<number, Waiter>} */
-    #pending = new Map();
-    #startFlush;
-
-    /** @param {() => number} startFlush - starts a native flush, and returns its request ID */
-    constructor(startFlush) {
-        this.#startFlush = startFlush;
-    }
-
-    get hasPending() {
-        return this.#pending.size > 0;
-    }
-
-    /**
-     * Tracks a message if its sender wants the confirmation, and returns whether it does.
-     *
-     * @type {(seq: number, id: string, onError: Function) => boolean}
-     */
-    track(seq, id, onError) {
-        const waiter = waitersByHandler.get(onError);
-
-        if (!waiter) {
-            return false;
-        }
-        waiter.addJob(id);
-        this.#pending.set(seq, waiter);
-        this.#hasNewJobs = true;
-        this.#scheduleFlush();
-        return true;
-    }
-
-    onConfirmed(/** @type {number} */ seq) {
-        this.#pending.get(seq)?.finishStep();
-        this.#pending.delete(seq);
-    }
-
-    onFailed(/** @type {number} */ seq) {
-        this.#pending.delete(seq);
-    }
-
-    onRequestDone(/** @type {number} */ requestId) {
-        if (requestId === this.#flushId) {
-            this.#isFlushing = false;
-            this.#scheduleFlush();
-        }
-    }
-
-    /** Waits for the end of the turn, since a flush would split that turn's batch. */
-    #scheduleFlush() {
-        if (this.#hasNewJobs && !this.#isFlushing) {
-            this.#isFlushing = true;
-            setImmediate(this.#flush);
-        }
-    }
-
-    #flush = () => {
-        this.#hasNewJobs = false;
-        // A queue holds its transport open until its jobs have settled, so we don't need a hold.
-        if (this.hasPending) {
-            this.#flushId = this.#startFlush();
+        if (this.#result) {
+            this.#resolve(this.#result);
         } else {
-            this.#isFlushing = false;
+            this.onError(new TypeError(BYPASSED));
         }
-    };
+    }
 }
 
-module.exports = { Confirmations, Waiter };
+exports.Waiter = Waiter;

@@ -8,7 +8,7 @@ const { oneLine } = require('../util/logger.js');
 const { now } = require('../util/time.js');
 const { callUser, inEmptyContext } = require('../util/user-code.js');
 const { SHUTDOWN_ADVICE, watchProcessExit } = require('./process-exit.js');
-const { Confirmations } = require('./confirmations.js');
+const { Waiter } = require('./confirmations.js');
 const { DeferredNotifications } = require('./deferred-notifications.js');
 const { Dispatcher } = require('./dispatcher.js');
 const { TurnQuota } = require('./turn-quota.js');
@@ -52,6 +52,9 @@ const CLOSE_TIMEOUT_MS = 5000;
  */
 const HANDLER_OUTCOMES = { finished: 0, finishedAfterDestroy: 1, undecodable: 2, failed: 3 };
 
+/** Mirrors the addon's `Tracking` enum. Only an eager confirmation wakes the event loop. */
+const TRACKING = { off: 0, lazy: 1, eager: 2 };
+
 /** Pub/sub messages aren't queued, so they have no source. */
 const NO_SOURCE = { emptyAt: Infinity, endpoint: '' };
 
@@ -76,13 +79,8 @@ function nextSeq() {
  */
 class Transport {
     #bridge;
-    // Unlike `request()`, this flush doesn't keep the process alive, since it can outlast the jobs.
-    #confirmations = new Confirmations(() => {
-        const id = nextSeq();
-
-        this.native.flush(id);
-        return id;
-    });
+    /** The callers waiting for a confirmation, by sequence number. @type {Map<number, Waiter>} */
+    #confirmations = new Map();
     /** Readers and subscribers, by ID. @type {Map<number, Receiver>} */
     #receivers = new Map();
     #dispatcher;
@@ -94,7 +92,7 @@ class Transport {
     #errorHandlers = new Map();
     #notifications = new DeferredNotifications();
     #exitHook;
-    #hasRunHandlers = false;
+    #hasRunUserCode = false;
     #holds = { lease: 0, queue: 0, request: 0 };
     #isEndOfTurnScheduled = false;
     #owner;
@@ -216,17 +214,18 @@ class Transport {
      *     packet: string }} message - `answers` is the ID of the running message that this one
      *     replies to or reschedules
      * @param {(error: SendError) => void} [onError]
-     * @returns {Promise<void> | undefined} a promise if the message can't be written immediately.
-     *     It resolves when the first write starts, and rejects if the message fails before then and
-     *     there's no `onError`
+     * @returns {Promise<void> | undefined} a promise if the message can't be written immediately
+     *     and has no `Waiter`. It resolves when the first write starts, and rejects if the message
+     *     fails before then and there's no `onError`
      */
     send(sender, { answers, callTimeout, delay, id, key, packet }, onError) {
         const seq = nextSeq();
         const needsId = delay > 0 || callTimeout !== undefined;
+        const waiter = Waiter.of(onError);
         const waits = this.native.send(
             sender,
             seq,
-            Boolean(onError),
+            waiter ? TRACKING.eager : onError ? TRACKING.lazy : TRACKING.off,
             key,
             packet,
             delay,
@@ -237,11 +236,14 @@ class Transport {
 
         if (onError) {
             this.#errorHandlers.set(seq, onError);
-            if (this.#confirmations.track(seq, id, onError)) {
-                this.#updateRef();
-            }
         }
-        const accepted = waits ? this.#wait(seq) : undefined;
+        if (waiter) {
+            waiter.addJob(id);
+            this.#confirmations.set(seq, waiter);
+            this.#updateRef();
+        }
+        // A pending `send()` keeps its job in memory, and a waiter's caller is held back anyway.
+        const accepted = waits && !waiter ? this.#wait(seq) : undefined;
 
         this.#scheduleEndOfTurn();
         this.#exitHook.flushIfExiting();
@@ -321,12 +323,13 @@ class Transport {
      *     immediate
      */
     fetchNotifications(isWakeup = false) {
-        this.#hasRunHandlers = false;
+        this.#hasRunUserCode = false;
         const hasMore = this.#quota.run(this.#handleBatch, this.#scheduleReplies);
 
-        // Subscribers' handlers run synchronously here. Node.js would keep waking us for more
-        // without ever getting to its timers, so ask the bridge to come back in the next turn.
-        return hasMore || (isWakeup && this.#hasRunHandlers);
+        // Subscribers' handlers and callers of `sendAndConfirm()` run within this wakeup. Node.js
+        // would keep waking us for more without ever getting to its timers, so ask the bridge to
+        // come back in the next turn.
+        return hasMore || (isWakeup && this.#hasRunUserCode);
     }
 
     #handleBatch = () => {
@@ -377,6 +380,16 @@ class Transport {
         return resolvers;
     }
 
+    #takeWaiter(/** @type {number} */ seq) {
+        const waiter = this.#confirmations.get(seq);
+
+        if (waiter) {
+            this.#confirmations.delete(seq);
+            this.#hasRunUserCode = true;
+        }
+        return waiter;
+    }
+
     /** Keeps the process alive while a promise is pending or an open queue has brokers. */
     #updateRef() {
         // With a broker list, stay alive even without brokers, since a `dns+` entry may not have
@@ -384,7 +397,7 @@ class Transport {
         const hasWork =
             this.hasOpenQueues && (this.brokers.size > 0 || this.#owner.discovery.hasList);
 
-        if (this.#waiting.size > 0 || this.#confirmations.hasPending || hasWork) {
+        if (this.#waiting.size > 0 || this.#confirmations.size > 0 || hasWork) {
             this.#bridge.ref(this);
         } else {
             this.#bridge.unref(this);
@@ -410,7 +423,7 @@ class Transport {
             this.hasConnected ||= isAvailable;
         },
         onPublished: (receiver, payload) => {
-            this.#hasRunHandlers = true;
+            this.#hasRunUserCode = true;
             this.#receivers.get(receiver)?.receive(payload, NO_SOURCE, 0);
         },
         onTimedOut: message => {
@@ -421,7 +434,7 @@ class Transport {
         onConfirmed: seqs => {
             for (const seq of seqs) {
                 this.#errorHandlers.delete(seq);
-                this.#confirmations.onConfirmed(seq);
+                this.#takeWaiter(seq)?.finishStep();
             }
             this.#updateRef();
         },
@@ -434,10 +447,7 @@ class Transport {
             this.#owner.logger.report('error', 'sendFailed', error.message, code, count);
             seqs.forEach(seq => this.#fail(seq, sendError(code, `a message for ${target}`, cause)));
         },
-        onDone: (request, result) => {
-            this.#confirmations.onRequestDone(request);
-            this.#takeResolvers(request)?.resolve(result);
-        },
+        onDone: (request, result) => this.#takeResolvers(request)?.resolve(result),
         onRequestFailed: (request, code, cause) =>
             this.#takeResolvers(request)?.reject(sendError(code, 'an event', cause)),
         onLost: endpoint => {
@@ -482,7 +492,7 @@ class Transport {
      * Reports a failed message exactly once: to `onError` if it has one, or by rejecting `send()`.
      */
     #fail(/** @type {number} */ seq, /** @type {SendError} */ error) {
-        this.#confirmations.onFailed(seq);
+        this.#takeWaiter(seq);
         const onError = this.#errorHandlers.get(seq);
         const waiting = this.#takeResolvers(seq);
 

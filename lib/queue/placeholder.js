@@ -78,11 +78,13 @@ function takeOver(cluster, pool, onQueue) {
 }
 
 /**
- * Whether core would deliver any of this queue's messages itself. This reads core's private fields,
- * and returns false for an object that lacks them, such as a user's wrapper.
+ * Whether any of this queue's messages would miss our transport, usually because core delivers
+ * them. This reads core's private fields, and returns false for an object that lacks them, such as
+ * a user's wrapper.
  */
-function sendsThroughCore(/** @type {{ imqs?: unknown, redisKey?: unknown }} */ queue) {
-    // A `ClusteredRedisQueue` has one `RedisQueue` for each server.
+function bypassesTransport(/** @type {{ imqs?: unknown, redisKey?: unknown }} */ queue) {
+    // A `ClusteredRedisQueue` has one `RedisQueue` for each server. From core 3.5.2 on, it has
+    // none after `destroy()`.
     if (Array.isArray(queue.imqs)) {
         return queue.imqs.length === 0 || !queue.imqs.every(imq => takenOver.has(imq));
     }
@@ -181,4 +183,4 @@ function unsupportedCore(queue, reason, advice = VERSION_ADVICE) {
     return withErrorCode(error, 'ERR_UNSUPPORTED_CORE');
 }
 
-module.exports = { refuse, sendsThroughCore, takeOver };
+module.exports = { bypassesTransport, refuse, takeOver };

@@ -3,15 +3,12 @@
 const validate = require('../util/validate.js');
 const { Waiter } = require('../native/confirmations.js');
 const { isReplyQueue } = require('./packet.js');
-const { sendsThroughCore } = require('./placeholder.js');
+const { bypassesTransport } = require('./placeholder.js');
 
-const SENDS_THROUGH_CORE =
-    'the job cannot be confirmed, so it was not sent. Its queue must only use ' +
-    'RustUDPClusterManager, without "discoveryOnly" or core\'s "cluster" option';
-const BYPASSED =
-    'the job cannot be confirmed, though it may still arrive. A stub or wrapper on send() must ' +
-    'pass on all four arguments, including the same error handler, and return the result. The ' +
-    'queue must use RustUDPClusterManager, without core\'s "cluster" option';
+const BYPASSES_TRANSPORT =
+    'the job cannot be confirmed, so it was not sent. Either destroy() was called on its queue, ' +
+    "or core delivers that queue's messages. The queue must only use RustUDPClusterManager, " +
+    'without "discoveryOnly" or core\'s "cluster" option';
 
 const checkDelay = validate.primitive('number', 'a finite number of milliseconds', Number.isFinite);
 
@@ -21,14 +18,16 @@ const checkDelay = validate.primitive('number', 'a finite number of milliseconds
  * @type {import('../../index.js').RustUDPClusterManager['sendAndConfirm']}
  */
 function sendAndConfirm(queue, to, job, delay) {
-    return new Promise((resolve, reject) => {
-        checkArguments(queue, to, delay);
-        const waiter = new Waiter(reject, id =>
-            id ? resolve(id) : reject(new TypeError(BYPASSED)),
-        );
+    checkArguments(queue, to, delay);
+    const waiter = new Waiter();
 
-        Promise.resolve(queue.send(to, job, delay, reject)).then(id => waiter.onSent(id), reject);
-    });
+    // An `await` or a closure in this function could keep `job` in memory while the call waits.
+    try {
+        waiter.watch(queue.send(to, job, delay, waiter.onError));
+    } catch (error) {
+        waiter.onError(error);
+    }
+    return waiter.promise;
 }
 
 /**
@@ -49,8 +48,8 @@ function checkArguments(queue, to, delay) {
     }
     checkDelay(delay ?? 0, 'the delay');
     // Check this in advance, because core's `send()` may never settle while its Redis is down.
-    if (sendsThroughCore(queue)) {
-        throw new TypeError(SENDS_THROUGH_CORE);
+    if (bypassesTransport(queue)) {
+        throw new TypeError(BYPASSES_TRANSPORT);
     }
 }
 

@@ -45,6 +45,18 @@ pub enum HandlerOutcome {
     Failed,
 }
 
+/// Whether to report a message's outcome with `onConfirmed` or `onFailed`, and how soon.
+#[napi]
+#[derive(Debug)]
+pub enum Tracking {
+    /// The sender doesn't need the outcome.
+    Off,
+    /// A confirmation waits for the next notification or tick.
+    Lazy,
+    /// A confirmation wakes the event loop.
+    Eager,
+}
+
 /// Sends and receives messages until it's closed. Methods that take a `request` ID report their
 /// result through `onDone` or `onRequestFailed`.
 #[napi]
@@ -133,7 +145,7 @@ impl Transport {
         &self,
         sender: u32,
         seq: i64,
-        is_tracked: bool,
+        tracking: Tracking,
         key: String,
         packet: String,
         delay: f64,
@@ -146,7 +158,11 @@ impl Transport {
             sender,
             seq: seq as u64,
             answers: answers.map(|message| message as u64),
-            is_tracked,
+            tracking: match tracking {
+                Tracking::Off => transport::Tracking::Off,
+                Tracking::Lazy => transport::Tracking::Lazy,
+                Tracking::Eager => transport::Tracking::Eager,
+            },
             key,
             packet,
             id,

@@ -87,7 +87,7 @@ pub use api::log_code::LogCode;
 pub use api::{
     Auth, BrokerAddress, BrokerState, BrokerStats, CallOptions, Command, Credentials,
     CredentialsQuery, HeartbeatAge, Notification, Outgoing, Publication, QueueOptions,
-    ReceiverKind, Request, Settings, Stats,
+    ReceiverKind, Request, Settings, Stats, Tracking,
 };
 pub use handle::Transport;
 pub use leases::{HandlerOutcome, LeaseLimits, QueueStats};

@@ -4,6 +4,7 @@ const { settle } = require('./virtual-time.js');
 
 const ENDPOINT = '10.0.0.1:6379';
 const OUTCOMES = ['finished', 'finishedAfterDestroy', 'undecodable', 'failed'];
+const TRACKING = ['off', 'lazy', 'eager'];
 
 /** The methods that complete through `onDone`, with their argument names after the request ID. */
 const REQUESTS = {
@@ -63,7 +64,7 @@ class FakeTransport {
         }
     }
 
-    send(sender, seq, isTracked, key, packet, delay, id, answers, callTimeout) {
+    send(sender, seq, tracking, key, packet, delay, id, answers, callTimeout) {
         const waits = this.isBusy;
 
         this.sent.push({
@@ -71,11 +72,11 @@ class FakeTransport {
             callTimeout,
             delay,
             id,
-            isTracked,
             key,
             packet,
             sender,
             seq,
+            tracking: TRACKING[tracking],
             waits,
         });
         return waits;
@@ -128,7 +129,9 @@ class FakeTransport {
     /** Fails some entries of `sent` as one batch. */
     fail(messages, code = 'ERR_NO_BROKER', cause = 'refused') {
         const [{ key, seq }] = messages;
-        const seqs = messages.filter(sent => sent.isTracked || sent.waits).map(sent => sent.seq);
+        const seqs = messages
+            .filter(sent => sent.tracking !== 'off' || sent.waits)
+            .map(sent => sent.seq);
 
         return this.emit('onFailed', seqs, seq, messages.length, code, key, cause);
     }

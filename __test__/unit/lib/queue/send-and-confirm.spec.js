@@ -31,19 +31,32 @@ it.each([false, true])("settles with its own job's outcome (busy: %p)", async is
     expect(await isPending(waiting)).toBe(true);
 });
 
-it('runs one flush at a time, and only for new jobs', async () => {
-    const { native, send } = await start();
+it('asks to be woken for its own job only, and never polls', async () => {
+    const { native, queue, send } = await start();
+    const automock = new Proxy(() => {}, { get: () => jest.fn() });
 
-    native.stall('flush');
-    for (let turn = 0; turn < 3; turn += 1) {
-        send();
-        await settle();
-    }
-    expect(native.requests.flush).toHaveLength(1);
-    await native.finish('flush');
-    expect(native.requests.flush).toHaveLength(2);
-    await native.finish('flush', 3);
-    expect(native.requests.flush).toHaveLength(2);
+    send();
+    await queue.send('Other', {}, 0, jest.fn());
+    await queue.send('Other', {}, 0, automock);
+    await queue.send('Other', {});
+    await settle();
+    expect(native.sent.map(sent => sent.tracking)).toEqual(['eager', 'lazy', 'lazy', 'off']);
+    expect(native.requests.flush).toEqual([]);
+});
+
+it.each(['is confirmed', 'fails'])('yields to the event loop after a job %s', async outcome => {
+    const { confirm, native, send } = await start();
+    const order = [];
+    const finish = index =>
+        outcome === 'fails' ? native.fail([native.sent[index]]) : confirm(index);
+
+    [1, 2].forEach(number => send().then(() => order.push(number)));
+    await settle();
+    setImmediate(() => order.push('other work'));
+    finish(0);
+    native.environment.wake();
+    await finish(1);
+    expect(order).toEqual([1, 'other work', 2]);
 });
 
 it.each(['is confirmed', 'fails'])('keeps the process alive until the job %s', async outcome => {
@@ -51,8 +64,6 @@ it.each(['is confirmed', 'fails'])('keeps the process alive until the job %s', a
 
     listener.reports('remove', aServer(), 'lapsed').wake();
     await native.emit('onLost', ENDPOINT);
-    // Other messages can keep the flush from finishing.
-    native.stall('flush');
     send();
     await settle();
     expect(native.environment.isReferenced).toBe(true);
@@ -93,6 +104,14 @@ describe('bad input', () => {
         expect(await result).toBe(idOf(native.sent[0]));
     });
 
+    it('includes a destroyed queue, which has no servers from core 3.5.2 on', async () => {
+        const { send } = await start();
+        const queue = { imqs: [], send: jest.fn() };
+
+        expect((await send(queue)).message).toMatch(/was not sent.*destroy\(\)/);
+        expect(queue.send).not.toHaveBeenCalled();
+    });
+
     it('includes a discoveryOnly manager', async () => {
         const { manager } = setUp({ discoveryOnly: true });
         const send = jest.fn();
@@ -123,6 +142,20 @@ describe('a stub or wrapper on send()', () => {
         expect(await send({ send: throwing(error) })).toBe(error);
     });
 
+    it('leaves no unhandled rejection if it throws after sending a job that fails', async () => {
+        const { native, queue, send } = await start();
+        const error = new Error('mine');
+        const result = send({
+            send(...args) {
+                queue.send(...args);
+                throw error;
+            },
+        });
+
+        await native.fail(native.sent);
+        expect(await result).toBe(error);
+    });
+
     it("can't pass off an extra job as the caller's", async () => {
         const { native, queue, send } = await start();
         const [tracked, untracked] = [true, false].map(passesHandler =>
@@ -136,7 +169,7 @@ describe('a stub or wrapper on send()', () => {
 
         await native.emit(
             'onConfirmed',
-            native.sent.filter(sent => sent.isTracked).map(sent => sent.seq),
+            native.sent.filter(sent => sent.tracking === 'eager').map(sent => sent.seq),
         );
         expect(await tracked).toBe(idOf(native.sent[1]));
         expect((await untracked).message).toMatch('stub or wrapper');

@@ -11,7 +11,7 @@ describe('send', () => {
         const id = await queue.send('Other', { n: 1 });
 
         expect(native.sent).toMatchObject([
-            { delay: 0, id: undefined, isTracked: false, key: 'app:Other' },
+            { delay: 0, id: undefined, key: 'app:Other', tracking: 'off' },
         ]);
         expect(JSON.parse(native.sent[0].packet)).toEqual({ from: 'Work', id, message: { n: 1 } });
         expect(await queue.send('Other', { n: 1 })).not.toBe(id);

@@ -175,10 +175,13 @@ impl Mailbox {
             .has_deliveries(receiver)
     }
 
-    /// Queues confirmations without waking the user. They're picked up with the next notification,
-    /// or after [`wake_if_pending`](Self::wake_if_pending).
-    pub(crate) fn confirm(&self, seqs: impl Iterator<Item = u64>) {
+    /// Queues confirmations, and only wakes the user if `is_eager` is set. Otherwise, they're picked
+    /// up with the next notification, or after [`wake_if_pending`](Self::wake_if_pending).
+    pub(crate) fn confirm(&self, seqs: impl Iterator<Item = u64>, is_eager: bool) {
         lock(&self.to_event_loop).confirmed.extend(seqs);
+        if is_eager {
+            (self.waker)();
+        }
     }
 
     /// Wakes either thread if input or confirmations were quietly queued for it. Called every tick.

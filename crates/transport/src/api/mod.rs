@@ -90,8 +90,8 @@ pub struct Outgoing {
     /// The ID of the running message that this one replies to or reschedules, if any. That message
     /// keeps its lease until this one is confirmed.
     pub answers: Option<u64>,
-    /// Whether to report the outcome with [`Notification::Confirmed`] or [`Notification::Failed`].
-    pub is_tracked: bool,
+    /// Whether to report the outcome, and how soon.
+    pub tracking: Tracking,
     /// The target queue's Redis key.
     pub key: String,
     /// The encoded message, exactly as it will be stored in Redis.
@@ -109,6 +109,19 @@ impl Outgoing {
     pub(crate) fn is_job(&self) -> bool {
         self.call.is_none() && !imqueue_redis::keys::is_reply_queue(&self.key)
     }
+}
+
+/// Whether a message's outcome is reported with [`Notification::Confirmed`] or
+/// [`Notification::Failed`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tracking {
+    /// The sender doesn't need the outcome.
+    Off,
+    /// The sender only acts on a failure, so a confirmation waits for the next notification or
+    /// tick. Waking the event loop for every rpc call would be wasteful.
+    Lazy,
+    /// A caller is waiting for the confirmation, so it wakes the event loop.
+    Eager,
 }
 
 /// Options for an rpc call.

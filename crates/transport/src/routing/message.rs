@@ -32,6 +32,8 @@ pub(crate) struct Message {
     pub(crate) seq: u64,
     /// Whether the sender is still waiting to be notified of the outcome.
     pub(crate) is_tracked: Cell<bool>,
+    /// Whether reporting the confirmation wakes the event loop. Routing never looks at this.
+    pub(crate) is_eager: bool,
     /// Whether there's nobody to report a failure to, in which case the message waits for a broker
     /// instead of failing. Always false with `atLeastOnce`.
     pub(crate) is_fire_and_forget: bool,

@@ -63,7 +63,7 @@ pub(super) fn execute(context: &Rc<Context>, action: Action) {
         Action::Confirmed(id, messages) => on_confirmed(context, id, &messages),
         Action::Completed(messages) => {
             accept(context, &messages);
-            context.mailbox.confirm(tracked_seqs(&messages));
+            confirm(context, messages.iter());
             complete_replies(context, &messages, true);
         }
         Action::Resent(endpoint, count) => log_resent_calls(context, endpoint, count),
@@ -93,7 +93,7 @@ fn on_confirmed(context: &Rc<Context>, id: BrokerId, messages: &[Rc<Message>]) {
     let finished = messages
         .iter()
         .filter(|message| !message.is_in_flight_call());
-    context.mailbox.confirm(tracked_seqs(finished));
+    confirm(context, finished);
     confirm_replies(context, messages);
     if let Some(delay) = &messages[0].delay
         && let Some(broker) = context.broker(id)
@@ -199,6 +199,14 @@ fn accept(context: &Context, messages: &[Rc<Message>]) {
         message.start_call_timer(context.started_at.elapsed());
         context.emit(Notification::Accepted(message.seq));
     }
+}
+
+/// Reports the tracked messages as confirmed, and wakes the event loop if a caller is waiting.
+fn confirm<'a>(context: &Context, messages: impl Iterator<Item = &'a Rc<Message>> + Clone) {
+    let is_eager = messages
+        .clone()
+        .any(|message| message.is_eager && message.is_tracked.get());
+    context.mailbox.confirm(tracked_seqs(messages), is_eager);
 }
 
 /// Tells the lease table that any replies among these messages were confirmed. A rerouted reply

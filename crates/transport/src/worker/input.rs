@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::routing::{Call, CallId, Delay, Message, Room, Router};
 use crate::system::unix_millis;
 use crate::tasks::readiness;
-use crate::{BrokerStats, Command, Outgoing, Stats};
+use crate::{BrokerStats, Command, Outgoing, Stats, Tracking};
 
 pub(super) fn process(context: &Rc<Context>, inputs: Vec<Input>) {
     let mut messages = Vec::new();
@@ -83,7 +83,7 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool, room: Room) 
         sender,
         seq,
         answers,
-        is_tracked,
+        tracking,
         key,
         packet,
         id,
@@ -109,6 +109,7 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool, room: Room) 
     let preferred_broker = broker_of_request
         .filter(|_| context.settings.routing.is_at_least_once())
         .and_then(|endpoint| context.broker_at(&endpoint));
+    let is_tracked = tracking != Tracking::Off;
     // A reply's `send()` never rejects, so it can't report a failure.
     let can_be_notified = is_tracked || (is_awaited && !is_reply_queue(&key));
     let is_fire_and_forget = !can_be_notified && !context.settings.routing.is_at_least_once();
@@ -122,6 +123,7 @@ fn prepare(context: &Context, outgoing: Outgoing, is_awaited: bool, room: Room) 
         seq,
         is_fire_and_forget,
         is_job,
+        is_eager: tracking == Tracking::Eager,
         is_tracked: Cell::new(is_tracked || is_awaited),
         answers: Cell::new(answers),
         is_awaited: Cell::new(is_awaited),

@@ -18,7 +18,7 @@ impl Fleet {
 fn first_write_fails_and_frees_its_room() {
     for error in KEY_ERRORS {
         let scheduled = Outgoing {
-            is_tracked: true,
+            tracking: Tracking::Lazy,
             ..delayed("a", 100_000)
         };
         for job in [tracked("a"), scheduled] {

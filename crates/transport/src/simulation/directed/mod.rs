@@ -16,11 +16,13 @@ mod outbox;
 mod reading;
 mod sending;
 mod sweep;
+mod wakeups;
 
 use std::cell::RefCell;
 use std::future::pending;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::UNIX_EPOCH;
 
 use super::history::History;
@@ -122,6 +124,8 @@ struct Fleet {
     sim: turmoil::Sim<'static>,
     brokers: Vec<Redis>,
     transport: Transport,
+    /// How often the transport has called its waker. `run` takes notifications either way.
+    wakeups: Arc<AtomicUsize>,
     last_seq: u64,
     /// Whether the event loop is too busy to take notifications.
     is_blocked: bool,
@@ -152,10 +156,14 @@ impl Fleet {
     }
 
     fn undiscovered(count: usize, outbox_bytes: Option<usize>) -> Self {
-        Self::with(count, outbox_bytes, MAX_MESSAGE_BYTES)
+        let routing = Config {
+            outbox_bytes,
+            ..Config::default()
+        };
+        Self::with(count, routing, MAX_MESSAGE_BYTES)
     }
 
-    fn with(count: usize, outbox_bytes: Option<usize>, max_message_bytes: usize) -> Self {
+    fn with(count: usize, routing: Config, max_message_bytes: usize) -> Self {
         system::seed_random(1);
         let mut sim = turmoil::Builder::new()
             .rng_seed(1)
@@ -178,19 +186,19 @@ impl Fleet {
             });
         }
         let settings = Settings {
-            routing: Config {
-                outbox_bytes,
-                ..Config::default()
-            },
+            routing,
             lease_limits: LeaseLimits::default(),
             owner: "pid:1:host:client".into(),
             first_queue: "imq:First".into(),
             max_message_bytes,
             tls: None,
         };
+        let wakeups = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&wakeups);
+        let waker = Arc::new(move || _ = counter.fetch_add(1, Relaxed));
         let (sender, transport) = std::sync::mpsc::channel();
         sim.client(CLIENT, async move {
-            sender.send(Transport::start(settings, Arc::new(|| {}))?)?;
+            sender.send(Transport::start(settings, waker)?)?;
             pending().await
         });
         sim.step().unwrap();
@@ -198,6 +206,7 @@ impl Fleet {
             sim,
             brokers,
             transport: transport.try_recv().unwrap(),
+            wakeups,
             last_seq: 0,
             is_blocked: false,
             batch_time: 0,
@@ -420,7 +429,7 @@ fn job(queue: &str, packet: &str) -> Outgoing {
         sender: 1,
         seq: 0,
         answers: None,
-        is_tracked: false,
+        tracking: Tracking::Off,
         key: queue.into(),
         packet: packet.into(),
         id: Some(packet::new_id()),

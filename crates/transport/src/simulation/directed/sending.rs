@@ -4,7 +4,7 @@ use super::*;
 
 pub(super) fn tracked(packet: &str) -> Outgoing {
     Outgoing {
-        is_tracked: true,
+        tracking: Tracking::Lazy,
         ..job(QUEUE, packet)
     }
 }

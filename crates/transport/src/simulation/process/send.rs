@@ -8,7 +8,7 @@ use crate::simulation::history::{Kind, Message, MessageId};
 use crate::simulation::packet::{self, Packet};
 use crate::simulation::world::{BACKLOG_QUEUE, CLEARED_QUEUE};
 use crate::simulation::{now, seconds};
-use crate::{CallOptions, Outgoing, Publication, Request};
+use crate::{CallOptions, Outgoing, Publication, Request, Tracking};
 
 impl Process {
     pub(in crate::simulation) fn send_message(&self, message: Message) -> MessageId {
@@ -72,7 +72,7 @@ impl Process {
             WORK_QUEUE
         };
         let must_wait = self.send(Outgoing {
-            is_tracked: true,
+            tracking: Tracking::Lazy,
             id: Some(packet_id),
             delay: Some(message.delay).filter(|delay| !delay.is_zero()),
             call: is_call.then_some(CallOptions {
@@ -114,7 +114,7 @@ impl Process {
             sender: SENDER,
             seq: self.next_seq(),
             answers: None,
-            is_tracked: false,
+            tracking: Tracking::Off,
             key,
             packet,
             id: None,
