@@ -36,11 +36,12 @@ class Waiter {
     });
 
     /** Returns the waiter that an error handler belongs to, if any. */
-    static of(/** @type {Function & { [WAITER]?: unknown } | undefined} */ onError) {
-        const waiter = onError?.[WAITER];
+    static of(/** @type {Function & { [WAITER]?: Waiter } | undefined} */ onError) {
+        // A user's handler can be a mock that throws for unknown properties.
+        const waiter = onError && Object.hasOwn(onError, WAITER) ? onError[WAITER] : undefined;
 
-        // A user's handler can be a mock that has every property.
-        return waiter instanceof Waiter ? waiter : undefined;
+        // A proxy or copy of our handler has the property too, but may not pass errors on.
+        return waiter?.onError === onError ? waiter : undefined;
     }
 
     addJob(/** @type {string} */ id) {

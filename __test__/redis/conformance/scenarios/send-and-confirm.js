@@ -144,7 +144,7 @@ async function senderWithWakeupCount(world) {
 exports['sendAndConfirm: its confirmations wake the event loop, but ordinary ones wait'] = scenario(
     async world => {
         const ROUNDS = 400;
-        const queue = await world.queue();
+        const queue = await world.queue({ name: 'Sender' });
         const ordinary = await senderWithWakeupCount(world);
 
         for (let round = 0; round < ROUNDS; round += 1) {
@@ -152,6 +152,8 @@ exports['sendAndConfirm: its confirmations wake the event loop, but ordinary one
             await world.manager.sendAndConfirm(queue, 'Work', world.message());
         }
         world.checkBelow('few rounds wake the ordinary sender', ordinary.wakeups, ROUNDS / 2);
+        // Don't read any sooner, since incoming messages wake the event loop too.
+        await world.queue();
     },
 );
 

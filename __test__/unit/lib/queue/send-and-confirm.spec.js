@@ -33,11 +33,11 @@ it.each([false, true])("settles with its own job's outcome (busy: %p)", async is
 
 it('asks to be woken for its own job only, and never polls', async () => {
     const { native, queue, send } = await start();
-    const automock = new Proxy(() => {}, { get: () => jest.fn() });
+    const strictMock = new Proxy(() => {}, { get: throwing(new Error('unknown property')) });
 
     send();
     await queue.send('Other', {}, 0, jest.fn());
-    await queue.send('Other', {}, 0, automock);
+    await queue.send('Other', {}, 0, strictMock);
     await queue.send('Other', {});
     await settle();
     expect(native.sent.map(sent => sent.tracking)).toEqual(['eager', 'lazy', 'lazy', 'off']);
@@ -133,6 +133,20 @@ describe('a stub or wrapper on send()', () => {
         const { queue, send } = await start();
 
         expect((await send({ send: wrap(queue) })).message).toMatch('stub or wrapper');
+    });
+
+    it.each([
+        ['proxy', onError => new Proxy(onError, { apply() {} })],
+        ['copy', onError => Object.assign(() => {}, onError)],
+    ])("can't hide a failure behind a %s of the error handler", async (_, imitate) => {
+        const { native, queue, send } = await start();
+        const result = send({
+            send: (to, job, delay, onError) => queue.send(to, job, delay, imitate(onError)),
+        });
+
+        await native.fail(native.sent);
+        expect(await isPending(result)).toBe(false);
+        expect((await result).message).toMatch('stub or wrapper');
     });
 
     it('passes on its own error', async () => {
