@@ -33,11 +33,16 @@ function imqueue(subject) {
         async createProducer() {
             const { manager, queue } = await start('Producer', () => {});
 
-            // Core can't wait for a confirmation.
-            return async jobs => {
+            async function storeBatch(jobs) {
                 await Promise.all(jobs.map(job => queue.send(QUEUE, job)));
+                // Core can't wait for a confirmation.
                 await manager?.flush();
-            };
+            }
+
+            return jobs =>
+                manager && jobs.length === 1
+                    ? manager.sendAndConfirm(queue, QUEUE, jobs[0])
+                    : storeBatch(jobs);
         },
     };
 }
@@ -90,6 +95,19 @@ serveCommands({
             await sleep(intervalMs);
         }
         await Promise.all(stored);
+    },
+
+    /** Waits for each job to be stored before sending the next. Returns the median wait in ms. */
+    async sendOneByOne(count) {
+        const times = [];
+
+        while (times.length < count) {
+            const job = createJob();
+
+            await store([job]);
+            times.push(monotonicNow() - job.sentAt);
+        }
+        return median(times);
     },
 
     async startWorker() {

@@ -4,6 +4,8 @@
 // and a worker run in separate processes and share one broker, first over loopback and then with
 // 1 ms added to each round trip. Nothing is written to disk. Needs `nats-server` and `cc` on the PATH.
 //
+// A second table shows how long a producer waits for the broker to store a single job.
+//
 //   --rounds N   how many interleaved runs to take the median of. Default: 3
 //   --ms N       roughly how long each load lasts. Default: 2000
 
@@ -27,11 +29,15 @@ const SYSTEMS = {
 };
 
 /** Each column's round-trip time in ms, figure and title. */
-const COLUMNS = [
+const THROUGHPUT_COLUMNS = [
     [1, 'rate', 'jobs per second, 1 ms RTT'],
     [0, 'rate', 'jobs per second, loopback'],
     [1, 'brokerCpu', 'broker CPU per job, 1 ms RTT (µs)'],
     [1, 'wait', 'median wait at light load, 1 ms RTT (ms)'],
+];
+const STORE_COLUMNS = [
+    [0, 'storeTime', 'wait for one stored job, loopback (ms)'],
+    [1, 'storeTime', 'wait for one stored job, 1 ms RTT (ms)'],
 ];
 
 const WARM_UP_JOBS = 512;
@@ -76,6 +82,14 @@ async function measure(system, ms, roundTripMs) {
         return worker.call('waitForJobs', count);
     }
 
+    async function timeToStore() {
+        const count = Math.ceil(ms / 2);
+        const storeTime = await producer.call('sendOneByOne', count);
+
+        await worker.call('waitForJobs', count);
+        return storeTime;
+    }
+
     try {
         await worker.call('startWorker');
         await producer.call('startProducer');
@@ -85,9 +99,24 @@ async function measure(system, ms, roundTripMs) {
         return await repeatIfDisturbed(async () => ({
             ...(await floodAt(estimate)),
             wait: await waitAtLightLoad(),
+            // Core can't tell when a job has been stored.
+            storeTime: system === 'core' ? undefined : await timeToStore(),
         }));
     } finally {
         await Promise.all([producer.kill(), worker.kill(), proxy?.stop(), broker.stop()]);
+    }
+}
+
+function printTable(columns, rows) {
+    printHeader(['queue', ...columns.map(([, , title]) => title)]);
+    for (const [name, results] of rows) {
+        const cell = ([roundTripMs, figure]) =>
+            describeRuns(
+                results.map(result => result[roundTripMs]),
+                figure,
+            );
+
+        printRow([name, ...columns.map(cell)]);
     }
 }
 
@@ -105,16 +134,14 @@ async function main() {
             runs[name].push([await measure(system, ms, 0), await measure(system, ms, 1)]);
         }
     }
-    printHeader(['queue', ...COLUMNS.map(([, , title]) => title)]);
-    for (const [name, results] of Object.entries(runs)) {
-        const cell = ([roundTripMs, figure]) =>
-            describeRuns(
-                results.map(result => result[roundTripMs]),
-                figure,
-            );
+    const rows = Object.entries(runs);
 
-        printRow([name, ...COLUMNS.map(cell)]);
-    }
+    printTable(THROUGHPUT_COLUMNS, rows);
+    console.log();
+    printTable(
+        STORE_COLUMNS,
+        rows.filter(([name]) => name !== SYSTEMS.core),
+    );
     reportSteal(runs);
 }
 

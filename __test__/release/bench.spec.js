@@ -45,11 +45,12 @@ onLinux('benchmarks read /proc', describe)('npm run bench', () => {
         expect(stdout.match(/^\| block .* ms( \| \d+ \/ \d+){3} \|$/gm)).toHaveLength(4);
     });
 
-    it('measures job throughput for every queue', async () => {
+    it('measures job throughput for every queue, and the wait for one stored job', async () => {
         const { code, stderr, stdout } = await bench('jobs --ms 100 --rounds 1');
 
         expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
         expect(stdout.match(/^\| [^|]+( \| [\d.,]+( †)?){4} \|$/gm)).toHaveLength(4);
+        expect(stdout.match(/^\| [^|]+( \| [\d.,]+( †)?){2} \|$/gm)).toHaveLength(3);
     });
 
     it('rejects an unoptimized addon', async () => {
