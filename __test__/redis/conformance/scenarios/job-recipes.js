@@ -23,9 +23,10 @@ const QUICK_RETRIES = { manager: { atLeastOnce: true, concurrency: 10, retryDela
 exports['job recipes: a failing job reaches the error tracker, and then the dead letter handler'] =
     scenario(async world => {
         const [mailIsDown, dbIsDown] = [new Error('mail is down'), new Error('the db is down')];
-        const [tracked, marked] = [[], []];
+        const [tracked, marked, coreWarnings] = [[], [], []];
         const code = ['A worker', 'Why a job failed', 'Dead letters'].map(codeUnder).join('');
 
+        world.options.logger = { ...world.options.logger, warn: line => coreWarnings.push(line) };
         await run(world, code, {
             RustUDPClusterManager: function (options) {
                 return world.createManager(options);
@@ -51,20 +52,27 @@ exports['job recipes: a failing job reaches the error tracker, and then the dead
             marked,
             times(3, () => [message, id]),
         );
+        world.checkEqual('core has no reason to warn', coreWarnings, []);
         world.receive(world.message());
     }, QUICK_RETRIES);
 
-exports['job recipes: a worker survives a send() that its full outbox refuses'] = scenario(
+exports['job recipes: a worker survives a job that its full outbox refuses'] = scenario(
     async world => {
         const logged = [];
         const code = codeUnder('A worker');
         const other = await world.queue();
+        const { manager } = world;
+        const ready = manager.ready.bind(manager);
 
-        await setMaxMemory(world, 1);
-        await world.send(other);
+        // The brokers and the outbox fill up between the recipe's `ready()` and its first job.
+        manager.ready = async () => {
+            await ready();
+            await setMaxMemory(world, 1);
+            await world.send(other);
+        };
         await run(world, code, {
             RustUDPClusterManager: function () {
-                return world.manager;
+                return manager;
             },
             console: { error: (...args) => logged.push(args.join(' ')) },
         });
