@@ -3,7 +3,9 @@
 // The load that many processes put on a broker must not grow quadratically. Each manager has its
 // own transport and connections, so it stands in for a process.
 
-const { Redis } = require('ioredis');
+const { once } = require('node:events');
+const { connect } = require('node:net');
+const { createInterface } = require('node:readline');
 
 const { times } = require('../../../../harness/helpers.js');
 const { readInfo } = require('../../../../harness/info.js');
@@ -31,18 +33,21 @@ function startProcesses(world, count, name, options) {
  * that apart from the lease scripts' commands. Resolves with a function that returns the total.
  */
 async function countDueScripts(broker) {
-    const client = new Redis({ host: broker.host, lazyConnect: true, port: broker.port });
-    const monitor = await client.monitor();
+    // ioredis's `monitor()` rejects if a busy broker's first line arrives along with its OK.
+    const socket = connect(broker.port, broker.host);
+    const monitor = createInterface({ crlfDelay: Infinity, input: socket });
     let runs = 0;
 
-    monitor.on('monitor', (_, command) => {
-        runs += Number(command.join(' ') === 'ZREMRANGEBYSCORE imq:Work:delayed 1 0');
+    socket.write('MONITOR\r\n');
+    await once(monitor, 'line');
+    monitor.on('line', line => {
+        runs += Number(line.endsWith('"ZREMRANGEBYSCORE" "imq:Work:delayed" "1" "0"'));
     });
     return async () => {
-        const isLast = (_, [name]) => name.toUpperCase() === 'ECHO';
+        const isLast = line => line.endsWith('"done"');
 
-        await Promise.all([waitForEvent(monitor, 'monitor', isLast), broker.call('ECHO', 'done')]);
-        monitor.disconnect();
+        await Promise.all([waitForEvent(monitor, 'line', isLast), broker.call('ECHO', 'done')]);
+        socket.destroy();
         return runs;
     };
 }
