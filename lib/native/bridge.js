@@ -8,7 +8,8 @@ const { setImmediate } = require('node:timers');
 
 /**
  * @typedef {object} Wrapper
- * @property {(isWakeup: boolean) => boolean} fetchNotifications - returns whether more are waiting
+ * @property {(isWakeup: boolean) => boolean} fetchNotifications - returns whether to call it again
+ *     in the next turn
  */
 
 /**
