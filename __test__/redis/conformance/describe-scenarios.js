@@ -45,13 +45,14 @@ async function run(name, kind) {
         [require.resolve('./run.js'), name, kind],
         options,
     );
+    const lastLine = stdout.trim().split('\n').at(-1);
 
     rmSync(TMPDIR, { force: true, recursive: true });
     // The transport survives panics, so they only show up in stderr.
     if (code !== 0 || stderr.includes('panicked')) {
-        throw new Error(`the "${kind}" run exited with ${signal ?? code}:\n${stderr}`);
+        throw new Error(`the "${kind}" run exited with ${signal ?? code}:\n${lastLine}\n${stderr}`);
     }
-    return JSON.parse(stdout.trim().split('\n').at(-1));
+    return JSON.parse(lastLine);
 }
 
 function expectSuccess(name, result) {
@@ -120,4 +121,4 @@ function describeScenarios(isWanted) {
     });
 }
 
-exports.describeScenarios = describeScenarios;
+module.exports = { compareWithControl, describeScenarios };
