@@ -53,6 +53,16 @@ describe('RustUDPClusterManager', () => {
             expect(() => manager.init(cluster)).toThrow(`(missing: ${missing})`);
         });
 
+        it('tells you to use "new" if core calls it on the class or a subclass', () => {
+            class OwnManager extends manager.constructor {}
+            const initOf = Manager => () => Manager.init(createCluster());
+
+            expect(initOf(manager.constructor)).toThrow(TypeError);
+            expect(initOf(manager.constructor)).toThrow('Use "new RustUDPClusterManager()"');
+            expect(initOf(OwnManager)).toThrow('Use "new OwnManager()"');
+            expect(initOf(class extends OwnManager {})).toThrow('"new RustUDPClusterManager()"');
+        });
+
         it('returns the same cluster, with an ID added', () => {
             const cluster = createCluster();
             const initialized = manager.init(cluster);
