@@ -10,6 +10,7 @@ const { parseConnectionName } = require('./keys.js');
  * @property {number} idle - seconds since its last command
  * @property {boolean} [isAtLeastOnce] - whether the consumer's manager has `atLeastOnce` set
  * @property {boolean} [isAtLimit] - whether it has reached its `concurrency` limit
+ * @property {boolean} [isBlocked] - whether it's waiting for a message
  */
 
 /**
@@ -49,13 +50,14 @@ async function listClients(/** @type {import('./connection.js').Connection} */ {
             clients.channels.add(intern(client.channel));
         }
         if (client?.channel === 'reader') {
+            const isBlocked = flags.includes('b');
             const consumer = {
-                // The "b" flag means that the connection is blocked, waiting for a message.
-                idle: flags.includes('b') ? 0 : Number(idle),
+                idle: isBlocked ? 0 : Number(idle),
                 // A process can have a second manager without leases, whose readers use RPOP.
                 isAtLeastOnce: outboxOwners.has(client.owner) && !command?.endsWith('rpop'),
                 // Our reader sends LLEN every second while waiting for a free slot.
                 isAtLimit: command === 'llen',
+                isBlocked,
                 owner: intern(client.owner),
             };
             const others = clients.consumers.get(client.queue);
@@ -105,7 +107,8 @@ function isSame(a, b) {
         a.owner === b.owner &&
         a.idle === b.idle &&
         a.isAtLeastOnce === b.isAtLeastOnce &&
-        a.isAtLimit === b.isAtLimit
+        a.isAtLimit === b.isAtLimit &&
+        a.isBlocked === b.isBlocked
     );
 }
 

@@ -47,7 +47,10 @@ export interface BrokerView {
     atLeast: { waiting: number | null };
 }
 
-/** Message counts. Messages staged by a drain count toward their queue. */
+/**
+ * Message counts. Messages staged by a drain count toward their queue. On a broker where every live
+ * consumer is at its `concurrency` limit, due messages only count as `waiting`.
+ */
 export interface Counts {
     waiting: number;
     delayed: number;
