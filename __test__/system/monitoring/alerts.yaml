@@ -40,6 +40,8 @@ tests:
       - {series: 'imqueue_manager_queue_failed_total{namespace="bad", queue="q"}', values: 0+11x40}
       - {series: 'imqueue_manager_queue_handled_total{namespace="good", queue="q"}', values: 0+100x40}
       - {series: 'imqueue_manager_queue_failed_total{namespace="good", queue="q"}', values: 0+9x40}
+      - {series: 'imqueue_manager_queue_timeouts_total{namespace="bad", queue="q"}', values: 0x26 1x13}
+      - {series: 'imqueue_manager_queue_timeouts_total{namespace="good", queue="q"}', values: 0x23 1x16}
       # Two workers take turns, and a worker is replaced.
       - {series: 'imqueue_manager_ready{namespace="bad", worker="1"}', values: 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale}
       - {series: 'imqueue_manager_ready{namespace="bad", worker="2"}', values: stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1}
@@ -69,6 +71,7 @@ tests:
           - {value: 1, labels: '{alertname="ImqueueMonitoringIncomplete", namespace="bad"}'}
           - {value: 1, labels: '{alertname="ImqueueMonitoringIncomplete", namespace="gone"}'}
           - {value: 1, labels: '{alertname="ImqueueHandlersFailing", namespace="bad", queue="q"}'}
+          - {value: 1, labels: '{alertname="ImqueueHandlersTimingOut", namespace="bad", queue="q"}'}
           - {value: 1, labels: '{alertname="ImqueueMetricsPortShared", namespace="bad"}'}
           - {value: 1, labels: '{alertname="ImqueueBrokerMissing", namespace="bad"}'}
 
@@ -106,3 +109,22 @@ tests:
       - expr: count by (queue) (last_over_time(ALERTS{alertname="ImqueueHandlersFailing", alertstate="firing"}[15m]))
         eval_time: 15m
         exp_samples: [{value: 1, labels: '{queue="four"}'}]
+
+  # A single timeout raises the alert for 5 minutes, even if it precedes the first scrape, or the
+  # process exits soon after it. An old one doesn't raise it again after failed scrapes or a restart.
+  - interval: 1m
+    input_series:
+      - {series: 'imqueue_manager_queue_timeouts_total{queue="first"}', values: 0x29 1x20}
+      - {series: 'imqueue_manager_queue_timeouts_total{queue="new"}', values: _x30 1x20}
+      - {series: 'imqueue_manager_queue_timeouts_total{queue="exited"}', values: 0x29 1 stale}
+      - {series: 'imqueue_manager_queue_timeouts_total{queue="never"}', values: _x30 0x20}
+      - {series: 'imqueue_manager_queue_timeouts_total{queue="unscraped"}', values: 3x19 stale _x9 3x20}
+      - {series: 'imqueue_manager_queue_timeouts_total{queue="restarted"}', values: 3x29 0x20}
+    promql_expr_test:
+      - expr: count by (queue) (ALERTS{alertname="ImqueueHandlersTimingOut", alertstate="firing"})
+        eval_time: 32m
+        exp_samples:
+          - {value: 1, labels: '{queue="first"}'}
+          - {value: 1, labels: '{queue="new"}'}
+          - {value: 1, labels: '{queue="exited"}'}
+      - {expr: 'ALERTS{alertname="ImqueueHandlersTimingOut"}', eval_time: 36m, exp_samples: []}

@@ -93,6 +93,14 @@ const INCIDENTS = {
         alerts: ['OverdueMessages'],
         cause: shop => shop.storeJobs(3, 8000),
     },
+    'A busy worker freezes, and scheduled jobs come due': {
+        alerts: ['OverdueMessages', 'NoConsumer'],
+        cause: shop => keepWorkerBusy(shop).then(worker => worker.freeze()),
+    },
+    'A handler reaches `handlerTimeout`': {
+        alerts: ['HandlersTimingOut'],
+        cause: shop => shop.launch('jobs.js', 'worker', 'slow', 4000).then(() => shop.storeJobs(5)),
+    },
     'A broker is full': {
         alerts: ['BrokerUnusable', 'BrokerNearlyFull'],
         cause: shop => shop.open().then(() => fill(shop.brokers[0])),
@@ -131,11 +139,23 @@ const ROUTINE = {
         await broker.stop();
         await shop.until('imqueue_brokers{state="lost"} == 1');
     },
+    'a busy worker whose scheduled jobs come due': keepWorkerBusy,
     async 'a service whose methods often throw'(shop) {
         await shop.open({ service: 'throwing-service.js' });
         await shop.until('imqueue_manager_calls_total{outcome="error"} > 5');
     },
 };
+
+/** Fills a worker's five slots, and waits until 30 scheduled jobs count as its backlog. */
+async function keepWorkerBusy(shop) {
+    const worker = await shop.launch('jobs.js', 'worker', 'slow');
+
+    await shop.storeJobs(5);
+    await shop.until('imqueue_manager_queue_running_handlers == 5');
+    await shop.storeJobs(30, 8000);
+    await shop.until('imqueue_fleet_waiting_messages == 30');
+    return worker;
+}
 
 /** Strands a share of 30 scheduled jobs, as a power loss that leaves zeros in the AOF does. */
 async function damageAppendOnlyFile(shop) {

@@ -22,7 +22,8 @@ const TIMEOUT_MS = 120_000;
 
 /** Small programs that run beside the example, as a user's would. */
 const PROGRAMS = {
-    // `jobs.js worker quick|slow|failing`, or `jobs.js sender DELAY` with one job per input line.
+    // `jobs.js worker quick|slow|failing [HANDLER_TIMEOUT]`, or `jobs.js sender DELAY` with one job
+    // per input line.
     'jobs.js': `
         import { createInterface } from 'node:readline';
         import { setTimeout as sleep } from 'node:timers/promises';
@@ -30,10 +31,11 @@ const PROGRAMS = {
         import { RustUDPClusterManager } from 'imqueue-udp-cluster';
         import { serveProbes } from 'imqueue-udp-cluster/probes';
 
-        const [role, argument] = process.argv.slice(2);
+        const [role, argument, timeout] = process.argv.slice(2);
         const port = Number(process.env.FLEET_PORT);
         const retryDelays = [50, 500, 3000];
-        const manager = new RustUDPClusterManager({ atLeastOnce: true, concurrency: 5, port, retryDelays });
+        const handlerTimeout = timeout && Number(timeout);
+        const manager = new RustUDPClusterManager({ atLeastOnce: true, concurrency: 5, handlerTimeout, port, retryDelays });
         const queue = new ClusteredRedisQueue('Mail', { clusterManagers: [manager] });
         const HANDLERS = {
             failing: () => Promise.reject(new Error('the database is down')),

@@ -60,6 +60,9 @@ it.each([
     ['noeviction', ['evictionPolicy']],
     ['IMQ_REDIS_TLS=1', ['tlsMissing']],
     ['IMQ_REDIS_TLS=0', ['tlsNeedless']],
+    ['interrupts its handlers', ['overdue', 'stalledConsumer']],
+    ['long synchronous handler', ['stalledConsumer']],
+    ['suspended serverless function', ['stalledConsumer']],
     ['docs/acl.md', ['optionalCommand', 'stockCommand']],
 ])('mentions "%s" for %j', (phrase, codes) => {
     codes.forEach(code => expect(advise(code, {})).toContain(phrase));

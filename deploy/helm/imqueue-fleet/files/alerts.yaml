@@ -123,6 +123,18 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the handlers for {{ $labels.queue }} are failing."
           runbook_url: "docs/troubleshooting.md#imqueuehandlersfailing"
 
+      # `increase` needs two samples, so it misses timeouts that precede a process's first scrape.
+      # The second line covers those: a counter that's new, and already above 0.
+      - alert: ImqueueHandlersTimingOut
+        expr: >-
+          sum by (namespace, queue) (increase(imqueue_manager_queue_timeouts_total[5m]) > 0
+          or (imqueue_manager_queue_timeouts_total > 0 unless last_over_time(imqueue_manager_queue_timeouts_total[15m] offset 5m)))
+        labels:
+          severity: warning
+        annotations:
+          summary: "Handlers for {{ $labels.queue }} are running longer than handlerTimeout."
+          runbook_url: "docs/troubleshooting.md#imqueuehandlerstimingout"
+
       - alert: ImqueueCallsSkipped
         expr: sum by (namespace, queue) (rate(imqueue_manager_queue_skipped_total[5m])) > 0
         labels:
