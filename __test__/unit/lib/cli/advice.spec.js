@@ -60,7 +60,7 @@ it.each([
     ['noeviction', ['evictionPolicy']],
     ['IMQ_REDIS_TLS=1', ['tlsMissing']],
     ['IMQ_REDIS_TLS=0', ['tlsNeedless']],
-    ['interrupts its handlers', ['overdue', 'stalledConsumer']],
+    ['interrupts its handlers', ['concurrencyLimit', 'overdue', 'stalledConsumer']],
     ['long synchronous handler', ['stalledConsumer']],
     ['suspended serverless function', ['stalledConsumer']],
     ['docs/acl.md', ['optionalCommand', 'stockCommand']],
