@@ -10,6 +10,7 @@ const { spawn } = require('node:child_process');
 const { once } = require('node:events');
 const { basename } = require('node:path');
 
+const { mustFinish } = require('./must-finish.js');
 const { monotonicNow } = require('./wait.js');
 
 /** Long enough for a child to start and emit its first event on a busy machine. */
@@ -164,13 +165,14 @@ class CommandProcess {
  *
  * @param {Record<string, Function>} commands
  * @param {() => unknown} [shutDown] - runs when the parent calls `end()` or exits. It must either
- *     exit the process or release everything that keeps it alive. Default: exit immediately
+ *     exit the process or release everything that keeps it alive. If it returns a promise, exiting
+ *     before that settles is a failure. Default: exit immediately
  */
 function serveCommands(commands, shutDown = () => process.exit()) {
     function end() {
         // Without these listeners, the IPC channel no longer keeps the process alive.
         process.off('message', onMessage).off('disconnect', end);
-        shutDown();
+        mustFinish(shutDown());
     }
 
     async function runCommand({ argument, command, id }) {
