@@ -2,6 +2,7 @@
 
 const { spawnSync } = require('node:child_process');
 
+const { runNode } = require('../../support/run-node.js');
 const { noNamespaces, noProgram, skipIf } = require('../../support/skip-if.js');
 
 /** Only stops a run that hangs. The runner's own checks time out sooner. */
@@ -17,4 +18,13 @@ skipIf(reason, test)('300 pods get through planned operations and faults', () =>
     });
 
     expect(status).toBe(0);
+});
+
+skipIf(reason, test)('a run that never finishes fails', async () => {
+    const preload = require.resolve('../../support/fixtures/stuck-cluster.js');
+
+    expect(await runNode(['--require', preload, __dirname, 'fleet', '--pods', '1'])).toMatchObject({
+        code: 1,
+        stderr: expect.stringContaining('exited before it had finished'),
+    });
 });

@@ -7,6 +7,7 @@ const { Option, program } = require('commander');
 
 const ensureRedis = require('../../../lib/testing/ensure-redis.js');
 const { coreVersion } = require('../../../harness/imqueue.js');
+const { mustFinish } = require('../../../harness/must-finish.js');
 const { noNamespaces } = require('../../support/skip-if.js');
 const { PHASES, runFleet } = require('./fleet/index.js');
 const { MODES, runSeeds } = require('./random/index.js');
@@ -68,4 +69,4 @@ program
     .option('--phases <list>', 'such as drain,cut', parsePhases, Object.keys(PHASES))
     .action(options => run(runFleet, options));
 
-program.parseAsync();
+mustFinish(program.parseAsync());

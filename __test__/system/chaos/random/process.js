@@ -6,6 +6,7 @@
 const { RustUDPClusterManager } = require('../../../../index.js');
 const { Calculator, CalculatorClient } = require('../../../../harness/calculator.js');
 const { core, rpc } = require('../../../../harness/imqueue.js');
+const { mustFinish } = require('../../../../harness/must-finish.js');
 const { monotonicNow, sleep } = require('../../../../harness/wait.js');
 const { createRandom } = require('../seeded-random.js');
 
@@ -73,7 +74,7 @@ async function startOurs() {
     process.on('SIGTERM', () => clearInterval(timers.calls));
     process.on('SIGALRM', () => {
         Object.values(timers).forEach(clearInterval);
-        instance.destroy();
+        mustFinish(instance.destroy());
     });
 }
 

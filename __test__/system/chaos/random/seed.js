@@ -6,6 +6,7 @@ const { writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 
+const { mustFinish } = require('../../../../harness/must-finish.js');
 const { monotonicNow, poll } = require('../../../../harness/wait.js');
 const { checkCalls, checkConvergence, checkLeftovers, checkProcesses } = require('./checks.js');
 const { injectFaults, planFaults } = require('./faults.js');
@@ -72,7 +73,9 @@ function report(counts) {
     process.send(totals);
 }
 
-run()
-    .catch(error => ledger.violate(error.stack))
-    .finally(() => cluster.close())
-    .then(report);
+mustFinish(
+    run()
+        .catch(error => ledger.violate(error.stack))
+        .finally(() => cluster.close())
+        .then(report),
+);
