@@ -18,6 +18,7 @@ const { startEcho } = require('../harness/echo.js');
 const { coreVersion } = require('../harness/imqueue.js');
 const { median } = require('../harness/helpers.js');
 const { countRequests } = require('../harness/info.js');
+const { mustFinish } = require('../harness/must-finish.js');
 const { startDelayProxy } = require('./delay-proxy.js');
 const { readCounts } = require('./options.js');
 const { installPeers } = require('./peers/install.js');
@@ -221,7 +222,7 @@ async function main() {
     report(runs, ms >= DEFAULTS.ms && rounds >= DEFAULTS.rounds);
 }
 
-main().catch(error => {
+mustFinish(main()).catch(error => {
     console.error(`bench: ${error.message}`);
     process.exit(2);
 });

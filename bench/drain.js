@@ -14,6 +14,7 @@ const { parseArgs, promisify } = require('node:util');
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
 const { median } = require('../harness/helpers.js');
+const { mustFinish } = require('../harness/must-finish.js');
 const { monotonicNow, sleep } = require('../harness/wait.js');
 const { printHeader, printRow } = require('./report.js');
 
@@ -131,7 +132,7 @@ async function main() {
     }
 }
 
-main().catch(error => {
+mustFinish(main()).catch(error => {
     console.error(`bench: ${error.message}`);
     process.exit(2);
 });

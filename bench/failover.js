@@ -19,6 +19,7 @@ const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
 const { coreVersion } = require('../harness/imqueue.js');
 const { startWorkload, waitForReaders } = require('../harness/index.js');
+const { mustFinish } = require('../harness/must-finish.js');
 const { monotonicNow, sleep, waitFor } = require('../harness/wait.js');
 const { printHeader, printRow, updateChart } = require('./report.js');
 
@@ -259,7 +260,7 @@ async function main() {
         spawnSync('unshare', ['--map-root-user', '--net', ...process.argv], options).status ?? 1;
 }
 
-main().catch(error => {
+mustFinish(main()).catch(error => {
     console.error(`bench: ${error.message}`);
     process.exit(2);
 });

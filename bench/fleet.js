@@ -16,6 +16,7 @@ const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
 const { CommandProcess } = require('../harness/command-process.js');
 const { coreVersion } = require('../harness/imqueue.js');
+const { mustFinish } = require('../harness/must-finish.js');
 const { monotonicNow, sleep, waitFor } = require('../harness/wait.js');
 const { readCounts } = require('./options.js');
 const { printHeader, printRow } = require('./report.js');
@@ -145,7 +146,7 @@ async function main() {
     }
 }
 
-main().catch(error => {
+mustFinish(main()).catch(error => {
     console.error(`bench: ${error.message}`);
     process.exit(2);
 });

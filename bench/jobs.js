@@ -13,6 +13,7 @@ const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { startFleet } = require('../lib/testing/index.js');
 const { CommandProcess } = require('../harness/command-process.js');
 const { coreVersion } = require('../harness/imqueue.js');
+const { mustFinish } = require('../harness/must-finish.js');
 const { startDelayProxy } = require('./delay-proxy.js');
 const { readCounts } = require('./options.js');
 const { installPeers } = require('./peers/install.js');
@@ -145,7 +146,7 @@ async function main() {
     reportSteal(runs);
 }
 
-main().catch(error => {
+mustFinish(main()).catch(error => {
     console.error(`bench: ${error.message}`);
     process.exit(2);
 });

@@ -15,6 +15,7 @@ const { startFleet } = require('../lib/testing/index.js');
 const { CommandProcess } = require('../harness/command-process.js');
 const { coreVersion } = require('../harness/imqueue.js');
 const { waitForReaders } = require('../harness/index.js');
+const { mustFinish } = require('../harness/must-finish.js');
 const { startDelayProxy } = require('./delay-proxy.js');
 const { readCounts } = require('./options.js');
 const { printHeader, printRow } = require('./report.js');
@@ -194,7 +195,7 @@ async function main() {
     }
 }
 
-main().catch(error => {
+mustFinish(main()).catch(error => {
     console.error(`bench: ${error.message}`);
     process.exit(2);
 });

@@ -9,6 +9,7 @@ const { join } = require('node:path');
 
 const ensureRedis = require('../lib/testing/ensure-redis.js');
 const { coreVersion } = require('../harness/imqueue.js');
+const { mustFinish } = require('../harness/must-finish.js');
 const { CAPACITY, RECOMMENDED, runOverload } = require('../harness/overload.js');
 const { drawLineCharts } = require('./line-chart.js');
 const { readCounts } = require('./options.js');
@@ -102,7 +103,7 @@ async function main() {
     }
 }
 
-main().catch(error => {
+mustFinish(main()).catch(error => {
     console.error(`bench: ${error.message}`);
     process.exit(2);
 });

@@ -11,6 +11,7 @@ const { limitCpu } = require('../harness/cpu-quota.js');
 const { coreVersion } = require('../harness/imqueue.js');
 const { waitForReaders } = require('../harness/index.js');
 const { median } = require('../harness/helpers.js');
+const { mustFinish } = require('../harness/must-finish.js');
 const { judge, printHeader, printRow } = require('./report.js');
 
 /** Each broker's share of one CPU. The weak broker gets a fifth of it, Linux's minimum. */
@@ -76,7 +77,7 @@ async function main() {
     judge('2 brokers plus a weak one vs. 2', routed[WEAK] / routed[2], { min: 0.9 });
 }
 
-main().catch(error => {
+mustFinish(main()).catch(error => {
     console.error(`bench: ${error.message}`);
     process.exit(2);
 });

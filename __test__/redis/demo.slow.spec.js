@@ -1,6 +1,6 @@
 'use strict';
 
-const { runNode } = require('../support/run-node.js');
+const { runNode, runScript } = require('../support/run-node.js');
 
 /** The demo takes about 45 seconds, or twice that while other tests use the CPU. */
 const timeout = 180_000;
@@ -15,5 +15,17 @@ describe('npm run demo', () => {
         expect(stdout).toMatch(/A \d+ +B - +C \d+ +D \d+\n\nCalls answered: \d{4}/);
         expect(stdout).toContain('Calls failed for another reason: 0\n');
         expect(stdout).toMatch(/took over [1-9]\d* calls. Answered: (\d+) of \1\n/);
+    });
+
+    it('fails if it exits before its end', async () => {
+        const result = await runScript(`
+            require('./harness/echo.js').startEcho = () => process.exit(0);
+            require('./scripts/demo');
+        `);
+
+        expect(result).toMatchObject({
+            code: 1,
+            stderr: expect.stringContaining('exited before it had finished'),
+        });
     });
 });

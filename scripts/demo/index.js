@@ -3,7 +3,7 @@
 // `npm run demo` compares throughput with and without this package, then makes calls while real
 // brokers join, leave, crash, fill up and freeze. Finally, it kills a host that runs a broker and a
 // service process. `npm run demo -- --scale` scales the fleet with the load instead. Either demo
-// exits with status 1 if a call fails.
+// exits with status 1 if a call fails, or if it doesn't reach its end.
 
 const { parseArgs } = require('node:util');
 
@@ -13,6 +13,7 @@ const { startFleet } = require('../../lib/testing/index.js');
 const { startEcho } = require('../../harness/echo.js');
 const { coreVersion } = require('../../harness/imqueue.js');
 const { startWorkload, waitForReaders } = require('../../harness/index.js');
+const { mustFinish } = require('../../harness/must-finish.js');
 const { Timeline } = require('./timeline.js');
 
 async function compareSpeed() {
@@ -84,7 +85,7 @@ async function main() {
     process.exitCode = failed.length === 0 && (values.scale || (await loseHost())) ? 0 : 1;
 }
 
-main().catch(error => {
+mustFinish(main()).catch(error => {
     console.error(`demo: ${error.message}`);
     // The fleet and the workload exit along with this process.
     process.exit(1);
