@@ -136,12 +136,13 @@ class World extends Checks {
     }
 
     /**
-     * Returns the source of a program that runs `body` with `manager`, `messages` and an unstarted
-     * `queue` in scope.
+     * Returns the source of a program that runs `body` with `manager`, `messages`, an unstarted
+     * `queue` and the functions of harness/must-finish.js in scope.
      */
     script(body, { kind = 'ours', manager, messages = [], name = 'Sender', options }) {
         return `const { createManager } = require(${JSON.stringify(__filename)});
             const { silentLogger } = require(${JSON.stringify(require.resolve('../../../harness/helpers.js'))});
+            const { mustExitExplicitly, mustFinish } = require(${JSON.stringify(require.resolve('../../../harness/must-finish.js'))});
             const { core } = require(${JSON.stringify(require.resolve('../../../harness/imqueue.js'))});
             const manager = createManager('${kind}', { ...${JSON.stringify(manager)}, port: ${this.fleet.port} });
             const queue = new core.ClusteredRedisQueue('${name}', { ...${JSON.stringify({ ...this.#credentials, ...options })}, clusterManagers: [manager], logger: silentLogger });

@@ -173,6 +173,7 @@ for (const [name, host] of Object.entries(HOSTS)) {
                     await queue.send('Last', job);
                 });
                 ${host}
+                mustExitExplicitly();
                 await queue.start();`,
                 {
                     kind: world.kind,
@@ -199,7 +200,8 @@ exports['signals: a job that outlives destroy(), as in rpc 3, finishes despite a
             await world.queue({ name: 'Last' });
             await world.push(broker, 1);
             const child = world.process(
-                `const destroyed = new Promise(resolve => process.once('SIGTERM', () => resolve(queue.destroy())));
+                `mustExitExplicitly();
+            const destroyed = new Promise(resolve => process.once('SIGTERM', () => resolve(queue.destroy())));
             queue.on('message', async job => {
                 ${KILL}
                 await destroyed;
@@ -396,10 +398,10 @@ for (const [name, manager] of [
 
 /** Ways that a handler can shut down its own worker, and whether the job then runs again. */
 const EXITS = {
-    'destroy()': ['await queue.destroy();', true],
+    'destroy()': ['await mustFinish(queue.destroy());', true],
     'process.exit()': ['process.exit();', true],
     'stop() and a deferred destroy()': [
-        'await queue.stop(); setImmediate(() => queue.destroy());',
+        'await mustFinish(queue.stop()); setImmediate(() => mustFinish(queue.destroy()));',
         false,
     ],
 };
@@ -420,10 +422,12 @@ for (const [name, [exit, runsAgain]] of Object.entries(EXITS)) {
                 ${world.isControl ? 'setTimeout(process.exit, 2000);' : ''}`,
                 { kind: world.kind, name: 'Work', options: SAFE },
             );
+            const exited = once(child, 'exit');
             const output = (await child.stdout.toArray()).join('');
             const isWarned = /runs? again\. To shut down a worker, call stop\(\)/.test(output);
 
             world.checkMatch('the job runs', output, 'ran\n');
+            world.checkEqual('the process exits cleanly', (await exited)[0], 0);
             world.checkEqual(
                 `a warning is logged only if the job will run again: ${output}`,
                 isWarned,

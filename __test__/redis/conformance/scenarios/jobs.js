@@ -90,13 +90,15 @@ for (const exit of ['process.exit()', 'queue.destroy()', "process.kill(process.p
             await manager.ready();
             for (const one of messages) await queue.send('Work', one, ${HOUR_MS});
             await manager.flush();
-            manager.once('remove', () => ${exit});
+            manager.once('remove', () => mustFinish(${exit}));
             process.send('scheduled');`,
                 { ...AT_LEAST_ONCE, messages: times(100, () => world.message()) },
             );
 
             await once(child, 'message');
-            await Promise.all([broker.kill(), once(child, 'exit')]);
+            const [, [code]] = await Promise.all([broker.kill(), once(child, 'exit')]);
+
+            world.checkEqual('the process exits cleanly', code, 0);
             await broker.start();
             await countScheduled(world);
         },

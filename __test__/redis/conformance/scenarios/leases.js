@@ -207,14 +207,17 @@ exports['leases: a stock queue can read messages recovered from a dead worker'] 
 );
 
 const CLEAN_EXITS = {
-    SIGTERM: `process.kill(process.pid, 'SIGTERM');`,
-    'process.exit(0)': 'process.exit(0);',
-    "exit-hook's process.exit(143)": 'process.exit(143);',
-    'process.exit(1) after stop()': 'await queue.stop(); process.exit(1);',
-    'a natural exit after destroy()': 'await queue.destroy(); process.disconnect();',
+    SIGTERM: [`mustExitExplicitly(); process.kill(process.pid, 'SIGTERM');`, 0],
+    'process.exit(0)': ['process.exit(0);', 0],
+    "exit-hook's process.exit(143)": ['process.exit(143);', 143],
+    'process.exit(1) after stop()': ['await queue.stop(); process.exit(1);', 1],
+    'a natural exit after destroy()': [
+        'await mustFinish(queue.destroy()); process.disconnect();',
+        0,
+    ],
 };
 
-for (const [exit, source] of Object.entries(CLEAN_EXITS)) {
+for (const [exit, [source, code]] of Object.entries(CLEAN_EXITS)) {
     exports[`leases: running messages are requeued in order on ${exit}`] = scenario(
         async (world, broker) => {
             await world.push(broker, 5);
@@ -226,7 +229,7 @@ for (const [exit, source] of Object.entries(CLEAN_EXITS)) {
                 { name: 'Work', options: SAFE },
             );
 
-            await once(child, 'exit');
+            world.checkEqual('the exit code is as expected', (await once(child, 'exit'))[0], code);
             world.checkEqual(
                 'the messages are requeued before the process exits',
                 String(await broker.call('LRANGE', 'imq:Work', 0, -1)),
