@@ -11,7 +11,14 @@ const COMMAND = [process.execPath, require.resolve('../../lib/cli/index.js')];
 /** Runs the CLI to completion, and resolves with `{ code, stdout, stderr }`. */
 function runCli(args, { cwd, env, within = [] } = {}) {
     const [program, ...rest] = [...within, ...COMMAND, ...args];
-    const options = { cwd, env: { ...process.env, ...env }, maxBuffer: 2 ** 24, timeout: 60_000 };
+    const options = {
+        cwd,
+        env: { ...process.env, ...env },
+        // Some commands exit with 0 on SIGTERM, which would make a timeout look like a success.
+        killSignal: 'SIGKILL',
+        maxBuffer: 2 ** 24,
+        timeout: 60_000,
+    };
 
     return new Promise(resolve => {
         execFile(program, rest, options, (error, stdout, stderr) => {
