@@ -23,6 +23,7 @@ const worker = address => `
     });
     const queue = new ClusteredRedisQueue('Work', { clusterManagers: [manager], logger, safeDelivery: true });
 
+    require('./harness/must-finish.js').mustExitExplicitly();
     queue.on('message', () => new Promise(() => process.kill(process.pid, 'SIGTERM')));
     queue.start().then(() => queue.send('Work', { text: 'secret-payload' }));`;
 

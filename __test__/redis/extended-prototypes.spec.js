@@ -3,7 +3,7 @@
 const { runScript } = require('../support/run-node.js');
 
 it('a service works if a library has added enumerable methods to the built-in prototypes', async () => {
-    const { stderr, stdout } = await runScript(`
+    const result = await runScript(`
         const { once } = require('node:events');
         const { Registry } = require('prom-client');
         require('reflect-metadata');
@@ -32,8 +32,14 @@ it('a service works if a library has added enumerable methods to the built-in pr
             console.log((await registry.metrics()).match(/^imqueue_manager_ready .*/m)[0]);
             await queue.destroy();
             await fleet.stop();
+            console.log('done');
         });
     `);
 
-    expect({ stderr, stdout }).toEqual({ stderr: '', stdout: 'hello\nimqueue_manager_ready 1\n' });
+    expect(result).toEqual({
+        code: 0,
+        signal: null,
+        stderr: '',
+        stdout: 'hello\nimqueue_manager_ready 1\ndone\n',
+    });
 });

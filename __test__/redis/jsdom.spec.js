@@ -42,8 +42,9 @@ it("the manager, a queue and an announcer work with only jsdom's globals", async
             }
             await announcer.stop();
             await fleet.stop();
+            console.log('done');
         });
     `);
 
-    expect(result).toEqual({ code: 0, signal: null, stderr: '', stdout: '1\n1\n' });
+    expect(result).toEqual({ code: 0, signal: null, stderr: '', stdout: '1\n1\ndone\n' });
 });

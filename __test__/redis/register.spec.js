@@ -22,8 +22,9 @@ const PRELUDE = `
         const received = once(queue, 'message');
         await queue.start();
         await queue.send('Echo', 'hello');
-        console.log((await received)[0]);
+        const [message] = await received;
         await queue.destroy();
+        console.log(message);
     }`;
 
 let directory, env, fleet, other;
@@ -75,8 +76,9 @@ test.each(['--import', '--require'])(
             `const { Calculator, CalculatorClient } = require('./calculator.js');
         const both = [new Calculator({ logger }), new CalculatorClient({ logger })];
         await Promise.all(both.map(one => one.start()));
-        console.log(await both[1].double(21));
-        await Promise.all(both.map(one => one.destroy()));`,
+        const answer = await both[1].double(21);
+        await Promise.all(both.map(one => one.destroy()));
+        console.log(answer);`,
             [flag, REGISTER],
         );
 

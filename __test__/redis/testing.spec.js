@@ -90,7 +90,11 @@ describe('startFleet', () => {
     });
 
     it.each([
-        ['stops the fleet', 'await fleet.stop()', { code: 0 }],
+        [
+            'stops the fleet',
+            'process.exitCode = 1; await fleet.stop(); process.exitCode = 0',
+            { code: 0 },
+        ],
         ['is killed', "process.kill(process.pid, 'SIGKILL')", { signal: 'SIGKILL' }],
     ])('leaves no processes or files behind when its owner %s', async (_, end, status) => {
         const result = await runScript(`

@@ -22,7 +22,8 @@ const SERVICE = `
     const queue = new core.ClusteredRedisQueue('Work', { clusterManagers: [manager] });
 
     require('node:diagnostics_channel').subscribe('imqueue-udp-cluster:log', ({ code }) => code === 'connectionFailed' && process.exit(1));
-    queue.on('message', () => process.exit()).send('Work', {});`;
+    process.exitCode = 2;
+    queue.on('message', () => process.exit(0)).send('Work', {});`;
 
 afterAll(() => rmSync(directory, { recursive: true }));
 

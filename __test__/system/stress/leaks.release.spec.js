@@ -111,9 +111,10 @@ describe('creating and destroying 1,000 transports', () => {
 
                 // Keep the manager listening while no queue exists.
                 manager.init({ add() {}, remove() {} });
-                console.log(JSON.stringify([await cycle(manager), await cycle(manager)]));
+                const usage = [await cycle(manager), await cycle(manager)];
                 await manager.destroy();
                 await fleet.stop();
+                console.log(JSON.stringify(usage));
             })();
         `;
 

@@ -44,7 +44,10 @@ async function runQuiet(source, options) {
     );
 }
 
-/** Prints how long the process takes to exit from this point. */
+/**
+ * Prints how long the process takes to exit from this point. Read it with `parseFloat`, because
+ * `Number` turns the empty output of a process that never got here into 0.
+ */
 const TIME_TO_EXIT = `
     const done = performance.now();
     process.on('exit', () => console.log(performance.now() - done));
@@ -62,14 +65,17 @@ describe('a process', () => {
         `);
 
         expect(code).toBe(0);
-        expect(Number(stdout)).toBeLessThan(1000);
+        expect(parseFloat(stdout)).toBeLessThan(1000);
     });
 
     it('exits if destroy() is called before the manager is listening', async () => {
-        const { code, stdout } = await runQuiet(`manager.destroy(); ${TIME_TO_EXIT}`);
+        const { code, stdout } = await runQuiet(`
+            require('./harness/must-finish.js').mustFinish(manager.destroy());
+            ${TIME_TO_EXIT}
+        `);
 
         expect(code).toBe(0);
-        expect(Number(stdout)).toBeLessThan(1000);
+        expect(parseFloat(stdout)).toBeLessThan(1000);
     });
 
     it('exits after repeated and concurrent destroy() calls', async () => {
@@ -83,7 +89,7 @@ describe('a process', () => {
         `);
 
         expect(code).toBe(0);
-        expect(Number(stdout)).toBeLessThan(1000);
+        expect(parseFloat(stdout)).toBeLessThan(1000);
     });
 
     it.each([
@@ -232,9 +238,9 @@ describe('worker threads', () => {
                 const sender = new Sender(${port});
                 manager.once('listening', () => sender.up());
                 manager.once('add', async ({ id }) => {
-                    console.log(id);
                     sender.close();
                     await manager.destroy();
+                    console.log(id);
                 });
             \`;
             (async () => {

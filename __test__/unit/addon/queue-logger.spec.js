@@ -33,12 +33,12 @@ async function run(ending, { manager = '', queue = '', sendTimeout = 30_000 } = 
 
 describe("a manager that uses its queue's asynchronous logger", () => {
     it.concurrent('logs an outage there, and nothing on the console', async () => {
-        const { code, stderr, stdout } = await run('await failed; await queue.destroy();', {
-            sendTimeout: 100,
-        });
+        const ending = "await failed; await queue.destroy(); console.log('destroyed');";
+        const { code, stderr, stdout } = await run(ending, { sendTimeout: 100 });
 
         expect(stdout).toContain('[connectionFailed]');
         expect(stdout).toMatch(LOST);
+        expect(stdout).toMatch(/^destroyed$/m);
         expect([code, stderr]).toEqual([0, '']);
     });
 
