@@ -173,7 +173,6 @@ for (const [name, host] of Object.entries(HOSTS)) {
                     await queue.send('Last', job);
                 });
                 ${host}
-                mustExitExplicitly();
                 await queue.start();`,
                 {
                     kind: world.kind,

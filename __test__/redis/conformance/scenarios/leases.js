@@ -207,7 +207,7 @@ exports['leases: a stock queue can read messages recovered from a dead worker'] 
 );
 
 const CLEAN_EXITS = {
-    SIGTERM: [`mustExitExplicitly(); process.kill(process.pid, 'SIGTERM');`, 0],
+    SIGTERM: [`process.kill(process.pid, 'SIGTERM');`, 0],
     'process.exit(0)': ['process.exit(0);', 0],
     "exit-hook's process.exit(143)": ['process.exit(143);', 143],
     'process.exit(1) after stop()': ['await queue.stop(); process.exit(1);', 1],

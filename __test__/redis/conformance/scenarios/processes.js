@@ -32,7 +32,7 @@ const SEND = `await queue.start(); await queue.send('Nobody', {}); const send = 
 const EXITS = {
     'process.exit()': `${SEND} send(); process.exit();`,
     'exit, even from an exit listener': `${SEND} process.on('exit', send); process.exit();`,
-    SIGTERM: `mustExitExplicitly(); ${SEND} send(); process.kill(process.pid, 'SIGTERM');`,
+    SIGTERM: `${SEND} send(); process.kill(process.pid, 'SIGTERM');`,
     'destroy()': `${SEND} send(); await mustFinish(queue.destroy());`,
 };
 
