@@ -18,10 +18,7 @@ describe('npm run demo', () => {
     });
 
     it('fails if it exits before its end', async () => {
-        const result = await runScript(`
-            require('./harness/echo.js').startEcho = () => process.exit(0);
-            require('./scripts/demo');
-        `);
+        const result = await runScript("require('./scripts/demo'); process.exit(0);");
 
         expect(result).toMatchObject({
             code: 1,
