@@ -40,6 +40,10 @@ const UNFINISHED = {
     'calls process.exit()': endingWith(() => process.exit()),
     'hangs in its cleanup': endingWith((world, queue) => world.defer(() => hang(world, queue))),
     'calls process.exit() in its cleanup': endingWith(world => world.defer(() => process.exit())),
+    'has a stock queue, and calls process.exit() in its cleanup': endingWith(async world => {
+        await world.stockQueue('Other');
+        world.defer(() => process.exit());
+    }),
     // The duplicate makes the runner compare with the control, whose early exit loses a message.
     'calls process.exit() in its control run': endingWith(world => {
         if (world.isControl) {
