@@ -110,13 +110,14 @@ tests:
         eval_time: 15m
         exp_samples: [{value: 1, labels: '{queue="four"}'}]
 
-  # A single timeout raises the alert for 5 minutes, even if it precedes the first scrape, or the
-  # process exits soon after it. An old one doesn't raise it again after failed scrapes or a restart.
+  # A single timeout raises the alert for 5 minutes, even if it precedes the first scrape, falls
+  # in a gap between scrapes, or is followed by an exit. An old one doesn't raise it again.
   - interval: 1m
     input_series:
       - {series: 'imqueue_manager_queue_timeouts_total{queue="first"}', values: 0x29 1x20}
       - {series: 'imqueue_manager_queue_timeouts_total{queue="new"}', values: _x30 1x20}
       - {series: 'imqueue_manager_queue_timeouts_total{queue="exited"}', values: 0x29 1 stale}
+      - {series: 'imqueue_manager_queue_timeouts_total{queue="gap"}', values: 0x21 stale _x7 1x20}
       - {series: 'imqueue_manager_queue_timeouts_total{queue="never"}', values: _x30 0x20}
       - {series: 'imqueue_manager_queue_timeouts_total{queue="unscraped"}', values: 3x19 stale _x9 3x20}
       - {series: 'imqueue_manager_queue_timeouts_total{queue="restarted"}', values: 3x29 0x20}
@@ -127,4 +128,5 @@ tests:
           - {value: 1, labels: '{queue="first"}'}
           - {value: 1, labels: '{queue="new"}'}
           - {value: 1, labels: '{queue="exited"}'}
+          - {value: 1, labels: '{queue="gap"}'}
       - {expr: 'ALERTS{alertname="ImqueueHandlersTimingOut"}', eval_time: 36m, exp_samples: []}

@@ -123,12 +123,13 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the handlers for {{ $labels.queue }} are failing."
           runbook_url: "docs/troubleshooting.md#imqueuehandlersfailing"
 
-      # `increase` needs two samples, so it misses timeouts that precede a process's first scrape.
-      # The second line covers those: a counter that's new, and already above 0.
+      # `increase` needs two samples, so it misses timeouts before a process's first scrape or during
+      # a gap. The rest of the rule covers those: a counter above 0 that's new or has changed.
       - alert: ImqueueHandlersTimingOut
         expr: >-
           sum by (namespace, queue) (increase(imqueue_manager_queue_timeouts_total[5m]) > 0
-          or (imqueue_manager_queue_timeouts_total > 0 unless last_over_time(imqueue_manager_queue_timeouts_total[15m] offset 5m)))
+          or (imqueue_manager_queue_timeouts_total > 0
+          unless imqueue_manager_queue_timeouts_total == last_over_time(imqueue_manager_queue_timeouts_total[15m] offset 5m)))
         labels:
           severity: warning
         annotations:
