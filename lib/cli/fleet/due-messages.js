@@ -10,10 +10,11 @@ const { STALLED_SECONDS } = require('./problems.js');
 /** @typedef {import('./types.js').Counts} Counts */
 
 /**
- * How long a consumer must be seen below its limit before we believe it. One that has just filled
- * its last slot takes a second to say so, and in a large pool, some consumer always has.
+ * How long a consumer must seem to be below its limit before we believe it. One that has just
+ * filled its last slot takes a second to say so, or longer if the handler blocks the event loop. In
+ * a large pool, some consumer is always at that point.
  */
-const BELOW_LIMIT_MS = 2000;
+const BELOW_LIMIT_MS = 1000 * STALLED_SECONDS;
 
 /**
  * A consumer at its concurrency limit only moves due messages once it has a free slot. While all of
@@ -21,6 +22,8 @@ const BELOW_LIMIT_MS = 2000;
  */
 class DueWatch {
     #durations = new Durations();
+    /** How many messages were due in the previous count, by queue. @type {Map<string, number>} */
+    #lastDue = new Map();
 
     /**
      * Corrects one broker's counts in place.
@@ -33,16 +36,23 @@ class DueWatch {
         const durations = this.#durations.next(listedAt);
         const hasLasted = (/** @type {string} */ id) =>
             durations.hasLasted(id, BELOW_LIMIT_MS, listedAt);
+        const lastDue = this.#lastDue;
 
         this.#durations = durations;
+        this.#lastDue = new Map();
         for (const [queue, count] of [...counts].filter(([, { due }]) => due > 0)) {
             const live = (consumers.get(inConnectionName(queue)) ?? []).filter(isLive);
             const belowLimit = live.filter(({ isAtLimit }) => !isAtLimit);
+            // With short jobs, a consumer never waits long enough to show that it's at its limit. It
+            // moves some due messages with each read, so a large batch can take minutes.
+            const areMoving = count.due < (lastDue.get(queue) ?? 0);
             const free = belowLimit.filter(
-                ({ isBlocked, owner }) => hasLasted(`${queue} ${owner}`) || isBlocked,
+                ({ isBlocked, owner }) =>
+                    (!areMoving && hasLasted(`${queue} ${owner}`)) || isBlocked,
             );
             const hasWatchedLongEnough = hasLasted(queue);
 
+            this.#lastDue.set(queue, count.due);
             if (live.length === 0 || free.length > 0) {
                 continue;
             }
