@@ -11,6 +11,7 @@ const isEvent =
 
 const isAdd = isEvent('add');
 const isAnnounced = isEvent('announced');
+const isRelayFailed = ({ code }) => code === 'relayFailed';
 const isRemove = isEvent('remove');
 
 /** Counts the brokers that a listener has added and removed. */
@@ -47,6 +48,7 @@ module.exports = {
     waitForHeartbeats,
     isAdd,
     isAnnounced,
+    isRelayFailed,
     isRemove,
     outcome,
 };

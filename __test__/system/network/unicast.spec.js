@@ -2,7 +2,7 @@
 
 const { sum } = require('../../../harness/helpers.js');
 const { sleep } = require('../../../harness/wait.js');
-const { isAdd, isAnnounced, isRemove, outcome } = require('../../support/events.js');
+const { isAdd, isAnnounced, isRelayFailed, isRemove, outcome } = require('../../support/events.js');
 const { Lan, describeHosts } = require('../../support/lan.js');
 
 const POD = '10.77.0.2';
@@ -56,6 +56,7 @@ describeHosts('four processes in a pod that receives unicasts', () => {
         await stopped.waitForEvents(5, isRemove);
         await sleep(2000);
         expect(programs.map(outcome)).toEqual(Array(4).fill({ adds: 10, removes: 5 }));
+        expect(programs.flatMap(({ events }) => events.filter(isRelayFailed))).toEqual([]);
 
         await announcers[0].end();
         await Promise.all(programs.map(program => program.waitForEvents(10, isRemove)));

@@ -122,6 +122,7 @@ onLinux('only Linux reports dropped datagrams', describe)('a flood', () => {
 
             expect(sent / SECONDS).toBeGreaterThan(MIN_RATE);
             expect(lost).toEqual([]);
+            expect(lines.join()).not.toContain('[relayFailed]');
             expect(messages).toEqual([...new Set(messages)]);
             expect(peakRss - idle.peakRss).toBeLessThanOrEqual(MAX_GROWTH_BYTES);
             expect(stats.datagrams).toBe(stats.ups + stats.downs + sum(stats.rejected));

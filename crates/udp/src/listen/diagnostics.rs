@@ -204,8 +204,8 @@ fn no_brokers_found(port: u16, stats: &ListenerStats, fleet: &FleetCounters) -> 
     let unauthenticated: u64 = fleet.unauthenticated.iter().sum();
     let ignored = unauthenticated + fleet.ignored.iter().sum::<u64>();
     let cause = if datagrams == 0 {
-        "Are the brokers announced? A firewall may be blocking UDP, and most cloud networks \
-         block broadcasts."
+        "Are the brokers announced? A firewall may be blocking UDP, including on the loopback \
+         interface, and most cloud networks block broadcasts."
     } else if rejected == datagrams {
         "Some other program is sending to this port. See stats().discovery.rejected."
     } else if unauthenticated > 0 {
@@ -332,6 +332,7 @@ mod tests {
             no_brokers_found(63_000, &stats, &fleet).to_string()
         };
         assert!(text(0, 0, 0, 0).contains("firewall"));
+        assert!(text(0, 0, 0, 0).contains("loopback"));
         assert!(text(3, 3, 0, 0).contains("stats().discovery.rejected"));
         assert!(text(3, 1, 0, 0).contains("outside the network"));
         assert!(text(3, 1, 2, 0).contains("stats().discovery.ignored"));

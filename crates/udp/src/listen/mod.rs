@@ -22,6 +22,7 @@ pub use self::options::ListenerOptions;
 pub use self::subscriber::ListenerStats;
 
 mod diagnostics;
+mod echoes;
 mod neighbors;
 mod options;
 mod port;

@@ -12,7 +12,12 @@ use std::time::{Duration, Instant};
 
 use imqueue_membership::{Datagram, Outcome};
 
+use crate::arrival::Arrival;
 use crate::loopback::{self, LOOPBACK_GROUP, RELAY};
+use crate::{Level, LogCode, LogRecord};
+
+use super::echoes::EchoWatch;
+use super::reader::ReadSummary;
 
 /// The facts that determine whether a datagram is relayed.
 #[derive(Clone, Copy, Debug)]
@@ -74,12 +79,31 @@ fn decide(conditions: Conditions) -> Option<Class> {
 pub(super) struct Relay {
     sender: Option<(UdpSocket, SocketAddr)>,
     limits: RateLimiter,
+    echoes: EchoWatch,
 }
 
 impl Relay {
     /// Whether a datagram from `source` is an echo of one we relayed.
     pub(super) fn is_own(&self, source: SocketAddr) -> bool {
         matches!(&self.sender, Some((_, address)) if *address == source)
+    }
+
+    /// Checks whether a datagram shows that copies are getting through.
+    pub(super) fn observe(&mut self, arrival: Arrival) {
+        // NAT can rewrite a copy's source, so anything that's sent to the group counts. The
+        // exception is 127.0.0.1, which local announcers use, since a firewall may allow only that.
+        let is_copy = arrival.destination == Some(LOOPBACK_GROUP.into())
+            && arrival.source.ip() != Ipv4Addr::LOCALHOST;
+        if is_copy || self.is_own(arrival.source) {
+            self.echoes.received();
+        }
+    }
+
+    /// Returns an error if our copies keep failing to come back. Call this after every read.
+    pub(super) fn finish_reading(&mut self, summary: ReadSummary) -> Option<io::Error> {
+        // Only Linux reports a socket's drops. Elsewhere, a flood would look like a firewall.
+        let is_blocked = cfg!(target_os = "linux") && self.echoes.finish_reading(summary);
+        is_blocked.then(|| io::Error::other("the copies are sent but never arrive"))
     }
 
     /// Relays a datagram to every process on `port`, if that's needed and within the rate limits.
@@ -107,9 +131,20 @@ impl Relay {
                 self.sender.insert((socket, address))
             }
         };
-        let sent = socket.send_to(datagram, (LOOPBACK_GROUP, port));
-        sent.map(|_| ())
+        socket.send_to(datagram, (LOOPBACK_GROUP, port))?;
+        self.echoes.sent();
+        Ok(())
     }
+}
+
+/// Builds the `relayFailed` warning.
+pub(super) fn relay_failed(port: u16, error: &io::Error) -> LogRecord {
+    let text = format!(
+        "cannot relay an announcement to other processes on this host via \
+         {LOOPBACK_GROUP}:{port}: {error}. Those processes may miss brokers. If this host has a \
+         firewall, allow {port}/udp on the loopback interface, and not just from 127.0.0.1"
+    );
+    LogRecord::throttled(Level::Warn, LogCode::RelayFailed, text)
 }
 
 /// Limits how much we relay. Sending is much slower than reading, so a flood could otherwise keep
