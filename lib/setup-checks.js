@@ -17,7 +17,8 @@ const UNUSED_AFTER_MS = 5000;
 const UNUSED_ADVICE =
     'Pass it as `clusterManagers: [manager]`. If you did, run `npm ls @imqueue/core`:' +
     ' core 1.x ignores this option, so override it with 2.0.26 or newer.' +
-    ' @imqueue/job has no such option: use `node --import imqueue-udp-cluster/register` instead.' +
+    ' @imqueue/job has no such option: call setDefaultManager() from imqueue-udp-cluster/register' +
+    ' before you create its queues, and remove their `cluster` option.' +
     ' If the manager only watches the fleet, set `passive: true`';
 
 /** How long `ready()` waits for a queue to start before warning that none has. */

@@ -6,8 +6,9 @@ const { dirname, join } = require('node:path');
 
 const { startFleet } = require('../../lib/testing/index.js');
 const { corePath } = require('../../harness/imqueue.js');
-const { ROOT } = require('../support/repository.js');
+const { ROOT, readSource } = require('../support/repository.js');
 const { runNode } = require('../support/run-node.js');
+const { freePort: freeTcpPort } = require('../support/ports.js');
 const { freePort } = require('../support/udp.js');
 
 const REGISTER = 'imqueue-udp-cluster/register';
@@ -150,6 +151,179 @@ describe('with heartbeats', () => {
             setTimeout(() => (console.log('alive'), process.exit()), 100).unref();`);
 
         expect(result).toEqual(success('alive\n'));
+    });
+});
+
+describe('setDefaultManager()', () => {
+    const IMPORTS = `
+        const { RustUDPClusterManager, clusterOptions } = require('imqueue-udp-cluster');
+        const { setDefaultManager } = require('${REGISTER}');
+        const createManager = () => clusterOptions({ logger }).clusterManagers[0];`;
+
+    test.each([
+        ['on its own', []],
+        ['with the preload', ['--import', REGISTER]],
+    ])('gives queues that manager %s, along with REDIS_PASSWORD', async (_, flags) => {
+        const { address } = await fleet.add({ announce: false, args: ['--requirepass', 'secret'] });
+
+        Object.assign(env, {
+            REDIS_CLUSTER: 'another manager would throw',
+            REDIS_PASSWORD: 'secret',
+        });
+        const source = `${IMPORTS}
+            const manager = new RustUDPClusterManager({ brokers: ['${address}'] });
+            setDefaultManager(manager);
+            await echo();
+            setDefaultManager(manager);
+            await echo();`;
+
+        expect(await runProgram(source, flags)).toEqual(success('hello\nhello\n'));
+    });
+
+    test('works with a core that can only be imported, like 3.x under Jest on Node.js 22', async () => {
+        write(
+            'app/node_modules/@imqueue/core/package.json',
+            '{ "type": "module", "main": "index.js" }',
+        );
+        write(
+            'app/node_modules/@imqueue/core/index.js',
+            'export default { create: (_, options) => options };',
+        );
+        write(
+            'app/main.mjs',
+            `import IMQ from '@imqueue/core';
+            import { clusterOptions } from 'imqueue-udp-cluster';
+            import { setDefaultManager } from '${REGISTER}';
+            const [manager] = clusterOptions().clusterManagers;
+            setDefaultManager(manager);
+            console.log(IMQ.create('Mail').clusterManagers[0] === manager);`,
+        );
+
+        expect(await run('--no-experimental-require-module', 'main.mjs')).toEqual(
+            success('true\n'),
+        );
+    });
+
+    test('throws a TypeError for anything but our manager, and can then be called again', async () => {
+        const result = await runProgram(`${IMPORTS}
+            const stock = Object.create(require('@imqueue/core').UDPClusterManager.prototype);
+            for (const wrong of [undefined, null, RustUDPClusterManager, clusterOptions(), stock]) {
+                require('node:assert').throws(
+                    () => setDefaultManager(wrong),
+                    /^TypeError: .* must be an instance of RustUDPClusterManager, got/,
+                );
+            }
+            setDefaultManager(createManager());
+            await echo();`);
+
+        expect(result).toEqual(success('hello\n'));
+    });
+
+    test.each([
+        ['await echo()', /queue Echo was created before .*node --import/],
+        ['setDefaultManager(createManager())', /already called .*Call it once/],
+    ])('throws an error that names the fix after %s', async (first, message) => {
+        const { code, stderr } = await runProgram(
+            `${IMPORTS} ${first}; setDefaultManager(createManager());`,
+        );
+
+        expect(stderr).toMatch(message);
+        expect(stderr).toContain("code: 'ERR_REGISTER'");
+        expect(code).toBe(1);
+    });
+});
+
+describe('the recipes for @imqueue/job in jobs.md', () => {
+    const JOB = JSON.stringify(require.resolve('../support/fixtures/imqueue-job.js'));
+    const [WORKER, SETUP, PUBLISHER] = readSource('docs/jobs.md')
+        .match(/(?<=```js\n).*?(?=```)/gs)
+        .filter(code => /setDefaultManager|setup\.js/.test(code));
+    const MAIL = `import { JobQueueWorker } from ${JOB};
+        export const worker = new JobQueueWorker({ name: 'Mail' });`;
+    let own;
+
+    /** Only changes where `@imqueue/job` comes from, and adds to the manager's options. */
+    const adapt = (code, options = '') =>
+        code
+            .replace("'@imqueue/job'", JOB)
+            .replace('ClusterManager({', `$& port: ${own.port}, ${options}`);
+    const call = (...command) => own.brokers[0].call(...command);
+    const publish = (count, code = PUBLISHER) => {
+        write('app/push.js', `const mails = Array(${count}).fill({});\n${adapt(code)}`);
+        return run('push.js');
+    };
+
+    beforeEach(async () => {
+        own = await startFleet({ brokers: 1 });
+        env = {};
+        link(SCOPE, 'app/node_modules/@imqueue');
+        write('app/package.json', '{ "type": "module" }');
+        write('app/setup.js', adapt(SETUP));
+    });
+
+    afterEach(() => own.stop());
+
+    test("the worker's probes show a hung handler, and it exits once it's destroyed", async () => {
+        const port = await freeTcpPort();
+
+        write(
+            'app/main.js',
+            `import { setTimeout as sleep } from 'node:timers/promises';
+            const sendMail = () => new Promise(() => {});
+            const get = path => fetch('http://127.0.0.1:${port}' + path);
+            ${adapt(WORKER, 'handlerTimeout: 1000,').replace('9465', port)}
+            while (!/timeouts_total\\{queue="Mail"} [1-9]/.test(await (await get('/metrics')).text())) {
+                await sleep(50);
+            }
+            await manager.ready();
+            const { status } = await get('/ready');
+            await worker.destroy();
+            console.log(status);`,
+        );
+
+        expect(await publish(1)).toMatchObject({ code: 0 });
+        expect(await run('main.js')).toMatchObject({
+            code: 0,
+            stdout: expect.stringMatching(/^200$/m),
+        });
+    });
+
+    test('every job is stored if the publisher is killed right after flush()', async () => {
+        const code = PUBLISHER.replace('flush();', "$& process.kill(process.pid, 'SIGUSR2');");
+
+        expect(await publish(500, code)).toMatchObject({ signal: 'SIGUSR2' });
+        expect(await call('LLEN', 'imq-job:Mail')).toBe(500);
+    });
+
+    test('flush() rejects if the broker is full', async () => {
+        await call('CONFIG', 'SET', 'maxmemory', 1);
+
+        expect(await publish(3)).toMatchObject({
+            code: 1,
+            stderr: expect.stringMatching(/AggregateError.*every broker is rejecting writes/),
+        });
+    });
+
+    const WORKS = { code: 0, stdout: expect.stringMatching(/^ready$/m) };
+    const FAILS = { code: 1, stderr: expect.stringContaining('queue Mail was created before') };
+
+    test.each([
+        ['gets the manager if that module imports setup.js', "import './setup.js';", [], WORKS],
+        ['gets the manager if setup.js is preloaded', '', ['--import', './setup.js'], WORKS],
+        ['causes an error if only main.js imports setup.js', '', [], FAILS],
+    ])('a queue in another module %s', async (_, extraImport, flags, expected) => {
+        write('app/mail.js', extraImport + MAIL);
+        write(
+            'app/main.js',
+            `import { manager } from './setup.js';
+            import { worker } from './mail.js';
+            await worker.onPop(() => {}).start();
+            await manager.ready();
+            await worker.destroy();
+            console.log('ready');`,
+        );
+
+        expect(await run(...flags, 'main.js')).toMatchObject(expected);
     });
 });
 

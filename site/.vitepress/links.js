@@ -9,6 +9,7 @@ const { REPOSITORY_URL } = process.env;
 const REFERENCE = {
     'index.d.ts': 'reference/imqueue-udp-cluster',
     'lib/probes/types.d.ts': 'reference/imqueue-udp-cluster/probes',
+    'lib/register/index.d.ts': 'reference/imqueue-udp-cluster/register',
     'lib/testing/types.d.ts': 'reference/imqueue-udp-cluster/testing',
 };
 

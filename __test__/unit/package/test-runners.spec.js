@@ -83,6 +83,28 @@ describe("a service's tests", () => {
         expect([code, signal]).toEqual([0, null]);
     });
 
+    it('can set a default manager under Jest, even one from before resetModules()', async () => {
+        const load = id => `require(${JSON.stringify(require.resolve(id))})`;
+
+        writeFileSync(
+            path.join(directory, 'jobs.spec.js'),
+            `const { RustUDPClusterManager } = ${load(ROOT)};
+
+            test.each([1, 2])('gives manager %d to a queue', async () => {
+                const manager = new RustUDPClusterManager({ port: ${port} });
+                jest.resetModules();
+                ${load('../../../lib/register/index.js')}.setDefaultManager(manager);
+                const queue = ${load('@imqueue/core')}.default.create('Mail');
+                expect(manager.clusters).toHaveLength(1);
+                await queue.destroy();
+            });`,
+        );
+        const { code, stderr } = await runJest(directory);
+
+        expect(stderr).toMatch(/^Tests:\s+2 passed, 2 total$/m);
+        expect(code).toBe(0);
+    });
+
     function writeReadmeExample() {
         const [, name, source] = /Save it as `(.*?)`.*?```js\n(.*?)```/s.exec(
             readSource('README.md'),

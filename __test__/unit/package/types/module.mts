@@ -1,10 +1,9 @@
 // Compiled as an ES module under nodenext, but never run.
 
-// oxlint-disable-next-line import/no-unassigned-import -- it exports nothing
-import 'imqueue-udp-cluster/register';
 import { RustUDPClusterManager, clusterOptions } from 'imqueue-udp-cluster';
 import udp from 'imqueue-udp-cluster';
 import { serveProbes } from 'imqueue-udp-cluster/probes';
+import { setDefaultManager } from 'imqueue-udp-cluster/register';
 import type { IMQOptions } from '@imqueue/core';
 
 const named: NonNullable<IMQOptions['clusterManagers']> = [new RustUDPClusterManager()];
@@ -12,5 +11,7 @@ const viaDefault: NonNullable<IMQOptions['clusterManagers']> = [new udp.UDPClust
 const options: Partial<IMQOptions> = clusterOptions();
 
 const probes = serveProbes(new RustUDPClusterManager());
+
+setDefaultManager(new RustUDPClusterManager());
 
 export { named, options, probes, viaDefault };

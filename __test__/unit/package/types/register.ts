@@ -1,0 +1,8 @@
+// Compiled, never run.
+import { RustUDPClusterManager, clusterOptions } from 'imqueue-udp-cluster';
+import { setDefaultManager } from 'imqueue-udp-cluster/register';
+
+setDefaultManager(new RustUDPClusterManager());
+setDefaultManager(clusterOptions().clusterManagers[0]);
+// @ts-expect-error it takes the manager, not the options that hold it
+setDefaultManager(clusterOptions());
