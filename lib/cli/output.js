@@ -19,10 +19,20 @@ function handleWriteErrors() {
     stderr.on('error', () => {});
 }
 
-/** Exits once the output is flushed, even if connections are still open. Lost output turns 0 into 1. */
+/**
+ * Exits once the output is flushed, even if connections are still open. If any output was lost, a
+ * `code` of 0 becomes 1.
+ */
 function exit(/** @type {number} */ code) {
-    // A stream only emits `error` after it has run the callbacks of its writes.
-    stdout.write('', () => setImmediate(() => process.exit(code || (hasFailed ? 1 : 0))));
+    // Wait a turn, because a failed write doesn't emit `error` right away.
+    const finish = () => setImmediate(() => process.exit(code || (hasFailed ? 1 : 0)));
+
+    // Even an empty write can fail, so only use one if there's output to wait for.
+    if (stdout.writableLength > 0) {
+        stdout.write('', finish);
+    } else {
+        finish();
+    }
 }
 
 module.exports = { exit, handleWriteErrors };

@@ -53,8 +53,14 @@ onLinux('needs /dev/full', describe)('with stdout on a full disk', () => {
         expect(command.lines).toEqual([ERROR]);
     });
 
-    it.concurrent('a usage error still exits with 2', async () => {
-        expect(await runCli(['doctor', '--nope'], FULL)).toMatchObject({ code: 2 });
+    it.concurrent.each([
+        ['>/dev/full', "error: unknown option '--bogus'\n"],
+        ['>/dev/full 2>&1', ''],
+    ])('a usage error with %s still exits with 2, and blames nothing else', async (how, stderr) => {
+        expect(await runCli(['doctor', '--bogus'], redirect(how))).toMatchObject({
+            code: 2,
+            stderr,
+        });
     });
 });
 
