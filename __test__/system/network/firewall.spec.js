@@ -64,6 +64,7 @@ describeHosts('the relay behind a firewall', () => {
     it.concurrent.each([
         ['has the rule from deployment.md', [OWN_HOSTS_ONLY, DOCUMENTED_RULE]],
         ["rewrites the copies' source", [chain('nat', 'postrouting', 'masquerade random')]],
+        ['rewrites it to 127.0.0.1', [chain('nat', 'postrouting', 'oif lo snat ip to 127.0.0.1')]],
     ])('works without a warning if it %s', (_, rules) =>
         behindFirewall(rules, async ({ lan, ours }) => {
             const [neighbor] = await lan.listen([2], { passive: true });

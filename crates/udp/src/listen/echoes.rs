@@ -38,8 +38,9 @@ impl EchoWatch {
 
     /// Returns `true` if this read missed an echo, and that has gone on for too long to be chance.
     pub(super) fn finish_reading(&mut self, summary: ReadSummary) -> bool {
-        if summary.has_gap || summary.drops > 0 {
-            // A closed or flooded socket loses echoes without any help from a firewall.
+        if summary.drops > 0 {
+            // A flood may have crowded out the echo. A pause is harmless, since the echo waits in
+            // the socket until the next read.
             *self = Self::default();
         }
         let was_due = mem::replace(&mut self.is_due, mem::take(&mut self.has_sent));
@@ -58,7 +59,7 @@ mod tests {
 
     /// Plays one read per letter, `ms` apart, and returns the positions of those that raise the
     /// alarm. `.` is an idle read, and all others send a copy: `s` does only that, `e` receives an
-    /// echo first, `d` also finds kernel drops, and `g` follows a gap.
+    /// echo first, and `d` also finds kernel drops.
     fn alarms(ms: u64, reads: &str) -> Vec<u64> {
         let (mut watch, start) = (EchoWatch::default(), Instant::now());
         let alarms = (0..).zip(reads.chars()).filter(|&(index, read)| {
@@ -70,7 +71,7 @@ mod tests {
             }
             watch.finish_reading(ReadSummary {
                 read_until: start + Duration::from_millis(ms * index),
-                has_gap: read == 'g',
+                has_gap: false,
                 drops: u64::from(read == 'd'),
             })
         });
@@ -93,8 +94,8 @@ mod tests {
     }
 
     #[test]
-    fn an_echo_a_flood_or_a_pause_restarts_the_count() {
-        for reads in ["sssse", "sssssd", "sssssg"] {
+    fn an_echo_or_a_flood_restarts_the_count() {
+        for reads in ["sssse", "sssssd"] {
             assert!(alarms(1000, &reads.repeat(10)).is_empty(), "{reads}");
         }
     }

@@ -90,11 +90,14 @@ impl Relay {
 
     /// Checks whether a datagram shows that copies are getting through.
     pub(super) fn observe(&mut self, arrival: Arrival) {
-        // NAT can rewrite a copy's source, so anything that's sent to the group counts. The
-        // exception is 127.0.0.1, which local announcers use, since a firewall may allow only that.
-        let is_copy = arrival.destination == Some(LOOPBACK_GROUP.into())
-            && arrival.source.ip() != Ipv4Addr::LOCALHOST;
-        if is_copy || self.is_own(arrival.source) {
+        let Some((_, own)) = &self.sender else {
+            return;
+        };
+        // NAT can rewrite a copy's source, so anything that's sent to the group counts, unless it's
+        // from a local announcer. Those use 127.0.0.1, which may be all that a firewall allows.
+        let source = arrival.source;
+        let is_announcer = source.ip() == Ipv4Addr::LOCALHOST && source.port() != own.port();
+        if arrival.destination == Some(LOOPBACK_GROUP.into()) && !is_announcer {
             self.echoes.received();
         }
     }
