@@ -7,7 +7,7 @@ const { stderr, stdout } = process;
 
 let hasFailed = false;
 
-/** Keeps write errors from ending the process, and reports the first one on stdout. */
+/** Keeps write errors from ending the process, and says so once if stdout fails. */
 function handleWriteErrors() {
     stdout.on('error', (/** @type {NodeJS.ErrnoException} */ error) => {
         if (error.code !== 'EPIPE' && !hasFailed) {
