@@ -239,7 +239,8 @@ exports["job recipes: a recurring job survives a deploy while its broker can't s
         const oldWorker = await startWorker(() => breakSaving(world, broker));
 
         await oldWorker.send('Jobs', { run: 1 });
-        await world.expectMatch('the next run is refused', () => world.warnings, 'MISCONF');
+        // Reads and leases also log MISCONF, and can do so before the handler has sent anything.
+        await world.expectMatch('the next run is refused', () => world.warnings, 'jobsBlocked');
         await world.destroy(oldWorker);
         world.checkEqual("the first run isn't recorded", lastRun, 0);
         await broker.call('CONFIG', 'SET', 'save', '');
