@@ -206,6 +206,7 @@ describe('setDefaultManager()', () => {
 
     test('throws a TypeError for anything but our manager, and can then be called again', async () => {
         const result = await runProgram(`${IMPORTS}
+            // Skip the constructor, which would open a UDP port.
             const stock = Object.create(require('@imqueue/core').UDPClusterManager.prototype);
             for (const wrong of [undefined, null, RustUDPClusterManager, clusterOptions(), stock]) {
                 require('node:assert').throws(
@@ -289,6 +290,7 @@ describe('the recipes for @imqueue/job in jobs.md', () => {
     });
 
     test('every job is stored if the publisher is killed right after flush()', async () => {
+        // Like SIGKILL, this skips the exit hooks, but it can't be mistaken for a timeout.
         const code = PUBLISHER.replace('flush();', "$& process.kill(process.pid, 'SIGUSR2');");
 
         expect(await publish(500, code)).toMatchObject({ signal: 'SIGUSR2' });

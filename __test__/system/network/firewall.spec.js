@@ -26,10 +26,9 @@ async function behindFirewall(rules, test) {
 
         execFileSync(command, [...args, 'nft', ['add table inet filter', ...rules].join('; ')]);
         const [ours] = await lan.listen([2], {});
-        const startCore = () => lan.listen([2], {}, { script: 'core-listen-process.js' });
 
         lan.run(1, 'announce-process.js', { ...BROKERS, destinations: ['10.77.0.2'] });
-        await test({ lan, ours, startCore });
+        await test({ lan, ours });
     } finally {
         await lan.close();
     }
@@ -47,12 +46,12 @@ describeHosts('the relay behind a firewall', () => {
             [chain('filter', 'output', 'ip saddr 127.255.255.254 drop')],
         ],
     ])('warns once, and keeps relaying, if it %s', (_, rules) =>
-        behindFirewall(rules, async ({ lan, ours, startCore }) => {
+        behindFirewall(rules, async ({ lan, ours }) => {
             // A local broker's heartbeats use the relay's group, but say nothing about its copies.
             const local = { host: '127.0.0.1', port: 6379, destinations: ['127.255.255.255'] };
 
             lan.run(2, 'announce-process.js', local);
-            await startCore();
+            await lan.listen([2], {}, { script: 'core-listen-process.js' });
             const { message } = await ours.waitForEvent(isRelayFailed);
 
             expect(message).toContain('allow 63000/udp on the loopback interface');
