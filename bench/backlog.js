@@ -20,6 +20,7 @@ const { cpuTime } = require('./usage.js');
 
 const AT_LEAST_ONCE = 'this package, with `atLeastOnce`';
 const COMPARED = ['core alone', 'this package', AT_LEAST_ONCE];
+const LEASES_EVERYTHING = { manager: { atLeastOnce: true, concurrency: 1_000_000 } };
 
 /** Logs every command that takes more than 500 µs. */
 const SLOW_LOG = ['--slowlog-log-slower-than', '500', '--slowlog-max-len', '100000'];
@@ -78,7 +79,7 @@ function workOff(subject, count) {
 }
 
 function takeOver(count) {
-    return withBacklog(SUBJECTS[AT_LEAST_ONCE], count, async ({ broker, start }) => {
+    return withBacklog(LEASES_EVERYTHING, count, async ({ broker, start }) => {
         const [victim, successor] = [start(), start()];
 
         await victim.call('work', { count, handler: 'hanging' });

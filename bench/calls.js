@@ -7,7 +7,7 @@
 //   --rounds N   how many interleaved runs to take the median of. Default: 3
 //   --ms N       how long each load lasts. Default: 2000
 //
-// Takes about 11 minutes, plus any repeats (see steal.js). Exits with 1 if a target is missed, and
+// Takes about 13 minutes, plus any repeats (see steal.js). Exits with 1 if a target is missed, and
 // updates docs/gain-calls.svg unless an option shortens the run.
 
 const { availableParallelism } = require('node:os');
@@ -46,6 +46,7 @@ const [NATS, JETSTREAM] = ['NATS', 'JetStream'];
 const [OURS, AT_LEAST_ONCE] = ['this package', 'with atLeastOnce'];
 /** The settings from docs/production.md. */
 const PRODUCTION = 'production settings';
+const HIGH_CONCURRENCY = 'with concurrency: 1000';
 
 const SUBJECTS = {
     [CORE]: {},
@@ -53,6 +54,7 @@ const SUBJECTS = {
     [NATS]: { nats: { usesJetStream: false } },
     [JETSTREAM]: { nats: { usesJetStream: true } },
     [OURS]: { manager: {} },
+    [HIGH_CONCURRENCY]: { manager: { concurrency: 1000 } },
     [AT_LEAST_ONCE]: { manager: { atLeastOnce: true } },
     [PRODUCTION]: {
         manager: { concurrency: 50, atLeastOnce: true, skipLateCalls: true },
@@ -65,6 +67,7 @@ const [BUSY, STEADY, QUIET] = ['256 in flight', '1,000 per second', '100 per sec
 /** Large payloads come last, so their garbage doesn't slow down the other loads. */
 const LOADS = {
     '1 ms RTT, 256 in flight': { inFlight: 256, roundTripMs: 1 },
+    '1 ms RTT, 256 in flight, method waits 20 ms': { inFlight: 256, roundTripMs: 1, waitMs: 20 },
     '1 ms RTT, 16 in flight': { inFlight: 16, roundTripMs: 1 },
     '1 ms RTT, 1 in flight': { inFlight: 1, roundTripMs: 1 },
     '1 ms RTT, 2,000 per second': { rate: 2000, roundTripMs: 1 },

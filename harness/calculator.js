@@ -4,6 +4,7 @@
 // but loads rpc from IMQ_CORE_DIR.
 
 const { IMQClient, IMQService, expose } = require('./imqueue.js').rpc;
+const { sleep } = require('./wait.js');
 
 class Calculator extends IMQService {
     /**
@@ -21,14 +22,27 @@ class Calculator extends IMQService {
     echo(value) {
         return value;
     }
+
+    /**
+     * @param {any} value
+     * @param {number} ms
+     * @returns {Promise<any>}
+     */
+    echoAfter(value, ms) {
+        return sleep(ms, value);
+    }
 }
 
 // The plain JavaScript equivalent of `@expose()`. Only rpc 1.x reads the metadata.
-for (const [method, type] of Object.entries({ double: Number, echo: Object })) {
+for (const [method, types] of Object.entries({
+    double: [Number],
+    echo: [Object],
+    echoAfter: [Object, Number],
+})) {
     const { prototype } = Calculator;
 
-    Reflect.defineMetadata?.('design:paramtypes', [type], prototype, method);
-    Reflect.defineMetadata?.('design:returntype', type, prototype, method);
+    Reflect.defineMetadata?.('design:paramtypes', types, prototype, method);
+    Reflect.defineMetadata?.('design:returntype', types[0], prototype, method);
     expose()(prototype, method, Object.getOwnPropertyDescriptor(prototype, method));
 }
 

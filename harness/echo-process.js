@@ -43,13 +43,14 @@ function makeRecords(bytes) {
     return Array.from({ length }, (_, number) => order(number));
 }
 
-async function run({ bytes = 200, count = Infinity, inFlight, ms = Infinity, rate }) {
+async function run({ bytes = 200, count = Infinity, inFlight, ms = Infinity, rate, waitMs }) {
     const [records, times, startedAt] = [makeRecords(bytes), [], performance.now()];
+    const request = waitMs ? [records, waitMs, 'echoAfter'] : [records, 'echo'];
     const elapsed = () => performance.now() - startedAt;
     const call = async () => {
         const at = performance.now();
 
-        if ((await party.remoteCall(records, 'echo')).at(-1).id !== records.at(-1).id) {
+        if ((await party.remoteCall(...request)).at(-1).id !== records.at(-1).id) {
             throw new Error('a wrong reply');
         }
         times.push(performance.now() - at);

@@ -37,9 +37,11 @@ async function startEcho(brokers, subject, ports = brokers.map(broker => broker.
         /**
          * Makes calls for `ms`, either `inFlight` at a time or at `rate` per second. With
          * `inFlight`, you can pass a `count` of calls instead of `ms`. Each call's argument is a
-         * list of records that serializes to roughly `bytes`.
+         * list of records that serializes to roughly `bytes`. The method returns at once, or after
+         * `waitMs`.
          *
-         * @param {{ bytes?: number, count?: number, inFlight?: number, ms?: number, rate?: number }} load
+         * @param {{ bytes?: number, count?: number, inFlight?: number, ms?: number, rate?: number,
+         *     waitMs?: number }} load
          * @returns {Promise<{ calls: number, latency: number, rate: number }>} `latency` is the
          *     median in ms, and `rate` is in calls per second
          */

@@ -69,6 +69,7 @@ exports.QUICK_SCENARIOS = [
     '@imqueue/job: an immediate retry runs while all brokers are full',
     'handlerTimeout: a hung handler loses its slot and its lease',
     'concurrency 2: the backlog waits in Redis (safeDelivery: true)',
+    'pace: a backlog only starts a limited number of handlers at once (default)',
     'backlogs: losing the connection during an unleased pop is logged',
     'late calls: skipping leaves nothing behind and spares delayed calls, with atLeastOnce and concurrency',
     "one queue: calls move off a broker that the service doesn't read",

@@ -160,13 +160,18 @@ class World extends Checks {
         return child;
     }
 
+    /** Creates an rpc service without starting it. */
+    createService(options) {
+        const { Calculator } = require('../../../harness/calculator.js');
+
+        return this.own(new Calculator({ ...this.options, ...options }));
+    }
+
     /**
      * Starts an rpc service in this process, and waits until it's reading from all of `brokers`.
      */
     async service({ brokers = this.fleet.brokers, ...options } = {}) {
-        const { Calculator } = require('../../../harness/calculator.js');
-
-        await this.own(new Calculator({ ...this.options, ...options })).start();
+        await this.createService(options).start();
         await this.connected(brokers, 'Calculator:reader');
     }
 

@@ -47,7 +47,7 @@ async function statsOf(broker, name) {
 
 it('reports and recovers 100,000 leases left by a killed service', () => {
     const count = 100_000;
-    const settings = { manager: { atLeastOnce: true } };
+    const settings = { manager: { atLeastOnce: true, concurrency: 1_000_000 } };
     const orphaned = ({ code }) => code === 'orphanedLeases';
 
     return withBacklog(count, settings, async ({ broker, run, serve, startWorker }) => {
@@ -133,13 +133,17 @@ it('sets aside 100,000 failing jobs without delaying other queues or using much 
     });
 });
 
-it('keeps reading in batches while 20,000 handlers are waiting', () => {
+it('keeps reading in batches while 20,000 handlers are waiting, with a high concurrency', () => {
     const count = 20_000;
 
-    return withBacklog(count, { manager: {} }, async ({ broker, startWorker }) => {
-        await waitForHandlers([await startWorker('waiting')], count);
-        expect((await statsOf(broker, 'brpop')).calls).toBeLessThan(count / 4);
-    });
+    return withBacklog(
+        count,
+        { manager: { concurrency: 1_000_000 } },
+        async ({ broker, startWorker }) => {
+            await waitForHandlers([await startWorker('waiting')], count);
+            expect((await statsOf(broker, 'brpop')).calls).toBeLessThan(count / 4);
+        },
+    );
 });
 
 it('moves 100,000 messages from several senders off an unread broker without blocking it', () => {

@@ -1,6 +1,7 @@
 //! Decides how many of a queue's messages may start, across all of its brokers.
 //!
-//! With the `concurrency` option, each running handler holds a *slot*. This module also measures how
+//! With the `concurrency` option, each running handler holds a *slot*. Without it, any message may
+//! start, and `tasks/reader/pacing.rs` slows down the reads instead. This module also measures how
 //! long the queue's handlers block the event loop, which changes how it's read:
 //!
 //! - If they're *slow*, each pop also asks for the queue's length, and a reader with a backlog may
@@ -69,6 +70,11 @@ impl Admission {
 
     pub(crate) fn occupy(&self) -> Occupied {
         Rc::clone(&self.occupied)
+    }
+
+    /// Whether the queue has a `concurrency` limit.
+    pub(crate) fn is_limited(&self) -> bool {
+        self.concurrency.is_some()
     }
 
     pub(crate) fn has_free_slot(&self) -> bool {

@@ -1,6 +1,7 @@
 'use strict';
 
-// A process whose event loop is never idle must still keep up with replies, events and completions.
+// A process whose event loop is never idle must still keep up with its messages, replies, events and
+// completions.
 
 const { times } = require('../../../../harness/helpers.js');
 const { block } = require('../../../../harness/wait.js');
@@ -9,16 +10,16 @@ const { scenario } = require('./helpers.js');
 const TURN_MS = 200;
 
 /**
- * Runs `work` and then blocks for `TURN_MS` on every event loop turn. Returns a handle with a turn
+ * Runs `work` and then blocks for `turnMs` on every event loop turn. Returns a handle with a turn
  * count and `stop()`.
  */
-function saturate(world, work = () => {}) {
+function saturate(world, work = () => {}, turnMs = TURN_MS) {
     const loop = { isRunning: true, stop: () => (loop.isRunning = false), turns: 0 };
     const turn = () => {
         if (loop.isRunning) {
             loop.turns += 1;
             work();
-            block(TURN_MS);
+            block(turnMs);
             setImmediate(turn);
         }
     };
@@ -50,6 +51,35 @@ async function expectToKeepUp(world, startTraffic) {
     await Promise.all(pending);
     world.checkAtMost('nothing waits for more than 8 turns', longest, 8);
 }
+
+exports["busy process: reads a backlog at core's pace while many handlers are running"] = {
+    brokers: 6,
+    async run(world, ...brokers) {
+        const queue = await world.queue();
+        const finishers = [];
+        const TURNS = 100;
+
+        queue.on('message', () => new Promise(resolve => finishers.push(resolve)));
+        await world.push(brokers[0], 100);
+        await world.expect('100 handlers are running', () => world.lost === 0);
+        /** How many messages were still waiting at each turn. */
+        const waiting = [];
+        const loop = saturate(world, () => waiting.push(world.lost), 20);
+
+        await Promise.all(brokers.map(broker => world.push(broker, 300)));
+        const first = loop.turns;
+
+        await world.expectAbove('the loop keeps turning', () => loop.turns, first + TURNS, 60_000);
+        loop.stop();
+        queue.removeAllListeners('message').on('message', world.receive);
+        finishers.forEach(finish => finish());
+        // Core reads one message from each broker in each turn.
+        const pace = (waiting[first] - waiting[first + TURNS]) / (TURNS * brokers.length);
+
+        world.checkAtLeast('messages per broker and turn', pace, 0.75);
+        world.checkAtMost('messages per broker and turn', pace, 2);
+    },
+};
 
 exports['busy process: gets its replies while publishing 300 events per turn'] = scenario(
     async world => {

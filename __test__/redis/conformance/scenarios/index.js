@@ -41,6 +41,7 @@ exports.SCENARIOS = {
     ...require('./busy-process.js'),
     ...require('./fleet-cost.js'),
     ...require('./flow-control.js'),
+    ...require('./pace.js'),
     ...require('./lists.js'),
     ...require('./credentials.js'),
     ...require('./failover.js'),

@@ -1,6 +1,6 @@
 'use strict';
 
-// A service without `concurrency` can lease an entire backlog, with one key per message.
+// A service with a high `concurrency` can lease an entire backlog, with one key per message.
 
 const { BacklogProcess, QUEUE_KEY, waitForHandlers } = require('../../../../harness/backlog.js');
 const { exit, testFleet } = require('./fleet.js');
@@ -14,7 +14,7 @@ testFleet(
         const start = (...brokers) =>
             new BacklogProcess({
                 brokers: brokers.map(({ port }) => ({ host: '127.0.0.1', port })),
-                manager: {},
+                manager: { concurrency: 1_000_000 },
                 safeDelivery: true,
             });
         const sender = start(first);

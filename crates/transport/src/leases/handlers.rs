@@ -16,6 +16,8 @@
 //! does. The new copy counts as the job's reply, so the job is always stored in Redis. Such a
 //! handler is reported as finished even if it then throws, since a retry would double the job.
 
+use std::rc::Rc;
+
 use super::backoff::RetryCause;
 use super::lease::{HandlerOutcome, Lease, LeaseState, Outcome};
 use super::{Endpoint, LeaseId, LeaseTable, Time};
@@ -25,10 +27,12 @@ impl LeaseTable {
         if let Some(lease) = self.leases.get_mut(&id)
             && let LeaseState::Read { slot } = &mut lease.state
         {
+            let queue = self.queues.get(&lease.queue);
             let running = LeaseState::Running {
                 since: now,
                 is_overdue: false,
                 slot: slot.take(),
+                token: queue.map(|queue| Rc::clone(&queue.running)),
             };
             lease.set_state(id, running, "the handler started");
         }
@@ -71,6 +75,13 @@ impl LeaseTable {
                 self.complete(id, Outcome::DeadLetter, "the packet cannot be decoded", now)
             }
         }
+    }
+
+    /// How many of a queue's handlers are running, not counting those that exceeded
+    /// `handlerTimeout`.
+    pub(crate) fn running_count(&self, queue: &str) -> usize {
+        let queue = self.queues.get(queue);
+        queue.map_or(0, |queue| Rc::strong_count(&queue.running) - 1)
     }
 
     /// Holds the lease until [`on_reply_completed`](Self::on_reply_completed) is called, and

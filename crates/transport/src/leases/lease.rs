@@ -19,6 +19,7 @@ use tracing::{debug, field};
 
 use super::backoff::RetryCause;
 use super::duplicates::Fingerprint;
+use super::queue::RunningToken;
 use super::{Endpoint, LeaseId, Slot, Time};
 use crate::packet::Marker;
 
@@ -35,6 +36,7 @@ pub(super) enum LeaseState {
         since: Time,
         is_overdue: bool,
         slot: Option<Slot>,
+        token: Option<RunningToken>,
     },
     /// The handler exceeded `handlerTimeout`, so the message is retried. It may still finish.
     TimedOut { since: Time },

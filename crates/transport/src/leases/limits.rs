@@ -1,8 +1,8 @@
 //! How much work the lease table asks of Redis at a time.
 //!
-//! A consumer without `concurrency` can hold an entire backlog of 100,000 leases or more. Commands,
-//! replies and rounds must stay bounded regardless, because a command blocks all other Redis
-//! clients and a round delays our own heartbeat.
+//! A consumer can hold 100,000 leases or more if its handlers hang or its `concurrency` is high.
+//! Commands, replies and rounds must stay bounded regardless, because a command blocks all other
+//! Redis clients and a round delays our own heartbeat.
 
 /// Size limits for lease commands. They're configurable so that the simulation can hit them with
 /// just a few leases.

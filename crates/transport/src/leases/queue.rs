@@ -45,6 +45,7 @@ pub(super) struct Queue {
     pub(super) limiter: Option<ConcurrencyLimiter>,
     pub(super) readers: usize,
     pub(super) leases: usize,
+    pub(super) running: RunningToken,
     /// The counters for `stats()`. The running handler fields stay 0, and are computed on demand.
     pub(super) counters: QueueStats,
     /// Whether the process is exiting and has abandoned some of this queue's leases.
@@ -61,6 +62,7 @@ impl Queue {
             settings,
             readers: 0,
             leases: 0,
+            running: RunningToken::default(),
             counters: QueueStats::default(),
             has_crashed: false,
             is_reported_busy: false,
@@ -75,6 +77,10 @@ impl Queue {
         self.settings.lease_ttl.is_some() && !self.settings.is_reply_queue
     }
 }
+
+/// Each running handler holds a clone of its queue's token, so they can be counted without scanning
+/// the table.
+pub(super) type RunningToken = Rc<()>;
 
 /// A permit to run one handler. Dropping it frees the slot.
 pub(crate) type Slot = OwnedSemaphorePermit;

@@ -96,13 +96,16 @@ impl LeaseTable {
             } else if let Some(Lease {
                 state:
                     LeaseState::Running {
-                        is_overdue, slot, ..
+                        is_overdue,
+                        slot,
+                        token,
+                        ..
                     },
                 ..
             }) = self.leases.get_mut(&id)
             {
-                // Hung handlers must not take up every slot.
-                (*is_overdue, *slot) = (true, None);
+                // Hung handlers must not take up every slot, or slow down reads for good.
+                (*is_overdue, *slot, *token) = (true, None, None);
             }
         }
     }

@@ -13,6 +13,7 @@ mod events;
 mod leases;
 mod limits;
 mod outbox;
+mod pace;
 mod reading;
 mod sending;
 mod sweep;

@@ -209,7 +209,7 @@ impl Reader {
             Some(_) => 0,
             None => admission.free_share(receiver.links.borrow().len()),
         };
-        let plan = self.pacing.plan(free_share);
+        let plan = self.pacing.plan(free_share, self.unlimited_handlers());
         let mut permits = Permits::default();
         if let Read::Reserved(count) = plan {
             permits = self.wait_for_permits(admission, count).await?;
@@ -249,6 +249,7 @@ impl Reader {
                 largest_bytes,
                 pop_duration: popped_at - sent_at,
                 was_starved,
+                stall: Duration::ZERO,
                 delivery: Delivery {
                     handled_count: count,
                     ..Delivery::default()
@@ -293,10 +294,21 @@ impl Reader {
     }
 
     async fn settle_running(&mut self, next: Option<&mut Offer>) {
-        if let Some((offer, report)) = self.running.take() {
-            let delivery = self.deliverer.settle(offer, next).await;
-            self.pacing.on_batch(BatchReport { delivery, ..report });
+        if let Some((offer, mut report)) = self.running.take() {
+            let since = Instant::now();
+            report.delivery = self.deliverer.settle(offer, next).await;
+            report.stall = since.elapsed().saturating_sub(report.delivery.duration);
+            self.pacing.on_batch(report);
         }
+    }
+
+    /// Counts the queue's running handlers, including the batch that we're reading ahead of. Returns
+    /// `None` if the queue has a `concurrency` limit.
+    fn unlimited_handlers(&self) -> Option<usize> {
+        let (context, receiver) = (&self.deliverer.context, &self.deliverer.receiver);
+        let starting = self.running.as_ref().map_or(0, |(_, report)| report.count);
+        let running = || context.lease_table.borrow().running_count(&receiver.queue);
+        (!receiver.admission.is_limited()).then(|| running() + starting)
     }
 
     /// Reports the error and backs off. Exits instead if the broker has failed over.

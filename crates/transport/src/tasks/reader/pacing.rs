@@ -10,6 +10,11 @@
 //! Between two batches, the event loop sits idle for a round trip, or spends a turn on other work.
 //! With small batches, that gap costs a lot of capacity, so a reader with a backlog *reads ahead*: it
 //! pops the next batch while the current one is still running.
+//!
+//! Core reads one message per round trip, and services without `concurrency` rely on that to keep a
+//! backlog from flooding them. Their batches therefore only fill the room below [`BATCHING_LIMIT`]
+//! running handlers. Past that, the reader continues at *core's pace*. It never stops, since the
+//! running handlers may be waiting for a message that's still in the queue.
 
 use std::time::Duration;
 
@@ -17,6 +22,8 @@ use crate::tasks::delivery::Delivery;
 
 /// The maximum number of messages per batch.
 const MAX_COUNT: usize = 64;
+/// Without `concurrency`, reads drop to core's pace once this many handlers are running.
+const BATCHING_LIMIT: usize = 64;
 /// A batch stops at the message that takes it over this size, not counting its first message.
 pub(super) const MAX_BATCH_BYTES: usize = 128_000;
 /// A batch is fast if all its handlers start within this time. The limit is low because timers and
@@ -73,6 +80,9 @@ pub(super) struct BatchReport {
     pub(super) pop_duration: Duration,
     /// Whether the batch timed out waiting for permits.
     pub(super) was_starved: bool,
+    /// How long the reader waited for the event loop instead of popping, apart from the time in this
+    /// batch's handlers. Unlike [`Delivery::wait`], this includes other brokers' batches.
+    pub(super) stall: Duration,
     pub(super) delivery: Delivery,
 }
 
@@ -85,6 +95,10 @@ pub(super) struct Pacing {
     /// How many reads in a row had to wait for a single message.
     quiet_reads: usize,
     last_batch: Option<BatchReport>,
+    /// How many messages the next read needs to keep up with core.
+    core_pace: usize,
+    /// The stalls that no read has made up for yet.
+    lag: Duration,
     poll_interval: Duration,
 }
 
@@ -97,22 +111,26 @@ impl Pacing {
             batch_size: 1,
             quiet_reads: 0,
             last_batch: None,
+            core_pace: 1,
+            lag: Duration::ZERO,
             poll_interval: MIN_POLL_INTERVAL,
         }
     }
 
     /// `free_share` is how many messages this reader can take without reserving permits. It's 0 for
-    /// a read that must not block.
-    pub(super) fn plan(&self, free_share: usize) -> Read {
+    /// a read that must not block. `running` counts the handlers of a queue without `concurrency`.
+    pub(super) fn plan(&self, free_share: usize, running: Option<usize>) -> Read {
         let Some(last) = self.last_batch else {
             return Read::Blocking(1);
         };
+        let room = running.map_or(usize::MAX, |count| BATCHING_LIMIT.saturating_sub(count));
+        let size = self.batch_size.min(room.max(self.core_pace));
         // A backlog on one broker may use all the free slots, not just that broker's share.
         let has_backlog = self.batch_size > 1 && last.count >= free_share;
         if free_share == 0 || has_backlog {
-            Read::Reserved(self.batch_size)
+            Read::Reserved(size)
         } else {
-            Read::Blocking(self.batch_size.min(free_share))
+            Read::Blocking(size.min(free_share))
         }
     }
 
@@ -171,6 +189,7 @@ impl Pacing {
     pub(super) fn on_batch(&mut self, batch: BatchReport) {
         self.last_batch = Some(batch);
         self.poll_interval = MIN_POLL_INTERVAL;
+        self.update_core_pace(batch.stall, batch.pop_duration);
         let is_quiet = batch.count == 1 && batch.pop_duration >= QUIET_POP;
         self.quiet_reads = if is_quiet { self.quiet_reads + 1 } else { 0 };
 
@@ -186,6 +205,18 @@ impl Pacing {
         };
         let fitting = MAX_BATCH_BYTES / batch.largest_bytes.max(1);
         self.batch_size = wanted.min(fitting).clamp(1, self.max_batch_size());
+    }
+
+    /// Core pops again as soon as its event loop sees a message. We wait until the handler has
+    /// started, which is later in that turn, so in a busy process our next message misses the next
+    /// turn and we get half as many reads. To make up for it, a read takes a second message whenever
+    /// our stalls add up to a round trip. That never exceeds one message per round trip overall.
+    fn update_core_pace(&mut self, stall: Duration, round_trip: Duration) {
+        let lag = self.lag + stall;
+        (self.core_pace, self.lag) = match lag > round_trip {
+            true => (2, round_trip.min(lag - round_trip)),
+            false => (1, lag),
+        };
     }
 
     fn max_batch_size(&self) -> usize {
@@ -209,6 +240,7 @@ mod tests {
             largest_bytes: 100,
             pop_duration: Duration::from_millis(1),
             was_starved: false,
+            stall: Duration::ZERO,
             delivery: Delivery {
                 handled_count: count,
                 ..Delivery::default()
@@ -325,10 +357,38 @@ mod tests {
     fn reserves_permits_only_when_scarce_or_backlogged() {
         let mut pacing = Pacing::new(false, true);
         pacing.on_batch(fast(4));
-        assert_eq!(pacing.plan(usize::MAX), Read::Blocking(8));
-        assert_eq!(pacing.plan(5), Read::Blocking(5));
-        assert_eq!(pacing.plan(4), Read::Reserved(8));
-        assert_eq!(pacing.plan(0), Read::Reserved(8));
+        assert_eq!(pacing.plan(usize::MAX, None), Read::Blocking(8));
+        assert_eq!(pacing.plan(5, None), Read::Blocking(5));
+        assert_eq!(pacing.plan(4, None), Read::Reserved(8));
+        assert_eq!(pacing.plan(0, None), Read::Reserved(8));
+    }
+
+    #[test]
+    fn without_concurrency_a_read_fills_the_room_below_64_handlers_but_is_never_empty() {
+        let mut pacing = Pacing::new(false, true);
+        pacing.on_batch(fast(64));
+        for (running, size) in [(0, 64), (24, 40), (63, 1), (64, 1), (100_000, 1)] {
+            assert_eq!(pacing.plan(usize::MAX, Some(running)), Read::Blocking(size));
+            assert_eq!(pacing.plan(0, Some(running)), Read::Reserved(size));
+        }
+    }
+
+    #[test]
+    fn cores_pace_adds_a_message_for_each_round_trip_lost_to_the_event_loop() {
+        let paced_sizes = |stalls_us: [u64; 6]| {
+            let mut pacing = Pacing::new(false, true);
+            stalls_us.map(|stall_us| {
+                let stall = Duration::from_micros(stall_us);
+                pacing.on_batch(BatchReport { stall, ..fast(1) });
+                let (Read::Blocking(size) | Read::Reserved(size)) = pacing.plan(0, Some(64));
+                size
+            })
+        };
+        assert_eq!(paced_sizes([0; 6]), [1; 6]);
+        assert_eq!(paced_sizes([400; 6]), [1, 1, 2, 1, 1, 2]);
+        assert_eq!(paced_sizes([40_000; 6]), [2; 6]);
+        // One long stall doesn't speed up the reads that follow it.
+        assert_eq!(paced_sizes([9_000_000, 0, 0, 0, 0, 0]), [2, 1, 1, 1, 1, 1]);
     }
 
     #[test]
@@ -338,7 +398,7 @@ mod tests {
         assert_eq!(pacing.block_time(false, Duration::MAX), BURST_BLOCK_TIME);
 
         pacing.on_empty_read();
-        assert_eq!(pacing.plan(0), Read::Blocking(1));
+        assert_eq!(pacing.plan(0, None), Read::Blocking(1));
         assert_eq!(pacing.block_time(false, Duration::MAX), BLOCK_TIME);
         assert_eq!(
             pacing.block_time(false, Duration::ZERO),

@@ -1,0 +1,120 @@
+//! Tests how fast a queue is read while its handlers are running.
+
+use super::*;
+
+const BACKLOG: usize = 2000;
+
+/// Reads a backlog from each broker until the batches have had time to grow. No handler finishes.
+fn backlogged(brokers: usize, queue: &str, options: QueueOptions) -> Fleet {
+    let mut fleet = Fleet::new(brokers, None);
+    for (index, broker) in fleet.brokers.iter().enumerate() {
+        let packets = (0..BACKLOG).map(|number| format!("{index}-{number}"));
+        broker.execute("LPUSH", (queue, Vec::from_iter(packets)));
+    }
+    fleet.read(queue, options);
+    fleet
+}
+
+/// Returns the size of each batch that the event loop got since the last call.
+fn take_batch_sizes(fleet: &mut Fleet) -> Vec<usize> {
+    let size = |notification| match notification {
+        Notification::Messages { packets, .. } | Notification::Replies { packets, .. } => {
+            Some(packets.len())
+        }
+        _ => None,
+    };
+    fleet.notifications.drain(..).filter_map(size).collect()
+}
+
+/// Pushes 64 messages, runs until they've all started, and returns the size of the largest batch.
+fn read_burst(fleet: &mut Fleet) -> usize {
+    fleet.brokers[0].push(QUEUE, &["a"; 64]);
+    fleet.run(1500);
+    let sizes = take_batch_sizes(fleet);
+    assert_eq!(sizes.iter().sum::<usize>(), 64);
+    sizes.into_iter().max().unwrap()
+}
+
+#[test]
+fn batches_stop_at_64_running_handlers_but_reading_continues() {
+    for has_leases in [false, true] {
+        let mut fleet = backlogged(1, QUEUE, options(has_leases));
+        fleet.run(2000);
+        let mut running = 0;
+        for size in take_batch_sizes(&mut fleet) {
+            assert!(size <= 2 || running + size <= 64, "{running} + {size}");
+            running += size;
+        }
+        assert!(running > 150, "{running} handlers started");
+        let requeues = ["RPUSH", "LPUSH"].map(|name| fleet.brokers[0].received(name));
+        assert_eq!(requeues, [0, 0]);
+    }
+}
+
+#[test]
+fn batching_resumes_once_the_handlers_finish_or_time_out() {
+    for has_leases in [false, true] {
+        for finishes in [true, false] {
+            let mut fleet = Fleet::new(1, None);
+            let options = QueueOptions {
+                handler_timeout: seconds(if finishes { 600 } else { 4 }),
+                retries_after_timeout: false,
+                ..options(has_leases)
+            };
+            fleet.read(QUEUE, options);
+            read_burst(&mut fleet);
+            assert!(read_burst(&mut fleet) <= 2);
+
+            for (message, _) in fleet.started.drain(..).filter(|_| finishes) {
+                fleet.transport.command(Command::HandlerFinished {
+                    message,
+                    outcome: HandlerOutcome::Finished,
+                    is_urgent: has_leases,
+                });
+            }
+            fleet.run(4500);
+            assert!(read_burst(&mut fleet) > 16);
+        }
+    }
+}
+
+#[test]
+fn handlers_count_across_brokers_and_readers_but_not_across_queues() {
+    let mut fleet = backlogged(1, QUEUE, options(false));
+    fleet.request(Request::Close(0), 200).unwrap();
+    fleet.notifications.clear();
+    fleet.read(QUEUE, options(false));
+    assert!(take_batch_sizes(&mut fleet).into_iter().max().unwrap() <= 2);
+
+    fleet.brokers[0].push("imq:Other", &["a"; 63]);
+    fleet.read("imq:Other", options(false));
+    assert!(take_batch_sizes(&mut fleet).contains(&32));
+
+    let mut fleet = backlogged(3, QUEUE, options(false));
+    assert_eq!(take_batch_sizes(&mut fleet).into_iter().max(), Some(16));
+}
+
+#[test]
+fn replies_and_queues_with_concurrency_keep_their_full_batches() {
+    for (queue, concurrency) in [(QUEUE, Some(5000)), (REPLY_QUEUE, None)] {
+        let options = QueueOptions {
+            concurrency,
+            ..options(false)
+        };
+        let sizes = take_batch_sizes(&mut backlogged(1, queue, options));
+        assert_eq!(sizes[..9], [1, 2, 4, 8, 16, 32, 64, 64, 64]);
+    }
+}
+
+#[test]
+fn busy_event_loop_gets_two_messages_per_read_from_every_broker() {
+    let mut fleet = backlogged(3, QUEUE, options(false));
+    for _ in 0..20 {
+        fleet.notifications.clear();
+        for (is_blocked, time) in [(true, 30), (false, TICK)] {
+            fleet.is_blocked = is_blocked;
+            fleet.run(time);
+        }
+    }
+    assert_eq!(take_batch_sizes(&mut fleet), [2, 2, 2]);
+}
