@@ -4,10 +4,13 @@
 
 const { spawn } = require('node:child_process');
 const { once } = require('node:events');
+const { mkdtempSync, rmSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
 const { text } = require('node:stream/consumers');
 
 const { times } = require('../../../harness/helpers.js');
-const { waitFor } = require('../../../harness/wait.js');
+const { sleep, waitFor } = require('../../../harness/wait.js');
 const { COMMAND, runCli, scenarios } = require('../../support/cli.js');
 const { freePort } = require('../../support/ports.js');
 const { onLinux } = require('../../support/skip-if.js');
@@ -61,6 +64,49 @@ onLinux('needs /dev/full', describe)('with stdout on a full disk', () => {
             code: 2,
             stderr,
         });
+    });
+});
+
+describe('a large export', () => {
+    const ARGS = ['dead-letters', 'Q', '--json'];
+    const addLargeDeadLetters = broker =>
+        broker.call(
+            'LPUSH',
+            'imq:Q:dead-letters',
+            ...times(90, id => JSON.stringify({ id: `${id}`, message: 'x'.repeat(10_000) })),
+        );
+
+    scenario(
+        'fails if its file only has room for part of it',
+        async ({ brokers: [a], keep, run }) => {
+            const directory = mkdtempSync(join(tmpdir(), 'imqueue-export-'));
+            // Like a disk that fills up, the size limit lets a write succeed in part.
+            const within = ['sh', '-c', 'ulimit -f 200; exec "$@" >export.json', 'sh'];
+
+            keep({ close: () => rmSync(directory, { recursive: true }) });
+            await addLargeDeadLetters(a);
+
+            expect(await run(ARGS, { cwd: directory, within })).toMatchObject({
+                code: 1,
+                stderr: expect.stringMatching(/^error: cannot write to stdout: EFBIG/m),
+            });
+        },
+    );
+
+    scenario('reaches a slow reader in full', async ({ brokers: [a] }) => {
+        await addLargeDeadLetters(a);
+        const child = spawn(COMMAND[0], [COMMAND[1], ...ARGS, '--brokers', a.address], {
+            killSignal: 'SIGKILL',
+            timeout: 60_000,
+        });
+        const exited = once(child, 'exit');
+
+        await once(child.stdout, 'readable');
+        // A command that didn't wait for us would exit right after its first write.
+        await Promise.race([exited, sleep(1000)]);
+
+        expect(JSON.parse(await text(child.stdout)).deadLetters).toHaveLength(90);
+        expect(await exited).toEqual([0, null]);
     });
 });
 
