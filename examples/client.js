@@ -22,7 +22,12 @@ async function call() {
 async function main() {
     await client.start();
     await manager.ready();
-    setInterval(call, 1000);
+    const timer = setInterval(call, 1000);
+
+    // rpc destroys the client on these signals, but the process lives for another second.
+    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT']) {
+        process.on(signal, () => clearInterval(timer));
+    }
 }
 
 main();
