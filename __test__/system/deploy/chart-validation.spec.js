@@ -59,6 +59,8 @@ it.each([
     ['podDisruptionBudget.maxUnavailable=2', 'lets 2 of 3 brokers leave'],
     ['podDisruptionBudget.maxUnavailable=30%', 'lets 2 of 4 brokers leave'],
     ['redis.extraArgs={--maxmemory,1gb}', 'Set redis.maxmemory'],
+    ['redis.extraArgs={--lazyfree-lazy-expire,true}', 'extraArgs'],
+    ['redis.extraArgs={--proto-max-bulk-len,9007199254740993}', 'extraArgs'],
     ['redis.image=redis:6.2', 'Redis 7'],
     ['redis.maxmemory=64gb', 'drainTimeout'],
     ['redis.image=redis:8-alpine', 'glibc'],
@@ -88,6 +90,19 @@ it.each([
     expect(() => render(values)).toThrow(
         expect.objectContaining({ stderr: expect.stringContaining(message) }),
     );
+});
+
+it('passes the numbers in a values file to Redis exactly', () => {
+    const file = join(newFolder(), 'values.yaml');
+
+    writeFileSync(
+        file,
+        'redis: {extraArgs: [--proto-max-bulk-len, 536870912, --hz, "20", --x, 0.5]}',
+    );
+    const [brokers] = ofKind(render('', 'fleet', { flags: ['--values', file] }), 'StatefulSet');
+    const redis = brokers.spec.template.spec.containers.find(({ name }) => name === 'redis');
+
+    expect(redis.args).toEqual(['--proto-max-bulk-len', '536870912', '--hz', '20', '--x', '0.5']);
 });
 
 it("rejects a release name that's too long for a StatefulSet", () => {

@@ -111,7 +111,10 @@ spec:
               {{- end }}
               "$@"
             - sh
-          args: {{ toStrings .Values.redis.extraArgs | toJson }}
+          {{- /* toString would turn 536870912 into 5.36870912e+08. */}}
+          {{- $args := list }}
+          {{- range .Values.redis.extraArgs }}{{ $args = kindIs "string" . | ternary . (toJson .) | append $args }}{{ end }}
+          args: {{ toJson $args }}
           env:
             {{- include "fleet.redisEnv" . | nindent 12 }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
