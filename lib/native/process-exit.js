@@ -71,7 +71,7 @@ const IGNORED_AFTER_MS = 3000;
 /** Appended to warnings about messages that will run again because the process didn't wait. */
 const SHUTDOWN_ADVICE =
     'To shut down a worker, call stop(), wait for the handlers to return, and then call ' +
-    'destroy() or exit';
+    'destroy() or exit from setImmediate(), so that their results are recorded first';
 
 /**
  * @typedef {object} ExitHooks - a transport's callbacks for exits and uncaught exceptions

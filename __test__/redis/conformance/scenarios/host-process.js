@@ -403,6 +403,14 @@ const EXITS = {
         'await mustFinish(queue.stop()); setImmediate(() => mustFinish(queue.destroy()));',
         false,
     ],
+    // The way that the warning recommends, where the handler itself ends the wait.
+    'a function that waits for it, and then for setImmediate(),': [
+        `await mustFinish(queue.stop());
+        let onFinished;
+        new Promise(resolve => (onFinished = resolve)).then(() => setImmediate(() => mustFinish(queue.destroy())));
+        try { await new Promise(setImmediate); } finally { onFinished(); }`,
+        false,
+    ],
 };
 
 for (const [name, [exit, runsAgain]] of Object.entries(EXITS)) {
@@ -423,7 +431,10 @@ for (const [name, [exit, runsAgain]] of Object.entries(EXITS)) {
             );
             const exited = once(child, 'exit');
             const output = (await child.stdout.toArray()).join('');
-            const isWarned = /runs? again\. To shut down a worker, call stop\(\)/.test(output);
+            const isWarned =
+                /runs? again\. To shut down a worker, call stop\(\).*from setImmediate/.test(
+                    output,
+                );
 
             world.checkMatch('the job runs', output, 'ran\n');
             world.checkEqual('the process exits cleanly', (await exited)[0], 0);
