@@ -13,6 +13,7 @@ const validate = require('./util/validate.js');
 /** @typedef {Record<string, string | undefined>} Variables */
 /** @typedef {import('../index.js').AnnouncerOptions} AnnouncerOptions */
 /** @typedef {import('../index.js').RustUDPClusterManagerOptions} ManagerOptions */
+/** @typedef {ManagerOptions & { [VARIABLES]?: Variables }} GivenOptions */
 /** @typedef {ReturnType<typeof readManagerOptions>['settings']} Settings */
 
 const EVERY_INTERFACE = '255.255.255.255';
@@ -185,7 +186,7 @@ const ANNOUNCER_CHECKS = {
 /**
  * Validates a manager's options and turns them into settings.
  *
- * @param {ManagerOptions & { [VARIABLES]?: Variables } | null} [given]
+ * @param {GivenOptions | null} [given]
  * @throws {TypeError} if an option has the wrong type
  * @throws {RangeError} if an option is out of range
  */
@@ -456,4 +457,6 @@ module.exports = {
     readAnnouncerOptions,
     readManagerOptions,
     readOptions,
+    readSignatures,
+    rejectMisspelledVariables,
 };
