@@ -1,6 +1,14 @@
 'use strict';
 
-const { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } = require('node:fs');
+const {
+    cpSync,
+    mkdirSync,
+    mkdtempSync,
+    readdirSync,
+    rmSync,
+    symlinkSync,
+    writeFileSync,
+} = require('node:fs');
 const { tmpdir } = require('node:os');
 const { dirname, join } = require('node:path');
 
@@ -11,6 +19,7 @@ const { runNode } = require('../support/run-node.js');
 const { freePort: freeTcpPort } = require('../support/ports.js');
 const { freePort } = require('../support/udp.js');
 
+const DEFAULT_MANAGER = 'imqueue-udp-cluster/default-manager';
 const REGISTER = 'imqueue-udp-cluster/register';
 const SCOPE = dirname(dirname(corePath));
 
@@ -55,6 +64,14 @@ function place(name) {
 const link = (target, name) => symlinkSync(target, place(name));
 const write = (name, text) => writeFileSync(place(name), text);
 const run = (...args) => runNode(args, { cwd: join(directory, 'app'), env });
+
+function copyPackage(target) {
+    const binaries = readdirSync(ROOT).filter(name => name.endsWith('.node'));
+
+    for (const name of ['binding.js', 'index.js', 'lib', 'package.json', ...binaries]) {
+        cpSync(join(ROOT, name), place(`${target}/${name}`), { recursive: true });
+    }
+}
 
 function runProgram(source, flags = ['--import', REGISTER]) {
     link(SCOPE, 'app/node_modules/@imqueue');
@@ -157,7 +174,7 @@ describe('with heartbeats', () => {
 describe('setDefaultManager()', () => {
     const IMPORTS = `
         const { RustUDPClusterManager, clusterOptions } = require('imqueue-udp-cluster');
-        const { setDefaultManager } = require('${REGISTER}');
+        const { setDefaultManager } = require('${DEFAULT_MANAGER}');
         const createManager = () => clusterOptions({ logger }).clusterManagers[0];`;
 
     test.each([
@@ -180,28 +197,57 @@ describe('setDefaultManager()', () => {
         expect(await runProgram(source, flags)).toEqual(success('hello\nhello\n'));
     });
 
-    test('works with a core that can only be imported, like 3.x under Jest on Node.js 22', async () => {
-        write(
-            'app/node_modules/@imqueue/core/package.json',
-            '{ "type": "module", "main": "index.js" }',
-        );
-        write(
-            'app/node_modules/@imqueue/core/index.js',
-            'export default { create: (_, options) => options };',
-        );
-        write(
-            'app/main.mjs',
-            `import IMQ from '@imqueue/core';
+    test("isn't exported by the preload", async () => {
+        const source = `console.log(require('${REGISTER}'), Object.keys(await import('${REGISTER}')));`;
+
+        expect(await runProgram(source, [])).toEqual(success('{} []\n'));
+    });
+
+    test.each([
+        ['on its own', []],
+        ['with the preload', ['--import', REGISTER]],
+    ])(
+        'works %s if core can only be imported, like 3.x under Jest on Node.js 22',
+        async (_, flags) => {
+            // This package's own imports must find that core too, so it can't be a link.
+            rmSync(place('app/node_modules/imqueue-udp-cluster'));
+            copyPackage('app/node_modules/imqueue-udp-cluster');
+            write(
+                'app/node_modules/@imqueue/core/package.json',
+                '{ "type": "module", "main": "index.js", "exports": "./index.js" }',
+            );
+            write(
+                'app/node_modules/@imqueue/core/index.js',
+                'export default { create: (_, options) => options };',
+            );
+            write(
+                'app/main.mjs',
+                `import IMQ from '@imqueue/core';
             import { clusterOptions } from 'imqueue-udp-cluster';
-            import { setDefaultManager } from '${REGISTER}';
+            import { setDefaultManager } from '${DEFAULT_MANAGER}';
             const [manager] = clusterOptions().clusterManagers;
             setDefaultManager(manager);
             console.log(IMQ.create('Mail').clusterManagers[0] === manager);`,
+            );
+
+            expect(await run('--no-experimental-require-module', ...flags, 'main.mjs')).toEqual(
+                success('true\n'),
+            );
+        },
+    );
+
+    test('a key file that dotenv sets too late stops the first queue', async () => {
+        env = {};
+        const { code, stderr } = await runProgram(
+            `${IMPORTS}
+            setDefaultManager(new RustUDPClusterManager({ port: ${fleet.port} }));
+            process.env.IMQ_FLEET_KEY_FILE = '/etc/imqueue/keys';
+            await echo();`,
+            [],
         );
 
-        expect(await run('--no-experimental-require-module', 'main.mjs')).toEqual(
-            success('true\n'),
-        );
+        expect(stderr).toMatch(/IMQ_FLEET_KEY_FILE was set after .* Load your \.env file/);
+        expect(code).toBe(1);
     });
 
     test('throws a TypeError for anything but our manager, and can then be called again', async () => {
@@ -221,7 +267,7 @@ describe('setDefaultManager()', () => {
     });
 
     test.each([
-        ['await echo()', /queue Echo was created before .*node --import/],
+        ['await echo()', /default-manager failed: queue Echo was created before .*setup\.js/],
         ['setDefaultManager(createManager())', /already called .*Call it once/],
     ])('throws an error that names the fix after %s', async (first, message) => {
         const { code, stderr } = await runProgram(
@@ -234,9 +280,9 @@ describe('setDefaultManager()', () => {
     });
 });
 
-describe('the recipes for @imqueue/job in jobs.md', () => {
+describe('the recipe in imqueue-job.md', () => {
     const JOB = JSON.stringify(require.resolve('../support/fixtures/imqueue-job.js'));
-    const [WORKER, SETUP, PUBLISHER] = readSource('docs/jobs.md')
+    const [SETUP, WORKER, PUBLISHER] = readSource('docs/imqueue-job.md')
         .match(/(?<=```js\n).*?(?=```)/gs)
         .filter(code => /setDefaultManager|setup\.js/.test(code));
     const MAIL = `import { JobQueueWorker } from ${JOB};
@@ -267,12 +313,13 @@ describe('the recipes for @imqueue/job in jobs.md', () => {
     test("the worker's probes show a hung handler, and it exits once it's destroyed", async () => {
         const port = await freeTcpPort();
 
+        write('app/setup.js', adapt(SETUP, 'handlerTimeout: 1000,'));
         write(
             'app/main.js',
             `import { setTimeout as sleep } from 'node:timers/promises';
             const sendMail = () => new Promise(() => {});
             const get = path => fetch('http://127.0.0.1:${port}' + path);
-            ${adapt(WORKER, 'handlerTimeout: 1000,').replace('9465', port)}
+            ${adapt(WORKER).replace('9465', port)}
             while (!/timeouts_total\\{queue="Mail"} [1-9]/.test(await (await get('/metrics')).text())) {
                 await sleep(50);
             }
@@ -306,15 +353,12 @@ describe('the recipes for @imqueue/job in jobs.md', () => {
         });
     });
 
-    const WORKS = { code: 0, stdout: expect.stringMatching(/^ready$/m) };
-    const FAILS = { code: 1, stderr: expect.stringContaining('queue Mail was created before') };
-
     test.each([
-        ['gets the manager if that module imports setup.js', "import './setup.js';", [], WORKS],
-        ['gets the manager if setup.js is preloaded', '', ['--import', './setup.js'], WORKS],
-        ['causes an error if only main.js imports setup.js', '', [], FAILS],
-    ])('a queue in another module %s', async (_, extraImport, flags, expected) => {
-        write('app/mail.js', extraImport + MAIL);
+        ['main.js imports setup.js first', []],
+        ['setup.js is preloaded with --import', ['--import', './setup.js']],
+        ['setup.js is preloaded with --require', ['--require', './setup.js']],
+    ])('a queue in another module gets the manager if %s', async (_, flags) => {
+        write('app/mail.js', MAIL);
         write(
             'app/main.js',
             `import { manager } from './setup.js';
@@ -325,7 +369,25 @@ describe('the recipes for @imqueue/job in jobs.md', () => {
             console.log('ready');`,
         );
 
-        expect(await run(...flags, 'main.js')).toMatchObject(expected);
+        expect(await run(...flags, 'main.js')).toMatchObject({
+            code: 0,
+            stdout: expect.stringMatching(/^ready$/m),
+        });
+    });
+
+    test('the setup.js in hosts.md can run twice, as it does in Next.js', async () => {
+        const [setup] = readSource('docs/hosts.md').match(/\/\/ setup\.js.*?(?=```)/s);
+
+        write('app/setup.js', adapt(setup));
+        write(
+            'app/main.js',
+            `import { manager } from './setup.js';
+            import { manager as second } from './setup.js?again';
+            console.log(manager === second);
+            await manager.destroy();`,
+        );
+
+        expect(await run('main.js')).toEqual(success('true\n'));
     });
 });
 
@@ -383,9 +445,7 @@ test.each([
 });
 
 test("exits with an error if core isn't installed", async () => {
-    for (const name of ['index.js', 'lib', 'package.json']) {
-        cpSync(join(ROOT, name), place(`copy/${name}`), { recursive: true });
-    }
+    copyPackage('copy');
     const { code, stderr } = await run('--require', '../copy/lib/register', '--eval', '0');
 
     expect(stderr).toContain('register failed: @imqueue/core is not installed');

@@ -8,8 +8,8 @@ const { REPOSITORY_URL } = process.env;
 /** Links to these files lead to the API reference. A link's title selects a symbol. */
 const REFERENCE = {
     'index.d.ts': 'reference/imqueue-udp-cluster',
+    'lib/default-manager/index.d.ts': 'reference/imqueue-udp-cluster/default-manager',
     'lib/probes/types.d.ts': 'reference/imqueue-udp-cluster/probes',
-    'lib/register/index.d.ts': 'reference/imqueue-udp-cluster/register',
     'lib/testing/types.d.ts': 'reference/imqueue-udp-cluster/testing',
 };
 

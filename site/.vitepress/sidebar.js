@@ -5,7 +5,7 @@ const guides = (...names) => names.map(name => `docs/${name}.md`);
 const SECTIONS = {
     'Getting started': ['index.md', ...guides('install', 'concepts', 'migrating', 'production')],
     'Message delivery': guides('guarantees', 'jobs', 'routing', 'leases', 'overload'),
-    'Your services': guides('hosts', 'generated-service', 'tools', 'compatibility'),
+    'Your services': guides('imqueue-job', 'hosts', 'generated-service', 'tools', 'compatibility'),
     'Running brokers': [
         ...guides('deployment', 'managed-redis', 'drain', 'scale', 'security', 'acl'),
         'deploy/helm/imqueue-fleet/README.md',

@@ -39,7 +39,9 @@ describe('the package', () => {
 
     it('keeps index.js out of lib/, except for the other entry points', () => {
         const files = readdirSync(path.join(ROOT, 'lib'), { recursive: true }).filter(
-            name => name.endsWith('.js') && !/^(cli|probes|testing|register.index)\b/.test(name),
+            name =>
+                name.endsWith('.js') &&
+                !/^(cli|probes|testing|(default-manager|register).index)\b/.test(name),
         );
         const offenders = files.filter(name =>
             filesRequiredBy(path.join(ROOT, 'lib', name)).includes(path.join(ROOT, 'index.js')),

@@ -93,7 +93,7 @@ describe("a service's tests", () => {
             test.each([1, 2])('gives manager %d to a queue', async () => {
                 const manager = new RustUDPClusterManager({ port: ${port} });
                 jest.resetModules();
-                ${load('../../../lib/register/index.js')}.setDefaultManager(manager);
+                ${load('../../../lib/default-manager/index.js')}.setDefaultManager(manager);
                 const queue = ${load('@imqueue/core')}.default.create('Mail');
                 expect(manager.clusters).toHaveLength(1);
                 await queue.destroy();

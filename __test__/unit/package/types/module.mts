@@ -3,7 +3,7 @@
 import { RustUDPClusterManager, clusterOptions } from 'imqueue-udp-cluster';
 import udp from 'imqueue-udp-cluster';
 import { serveProbes } from 'imqueue-udp-cluster/probes';
-import { setDefaultManager } from 'imqueue-udp-cluster/register';
+import { setDefaultManager } from 'imqueue-udp-cluster/default-manager';
 import type { IMQOptions } from '@imqueue/core';
 
 const named: NonNullable<IMQOptions['clusterManagers']> = [new RustUDPClusterManager()];

@@ -1,6 +1,6 @@
 // Compiled, never run.
 import { RustUDPClusterManager, clusterOptions } from 'imqueue-udp-cluster';
-import { setDefaultManager } from 'imqueue-udp-cluster/register';
+import { setDefaultManager } from 'imqueue-udp-cluster/default-manager';
 
 setDefaultManager(new RustUDPClusterManager());
 setDefaultManager(clusterOptions().clusterManagers[0]);

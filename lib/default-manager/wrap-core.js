@@ -1,7 +1,7 @@
 'use strict';
 
-// Makes our manager the process-wide default, for `node --import imqueue-udp-cluster/register`. rpc
-// and job create their queues with core's public `IMQ.create`, so we wrap that.
+// Makes our manager the process-wide default, for `setDefaultManager()` and the preload
+// (../register/). rpc and job create their queues with core's public `IMQ.create`, so we wrap that.
 
 const { createRequire } = require('node:module');
 const { join, resolve } = require('node:path');
@@ -14,6 +14,7 @@ const { oldCoreAdvice } = require('../util/old-core.js');
 const { withErrorCode } = require('../util/codes.js');
 
 /** @typedef {typeof import('../../index.js').clusterOptions} ClusterOptions */
+/** @typedef {'default-manager' | 'register'} EntryPoint - which one to name in errors */
 
 const CORE = '@imqueue/core';
 /** Each of these packages may have installed its own copy of core. */
@@ -42,14 +43,14 @@ function setDefaultManager(manager) {
         );
     }
     if (shared && shared.clusterManagers[0] !== manager) {
-        throw registerError(
+        throw setupError(
+            'default-manager',
             createdFor === undefined
                 ? 'setDefaultManager() was already called with a different manager. Call it once, ' +
                       'and import that manager wherever you need it'
                 : `queue ${createdFor} was created before setDefaultManager(), so it already has ` +
-                      'a different manager. Move the call to its own module, such as setup.js. ' +
-                      'Then import that from every module that creates a queue, or run ' +
-                      '`node --import ./setup.js main.js`',
+                      'a different manager. Move the call to its own module, such as setup.js, ' +
+                      'and import that before anything that creates a queue',
         );
     }
     shared = { clusterManagers: [manager] };
@@ -58,10 +59,11 @@ function setDefaultManager(manager) {
 /**
  * Finds the copies of core that the program uses.
  *
+ * @param {EntryPoint} entryPoint
  * @returns {string[]} the paths to their entry points
  * @throws {Error} with code `ERR_REGISTER` if core isn't installed
  */
-function findCores() {
+function findCores(entryPoint) {
     // Try the main script first, since a globally installed program has its own copy of core. If
     // that's a launcher such as npm or PM2, fall back to the working directory.
     const places = [mainScript(), join(process.cwd(), 'package.json'), __filename];
@@ -74,10 +76,26 @@ function findCores() {
             return [...new Set(cores)];
         }
     }
-    throw registerError(
+    throw setupError(
+        entryPoint,
         `${CORE} is not installed for ${places[0]} or in ${process.cwd()}. Add it to your ` +
             "service's dependencies. In a bundle, pass clusterOptions() to your queues instead",
     );
+}
+
+/**
+ * Requires a copy of core from an ES module. Returns it in an array, which is empty if that fails:
+ * core 3.x can't be required while it's being imported, or by Jest before Node.js 24. If something
+ * is really wrong with it, importing it throws too.
+ *
+ * @type {(file: string) => unknown[]}
+ */
+function tryRequire(file) {
+    try {
+        return [require(file)];
+    } catch {
+        return [];
+    }
 }
 
 /**
@@ -85,15 +103,19 @@ function findCores() {
  *
  * @param {any} core - the module, as returned by `require` or `import`
  * @param {ClusterOptions} clusterOptions
+ * @param {EntryPoint} entryPoint
  * @throws {Error} with code `ERR_REGISTER` if this version of core can't use a manager
  */
-function wrapCreate(core, clusterOptions) {
+function wrapCreate(core, clusterOptions, entryPoint) {
     const IMQ = core.default?.default ?? core.default;
     const create = IMQ?.create;
     const advice = oldCoreAdvice();
 
     if (advice || typeof create !== 'function') {
-        throw registerError(advice || `this version of ${CORE} does not export IMQ.create()`);
+        throw setupError(
+            entryPoint,
+            advice || `this version of ${CORE} does not export IMQ.create()`,
+        );
     }
     if (!wrapped.has(IMQ)) {
         wrapped.add(IMQ);
@@ -122,7 +144,7 @@ function withManager(queueName, options, clusterOptions) {
                 `${variable} is ignored for ${queueName}; remove its "cluster", "host" and ` +
                 '"port" options';
 
-            new ThrottledLogger(logger ?? console, 'imqueue-udp-cluster/register').write(
+            new ThrottledLogger(logger ?? console, 'imqueue-udp-cluster').write(
                 'warn',
                 'settingIgnored',
                 line,
@@ -164,10 +186,11 @@ function locate(name, from) {
     }
 }
 
-function registerError(/** @type {string} */ reason) {
-    const error = new Error(`imqueue-udp-cluster/register failed: ${reason}`);
+/** @type {(entryPoint: EntryPoint, reason: string) => Error} */
+function setupError(entryPoint, reason) {
+    const error = new Error(`imqueue-udp-cluster/${entryPoint} failed: ${reason}`);
 
     return withErrorCode(error, 'ERR_REGISTER');
 }
 
-module.exports = { findCores, setDefaultManager, wrapCreate };
+module.exports = { findCores, setDefaultManager, tryRequire, wrapCreate };

@@ -8,12 +8,12 @@ let wrapCreate;
 beforeEach(() => {
     jest.replaceProperty(process, 'env', {});
     jest.isolateModules(() => {
-        ({ wrapCreate } = require('../../../lib/register/default-manager.js'));
+        ({ wrapCreate } = require('../../../lib/default-manager/wrap-core.js'));
     });
     clusterOptions = jest.fn(() => ({ clusterManagers: ['shared'] }));
     create = jest.fn((_, options) => options);
     core = { default: { create } };
-    wrapCreate(core, clusterOptions);
+    wrapCreate(core, clusterOptions, 'register');
 });
 afterEach(() => jest.restoreAllMocks());
 
@@ -86,12 +86,12 @@ it.each([
 it('wraps each copy of core only once', () => {
     const wrapper = core.default.create;
 
-    wrapCreate({ default: core }, clusterOptions);
+    wrapCreate({ default: core }, clusterOptions, 'register');
     expect(core.default.create).toBe(wrapper);
 });
 
 it("throws ERR_REGISTER if core doesn't export IMQ.create()", () => {
-    expect(() => wrapCreate({}, clusterOptions)).toThrow(
+    expect(() => wrapCreate({}, clusterOptions, 'register')).toThrow(
         expect.objectContaining({ code: 'ERR_REGISTER' }),
     );
 });

@@ -1,0 +1,1 @@
+export { setDefaultManager } from './index.js';
