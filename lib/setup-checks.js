@@ -17,8 +17,9 @@ const UNUSED_AFTER_MS = 5000;
 const UNUSED_ADVICE =
     'Pass it as `clusterManagers: [manager]`. If you did, run `npm ls @imqueue/core`:' +
     ' core 1.x ignores this option, so override it with 2.0.26 or newer.' +
-    ' @imqueue/job has no such option: call setDefaultManager() from imqueue-udp-cluster/register' +
-    ' before you create its queues, and remove their `cluster` option.' +
+    ' @imqueue/job has no such option: call setDefaultManager() from' +
+    ' imqueue-udp-cluster/default-manager before you create its queues, remove their `cluster`' +
+    ' option, and keep it and core out of any bundle.' +
     ' If the manager only watches the fleet, set `passive: true`';
 
 /** How long `ready()` waits for a queue to start before warning that none has. */
@@ -43,18 +44,19 @@ const UNSIGNED_ADVICE =
  * @returns {() => void} a function that cancels the warning
  */
 function warnIfUnused(isUnused, { listens }, logger) {
-    const warn = (/** @type {string} */ advice) =>
-        logger.once('warn', 'managerUnused', `no queue is using this manager. ${advice}`);
-
     // On core 1.x, the service may crash before the timer fires, so check for it right away.
     Promise.resolve().then(() => {
         const advice = isUnused() && oldCoreAdvice();
 
         if (advice) {
-            warn(advice);
+            warnUnused(logger, advice);
         }
     });
-    return listens ? after(UNUSED_AFTER_MS, () => warn(UNUSED_ADVICE)) : () => {};
+    return listens ? after(UNUSED_AFTER_MS, () => warnUnused(logger)) : () => {};
+}
+
+function warnUnused(/** @type {ThrottledLogger} */ logger, advice = UNUSED_ADVICE) {
+    logger.once('warn', 'managerUnused', `no queue is using this manager. ${advice}`);
 }
 
 /**
@@ -116,4 +118,10 @@ function checkMisplacedOptions({ name, options }, settings, logger) {
     }
 }
 
-module.exports = { checkMisplacedOptions, warnIfUnsigned, warnIfUnstarted, warnIfUnused };
+module.exports = {
+    checkMisplacedOptions,
+    warnIfUnsigned,
+    warnIfUnstarted,
+    warnIfUnused,
+    warnUnused,
+};

@@ -339,6 +339,31 @@ describe('a manager with custom clusters', () => {
         expect(fake.logger.warn).not.toHaveBeenCalled();
     });
 
+    it.each([
+        ['heartbeats', {}],
+        ['a list', { brokers: ['10.0.0.1:6379'] }],
+    ])('warns at once if flush() is called before any queue, with %s', async (_, options) => {
+        const unused = fake.createManager(options);
+
+        await unused.flush();
+        await unused.flush();
+        await unused.destroy();
+
+        expect(fake.logger.warn.mock.calls).toEqual([
+            [expect.stringMatching(/default-manager.*bundle.*\[managerUnused]$/)],
+        ]);
+    });
+
+    it("flush() doesn't warn if the manager is passive, or its queues are gone", async () => {
+        const passive = fake.createManager({ passive: true });
+
+        await manager.remove(manager.init(cluster));
+        await Promise.all([manager.flush(), passive.flush()]);
+        await passive.destroy();
+
+        expect(fake.logger.warn).not.toHaveBeenCalled();
+    });
+
     it('adds brokers if find() returns null', async () => {
         cluster.find = () => null;
         manager.init(cluster);
