@@ -12,4 +12,4 @@ cd "$(dirname "$0")/.."
 target=$(rustc -vV | sed -n 's/^host: //p')
 RUSTC_BOOTSTRAP=1 RUSTFLAGS='-Zsanitizer=address' \
     cargo test --locked --target "$target" --target-dir target/asan \
-    -p imqueue-membership -p imqueue-udp --lib --tests "$@"
+    -p imqueue-common -p imqueue-membership -p imqueue-udp --lib --tests "$@"

@@ -8,7 +8,7 @@ use std::rc::{Rc, Weak};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use imqueue_udp as udp;
+use imqueue_common::Waker;
 use napi::bindgen_prelude::Function;
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
 use napi::{Env, Result, Status};
@@ -81,7 +81,7 @@ impl Environment {
 
 impl Environment {
     /// Returns the callback that native threads use to wake JavaScript.
-    pub(crate) fn waker(&self) -> udp::Waker {
+    pub(crate) fn waker(&self) -> Waker {
         let id = self.id;
         Arc::new(move || {
             if let Some(wake) = wake_functions().get_mut(&id)

@@ -43,7 +43,7 @@ describe('docs/environment.md', () => {
     it('lists every variable that the addon reads', () => {
         // The simulation is only compiled for tests.
         const linked =
-            /^crates\/(heartbeat|membership|redis|transport|udp)\/src\/(?!simulation\/).*\.rs$/;
+            /^crates\/(common|membership|redis|transport|udp)\/src\/(?!simulation\/).*\.rs$/;
         const code = [...sources('src', /\.rs$/), ...sources('crates', linked)].join('\n');
 
         expect(unlisted(code.match(/(?<=\benv::var(?:_os)?\("?)\w+/g) ?? [])).toEqual([]);

@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
+use imqueue_common::Level;
 use imqueue_membership::Throttle;
-use imqueue_udp::Level;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tracing::{error, info, warn};
 use tracing_subscriber::filter::Targets;

@@ -8,10 +8,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use imqueue_common::{Level, Waker};
 use imqueue_membership::{Announcement, DatagramKind, Scheme, TOMBSTONE_TTL};
-use imqueue_udp::{
-    Announcer, AnnouncerOptions, AnnouncerStats, Destination, Level, LogCode, LogRecord, Waker,
-};
+use imqueue_udp::{Announcer, AnnouncerOptions, AnnouncerStats, Destination, LogCode, LogRecord};
 use uuid::Uuid;
 
 use crate::address::Address;

@@ -1,14 +1,7 @@
-//! The keys that a drain writes to its source, and recovery from a killed drain.
+//! The keys that a drain writes to its source, and recovery from a killed drain. The two that
+//! transports also read are in `imqueue_common`.
 
 use std::time::Duration;
-
-/// Takes a broker out of the fleet. The announcer sends `down` as long as this key holds the
-/// server's `run_id`.
-pub const LEAVING_KEY: &str = "imqueue-broker:leaving";
-
-/// Set by a successful drain for as long as the broker stays `down`. It tells rpc clients that
-/// their calls were moved and won't be lost when this Redis stops.
-pub const DRAINED_KEY: &str = "imqueue-broker:drained";
 
 /// Ensures that only one drain runs at a time. It expires if that drain is killed.
 pub const LOCK_KEY: &str = "imqueue-broker:drain";

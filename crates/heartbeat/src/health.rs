@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use imqueue_udp::Level;
+use imqueue_common::Level;
 
 /// How long Redis can go without replying before it counts as hung. That's enough for a typical
 /// `SAVE` or slow command.

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use imqueue_udp::Level;
+use imqueue_common::Level;
 
 /// An event passed to the [`Pods::watch`](crate::Pods::watch) callback.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -5,7 +5,7 @@ use std::fmt;
 use std::mem::{self, Discriminant};
 use std::time::Duration;
 
-use imqueue_udp::Level;
+use imqueue_common::Level;
 use kube::core::Status;
 use thiserror::Error;
 

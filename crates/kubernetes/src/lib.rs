@@ -57,4 +57,4 @@ pub use event::{PodsEvent, PodsStatus};
 pub use options::{ApiServer, PodsOptions, is_label};
 pub use pods::Pods;
 
-pub use imqueue_udp::Level;
+pub use imqueue_common::Level;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use imqueue_udp::{panic_text, spawn_without_signals};
+use imqueue_common::{panic_text, spawn_without_signals};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
@@ -120,7 +120,7 @@ fn run(runtime: Runtime, mut watcher: Watcher<Api>, mut stopped: oneshot::Receiv
 mod tests {
     use std::sync::mpsc;
 
-    use imqueue_udp::Level;
+    use imqueue_common::Level;
 
     use super::*;
     use crate::options::ApiServer;

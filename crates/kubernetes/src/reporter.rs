@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::mem;
 use std::time::Duration;
 
-use imqueue_udp::Level;
+use imqueue_common::Level;
 use tokio::time::Instant;
 
 use crate::event::PodsEvent;

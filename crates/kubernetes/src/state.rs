@@ -5,7 +5,7 @@ use std::future::{self, Future};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use imqueue_udp::Level;
+use imqueue_common::Level;
 use tokio::time::{self, Instant};
 
 use crate::backoff::{Backoff, Policy};

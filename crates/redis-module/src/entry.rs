@@ -3,7 +3,7 @@
 use std::ffi::{CStr, c_int, c_void};
 use std::panic::{self, AssertUnwindSafe};
 
-use imqueue_udp::{Level, panic_text};
+use imqueue_common::{Level, panic_text};
 
 use crate::ffi::{Arguments, Context, InfoReply, OK, RawEvent, Server, add_info};
 use crate::module::{self, ModuleKind};

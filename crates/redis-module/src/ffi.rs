@@ -10,7 +10,7 @@ use std::marker::PhantomData;
 use std::sync::OnceLock;
 use std::{ptr, slice};
 
-use imqueue_udp::Level;
+use imqueue_common::Level;
 
 use self::functions::{EventFn, Functions, InfoFn, RedisString, Reply};
 pub(crate) use self::functions::{InfoReply, OK, RawEvent};

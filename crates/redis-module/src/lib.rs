@@ -38,7 +38,7 @@ pub use settings::Options;
 pub use watch::{Audience, Handle};
 
 /// The severity of a line in the Redis log.
-pub use imqueue_udp::Level as LogLevel;
+pub use imqueue_common::Level as LogLevel;
 
 /// Defines the Redis module entry points for a type that implements [`ModuleKind`].
 #[macro_export]

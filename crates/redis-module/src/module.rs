@@ -7,10 +7,10 @@ use std::ffi::{CStr, CString};
 use std::sync::{Mutex, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
-use imqueue_heartbeat::drain::{LEAVING_KEY, RECOVERY_INTERVAL, recover_args, recovery_report};
+use imqueue_common::{LEAVING_KEY, Level};
+use imqueue_heartbeat::drain::{RECOVERY_INTERVAL, recover_args, recovery_report};
 use imqueue_heartbeat::{HealthStatus, broker_id};
 use imqueue_membership::Scheme;
-use imqueue_udp::Level;
 use uuid::Uuid;
 
 use crate::ffi::{ErrorReply, Server};

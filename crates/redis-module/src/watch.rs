@@ -11,12 +11,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use imqueue_common::{Level, spawn_without_signals};
 use imqueue_heartbeat::{
     Address, AddressError, HealthStatus, LogLine, PortStatus, RESPONSE_TIMEOUT, RedisAnnouncer,
     Selection, address_towards, broadcast_addresses, port_status,
 };
 use imqueue_membership::Scheme;
-use imqueue_udp::{Destination, Level, spawn_without_signals};
+use imqueue_udp::Destination;
 use signal_hook_registry::SigId;
 use uuid::Uuid;
 

@@ -11,9 +11,9 @@ use std::{io, mem};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use imqueue_common::{Level, panic_text};
 use imqueue_redis::Tls;
 use imqueue_redis::keys::consumer_id;
-use imqueue_udp::{Level, panic_text};
 use tokio::select;
 use tokio::sync::{Mutex, oneshot};
 use tokio::task::spawn_local;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, mpsc as sync_mpsc};
 use std::time::Duration;
 
-use imqueue_udp::Waker;
+use imqueue_common::Waker;
 
 use crate::api::mailbox::{Input, Mailbox};
 use crate::routing::{CallId, Room};

@@ -3,20 +3,13 @@
 
 use std::fmt;
 use std::panic::{self, AssertUnwindSafe};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use imqueue_common::Waker;
 use imqueue_membership::Throttle;
 
 use crate::LogRecord;
-
-/// A callback that signals pending updates. After the network thread calls it, it isn't called
-/// again until you've taken them.
-///
-/// A waker must not block or call back into this crate. It can take a lock, as long as that lock is
-/// never held while dropping a [`Listener`](crate::Listener) or an [`Announcer`](crate::Announcer),
-/// because dropping one waits for its waker to return.
-pub type Waker = Arc<dyn Fn() + Send + Sync>;
 
 /// Holds a task's pending updates for one user.
 pub(crate) struct Inbox<M> {
@@ -121,11 +114,14 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;
 
+    use imqueue_common::Level;
+
     use super::*;
-    use crate::{Level, LogCode};
+    use crate::LogCode;
 
     fn counting_inbox() -> (Inbox<Vec<u8>>, Arc<AtomicUsize>) {
         let calls = Arc::new(AtomicUsize::new(0));

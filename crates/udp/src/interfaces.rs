@@ -5,9 +5,11 @@ use std::collections::HashSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 
+use imqueue_common::Level;
+
 use crate::arrival::Arrival;
 use crate::loopback::{LOOPBACK_BROADCAST, LOOPBACK_GROUP};
-use crate::{Level, LogCode, LogRecord};
+use crate::{LogCode, LogRecord};
 
 #[cfg_attr(target_os = "linux", path = "imp/interfaces_linux.rs")]
 #[cfg_attr(not(target_os = "linux"), path = "imp/interfaces.rs")]

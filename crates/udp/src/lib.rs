@@ -3,7 +3,8 @@
 //!
 //! A [`Listener`] tracks the fleet on a port. It calls your *waker* when the fleet changes or there
 //! is something to log, and you collect the updates with [`Listener::take`]. Heartbeats from known
-//! brokers don't wake you. An [`Announcer`] announces a broker until you stop it.
+//! brokers don't wake you, and a waker isn't called again until you've taken its updates. An
+//! [`Announcer`] announces a broker until you stop it.
 //!
 //! ```
 //! use imqueue_membership::{Announcement, Change};
@@ -54,12 +55,9 @@ mod loopback;
 mod thread;
 
 pub use announce::{Announcer, AnnouncerOptions, AnnouncerStats, DEFAULT_PORT, Destination};
-pub use clock::unix_millis;
 pub use error::{DestinationError, StartError};
-pub use inbox::Waker;
 pub use interfaces::{InterfaceAddress, interface_addresses};
 pub use key_file::{KeyFile, KeyFileError};
 pub use listen::{Batch, Listener, ListenerOptions, ListenerStats};
-pub use log::{Level, LogCode, LogRecord};
+pub use log::{LogCode, LogRecord};
 pub use loopback::is_relayed;
-pub use thread::{lookup_host, panic_text, spawn_without_signals};

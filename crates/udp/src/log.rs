@@ -4,33 +4,12 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use imqueue_common::Level;
 use imqueue_membership::AuthError;
 use strum::{IntoStaticStr, VariantNames};
 
 use crate::key_file::KeyFileError;
 use crate::loopback::is_relayed;
-
-/// A log record's severity.
-#[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-pub enum Level {
-    /// Normal operation.
-    Info,
-    /// Still working, but something needs attention.
-    Warn,
-    /// Something is broken and needs intervention.
-    Error,
-}
-
-impl Level {
-    /// Returns the matching logger method's name: `info`, `warn` or `error`.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Error => "error",
-            Self::Info => "info",
-            Self::Warn => "warn",
-        }
-    }
-}
 
 /// What a [`LogRecord`] reports.
 #[derive(Clone, Copy, Debug, Eq, IntoStaticStr, PartialEq, VariantNames)]

@@ -2,18 +2,12 @@
 //!
 //! The thread starts with its first user and exits with its last.
 
-use std::any::Any;
-use std::future::{self, Future};
-use std::io;
-use std::net::SocketAddr;
-use std::panic::{self, AssertUnwindSafe};
-use std::pin::pin;
+use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::task::Poll;
-use std::thread::{Builder, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use tokio::net::ToSocketAddrs;
+use imqueue_common::{catch_panic, panic_text, spawn_without_signals};
 use tokio::runtime::{self, Handle};
 use tokio::sync::mpsc;
 
@@ -133,7 +127,9 @@ async fn run_until_done(task: &mut impl Task) {
     let mut delays = backoff(MIN_DELAY, MAX_DELAY);
     loop {
         let started = Instant::now();
-        let Err(panic) = catch(task.run()).await else {
+        // It's safe to resume with the same state. At worst, one datagram or command was left half
+        // handled.
+        let Err(panic) = catch_panic(task.run()).await else {
             return;
         };
         let now = Instant::now();
@@ -143,75 +139,6 @@ async fn run_until_done(task: &mut impl Task) {
         task.report_panic(now, &panic_text(&*panic).into());
         tokio::time::sleep(delays.next().unwrap_or(MAX_DELAY)).await;
     }
-}
-
-/// Resolves a hostname, like [`tokio::net::lookup_host`].
-///
-/// # Errors
-///
-/// Fails if the lookup does, or if the system refuses a thread for it. Tokio panics in that case.
-#[expect(clippy::disallowed_methods, reason = "this is the replacement")]
-pub async fn lookup_host(host: impl ToSocketAddrs) -> io::Result<impl Iterator<Item = SocketAddr>> {
-    let result = catch(tokio::net::lookup_host(host)).await;
-    result.unwrap_or_else(|_| Err(io::Error::other("no thread for the DNS lookup")))
-}
-
-/// Runs `future`, converting a panic into an error.
-pub(crate) async fn catch<F: Future>(future: F) -> std::thread::Result<F::Output> {
-    let mut future = pin!(future);
-    future::poll_fn(|context| {
-        // It's safe to resume with the same state. At worst, one datagram or command was left half
-        // handled.
-        match panic::catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context))) {
-            Ok(poll) => poll.map(Ok),
-            Err(panic) => Poll::Ready(Err(panic)),
-        }
-    })
-    .await
-}
-
-/// Extracts the message from a panic caught by [`std::panic::catch_unwind`].
-pub fn panic_text(panic: &(dyn Any + Send)) -> &str {
-    let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("no message")
-}
-
-/// Spawns a thread with signals blocked, so that it never runs the process's signal handlers. Any
-/// threads that it spawns inherit the mask.
-///
-/// # Errors
-///
-/// Fails if the OS can't create a thread.
-pub fn spawn_without_signals<F>(name: &str, body: F) -> io::Result<JoinHandle<()>>
-where
-    F: FnOnce() + Send + 'static,
-{
-    let body = move || {
-        #[cfg(unix)]
-        block_signals();
-        body()
-    };
-    Builder::new().name(name.to_owned()).spawn(body)
-}
-
-/// Blocks signals on the current thread, except for faults such as SIGSEGV, so that the process can
-/// still report a crash here.
-#[cfg(unix)]
-fn block_signals() {
-    use nix::sys::signal::{SigSet, Signal};
-
-    let mut signals = SigSet::all();
-    for fault in [
-        Signal::SIGBUS,
-        Signal::SIGFPE,
-        Signal::SIGILL,
-        Signal::SIGSEGV,
-    ] {
-        signals.remove(fault);
-    }
-    // This only fails on an invalid argument.
-    signals.thread_block().ok();
 }
 
 #[cfg(test)]
@@ -257,26 +184,5 @@ mod tests {
         drop(guard);
         // Other tests may be keeping the thread alive, so wait for the result.
         assert_eq!(events.recv().unwrap(), "done");
-    }
-
-    #[cfg(unix)]
-    #[test]
-    fn spawned_threads_block_all_but_fault_signals() {
-        use nix::sys::signal::{SigSet, Signal};
-
-        let is_blocked = |signal| SigSet::thread_get_mask().unwrap().contains(signal);
-        let (reports, events) = events::channel();
-        let thread = spawn_without_signals("quiet", move || {
-            let signals = [
-                Signal::SIGTERM,
-                Signal::SIGINT,
-                Signal::SIGALRM,
-                Signal::SIGSEGV,
-            ];
-            reports.send(signals.map(is_blocked)).unwrap();
-        });
-        thread.unwrap().join().unwrap();
-        // SIGSEGV stays unblocked so that crashes are still reported.
-        assert_eq!(events.recv().unwrap(), [true, true, true, false]);
     }
 }

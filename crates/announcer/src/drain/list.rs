@@ -1,7 +1,7 @@
 //! The targets listed in `--to`.
 
+use imqueue_common::lookup_host;
 use imqueue_redis::{ClientError, ConnectionAddr, ConnectionInfo, Password, with_timeout};
-use imqueue_udp::lookup_host;
 
 use super::target::CHECK_TIMEOUT;
 use crate::log;

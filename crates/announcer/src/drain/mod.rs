@@ -347,7 +347,7 @@ impl Drain {
         } else if self.last_arrival.elapsed() >= QUIET_PERIOD {
             // Wait for the quiet period before moving expired leases. Old versions of core compute
             // the expiry before they block on a pop, so a new lease can look expired.
-            Reclaim::ExpiredAt(imqueue_udp::unix_millis())
+            Reclaim::ExpiredAt(imqueue_common::unix_millis())
         } else {
             Reclaim::None
         };

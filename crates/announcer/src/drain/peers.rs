@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use backon::ExponentialBackoff;
 use futures_util::future::join_all;
+use imqueue_common::Level;
 use imqueue_membership::{Change, Scheme, Signatures};
 use imqueue_redis::{ConnectionAddr, ConnectionInfo, RedisErrorKind, backoff};
-use imqueue_udp::{Level, Listener, ListenerOptions, StartError};
+use imqueue_udp::{Listener, ListenerOptions, StartError};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

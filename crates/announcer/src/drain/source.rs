@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use imqueue_heartbeat::drain::{
-    DRAINED_KEY, INDEX_KEY, LEAVING_KEY, LOCK_KEY, STAGED_PREFIX, recover_args,
-};
+use imqueue_common::{DRAINED_KEY, LEAVING_KEY};
+use imqueue_heartbeat::drain::{INDEX_KEY, LOCK_KEY, STAGED_PREFIX, recover_args};
 use imqueue_redis::keys::ClientName;
 use imqueue_redis::{ClientError, Connection, ConnectionInfo, RedisErrorKind, with_timeout};
 use redis::{Cmd, FromRedisValue, InfoDict, ToRedisArgs, cmd};
@@ -135,7 +134,7 @@ impl Source {
             run_id: String::new(),
             token: Uuid::new_v4().to_string(),
             published: None,
-            sequence: 1000 * imqueue_udp::unix_millis(),
+            sequence: 1000 * imqueue_common::unix_millis(),
             overrides: Vec::new(),
             was_leaving: false,
             baseline: InfoDict::new(""),

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::slice;
 use std::time::{Duration, Instant};
 
-use imqueue_heartbeat::drain::LEAVING_KEY;
+use imqueue_common::LEAVING_KEY;
 use imqueue_redis::keys::{DELAYED_SUFFIX, Lease, presence_key, register_leases, timer_key};
 use imqueue_redis::{ClientError, Connection, ConnectionInfo, with_timeout};
 use redis::{InfoDict, Pipeline, pipe};
@@ -145,7 +145,7 @@ impl Target {
                 let members: Vec<_> = batch.scores.iter().zip(&batch.messages).collect();
                 commands.cmd("ZADD").arg(key).arg(members);
                 let queue = key.strip_suffix(DELAYED_SUFFIX).unwrap_or(key);
-                let now = imqueue_udp::unix_millis();
+                let now = imqueue_common::unix_millis();
                 for due in timers(
                     batch.scores.iter().filter_map(|score| score.parse().ok()),
                     now,

@@ -4,11 +4,12 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use imqueue_common::lookup_host;
 use imqueue_heartbeat::{
     Address, AddressError, HealthStatus, PortStatus, Selection, address_towards,
     broadcast_addresses, port_status, source_address,
 };
-use imqueue_udp::{Destination, lookup_host};
+use imqueue_udp::Destination;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

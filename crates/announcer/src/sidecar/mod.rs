@@ -12,11 +12,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use imqueue_common::Level;
 use imqueue_heartbeat::{HealthStatus, RedisAnnouncer};
 use imqueue_kubernetes::{Pods, PodsEvent, PodsOptions};
 use imqueue_membership::Scheme;
 use imqueue_redis::ConnectionInfo;
-use imqueue_udp::{Destination, Level};
+use imqueue_udp::Destination;
 use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc, watch};

@@ -4,12 +4,12 @@
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use imqueue_heartbeat::drain::{LEAVING_KEY, RECOVERY_INTERVAL, recover_args, recovery_report};
+use imqueue_common::{LEAVING_KEY, Level};
+use imqueue_heartbeat::drain::{RECOVERY_INTERVAL, recover_args, recovery_report};
 use imqueue_heartbeat::{HealthStatus, broker_id};
 use imqueue_redis::{
     ClientError, Connection, ConnectionInfo, RedisErrorKind, backoff, with_timeout,
 };
-use imqueue_udp::Level;
 use redis::{InfoDict, Value, cmd};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc as sync_mpsc};
 use std::time::Duration;
 use std::{fmt, mem, vec};
 
-use imqueue_udp::Waker;
+use imqueue_common::Waker;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use imqueue_common::Level;
 use imqueue_redis::Tls;
-use imqueue_udp::Level;
 
 use crate::api::log_code::LogCode;
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use imqueue_heartbeat::drain::{DRAINED_KEY, LEAVING_KEY};
+use imqueue_common::{DRAINED_KEY, LEAVING_KEY};
 use imqueue_redis::keys::{delayed_key, removal_key, scratch_key};
 use redis::Cmd;
 

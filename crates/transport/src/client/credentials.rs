@@ -19,8 +19,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use imqueue_common::Level;
 use imqueue_redis::{RedisErrorKind, without_password};
-use imqueue_udp::Level;
 use redis::{Cmd, cmd};
 use tokio::sync::oneshot;
 use tokio::task::spawn_local;

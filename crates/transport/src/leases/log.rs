@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use imqueue_common::Level;
 use imqueue_redis::keys::dead_letter_key;
-use imqueue_udp::Level;
 
 use crate::api::log_code::LogCode;
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use imqueue_heartbeat::drain::{DRAINED_KEY, LEAVING_KEY};
+use imqueue_common::{DRAINED_KEY, LEAVING_KEY};
 use imqueue_redis::keys::{
     DELAYED_SUFFIX, Lease, is_lease_bookkeeping, presence_key, register_leases,
 };

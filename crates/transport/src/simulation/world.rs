@@ -9,8 +9,8 @@ use std::time::Duration;
 use fastrand::Rng;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use imqueue_common::panic_text;
 use imqueue_redis::keys::DEAD_LETTER_SUFFIX;
-use imqueue_udp::panic_text;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 

@@ -4,9 +4,9 @@ use std::io;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use imqueue_common::spawn_without_signals;
+pub(crate) use imqueue_common::{lookup_host, unix_millis};
 use imqueue_redis::{Stream, Tls, secure};
-use imqueue_udp::spawn_without_signals;
-pub(crate) use imqueue_udp::{lookup_host, unix_millis};
 use socket2::{SockRef, TcpKeepalive};
 pub(crate) use tokio::net::TcpStream;
 use tokio::sync::mpsc;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join;
+use imqueue_common::Level;
 use imqueue_redis::keys::scratch_key;
-use imqueue_udp::Level;
 use tokio::select;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use imqueue_udp::Level;
+use imqueue_common::Level;
 use tokio::time::sleep;
 
 use crate::api::log_code::LogCode;

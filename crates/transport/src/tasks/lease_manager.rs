@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::join;
-use imqueue_udp::Level;
+use imqueue_common::Level;
 use redis::{Cmd, cmd};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};

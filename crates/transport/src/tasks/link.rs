@@ -5,7 +5,7 @@ use std::mem;
 use std::rc::Rc;
 
 use futures_util::future::join_all;
-use imqueue_udp::Level;
+use imqueue_common::Level;
 use redis::cmd;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

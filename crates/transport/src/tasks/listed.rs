@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use imqueue_common::Level;
 use imqueue_redis::keys::delayed_key;
-use imqueue_udp::Level;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::BrokerAddress;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use imqueue_udp::Level;
+use imqueue_common::Level;
 use redis::cmd;
 use tokio::select;
 use tokio::time::{Instant, sleep, timeout};

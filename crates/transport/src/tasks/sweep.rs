@@ -14,10 +14,10 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 use std::time::Duration;
 
+use imqueue_common::Level;
 use imqueue_redis::keys::{
     ClientName, DEAD_LETTER_SUFFIX, Lease, SWEEPER_SUFFIX, printable, sweeper_key,
 };
-use imqueue_udp::Level;
 use redis::{Cmd, ToRedisArgs};
 use tokio::time::{Instant, sleep};
 

@@ -10,8 +10,8 @@ use std::net::SocketAddr;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use imqueue_common::Level;
 use imqueue_redis::RedisErrorKind;
-use imqueue_udp::Level;
 use tokio::select;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;

@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use imqueue_common::Level;
 use imqueue_redis::keys::is_reply_queue;
-use imqueue_udp::Level;
 use redis::cmd;
 
 use super::sources::await_return;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use imqueue_common::Level;
 use imqueue_redis::keys::{delayed_key, is_reply_queue};
-use imqueue_udp::Level;
 use redis::Cmd;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout, timeout_at};

@@ -9,12 +9,12 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use imqueue_common::lookup_host;
 use imqueue_membership::DatagramKind;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::loopback::{LOOPBACK_BROADCAST, LOOPBACK_GROUP};
-use crate::thread::lookup_host;
 use crate::{DestinationError, InterfaceAddress, interface_addresses};
 
 /// The default UDP port for announcements.

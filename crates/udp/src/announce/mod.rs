@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use imqueue_common::{Level, Waker, unix_millis};
 use imqueue_membership::{Announcement, DatagramKind};
 use tokio::select;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
@@ -15,11 +16,11 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use self::destinations::Destinations;
 use self::rounds::{Rounds, SendReport};
 use self::signer::Signer;
-use crate::clock::{now, unix_millis};
-use crate::inbox::{Inbox, LogQueue, Waker};
+use crate::clock::now;
+use crate::inbox::{Inbox, LogQueue};
 use crate::key_file::KeyFile;
 use crate::thread::{RuntimeGuard, Task};
-use crate::{Level, LogCode, LogRecord, StartError};
+use crate::{LogCode, LogRecord, StartError};
 
 pub use self::destinations::{DEFAULT_PORT, Destination};
 pub use self::rounds::AnnouncerStats;

@@ -109,8 +109,9 @@ fn signing_time(now: Instant, unix_millis: u64, max_age: Option<Duration>) -> u6
 mod tests {
     use std::fs;
 
+    use imqueue_common::unix_millis;
+
     use super::*;
-    use crate::clock::unix_millis;
 
     #[test]
     fn signs_with_the_first_key_in_the_file() {

@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use imqueue_common::Level;
 use imqueue_membership::{Event, Fleet, FleetCounters, RemovalReason, Server, join_host_port};
 
 use crate::log::sender;
-use crate::{Level, LogCode, LogRecord};
+use crate::{LogCode, LogRecord};
 
 use super::subscriber::ListenerStats;
 

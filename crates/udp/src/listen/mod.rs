@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use imqueue_common::Waker;
 use imqueue_membership::Change;
 use tokio::sync::mpsc::{self, UnboundedSender, WeakUnboundedSender};
 
-use crate::inbox::{Inbox, Waker};
+use crate::inbox::Inbox;
 use crate::key_file::KeyFile;
 use crate::thread::RuntimeGuard;
 use crate::{LogRecord, StartError};

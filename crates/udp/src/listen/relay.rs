@@ -10,11 +10,12 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
+use imqueue_common::Level;
 use imqueue_membership::{Datagram, Outcome};
 
 use crate::arrival::Arrival;
 use crate::loopback::{self, LOOPBACK_GROUP, RELAY};
-use crate::{Level, LogCode, LogRecord};
+use crate::{LogCode, LogRecord};
 
 use super::echoes::EchoWatch;
 use super::reader::ReadSummary;

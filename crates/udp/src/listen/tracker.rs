@@ -4,16 +4,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use imqueue_common::{Level, unix_millis};
 use imqueue_membership::{
     AuthError, Datagram, DatagramKind, Event, Fleet, IgnoreReason, KeyId, Keys, Outcome,
     Signatures, Throttle, join_host_port,
 };
 
-use crate::clock::unix_millis;
 use crate::interfaces::{Interfaces, Network};
 use crate::key_file::KeyFile;
 use crate::log::sender;
-use crate::{Level, LogCode, LogRecord};
+use crate::{LogCode, LogRecord};
 
 use super::diagnostics::Diagnostics;
 use super::options::ListenerOptions;
@@ -347,11 +347,12 @@ mod tests {
     use std::net::Ipv4Addr;
     use std::sync::{Mutex, Weak};
 
+    use imqueue_common::Waker;
     use imqueue_membership::Change;
 
     use super::*;
     use crate::arrival::Arrival;
-    use crate::inbox::{Inbox, Waker};
+    use crate::inbox::Inbox;
 
     fn subscriber(waker: Waker) -> Subscriber {
         Subscriber {

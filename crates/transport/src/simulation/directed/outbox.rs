@@ -1,6 +1,6 @@
 //! Tests what the outbox learns from Redis, and when it sends a message again.
 
-use imqueue_heartbeat::drain::LEAVING_KEY;
+use imqueue_common::LEAVING_KEY;
 
 use super::sending::{add_reader, delayed, tracked};
 use super::*;
